@@ -4,7 +4,7 @@
 //! request, `GET /heartbeats`, never ends; each line of it is one heartbeat. Heartbeats are kept in memory and never
 //! written to the log. Their age is measured on this server's monotonic clock, so the agents' clocks do not matter.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -27,6 +27,7 @@ mod links;
 pub(crate) mod logs;
 pub mod network;
 mod pause_detector;
+mod progress;
 pub(crate) mod repository;
 mod requests;
 pub(crate) mod s3;
@@ -42,6 +43,8 @@ use crate::util::{lock, now, ticker};
 use link::Link;
 use links::Links;
 pub use pause_detector::{INTERVAL as ATTENTION_PACE, PauseDetector};
+pub(crate) use progress::INTERVAL as PROGRESS_INTERVAL;
+use progress::Progress;
 pub(crate) use requests::{Caller, Pipe, refusal};
 
 /// The ALPN protocol name of a reverse connection.
@@ -64,6 +67,8 @@ pub struct Nodes(Arc<Inner>);
 struct Inner {
     started: Instant,
     agents: Mutex<BTreeMap<String, Agent>>,
+    /// The nodes whose last connection had an expired certificate.
+    expired: Mutex<BTreeSet<String>>,
     pauses: Mutex<PauseDetector>,
     /// Counter for assigning connection ids.
     connections: AtomicU64,
@@ -84,6 +89,7 @@ struct Agent {
     /// The revision of the Service endpoints that the node's nftables rules have applied, as last reported. It is kept
     /// across agent restarts, because the rules stay in the kernel until the new agent replaces them.
     applied: Option<Revision>,
+    progress: Progress,
     links: Links<Link>,
 }
 
@@ -112,6 +118,8 @@ pub enum TunnelError {
 struct Heartbeat {
     agent_id: String,
     applied: Option<u64>,
+    /// The newest change of its pods that the node has seen.
+    pods: Option<u64>,
     sent_millis: Option<u64>,
 }
 
@@ -121,6 +129,7 @@ impl Default for Nodes {
         Self(Arc::new(Inner {
             started: Instant::now(),
             agents,
+            expired: Mutex::default(),
             pauses: Mutex::default(),
             connections: AtomicU64::new(0),
             applied: watch::Sender::new(()),
@@ -159,6 +168,9 @@ impl Nodes {
             Err(TunnelError::Taken) => Some(Refusal::Taken),
             Err(_) | Ok(()) => None,
         };
+        if refusal == Some(Refusal::Expired) {
+            lock(&self.0.expired).insert(node.to_owned());
+        }
         if let Some(refusal) = refusal {
             notify_agent(&sender, &format!("refused/{}", refusal.word())).await;
         }
@@ -188,6 +200,7 @@ impl Nodes {
                 let beat = beat.ok_or(TunnelError::Garbled)?;
                 self.heartbeat(node, connection, beat, sender)?;
                 if !std::mem::replace(&mut welcomed, true) {
+                    lock(&self.0.expired).remove(node);
                     notify_agent(sender, "welcome").await;
                 }
             }
@@ -216,12 +229,15 @@ impl Nodes {
             return Err(TunnelError::Taken);
         }
         let before = known.as_ref().and_then(|agent| agent.applied);
+        let mut progress = known.as_ref().map(|one| one.progress).unwrap_or_default();
+        progress.report(beat.pods.map(Revision));
         let same = known.as_mut().filter(|agent| agent.id == beat.agent_id);
         let mut links = same.map_or_else(Links::default, |agent| std::mem::take(&mut agent.links));
         links.record(connection, sender, Instant::now());
         let applied = beat.applied.map(Revision).or(before);
         let agent = Agent {
             applied,
+            progress,
             id: beat.agent_id,
             sent: beat.sent_millis.map(Duration::from_millis),
             heartbeat: Instant::now(),
@@ -257,7 +273,16 @@ impl Nodes {
         let heard = agents
             .iter()
             .map(|(node, agent)| (node.clone(), agent.heartbeat.duration_since(started)));
-        lock(&self.0.pauses).heartbeats(started.elapsed(), heard)
+        let stalled = agents.iter().filter(|(_, one)| one.progress.is_stalled());
+        Heartbeats {
+            stalled: stalled.map(|(node, _)| node.clone()).collect(),
+            ..lock(&self.0.pauses).heartbeats(started.elapsed(), heard)
+        }
+    }
+
+    /// The nodes that this server refuses because their certificates have expired.
+    pub(crate) fn expired(&self) -> BTreeSet<String> {
+        lock(&self.0.expired).clone()
     }
 
     /// The number of nodes that have sent a heartbeat to this server.

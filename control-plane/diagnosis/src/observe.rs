@@ -1,6 +1,6 @@
 //! What a diagnosis needs beyond the replicated state: what the leader has in memory, and what it must ask for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -45,6 +45,9 @@ pub struct Observations {
     /// When the cluster's CA expires.
     #[serde(skip)]
     pub ca_expires: Option<Millis>,
+    /// The nodes that are refused because their certificates have expired.
+    #[serde(skip)]
+    pub expired_nodes: BTreeSet<String>,
     /// The result of the address controller's latest pass.
     #[serde(skip)]
     pub address_problems: Problems,

@@ -88,6 +88,7 @@ impl Scanner {
             route_failures: self.reports.gateways.failures(state, began.into_std()),
             unconfirmed_upgrade: crate::cluster::upgrade::pending_version(state),
             ca_expires: self.cluster.pki().authorities().signing().expires_at(),
+            expired_nodes: self.reports.nodes.expired(),
             address_problems: self.reports.address_problems.borrow().clone(),
             panics: self.reports.panics.list(),
         };

@@ -8,7 +8,7 @@ use skiff_engine::controllers::{Heartbeats, node_health};
 use skiff_store::Store;
 
 use super::propose;
-use crate::nodes::Nodes;
+use crate::nodes::{Nodes, PROGRESS_INTERVAL};
 use crate::util::{stamper, ticker};
 
 /// Interval between checks. Heartbeat timeouts are seconds long, so this adds little to the detection time.
@@ -26,10 +26,14 @@ const LATE: Range<Duration> = Duration::from_millis(1500)..Duration::from_secs(3
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, nodes: Nodes) {
+    let mut progress = ticker(PROGRESS_INTERVAL);
     let mut ticker = ticker(INTERVAL);
     let since = nodes.heartbeats().listening + RECONNECT_GRACE;
     loop {
-        ticker.tick().await;
+        tokio::select! {
+            _ = ticker.tick() => {}
+            _ = progress.tick() => nodes.check_progress(&store.state()),
+        }
         let mut heartbeats = heartbeats_since(nodes.heartbeats(), since);
         allow_for_overload(&mut heartbeats);
 

@@ -45,6 +45,7 @@ impl PauseDetector {
         Heartbeats {
             without_heartbeat: received.map(|(node, at)| (node, age(at))).collect(),
             listening: now.saturating_sub(self.paused),
+            ..Heartbeats::default()
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Keeps a node unreachable until its heartbeats resume. A node that is cut off from the leader can still write through
-//! another server, and would otherwise report itself and its pods as ready each time that the leader marks them.
+//! Keeps a node unreachable until its heartbeats resume, and not ready until it follows the state. A node that is cut off
+//! from the leader can still write through another server, and would otherwise report itself and its pods as ready each time that the leader marks them.
 
 use skiff_api::{Key, Kind, Object, Status};
 use skiff_engine::State;
@@ -21,6 +21,11 @@ impl Nodes {
         change: Change<'_>,
         state: &State,
     ) -> Result<(), Status> {
+        if self.is_stalled(node) && (reports_recovery(change) || becomes_ready(change)) {
+            return Err(overloaded(format!(
+                "node {node} stays not ready until it has received the changes of its pods"
+            )));
+        }
         if !reports_recovery(change) || self.has_recent_heartbeat(node) {
             return Ok(());
         }
@@ -33,11 +38,23 @@ impl Nodes {
         )))
     }
 
+    fn is_stalled(&self, node: &str) -> bool {
+        let agents = self.lock();
+        agents
+            .get(node)
+            .is_some_and(|one| one.progress.is_stalled())
+    }
+
     fn has_recent_heartbeat(&self, node: &str) -> bool {
         self.lock()
             .get(node)
             .is_some_and(|agent| agent.heartbeat.elapsed() < UNREACHABLE_AFTER)
     }
+}
+
+fn becomes_ready(change: Change<'_>) -> bool {
+    let is_ready = |node: &Object| node.node().is_some_and(|view| view.ready);
+    matches!(change, Change::Update(old, new) if !is_ready(old) && is_ready(new))
 }
 
 /// Whether a change reverts what the node health controller writes about an unreachable node or its pods.

@@ -13,6 +13,9 @@ pub const INTERRUPTED: &str = "Interrupted";
 /// The reason of a node's `Ready` condition if one of its disks takes no writes.
 pub const DISK_FAILED: &str = "DiskFailed";
 
+/// The reason of a node's `Ready` condition if its agent sends heartbeats, but does not receive the changes of its pods.
+pub const NOT_FOLLOWING: &str = "StateNotFollowed";
+
 /// What has failed. The Event's `involvedObject` names the object and the container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Fault {

@@ -59,7 +59,7 @@ pub use selector::{FieldSelector, LabelSelector, SelectorError};
 pub use status::{Cause, Details, Reason, Status};
 pub use support::{Unmet, unmet};
 pub use taint::{
-    DISK_PRESSURE, Effect, NOT_READY, PATIENCE, Taint, Toleration, UNREACHABLE, tolerated,
+    DISK_PRESSURE, Effect, NOT_READY, PATIENCE, Taint, Toleration, UNREACHABLE, UNSTEADY, tolerated,
 };
 pub use time::Millis;
 pub use typed::{WireType, typed};

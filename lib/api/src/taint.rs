@@ -11,6 +11,9 @@ pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
 /// The taint key for a node whose agent has stopped sending heartbeats.
 pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
+/// The taint key for a node that has failed again before it had been steady.
+pub const UNSTEADY: &str = "skiff.io/unsteady";
+
 /// The taint key for a node whose disk is nearly full.
 pub const DISK_PRESSURE: &str = "node.kubernetes.io/disk-pressure";
 
@@ -70,6 +73,14 @@ impl Taint {
             effect: Effect::parse(taint["effect"].as_str()?)?,
             added: taint["timeAdded"].as_str().and_then(Millis::parse),
         })
+    }
+}
+
+impl crate::NodeView {
+    /// Whether the node has the taint [`UNSTEADY`].
+    #[must_use]
+    pub fn is_unsteady(&self) -> bool {
+        self.taints.iter().any(|taint| &*taint.key == UNSTEADY)
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::Value;
-use skiff_api::Kind;
 use skiff_api::k8s_openapi::api::core::v1::Pod;
+use skiff_api::{Kind, Revision};
 use skiff_client::{Client, Event, ListOptions, Watcher};
 use skiff_network::{ServiceKey, skipped};
 use skiff_util::Chain;
@@ -22,6 +22,8 @@ pub struct Desired {
     pub is_halting: bool,
     /// The pods bound to this node.
     pub pods: Pods,
+    /// The newest change that `pods` has. Heartbeats report it.
+    pub revision: Revision,
     /// The uids of pods that were force-deleted since the watch started. Their containers must be killed immediately. A
     /// normally deleted pod stays in the API until this node confirms that it has stopped.
     pub killed: BTreeSet<Arc<str>>,
@@ -55,6 +57,10 @@ pub async fn follow(client: Client, node: &str, desired: &watch::Sender<Desired>
 
 fn apply(desired: &mut Desired, event: Event) {
     skipped::forget(Kind::Pod, &event);
+    desired.revision = match &event {
+        Event::Restarted(all) => all.iter().map(revision).max().unwrap_or_default(),
+        Event::Applied(pod) | Event::Deleted(pod) => revision(pod).max(desired.revision),
+    };
     match event {
         Event::Restarted(all) => {
             // A pod that can no longer be parsed keeps running as it was.
@@ -78,6 +84,11 @@ fn apply(desired: &mut Desired, event: Event) {
             }
         }
     }
+}
+
+fn revision(pod: &Value) -> Revision {
+    let text = skiff_api::json::text(pod, "/metadata/resourceVersion");
+    Revision(text.parse().unwrap_or_default())
 }
 
 /// Removes what other programs record in a pod, and what running it does not need.

@@ -1,5 +1,5 @@
 //! The heartbeat stream. Sends one line immediately, one per interval, and an extra one whenever the node has applied
-//! newer endpoints.
+//! newer endpoints. Each line says how far the node has followed the state.
 
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::runtime::RuntimeError;
+use crate::sync::reconcile::View;
 
 /// Minimum delay before an extra heartbeat. Rollouts change endpoints in bursts, and a later heartbeat covers all
 /// earlier changes.
@@ -22,6 +23,7 @@ struct Heartbeats {
     seq: u64,
     ticker: Interval,
     applied: watch::Receiver<Revision>,
+    view: watch::Receiver<View>,
     last: Instant,
 }
 
@@ -30,15 +32,17 @@ pub(super) fn stream(
     agent_id: String,
     period: Duration,
     applied: watch::Receiver<Revision>,
+    view: watch::Receiver<View>,
 ) -> impl Stream<Item = Result<Frame<Bytes>, RuntimeError>> + Send + use<> {
     stream::unfold(None, move |beats| {
-        let (agent_id, applied) = (agent_id.clone(), applied.clone());
+        let (agent_id, applied, view) = (agent_id.clone(), applied.clone(), view.clone());
         async move {
             let mut beats = beats.unwrap_or_else(|| Heartbeats {
                 agent_id,
                 seq: 0,
                 ticker: interval(period),
                 applied,
+                view,
                 last: Instant::now(),
             });
             let line = beats.next().await;
@@ -64,12 +68,21 @@ impl Heartbeats {
         let Revision(applied) = *self.applied.borrow_and_update();
         let sent = crate::sync::fence::watchdog::now().as_millis();
         let mut line = json!({"agentId": self.agent_id, "seq": self.seq, "sentMillis": sent});
-        if let (true, Some(fields)) = (applied > 0, line.as_object_mut()) {
-            fields.insert("applied".into(), applied.into());
+        let applied = (applied > 0).then_some(("applied", applied));
+        let followed = self.followed().map(|Revision(pods)| ("pods", pods));
+        if let Some(fields) = line.as_object_mut() {
+            let known = applied.into_iter().chain(followed);
+            fields.extend(known.map(|(name, revision)| (name.to_owned(), revision.into())));
         }
         self.seq += 1;
         self.last = Instant::now();
         line.to_string() + "\n"
+    }
+
+    /// The newest change of its pods that the sync loop has seen. Without Docker it sees none, and the node says so itself.
+    fn followed(&self) -> Option<Revision> {
+        let view = self.view.borrow();
+        (!view.is_docker_down).then_some(view.desired.revision)
     }
 }
 

@@ -58,6 +58,7 @@ impl Simulation<'_> {
         let heartbeats = Heartbeats {
             without_heartbeat: each(Duration::ZERO),
             listening: UNREACHABLE_AFTER + elapsed,
+            ..Heartbeats::default()
         };
         let health = node_health(&self.state, &heartbeats, &mut self.stamper);
         self.apply(health.writes);

@@ -43,6 +43,7 @@ impl Classifier<'_> {
             all.extend(drills::find(state, self.now));
             all.extend(releases::find(state, self.now));
             all.extend(alerts::failing(state));
+            all.extend(certificates::of_users(state, self.now));
             all.extend(machines::quorum(state, self.observed));
             all.extend(machines::upgrade(self.observed));
             all.extend(
@@ -231,11 +232,13 @@ impl Classifier<'_> {
     }
 }
 
+fn runs_gateway(node: &Object) -> bool {
+    mentions(node, "\"network.skiff.io/gateway\":")
+}
+
 /// The problem of a node whose gateway no administrator has approved.
 pub(super) fn unapproved_gateway(node: &Object) -> Option<Problem> {
-    if node.meta().labels.get(APPROVED) == Some("true")
-        || !mentions(node, "\"network.skiff.io/gateway\":")
-    {
+    if node.meta().labels.get(APPROVED) == Some("true") || !runs_gateway(node) {
         return None;
     }
     let name = &node.key().name;

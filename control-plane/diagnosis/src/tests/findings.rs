@@ -195,8 +195,16 @@ fn an_agent_has_a_minute_to_start() {
             json!({"status": {"conditions": conditions}}),
         )
     };
+    let mut gateway = stopped(1);
+    gateway["metadata"]["annotations"] = json!({"network.skiff.io/gateway": "0.0.0.0:80"});
+    let mut flapping = node("True", "");
+    flapping["spec"]["taints"] =
+        json!([{"key": skiff_api::UNSTEADY, "effect": "PreferNoSchedule"}]);
     #[rustfmt::skip]
     let cases = [
+        ("a closed gateway", gateway, Some(Severity::Warning), "Start the agent"),
+        ("between two outages", flapping, Some(Severity::Warning), "skiff describe"),
+        ("heartbeats without progress", node("False", "StateNotFollowed"), Some(Severity::Critical), "large packets"),
         ("a restart", stopped(59), Some(Severity::Info), "Start the agent"),
         ("an agent that stays away", stopped(60), Some(Severity::Warning), "journalctl -u skiff-agent"),
         ("a new network", network("PodNetworkMissing", 59), None, ""),
@@ -245,6 +253,39 @@ fn config(name: &str, age: u64, data: Value) -> Value {
     );
     config["metadata"]["namespace"] = "kube-system".into();
     config
+}
+
+#[test]
+fn an_expired_node_certificate_is_named() {
+    let observed = Observations {
+        expired_nodes: ["n".to_owned()].into(),
+        ..Observations::default()
+    };
+    let found = find(vec![node("Unknown", "NodeStatusUnknown")], &observed);
+    assert!(found[0].remedy.contains("skiff token create"), "{found:?}");
+}
+
+#[test]
+fn a_users_last_certificate_is_reported_before_it_expires() {
+    const DAY: u64 = 24 * 3600;
+    let record = |&(age_days, days_left): &(u64, u64)| {
+        let expires = NOW.after(Duration::from_secs(days_left * DAY)).rfc3339();
+        let data = json!({"user": "ci", "expires": expires});
+        let mut record = config(&format!("skiff-user-{days_left}"), age_days * DAY, data);
+        record["metadata"]["labels"] = json!({"skiff.io/user": "true"});
+        record
+    };
+    let rows: [(&str, &[(u64, u64)], _); 4] = [
+        ("a month is left", &[(335, 30)], None),
+        ("a week is left", &[(358, 7)], Some(Severity::Warning)),
+        ("it was renewed", &[(358, 7), (0, 365)], None),
+        ("it was issued for a day", &[(0, 1)], Some(Severity::Info)),
+    ];
+    for (name, certificates, expected) in rows {
+        let records = certificates.iter().map(record).collect();
+        let found = find(records, &Observations::default());
+        assert_eq!(found.first().map(|one| one.severity), expected, "{name}");
+    }
 }
 
 #[test]

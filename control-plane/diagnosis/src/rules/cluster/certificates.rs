@@ -1,9 +1,13 @@
-//! Findings about certificates that expire soon: those in TLS Secrets, and the cluster's CA. The caller parses them.
+//! Findings about certificates that expire soon: those of users, in TLS Secrets, and the cluster's CA. The caller parses them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use skiff_api::finding::{Cause, Finding, Reference, Severity};
-use skiff_api::{Millis, Object};
+use skiff_api::identity::USER_RECORD;
+use skiff_api::k8s_openapi::api::core::v1::ConfigMap;
+use skiff_api::{Kind, Millis, Object};
+use skiff_engine::State;
 use skiff_engine::object::references::mentions;
 
 use crate::observe::Certificate;
@@ -39,6 +43,38 @@ pub(super) fn of_secret(
     let delete = command("delete", key);
     let remedy = format!("Put a new certificate into the Secret. If it is unused: {delete}");
     expiring(key.into(), end, NOTICE, remedy, now)
+}
+
+/// A finding for each user whose last certificate expires soon. One that was issued for a short time is meant to.
+pub(super) fn of_users(state: &State, now: Millis) -> Vec<Finding> {
+    let mut last: BTreeMap<String, (Millis, &Object)> = BTreeMap::new();
+    for record in state.list(Kind::ConfigMap, Some("kube-system")) {
+        if let Some((user, end)) = user_record(record)
+            && last.get(&user).is_none_or(|(other, _)| *other < end)
+        {
+            last.insert(user, (end, record));
+        }
+    }
+    let finding = |(user, (end, record)): (String, (Millis, &Object))| {
+        let remedy = "Issue a new one with `skiff user add`, and the groups that `skiff user list` shows. If it is unused, \
+                      remove it with `skiff user revoke`.";
+        let mut finding = expiring(record.key().into(), end, NOTICE, remedy.to_owned(), now)?;
+        finding.evidence = format!("User {user:?}: {}", finding.evidence);
+        if end.since(record.meta().created) <= NOTICE {
+            finding.severity = Severity::Info;
+        }
+        Some(finding)
+    };
+    last.into_iter().filter_map(finding).collect()
+}
+
+/// The user of a certificate's record, and the end of its validity.
+fn user_record(record: &Object) -> Option<(String, Millis)> {
+    record.meta().labels.get(USER_RECORD)?;
+    let mut data = skiff_api::typed::<ConfigMap>(&record.to_value())
+        .ok()?
+        .data?;
+    Some((data.remove("user")?, Millis::parse(data.get("expires")?)?))
 }
 
 pub(super) fn of_ca(end: Millis, now: Millis) -> Option<Finding> {

@@ -37,7 +37,7 @@ pub(super) fn node(
     // Parsing is most of the cost in a large cluster, and finds nothing if `Ready` is the only true condition.
     let body = str::from_utf8(node.body()).unwrap_or_default();
     if is_ready && body.matches(r#""status":"True""#).count() == 1 {
-        return Vec::from_iter(measured);
+        return measured.into_iter().chain(unsteady(node)).collect();
     }
     let value = node.to_value();
     // The other conditions of a node that is not ready may be outdated.
@@ -50,7 +50,21 @@ pub(super) fn node(
         .chain(skipped(node, &value))
         .chain(of_disk)
         .chain(memory_pressure(node, &value))
+        .chain(unsteady(node))
         .collect()
+}
+
+/// A node that is ready between two outages.
+fn unsteady(node: &Object) -> Option<Finding> {
+    node.node().filter(|view| view.is_unsteady())?;
+    let evidence = "The node is ready now, but has failed repeatedly. Until it has been steady for a minute, it gets only \
+                    the pods that can run nowhere else.";
+    let remedy = format!(
+        "Check the machine and its link. Its outages are in: {}",
+        command("describe", node.key())
+    );
+    let object = node.key().into();
+    Some(warning(Cause::NodeUnreachable, object, evidence, remedy))
 }
 
 /// The remedy for a host that will not return.
@@ -138,22 +152,12 @@ fn readiness(
     let name = &node.key().name;
     match (text(ready, "/status"), text(ready, "/reason")) {
         ("True", _) => None,
-        ("Unknown", "AgentStopped") => {
-            let (severity, remedy) = if is_recent(ready, now) {
-                (
-                    Severity::Info,
-                    "Start the agent before its restart grace period ends.",
-                )
-            } else {
-                (
-                    Severity::Warning,
-                    "Start the agent. If it does not start, read its log on the node: journalctl -u skiff-agent",
-                )
-            };
-            Some(Finding {
-                severity,
-                ..of_condition(Cause::AgentRestarting, node, ready, remedy.to_owned())
-            })
+        ("Unknown", "AgentStopped") => Some(stopped_agent(node, ready, now)),
+        ("Unknown", _) if observed.expired_nodes.contains(&**name) => {
+            let evidence = "The servers refuse the agent, because its certificate has expired.";
+            let remedy = "Correct the clocks if one is wrong. Otherwise start the agent with a new token: skiff token create";
+            let cause = Cause::NodeUnreachable;
+            Some(critical(cause, node, ready, evidence, remedy.to_owned()))
         }
         ("Unknown", _) => {
             let remedy = format!(
@@ -162,30 +166,55 @@ fn readiness(
             );
             Some(of_condition(Cause::NodeUnreachable, node, ready, remedy))
         }
-        (_, skiff_api::fault::DISK_FAILED) => {
-            let remedy = "Read `dmesg` on the machine. Reboot it to check the file system, or replace the disk.";
-            Some(of_condition(
-                Cause::DiskFailing,
-                node,
-                ready,
-                remedy.to_owned(),
-            ))
+        (_, reason) => {
+            let (cause, remedy) = obstacle(value, reason);
+            Some(of_condition(cause, node, ready, remedy.to_owned()))
         }
-        _ if holds(value, "NetworkUnavailable", "True")
-            .is_some_and(|found| text(found, "/reason") == "PodNetworkMissing") =>
-        {
-            let remedy = "Restart Docker on the node, which also restores its firewall rules: systemctl restart docker";
-            Some(of_condition(
-                Cause::NodeNotReady,
-                node,
-                ready,
-                remedy.to_owned(),
-            ))
-        }
-        _ => {
-            let remedy = "Check that Docker runs on the node, and read the agent's log.".to_owned();
-            Some(of_condition(Cause::NodeNotReady, node, ready, remedy))
-        }
+    }
+}
+
+/// An agent within its restart grace period. Its pods keep running, but its gateway does not.
+fn stopped_agent(node: &Object, ready: &Value, now: Millis) -> Finding {
+    let has_gateway = super::runs_gateway(node);
+    let (severity, remedy) = match is_recent(ready, now) && !has_gateway {
+        true => (
+            Severity::Info,
+            "Start the agent before its restart grace period ends.",
+        ),
+        false => (
+            Severity::Warning,
+            "Start the agent. If it does not start, read its log on the node: journalctl -u skiff-agent",
+        ),
+    };
+    let mut finding = of_condition(Cause::AgentRestarting, node, ready, remedy.to_owned());
+    finding.severity = severity;
+    if has_gateway {
+        finding.evidence += " Until then, its gateway answers no visitors.";
+    }
+    finding
+}
+
+/// The cause and the remedy for a node whose agent runs, but cannot run pods.
+fn obstacle(node: &Value, reason: &str) -> (Cause, &'static str) {
+    let lacks_network = holds(node, "NetworkUnavailable", "True")
+        .is_some_and(|found| text(found, "/reason") == "PodNetworkMissing");
+    match reason {
+        skiff_api::fault::DISK_FAILED => (
+            Cause::DiskFailing,
+            "Read `dmesg` on the machine. Reboot it to check the file system, or replace the disk.",
+        ),
+        skiff_api::fault::NOT_FOLLOWING => (
+            Cause::NodeNotReady,
+            "Check that large packets pass between the node and the servers, and read `journalctl -u skiff-agent`.",
+        ),
+        _ if lacks_network => (
+            Cause::NodeNotReady,
+            "Restart Docker on the node, which also restores its firewall rules: systemctl restart docker",
+        ),
+        _ => (
+            Cause::NodeNotReady,
+            "Check that Docker runs on the node, and read the agent's log.",
+        ),
     }
 }
 

@@ -4,19 +4,20 @@
 //! the leader's monotonic clock. When a node becomes unreachable, its pods are removed from their Services and replaced
 //! elsewhere, but not stopped. They are evicted only when their tolerations expire.
 //!
-//! The controller owns the `Ready` condition of unreachable nodes, the taints that reflect a node's conditions or
-//! cordon, and the marking and eviction of lost pods. The agent corrects the rest when it reconnects.
+//! The controller owns the `Ready` condition of unreachable and stalled nodes, the taints that reflect a node's
+//! conditions or cordon, and the marking and eviction of lost pods. The agent corrects the rest when it reconnects.
 
 mod eviction;
 mod lost;
 mod mass_failure;
 mod probes;
 mod restart_grace;
+mod steadiness;
 mod taints;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use skiff_api::{Effect, Kind, Millis, Object, Taint, UNREACHABLE, json};
@@ -64,6 +65,8 @@ pub struct Heartbeats {
     pub without_heartbeat: BTreeMap<String, Duration>,
     /// How long this leader has been receiving heartbeats.
     pub listening: Duration,
+    /// The nodes that send heartbeats, but do not receive the changes of their pods.
+    pub stalled: BTreeSet<String>,
 }
 
 impl Heartbeats {
@@ -124,6 +127,10 @@ pub fn node_health(
                 failures.late.insert(node.key().name.clone());
             }
         }
+        if heartbeats.stalled.contains(&*node.key().name) && is_reported_ready(node) {
+            report_stall(state, node, stamper, &mut result);
+            continue;
+        }
         if is_healthy(node, silence) {
             continue;
         }
@@ -138,6 +145,26 @@ pub fn node_health(
     let evicted = eviction::reconcile(state, &nodes, &failures, stamper, &mut result);
     lost::reconcile(state, &nodes, &failures, &evicted, &mut result);
     result
+}
+
+fn is_reported_ready(node: &Object) -> bool {
+    node.node().is_some_and(|view| view.ready)
+}
+
+/// Says for the agent that it cannot run pods. The next pass treats the node like any other that is not ready.
+fn report_stall(state: &State, node: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
+    let condition = Condition {
+        kind: "Ready",
+        status: "False",
+        reason: skiff_api::fault::NOT_FOLLOWING,
+        message: "The agent sends heartbeats, but does not receive the changes of its pods.",
+    };
+    let mut draft = Draft::of(node);
+    condition::set(&mut draft.value["status"], &condition, stamper.at());
+    result.writes.extend(draft.write());
+    result.requeue(stamper.at());
+    let note = crate::controllers::warning(node, SOURCE, "NodeNotReady", condition.message);
+    result.note(state, &note, stamper);
 }
 
 /// Whether a node is healthy and needs no update. A fast path that does not parse the node's JSON.

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::{DISK_PRESSURE, Effect, Key, Kind, Millis, NOT_READY, NodeView, UNREACHABLE};
+use skiff_api::{
+    DISK_PRESSURE, Effect, Key, Kind, Millis, NOT_READY, NodeView, UNREACHABLE, UNSTEADY,
+};
 
-use super::{Health, STRANDED_TIMEOUT, UNREADY_TIMEOUT};
+use super::{Health, STRANDED_TIMEOUT, UNREADY_TIMEOUT, steadiness};
 use crate::object::condition;
 use crate::object::timestamp::is_future;
 use crate::state::State;
@@ -14,7 +16,7 @@ use crate::state::draft::Draft;
 const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
 /// The keys of the taints that this controller sets and removes.
-const MANAGED: [&str; 4] = [NOT_READY, UNREACHABLE, CORDONED, DISK_PRESSURE];
+const MANAGED: [&str; 5] = [NOT_READY, UNREACHABLE, UNSTEADY, CORDONED, DISK_PRESSURE];
 /// The Node annotation that records when the node last recovered from being not ready or unreachable.
 const HEALTHY_SINCE: &str = "skiff.io/well-since";
 
@@ -30,7 +32,7 @@ pub(crate) fn unsettled_until(state: &State, node: &str, now: Millis) -> Option<
     let node = state.get(&Key::cluster(Kind::Node, node))?;
     let taints = &node.node()?.taints;
     let mut keys = taints.iter().map(|taint| &*taint.key);
-    if keys.any(|key| [NOT_READY, UNREACHABLE].contains(&key)) {
+    if keys.any(|key| [NOT_READY, UNREACHABLE, UNSTEADY].contains(&key)) {
         return Some(now.after(RECHECK_DELAY));
     }
     let value = node.to_value();
@@ -104,6 +106,18 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
     }
     let mut wanted: Vec<(&str, Effect)> = effects.iter().map(|effect| (key, *effect)).collect();
     wanted.extend(cordon_and_disk_taints(node));
+    // Only a preference, because some pods can run nowhere else.
+    let unsteady = (UNSTEADY, Effect::PreferNoSchedule);
+    if steadiness::record(node, health, has(unsteady.0, unsteady.1), now) {
+        wanted.push(unsteady);
+    }
+    replace(node, &old, &wanted, now);
+    since
+}
+
+/// Makes `wanted` the taints of this controller. Those that exist keep their time.
+fn replace(node: &mut Draft, old: &[Value], wanted: &[(&str, Effect)], now: Millis) {
+    let has = |key: &str, effect| old.iter().any(|taint| is(taint, key, effect));
     let wants = |taint: &Value| wanted.iter().any(|(key, effect)| is(taint, key, *effect));
     let kept = old
         .iter()
@@ -121,12 +135,16 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
     } else if new != old {
         node.value["spec"]["taints"] = new.into();
     }
-    since
 }
 
 /// Whether a ready or unreachable node has exactly the taints that [`set`] would give it.
 pub(super) fn are_set(node: &NodeView, is_unreachable: bool, now: Millis) -> bool {
     let all = [
+        (
+            UNSTEADY,
+            Effect::PreferNoSchedule,
+            is_unreachable && node.is_unsteady(),
+        ),
         (UNREACHABLE, Effect::NoSchedule, is_unreachable),
         (UNREACHABLE, Effect::NoExecute, is_unreachable),
         (CORDONED, Effect::NoSchedule, node.unschedulable),

@@ -3,6 +3,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 
+mod progress;
+
 use super::*;
 use crate::controllers::world::World;
 
@@ -46,12 +48,17 @@ fn hear(world: &mut World, silences: &[(&str, u64)]) -> Option<Millis> {
     let heartbeats = Heartbeats {
         without_heartbeat: silent.collect(),
         listening: Duration::from_secs(100),
+        ..Heartbeats::default()
     };
+    converge(world, &heartbeats)
+}
+
+fn converge(world: &mut World, heartbeats: &Heartbeats) -> Option<Millis> {
     let mut stamper = world.stamper();
     let mut again = None;
     // The controller may need several passes, for example to finish an eviction.
     for _ in 0..PASSES_MAX {
-        let result = node_health(&world.state, &heartbeats, &mut stamper);
+        let result = node_health(&world.state, heartbeats, &mut stamper);
         if result.writes.is_empty() {
             return again.or(result.requeue_at);
         }
@@ -480,7 +487,7 @@ fn evictions_are_rate_limited() {
     }
     let heartbeats = Heartbeats {
         without_heartbeat: [("n1".to_owned(), UNREACHABLE_AFTER)].into(),
-        listening: Duration::ZERO,
+        ..Heartbeats::default()
     };
     let mut stamper = world.stamper();
     let result = node_health(&world.state, &heartbeats, &mut stamper);

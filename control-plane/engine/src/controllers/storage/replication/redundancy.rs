@@ -167,8 +167,8 @@ impl Volume<'_> {
         }
     }
 
-    /// The best node for a new copy: one where the pod may run, beside the pod's other volumes, in another zone, and
-    /// with the most free space.
+    /// The best node for a new copy: one where the pod may run, that is steady, beside the pod's other volumes, in another
+    /// zone, and with the most free space.
     fn choose(&mut self, nodes: &Nodes<'_>) -> Option<String> {
         let pod = self.pod();
         let claims = pod.map(claims_of).unwrap_or_default();
@@ -185,6 +185,7 @@ impl Volume<'_> {
                 None => ranked.push((
                     self.seen.nodes.contains_key(name),
                     affinity.admits(name, &node.meta().labels),
+                    !node.node().is_some_and(skiff_api::NodeView::is_unsteady),
                     nodes.copies_of(name, &claims),
                     zone(name) != zone(&self.placement().primary),
                     nodes.free_bytes(name),

@@ -60,7 +60,7 @@ fn heartbeats(silence: u64) -> Heartbeats {
     let silence = |n| Duration::from_secs(if n == 1 { silence } else { 0 });
     Heartbeats {
         without_heartbeat: (1..=9).map(|n| (format!("n{n}"), silence(n))).collect(),
-        listening: Duration::ZERO,
+        ..Heartbeats::default()
     }
 }
 
