@@ -59,6 +59,12 @@ pub(crate) fn resident_mb(pid: Pid) -> f64 {
     megabytes(&field(&path, "VmRSS").expect("the process is running"))
 }
 
+/// The part of that which no file backs.
+pub(crate) fn anonymous_mb(pid: Pid) -> f64 {
+    let path = format!("/proc/{}/status", pid.as_raw_nonzero());
+    megabytes(&field(&path, "RssAnon").expect("the process is running"))
+}
+
 /// The highest resident memory that a process has had, in MB.
 pub(crate) fn peak_mb(pid: Pid) -> f64 {
     let path = format!("/proc/{}/status", pid.as_raw_nonzero());

@@ -5,6 +5,7 @@
 mod api;
 mod api3;
 mod boot;
+mod churn;
 mod client_pod;
 mod deploy;
 mod diagnostics;
@@ -54,9 +55,10 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 31] = [
+const BENCHES: [Bench; 32] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
+    bench("churn", |_| churn::rows()),
     bench("roles", |_| roles::rows()),
     bench("api", |_| api::rows()),
     Bench {
