@@ -106,3 +106,56 @@ fn a_newer_copy_that_boots_late_is_kept_and_can_be_promoted() {
     site.apply("64Mi", 0);
     site.0.check_closed("data");
 }
+
+mod previous_version {
+    use skiff_tests::clients::installed;
+    use skiff_tests::skiff::with_binary;
+
+    use super::*;
+
+    const DATA_MB: u64 = 32;
+
+    fn received_bytes(site: &Site, host: usize) -> u64 {
+        let links = site.0.world.hosts().run_on(host, "cat /proc/net/dev");
+        let (_, counters) = links.split_once("eth0:").expect("a link");
+        let first = counters.split_whitespace().next();
+        first
+            .and_then(|bytes| bytes.parse().ok())
+            .expect("a number")
+    }
+
+    #[test]
+    fn a_volume_of_format_12_opens_whole_and_is_protected_without_a_copy() {
+        let digest = "exec db-0 -- busybox sha256sum /data/c";
+        let (mut site, stored) = with_binary(&installed("release-12/skiff"), || {
+            let site = start(None);
+            site.skiff(&format!(
+                "exec db-0 -- busybox dd if=/dev/urandom of=/data/c bs=1M count={DATA_MB} conv=fsync"
+            ));
+            let stored = site.skiff(digest);
+            site.apply("64Mi", 0);
+            site.0.check_closed("data");
+            (site, stored)
+        });
+        let old = site.0.wait_until_in_sync("data");
+        let holders = [old.primary, old.secondaries[0]];
+        let received = |site: &Site| holders.map(|host| received_bytes(site, host));
+        let before = received(&site);
+        site.0.power_off(&[0, 1, 2]);
+        (0..HOSTS).for_each(|host| site.0.power_on(host));
+        site.shows("get nodes", "n2");
+        site.apply("64Mi", 1);
+        assert_eq!(site.skiff(digest), stored);
+        site.0.wait_until_in_sync("data");
+        for (before, after) in before.into_iter().zip(received(&site)) {
+            assert!(after - before < (DATA_MB << 20) / 2, "{before} {after}");
+        }
+
+        let before = site.outlive_a_snapshot("d", "abcd");
+        site.boot_from_snapshot(before.primary);
+        for host in (0..HOSTS).filter(|host| *host != before.primary) {
+            site.0.power_on(host);
+        }
+        site.has_files("abcd");
+    }
+}
