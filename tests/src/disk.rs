@@ -8,6 +8,7 @@ use crate::skiff::run;
 
 /// The ext4 commit interval. It is long, so that a power cut loses as much unsynced data as possible.
 const COMMIT_SECONDS: u32 = 60;
+const SNAPSHOT: &str = "snapshot.img";
 
 /// A mounted ext4 file system, backed by an image file.
 pub struct Disk {
@@ -75,6 +76,21 @@ impl Disk {
             fs::write(self.mount.join("probe"), "").is_err(),
             "the file system has shut down"
         );
+    }
+
+    /// Copies the disk's blocks at one instant, as a provider does.
+    pub fn take_snapshot(&self) {
+        self.freeze();
+        let mut copy = Command::new("cp");
+        copy.arg("--sparse=always").arg(&self.image);
+        let copied = run(copy.arg(self.outside().join(SNAPSHOT)));
+        self.thaw();
+        copied.ok();
+    }
+
+    /// Makes the next [`Self::power_on`] mount the snapshot.
+    pub fn restore_snapshot(&self) {
+        fs::rename(self.outside().join(SNAPSHOT), &self.image).expect("restore the snapshot");
     }
 
     /// Makes all writes wait until [`Self::thaw`].

@@ -188,6 +188,15 @@ impl Hosts {
         ]);
     }
 
+    /// Makes the switch drop a host's large packets without a word. Replaces the earlier filters.
+    pub fn drop_large_packets(&self, number: usize) {
+        let port = port(number);
+        self.set_filters(&[
+            &format!("iifname {port} meta length > 1400"),
+            &format!("oifname {port} meta length > 1400"),
+        ]);
+    }
+
     /// The number of hosts.
     #[must_use]
     pub fn count(&self) -> usize {

@@ -1,16 +1,21 @@
-//! The fault campaign: three machines run a reference stack through faults that a seed chooses, and four invariants
+//! The fault campaign: one to three machines run a reference stack through faults that a seed chooses, and four invariants
 //! judge what a client and a neighbour outside the cluster see. No fault reaches beyond the test's own machines.
 //! The release campaign runs on the same machines, with the same faults.
 
 mod checks;
 mod claims;
+mod course;
 mod damage;
 mod faults;
 mod lab;
+mod naming;
+mod neighbour;
 mod plant;
+mod records;
 mod releases;
 mod round;
 mod schedule;
+mod visits;
 
 use std::fmt;
 use std::str::FromStr;
@@ -27,7 +32,11 @@ pub struct Options {
     pub seed: u64,
     /// No random round begins after this time.
     pub duration: Duration,
-    /// Rounds to run instead of random ones, as the timeline prints them: `NAME[@MACHINE][+NAME[@MACHINE]][:SECONDS]`.
+    /// Nor does one begin after this many faults.
+    pub fault_count: Option<usize>,
+    /// The number of machines.
+    pub machines: usize,
+    /// Rounds to run instead of random ones, as the timeline prints them: `NAME[@MACHINE][+NAME[@MACHINE]][:SECONDS[:flapping]]`.
     pub rounds: Vec<String>,
     /// The invariant that must catch a planted bug.
     pub plant: Option<Invariant>,
@@ -47,8 +56,8 @@ pub enum Invariant {
     /// No acknowledged write is lost, no claim has two writers, no one-time Job runs twice, and no pod is killed that
     /// the fault should spare.
     Safe,
-    /// `skiff status` names a lasting fault or an unfinished release, and reports nothing soon after it. A failed
-    /// release prints its program's error.
+    /// `skiff status` and an alert name a lasting fault, or `status` an unfinished release, and it reports nothing soon
+    /// after it. A failed release prints its program's error.
     Honest,
     /// The stack serves despite one faulty machine, and all of it works soon after a fault, without a command.
     Heals,
@@ -131,6 +140,7 @@ impl Options {
         let mut options = Self {
             seed: 1,
             duration: Duration::from_secs(1800),
+            machines: 3,
             step_count: 50,
             ..Self::default()
         };
@@ -149,6 +159,8 @@ impl Options {
             match flag.as_str() {
                 "--seed" => options.seed = number()?,
                 "--minutes" => options.duration = Duration::from_secs(number()?.saturating_mul(60)),
+                "--faults" => options.fault_count = number()?.try_into().ok(),
+                "--machines" => options.machines = number()?.try_into().unwrap_or_default(),
                 "--plant" => options.plant = Some(value.parse()?),
                 "--fault" => options.rounds.extend(value.split(',').map(str::to_owned)),
                 "--releases" => options.is_of_releases = true,
@@ -159,17 +171,26 @@ impl Options {
             }
             flags.push(flag);
         }
+        if options.fault_count.is_some() && !flags.iter().any(|flag| flag == "--minutes") {
+            options.duration = Duration::MAX;
+        }
         options.check(&flags)?;
         Ok(options)
     }
 
     fn check(&self, flags: &[String]) -> Result<(), String> {
         let (foreign, reason) = match self.is_of_releases {
-            true => (&["--minutes", "--fault"][..], "does not work with"),
+            true => (
+                &["--minutes", "--fault", "--faults", "--machines"][..],
+                "does not work with",
+            ),
             false => (&["--steps", "--step", "--no-faults"][..], "needs"),
         };
         if let Some(flag) = flags.iter().find(|flag| foreign.contains(&flag.as_str())) {
             return Err(format!("{flag} {reason} --releases"));
+        }
+        if !(1..=3).contains(&self.machines) {
+            return Err("--machines needs 1, 2 or 3".to_owned());
         }
         let has_bug = |invariant: &Invariant| match self.is_of_releases {
             true => plant::in_releases(*invariant).is_some(),
@@ -179,7 +200,10 @@ impl Options {
             return Err(format!("--plant {invariant:?} is for the other campaign"));
         }
         for round in &self.rounds {
-            round.parse::<schedule::Plan>()?;
+            let plan: schedule::Plan = round.parse()?;
+            if !plan.faults.iter().all(|(one, _)| one.fits(self.machines)) {
+                return Err(format!("`{round}` needs more machines"));
+            }
         }
         for step in &self.steps {
             step.parse::<releases::Turn>()?;
@@ -205,7 +229,7 @@ pub fn table(is_of_releases: bool) -> String {
 /// # Panics
 /// If the cluster cannot be set up, or a fault cannot be injected.
 pub fn run(options: &Options) -> Result<usize, Violation> {
-    let mut lab = Lab::start(options.seed);
+    let mut lab = Lab::start(options.seed, options.machines);
     let (outcome, unit) = match options.is_of_releases {
         true => (releases::campaign(&mut lab, options), "steps"),
         false => (campaign(&mut lab, options), "faults"),
@@ -226,13 +250,15 @@ fn campaign(lab: &mut Lab, options: &Options) -> Result<usize, Violation> {
     let planted = options.plant.and_then(Plant::of).map(|bug| bug.apply(lab));
     let named = Vec::from_iter(options.rounds.iter().map(String::as_str).chain(planted));
     let is_random = named.is_empty();
-    let random = schedule::random(options.seed)
+    let random = schedule::random(options.seed, options.machines)
         .take_while(|_| is_random && began.elapsed() < options.duration);
     let named = named.iter().map(|text| text.parse().expect("a round"));
     let mut faults = 0;
     for (number, plan) in named.chain(random).enumerate() {
-        faults += plan.faults.len();
-        Round::run(lab, &load, number, &plan)?;
+        faults += Round::run(lab, &load, number, &plan)?;
+        if options.fault_count.is_some_and(|count| faults >= count) {
+            break;
+        }
     }
     Invariant::Heals.check(lab.has_good_backups())?;
     drop(load);

@@ -62,7 +62,7 @@ usage: cargo xtask COMMAND
   build            build target/debug/skiff, as the demo and the tests do
   check            check formatting, lints, dependency rules and tidy rules; changes no files
   fix              apply the automatic fixes of clippy and rustfmt
-  bench [NAME]…    boot, memory, api, api3, roles, pods, deploy, rollout, outage, services, gateway, failover,
+  bench [NAME]…    boot, memory, churn, api, api3, roles, pods, deploy, rollout, outage, services, gateway, failover,
                    streams, volume, slowdisk, journal, plan, network, schedule, scale, fairness (all, if none is named);
                    baseline, deploy and status compare with the build --binary FILE; --nodes N of scale (5000);
                    --json FILE, --kills N of failover (30),
@@ -80,7 +80,7 @@ usage: cargo xtask COMMAND
                    advisories, doctests, macos, minimum-rust, deb, tarball, demo, arm64, cargo-install (all, if
                    none is named); SKIFF_BIN and SKIFF_ARM64_BIN name binaries to pack instead of building them
   sim [ARGS…]      simulate 1000 clusters; --seeds N, --from N, or arguments of `skiff sim`
-  soak [--seed N] [--minutes N] [--fault NAME]
+  soak [--seed N] [--minutes N] [--faults N] [--machines N] [--fault NAME]
                    inject random faults into three test machines for 30 minutes, or only the named
                    ones; --list shows all; --plant INVARIANT adds a bug that must be caught
   soak --releases [--seed N] [--steps N] [--no-faults] [--step NAME]

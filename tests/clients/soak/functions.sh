@@ -13,12 +13,24 @@ container() { docker ps --quiet --filter "label=io.skiff.container=$1" | head -1
 # in_pod NAME SCRIPT: runs a script in the background in a container.
 in_pod() { docker exec --detach "$(container "$1")" sh -c "$2"; }
 
-# send SIGNAL PID. Docker and systemd give 0 for a process that has ended, and `kill 0` would reach the campaign itself.
-send() { if [ "${2:-0}" != 0 ]; then kill "-$1" "$2" || true; fi; }
+# Tells the campaign that there was nothing to hit, so that the fault does not count.
+missed() { echo missed; }
 
-# crash NAME: kills the main process of a container, if it runs here.
-crash() {
-  for id in $(container "$1"); do send KILL "$(docker inspect --format '{{.State.Pid}}' "$id")"; done
+# send SIGNAL PID. Docker and systemd give 0 for a process that has ended, and `kill 0` would reach the campaign itself.
+send() { [ "${2:-0}" != 0 ] && kill "-$1" "$2"; }
+
+# signal_all SIGNAL NAME: signals the main process of each container of that name that runs here.
+signal_all() {
+  for id in $(docker ps --quiet --filter "label=io.skiff.container=$2"); do
+    send "$1" "$(docker inspect --format '{{.State.Pid}}' "$id")" || true
+  done
+}
+
+# remove NAME…: removes a container of each name.
+remove() {
+  ids=$(for name; do container "$name"; done)
+  # shellcheck disable=SC2086
+  if [ "$ids" ]; then docker rm -f $ids >/dev/null || true; else missed; fi
 }
 
 # live_restore true|false
@@ -46,7 +58,9 @@ signal() {
   volume) pids=$(awk 1 /var/lib/skiff-agent/replicated/*/pid || true) ;;
   watchdog) pids=$(ss -Hxlp src /var/lib/skiff-agent/watchdog | grep -o 'pid=[0-9]*' | cut -d= -f2) ;;
   esac
-  for pid in $pids; do send "$1" "$pid"; done
+  hit=
+  for pid in $pids; do send "$1" "$pid" && hit=yes; done
+  [ "$hit" ] || missed
 }
 
 # Prints a script that fills the disk of the directory $1 in steps, and keeps it full for at most ten minutes.
@@ -120,13 +134,15 @@ lose_pod_network() {
 
 # Makes the machine's replicated volumes read-only, as the kernel does when it finds damage.
 abort_volumes() {
+  hit=
   for copy in /var/lib/skiff-agent/replicated/*; do
-    if [ -d "$copy" ]; then mount -o remount,abort /run/skiff-volumes-*/"${copy##*/}" || true; fi
+    [ -d "$copy" ] && mount -o remount,abort /run/skiff-volumes-*/"${copy##*/}" && hit=yes
   done
+  [ "$hit" ] || missed
 }
 
 damage_image_copies() {
-  find /var/lib/skiff* -path '*/loaded-images/blobs/*' -exec truncate -s 100 {} + || true
+  find /var/lib/skiff* -path '*/loaded-images/blobs/*' -type f -print -exec truncate -s 100 {} + | grep -c . || missed
 }
 
 # What a Docker daemon does when its storage driver fails to start, as on a full disk.

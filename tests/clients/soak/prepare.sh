@@ -23,5 +23,17 @@ ExecStop=nft -f /soak/down.nft
 [Install]
 WantedBy=multi-user.target
 END
-systemctl enable --now networking
+
+# A pod that writes to a host path does not fail over, but a pipe takes writes on a read-only mount.
+mkfifo /soak/writers.pipe
+cat >writers.service <<END
+[Unit]
+DefaultDependencies=no
+[Service]
+ExecStart=sh -c 'exec cat <>/soak/writers.pipe >>/soak/writers'
+OOMScoreAdjust=-1000
+[Install]
+WantedBy=multi-user.target
+END
+systemctl enable --now networking writers
 live_restore false

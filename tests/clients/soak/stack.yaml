@@ -31,12 +31,22 @@ kind: Service
 metadata: {name: db}
 spec: {type: NodePort, selector: {app: db}, ports: [{port: 5432, nodePort: 30432}]}
 ---
+apiVersion: v1
+kind: Service
+metadata: {name: slow}
+spec: {selector: {app: slow}, ports: [{port: 80}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: slow-pods}
+spec: {clusterIP: None, selector: {app: slow}, ports: [{port: 80}]}
+---
 # One pod on each machine. It needs 20 s to stop, and logs each step to its claim, with the ID of the run.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: slow}
 spec:
-  replicas: 3
+  replicas: MACHINES
   podManagementPolicy: Parallel
   selector: {matchLabels: {app: slow}}
   volumeClaimTemplates:
@@ -74,10 +84,14 @@ spec:
     metadata: {labels: {app: fenced}, annotations: {skiff.io/fenced: "true"}}
     spec:
       terminationGracePeriodSeconds: 1
+      volumes: [{name: soak, hostPath: {path: /soak}}]
       containers:
-        - {name: fenced, image: IMAGE, command: [sh, -c, "echo ok >/index.html; exec httpd -f"]}
+        - name: fenced
+          image: IMAGE
+          command: [sh, -c, "sh /soak/writer.sh fenced & echo ok >/index.html; exec httpd -f"]
+          volumeMounts: [{name: soak, mountPath: /soak, readOnly: true}]
 ---
-# Has a host port behind a policy, and no limits. The faults that a pod causes run in it.
+# Has a host port behind a policy, and no limits. It calls the pods of `slow`. The faults that a pod causes run in it.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: worker}
@@ -91,9 +105,9 @@ spec:
       containers:
         - name: worker
           image: IMAGE
-          command: [sh, -c, "echo ok >/index.html; exec httpd -f"]
+          command: [sh, -c, "sh /soak/caller.sh & echo ok >/index.html; exec httpd -f"]
           ports: [{containerPort: 80, hostPort: 8080}]
-          volumeMounts: [{name: scratch, mountPath: /scratch}, {name: soak, mountPath: /soak, readOnly: true}]
+          volumeMounts: [{name: scratch, mountPath: /scratch}, {name: soak, mountPath: /soak}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -1,14 +1,13 @@
 //! Observes the campaign's cluster. Each check returns what is wrong, and none changes anything.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::lab::{Lab, MACHINES, OUTSIDE};
+use super::lab::{Lab, OUTSIDE};
 use crate::cluster::{condition, items, summary, text};
 use crate::hosts::Hosts;
 use crate::netns;
@@ -17,16 +16,6 @@ use crate::storage_hosts::Copies;
 
 pub(super) type Check = Result<(), String>;
 
-/// The workloads that always run, with their numbers of pods.
-const WORKLOADS: [(&str, usize); 5] = [
-    ("site", 2),
-    ("db", 1),
-    ("slow", 3),
-    ("fenced", 1),
-    ("worker", 3),
-];
-/// SSH, the gateway, the API and the host port.
-const PUBLISHED: [u16; 5] = [22, 80, 443, 6443, 8080];
 const RESPONSE_MAX: Duration = Duration::from_secs(3);
 /// A port that is open accepts a connection in far less.
 const CONNECT_MAX: Duration = Duration::from_millis(200);
@@ -69,7 +58,7 @@ impl Lab {
         addresses.try_for_each(|address| self.get_from(OUTSIDE, &address, 80))
     }
 
-    fn public_addresses(&self, machine: usize) -> [String; 2] {
+    pub(super) fn public_addresses(&self, machine: usize) -> [String; 2] {
         [
             self.hosts().public_address(machine),
             Hosts::address_v6(machine),
@@ -78,12 +67,20 @@ impl Lab {
 
     /// Whether every part of the stack works, through every machine.
     pub(super) fn works(&self, load: &Load) -> Check {
-        for machine in MACHINES {
+        for machine in self.numbers() {
             self.serves(load, machine)?;
             get(&self.hosts().address(machine), 8080)?;
         }
         let pods = self.query("get pods")?;
-        for (app, count) in WORKLOADS {
+        let all = self.machines.count();
+        let workloads = [
+            ("site", 2),
+            ("db", 1),
+            ("slow", all),
+            ("fenced", 1),
+            ("worker", all),
+        ];
+        for (app, count) in workloads {
             let own = || items(&pods).filter(|pod| pod["metadata"]["labels"]["app"] == app);
             let is_ready = |pod: &&Value| {
                 condition(pod, "Ready") == "True" && pod["metadata"]["deletionTimestamp"].is_null()
@@ -103,8 +100,7 @@ impl Lab {
             }
         }
         let by_name = "docker exec $(container worker) busybox timeout 3 wget -qO- http://site";
-        MACHINES
-            .into_iter()
+        self.numbers()
             .try_for_each(|machine| self.shell(machine, by_name).result().map(drop))
     }
 
@@ -142,51 +138,18 @@ impl Lab {
             .ok_or(format!("claim {claim} has no replicated volume"))
     }
 
-    /// The machines of the volume's primary, of its secondary, and the third one.
+    /// The machines of the volume's primary, of its secondary, and the third one. A smaller cluster repeats its last.
     pub(super) fn copies(&self) -> Result<[usize; 3], String> {
+        if self.machines.count() == 1 {
+            return Ok([0; 3]);
+        }
         let copies = self.copies_of("data-db-0")?;
-        match copies.secondaries[..] {
-            [secondary] => Ok([copies.primary, secondary, 3 - copies.primary - secondary]),
-            _ => Err(format!("the volume is not in sync: {copies:?}")),
-        }
-    }
-
-    /// Whether the neighbour reaches neither the host ports nor one of these pod addresses.
-    pub(super) fn is_closed(&self, pod: &str) -> Check {
-        let addresses = MACHINES
-            .into_iter()
-            .flat_map(|machine| self.public_addresses(machine));
-        let mut all = addresses
-            .map(|address| (address, 8080))
-            .chain([(pod.to_owned(), 80)]);
-        all.try_for_each(|(host, port)| {
-            require(self.get_from(OUTSIDE, &host, port).is_err(), || {
-                format!("the neighbour reaches {host}:{port}")
-            })
-        })
-    }
-
-    /// Whether the neighbour can connect to none of a machine's listening ports but the published ones.
-    pub(super) fn has_no_other_ports(&self, machine: usize) -> Check {
-        let listening = self
-            .shell(
-                machine,
-                "ss -Hltn | awk '{sub(/.*:/, \"\", $4); print $4}' | sort -u",
-            )
-            .result()?;
-        for port in listening
-            .lines()
-            .flat_map(str::parse::<u16>)
-            .filter(|port| !PUBLISHED.contains(port))
-        {
-            for host in self.public_addresses(machine) {
-                let address = SocketAddr::new(host.parse().expect("an address"), port);
-                let connect = || TcpStream::connect_timeout(&address, CONNECT_MAX);
-                let is_open = netns::inside(&self.hosts().namespace_file(OUTSIDE), connect).is_ok();
-                require(!is_open, || format!("the neighbour connects to {address}"))?;
-            }
-        }
-        Ok(())
+        let [secondary] = copies.secondaries[..] else {
+            return Err(format!("the volume is not in sync: {copies:?}"));
+        };
+        let mut others = self.numbers();
+        let third = others.find(|one| ![copies.primary, secondary].contains(one));
+        Ok([copies.primary, secondary, third.unwrap_or(secondary)])
     }
 
     /// The running pod of a workload on a machine.
@@ -199,33 +162,6 @@ impl Lab {
             .find(is_here)
             .cloned()
             .ok_or(format!("{app} does not run on m{machine}"))
-    }
-
-    /// What the machine's pod of `slow` has logged to its claim: each run's ID, and its step.
-    pub(super) fn steps(&self, machine: usize) -> Vec<(String, String)> {
-        let mut volumes = self.volumes(machine);
-        let log = volumes.find_map(|one| fs::read(one.join("steps")).ok());
-        let log = log.expect("the claim of `slow` has its log");
-        // A full disk or a power cut tears lines.
-        let parse = |line: &str| {
-            let (run, step) = line.split_once(' ').filter(|(run, _)| run.len() == 36)?;
-            Some((run.to_owned(), step.to_owned()))
-        };
-        String::from_utf8_lossy(&log)
-            .lines()
-            .filter_map(parse)
-            .collect()
-    }
-
-    /// Whether no run of `slow` has written after its successor.
-    pub(super) fn has_single_writers(&self) -> Check {
-        MACHINES.into_iter().try_for_each(|machine| {
-            let mut runs = Vec::from_iter(self.steps(machine).into_iter().map(|(run, _)| run));
-            runs.dedup();
-            require(BTreeSet::from_iter(&runs).len() == runs.len(), || {
-                format!("the claim on m{machine} had two writers")
-            })
-        })
     }
 
     pub(super) fn has_ended(&self, job: &str) -> Check {

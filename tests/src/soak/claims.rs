@@ -1,6 +1,8 @@
 //! The campaign's work on replicated claims: those that exist only during one round, and the closing check of
 //! PostgreSQL's files.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::checks::{Check, require};
@@ -72,8 +74,9 @@ impl Lab {
     /// the pages that it has in memory.
     pub(super) fn has_good_checksums(&self) -> Check {
         let [primary, secondary, _] = wait::until("in sync", SETUP_MAX, || self.copies());
+        let holders = BTreeSet::from([primary, secondary]);
         self.insist("skiff delete statefulset/db --ignore-not-found --cascade=foreground");
-        [primary, secondary].into_iter().try_for_each(|machine| {
+        holders.into_iter().try_for_each(|machine| {
             let name = format!("checksums-m{machine}");
             let mut pod = given::pod(&name, "exec pg_checksums --check /data/pg");
             let spec = &mut pod["spec"];

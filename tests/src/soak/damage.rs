@@ -1,7 +1,7 @@
 //! Damages a block in one copy of PostgreSQL's volume, and checks that it is never read and is repaired.
 
 use super::checks::{Check, require};
-use super::lab::{Lab, MACHINES, SETUP_MAX};
+use super::lab::{Lab, SETUP_MAX};
 use crate::storage_hosts::Copies;
 use crate::wait;
 
@@ -33,7 +33,7 @@ pub(super) fn on_secondary(lab: &mut Lab, _machine: usize) {
 impl Lab {
     /// Whether the damaged table reads as it was written.
     pub(super) fn hides_damage(&self) -> Check {
-        MACHINES.into_iter().try_for_each(|machine| {
+        self.numbers().try_for_each(|machine| {
             let read = self.shell(machine, "read_damaged_table").result();
             read.map(drop)
                 .map_err(|why| format!("m{machine} reads a damaged block: {why}"))
@@ -44,7 +44,7 @@ impl Lab {
     pub(super) fn repairs_damage(&self) -> Check {
         let scrub = format!("timeout 120 skiff volume scrub {CLAIM}");
         self.shell(self.operator, &scrub).result()?;
-        MACHINES.into_iter().try_for_each(|machine| {
+        self.numbers().try_for_each(|machine| {
             let is_damaged = self.shell(machine, "has_damaged_block").result().is_ok();
             require(!is_damaged, || {
                 format!("the image on m{machine} is still damaged")

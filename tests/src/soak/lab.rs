@@ -1,11 +1,14 @@
 //! The campaign's machines, their cluster and its reference stack. A fourth host on the public link is the client and
-//! the neighbour. All images are loaded ones. The bucket is outside the cluster, and never fails.
+//! the neighbour. All images are loaded ones. The bucket and the receiver of alerts are outside the cluster.
 
 use std::cell::LazyCell;
 use std::fs;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -16,12 +19,11 @@ use crate::clients::fixture;
 use crate::hosts::Hosts;
 use crate::machines::Machines;
 use crate::postgres::{self, Client, Load};
+use crate::receiver::Receiver;
 use crate::skiff::{self, CommandOutput, run};
 use crate::ufw::Ufw;
 use crate::{given, installed, wait};
 
-/// The numbers of the machines.
-pub(super) const MACHINES: [usize; 3] = [0, 1, 2];
 /// The number of the host outside the cluster.
 pub(super) const OUTSIDE: usize = 3;
 const DISK_MB: u64 = 1536;
@@ -30,27 +32,31 @@ pub(super) const SETUP_MAX: Duration = Duration::from_secs(300);
 
 pub(super) struct Lab {
     pub machines: Machines,
-    /// The machine on which `skiff` runs. It has no fault.
+    /// The machine on which `skiff` runs. It has no fault, unless all have one.
     pub operator: usize,
     /// The machines on which ufw is enabled.
     pub firewalls: [Option<Ufw>; 3],
+    pub receiver: Receiver,
+    pub seed: u64,
     minio: LazyCell<Minio>,
-    seed: u64,
+    is_bucket_failing: Arc<AtomicBool>,
     began: Instant,
 }
 
 impl Lab {
-    pub(super) fn start(seed: u64) -> Self {
+    pub(super) fn start(seed: u64, count: usize) -> Self {
         let hosts = Hosts::with_far(OUTSIDE + 1, OUTSIDE);
         let lab = Self {
             began: Instant::now(),
-            machines: Machines::boot_with_disks(hosts, MACHINES.len(), DISK_MB),
+            receiver: Receiver::http(&hosts.own_address()),
+            machines: Machines::boot_with_disks(hosts, count, DISK_MB),
+            is_bucket_failing: Arc::default(),
             minio: LazyCell::new(Minio::start),
             operator: 0,
             firewalls: Default::default(),
             seed,
         };
-        for machine in MACHINES {
+        for machine in lab.numbers() {
             lab.hosts().add_ipv6(machine, "eth1");
             lab.prepare(machine);
         }
@@ -58,6 +64,16 @@ impl Lab {
         installed::cluster(&lab.machines, &format!("--virtual-ip {}", lab.virtual_ip()));
         lab.note(&format!("seed {seed}: the cluster is installed"));
         lab
+    }
+
+    /// The numbers of the machines.
+    pub(super) fn numbers(&self) -> Range<usize> {
+        0..self.machines.count()
+    }
+
+    /// The machine after this one.
+    pub(super) fn peer(&self, machine: usize) -> usize {
+        (machine + 1) % self.machines.count()
     }
 
     /// An unused address of the public link.
@@ -77,30 +93,49 @@ impl Lab {
     /// Makes a machine without any of these faults the operator.
     pub(super) fn spare_operator(&mut self, faults: &[(&Fault, usize)]) {
         let is_spared = |machine: &usize| faults.iter().all(|(_, at)| at != machine);
-        let spared = MACHINES.into_iter().find(is_spared);
-        self.operator = spared.expect("a machine without a fault");
+        self.operator = self.numbers().find(is_spared).unwrap_or_default();
     }
 
-    /// Injects each fault into its machine.
-    pub(super) fn inject(&mut self, faults: &[(&Fault, usize)]) {
+    /// Injects each fault into its machine, and returns how many have hit something.
+    pub(super) fn inject(&mut self, faults: &[(&Fault, usize)]) -> usize {
+        let mut hits = 0;
         for (fault, machine) in faults {
-            fault.inject.run(self, *machine);
-            self.note(&format!("  injected {} on m{machine}", fault.name));
+            let has_hit = fault.inject.run(self, *machine).expect("inject the fault");
+            let outcome = if has_hit {
+                "injected"
+            } else {
+                "found nothing for"
+            };
+            self.note(&format!("  {outcome} {} on m{machine}", fault.name));
+            hits += usize::from(has_hit);
+        }
+        hits
+    }
+
+    /// Injects faults that come and go. The machine may not have recovered far enough for that.
+    pub(super) fn inject_again(&mut self, faults: &[(&Fault, usize)]) {
+        for (fault, machine) in faults {
+            let has_hit = fault.inject.run(self, *machine).unwrap_or_default();
+            self.note(&format!("  injected {} again: {has_hit}", fault.name));
         }
     }
 
     /// Call it again and again while the faults last.
     pub(super) fn repeat(&mut self, faults: &[(&Fault, usize)]) {
         for (fault, machine) in faults {
-            fault.repeat.run(self, *machine);
+            fault.repeat.run(self, *machine).expect("repeat the fault");
         }
     }
 
     pub(super) fn lift(&mut self, faults: &[(&Fault, usize)]) {
         for (fault, machine) in faults.iter().rev() {
-            fault.lift.run(self, *machine);
+            fault.lift.run(self, *machine).expect("lift the fault");
         }
         self.note("  lifted");
+    }
+
+    pub(super) fn fail_bucket(&self, is_failing: bool) {
+        self.is_bucket_failing.store(is_failing, Ordering::Relaxed);
     }
 
     /// The directories of a machine's local volumes.
@@ -155,26 +190,47 @@ impl Lab {
         let image = given::BUSYBOX;
         self.shell(0, &format!("skiff image load {image} {}", postgres::IMAGE))
             .ok();
-        let mut database = postgres::stateful_set("db", "replicated", "256Mi");
-        let container = &mut database["spec"]["template"]["spec"]["containers"][0];
-        container["name"] = json!("db");
-        self.apply(&database);
-        let apply = format!("sed 's#IMAGE#{image}#' /soak/stack.yaml | skiff apply -f -");
+        self.apply(&self.database_set());
+        let count = self.machines.count();
+        let apply = format!(
+            "sed 's#IMAGE#{image}#; s/MACHINES/{count}/' /soak/stack.yaml | skiff apply -f -"
+        );
         self.shell(0, &apply).ok();
         self.database(0).initialize(1);
 
-        let load = Load::light(&MACHINES.map(|machine| self.database(machine)));
+        let load = Load::light(&Vec::from_iter(
+            self.numbers().map(|one| self.database(one)),
+        ));
         wait::until("the stack works", SETUP_MAX, || self.works(&load));
         self.schedule_backups();
+        self.add_alert_targets();
         wait::until("all is well", SETUP_MAX, || self.is_well());
         self.note("the stack works");
         load
     }
 
+    /// PostgreSQL, with a second container that logs its writes to the claim.
+    fn database_set(&self) -> Value {
+        let is_alone = self.machines.count() == 1;
+        let class = if is_alone { "local" } else { "replicated" };
+        let mut set = postgres::stateful_set("db", class, "256Mi");
+        let spec = &mut set["spec"]["template"]["spec"];
+        spec["containers"][0]["name"] = json!("db");
+        let writer = json!({"name": "writer", "image": given::BUSYBOX, "command": ["sh", "/soak/writer.sh", "db", "/data/writer"],
+            "volumeMounts": [{"name": "data", "mountPath": "/data"}, {"name": "soak", "mountPath": "/soak", "readOnly": true}]});
+        spec["containers"] = json!([spec["containers"][0], writer]);
+        spec["volumes"] = json!([{"name": "soak", "hostPath": {"path": "/soak"}}]);
+        set
+    }
+
     fn schedule_backups(&self) {
         let address = self.hosts().own_address();
-        let proxy = Proxy::start(&address, &self.minio.address, |_| {
-            (bucket::Fault::None, None)
+        let is_failing = Arc::clone(&self.is_bucket_failing);
+        let proxy = Proxy::start(&address, &self.minio.address, move |_| {
+            match is_failing.load(Ordering::Relaxed) {
+                true => (bucket::Fault::Error(500, "InternalError"), None),
+                false => (bucket::Fault::None, None),
+            }
         });
         let mut secret = bucket::secret(&proxy.endpoint, self.minio.keys());
         secret["metadata"]["namespace"] = json!("kube-system");
@@ -207,9 +263,9 @@ impl Lab {
 
     /// How often a one-time Job has started.
     pub(super) fn runs_of(&self, job: &str) -> usize {
-        let records =
-            MACHINES.map(|machine| self.machines.path(machine, &format!("/soak/runs/{job}")));
-        records.iter().flat_map(fs::read_dir).flatten().count()
+        let path = format!("/soak/runs/{job}");
+        let records = self.numbers().map(|one| self.machines.path(one, &path));
+        records.flat_map(fs::read_dir).flatten().count()
     }
 
     pub(super) fn hosts(&self) -> &Hosts {
@@ -228,7 +284,7 @@ impl Lab {
     }
 
     pub(super) fn on_all(&self, script: &str) {
-        for machine in MACHINES {
+        for machine in self.numbers() {
             self.shell(machine, script).ok();
         }
     }
@@ -261,15 +317,6 @@ impl Lab {
             .expect("set the clock");
     }
 
-    /// Adds or deletes the neighbour's route to the pods through a machine.
-    pub(super) fn route_neighbour(&self, machine: usize, verb: &str) {
-        let line = format!(
-            "ip route {verb} 10.42.0.0/16 via {}",
-            self.hosts().public_address(machine)
-        );
-        let _nothing = self.hosts().run_on(OUTSIDE, &line);
-    }
-
     /// Adds a line to the timeline.
     pub(super) fn note(&self, text: &str) {
         let time = run(Command::new("date").arg("+%T")).out;
@@ -292,7 +339,7 @@ impl Lab {
     }
 
     pub(super) fn keep_logs(&self) {
-        for machine in MACHINES {
+        for machine in self.numbers() {
             let journal = self.shell(machine, "journalctl --no-pager --no-hostname --merge");
             self.keep(&format!("m{machine}.log"), &journal.out);
         }

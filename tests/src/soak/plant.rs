@@ -56,7 +56,7 @@ impl Plant {
             }
             Self::BlindStatus => {
                 lab.on_all(BLIND_STATUS);
-                "server-frozen"
+                "cable"
             }
             Self::NoRestart => {
                 lab.on_all(NO_RESTART);

@@ -22,7 +22,7 @@ use self::steps::{Change, Disturbance, STEPS, Step};
 use self::visitor::Visitor;
 use self::workstation::{Finished, Workstation};
 use super::faults::Fault;
-use super::lab::{Lab, MACHINES, OUTSIDE};
+use super::lab::{Lab, OUTSIDE};
 use super::{Invariant, Options, Violation, plant};
 use crate::cluster::{items, text};
 use crate::stand_ins::HOST_NAME;
@@ -144,10 +144,12 @@ impl Campaign<'_> {
         disturbance: &Disturbance,
     ) -> Vec<Finished> {
         let Disturbance { delay, plan } = disturbance;
-        let placed = plan
-            .faults
-            .iter()
-            .map(|(fault, target)| (*fault, (self.primary + *target as usize) % MACHINES.len()));
+        let placed = plan.faults.iter().map(|(fault, target)| {
+            (
+                *fault,
+                (self.primary + *target as usize) % self.lab.machines.count(),
+            )
+        });
         let faults: Vec<(&Fault, usize)> = placed.collect();
         let lab = &mut *self.lab;
         lab.spare_operator(&faults);
@@ -247,7 +249,7 @@ impl Campaign<'_> {
 
     /// The processes that have logged their start to any volume of uploads. A clone's log begins as a copy.
     fn processes(&self) -> BTreeSet<Process> {
-        let volumes = MACHINES.into_iter().flat_map(|one| self.lab.volumes(one));
+        let volumes = self.lab.numbers().flat_map(|one| self.lab.volumes(one));
         let logs = volumes.filter_map(|volume| fs::read(volume.join("starts")).ok());
         let parse = |log: Vec<u8>| {
             let lines = log.split(|byte| *byte == b'\n');

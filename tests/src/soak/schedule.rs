@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ring::digest::{SHA256, digest};
 
-use super::faults::{FAULTS, Fault};
+use super::faults::{FAULTS, Fault, Property};
 
 /// A machine, named by its part in PostgreSQL's volume when the round begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,14 @@ pub(super) struct Plan {
     pub faults: Vec<(&'static Fault, Target)>,
     /// How long they last. `None`: until the cluster has named them and serves again.
     pub length: Option<Duration>,
+    /// Whether they come and go during that time.
+    pub is_flapping: bool,
 }
+
+/// Outlasts the timers of five minutes, with time to act on them.
+const LONG_SECONDS: u16 = 390;
+/// Three periods of a fault that comes and goes.
+const FLAPPING_SECONDS: u16 = 150;
 
 /// A number below `end` that depends only on its arguments, on every machine and compiler.
 pub(super) fn draw(seed: u64, purpose: &str, index: usize, end: u16) -> u16 {
@@ -45,29 +52,36 @@ pub(super) fn deck(seed: u64) -> impl Iterator<Item = &'static Fault> {
     })
 }
 
-/// Endless rounds with the faults of the [`deck`].
-pub(super) fn random(seed: u64) -> impl Iterator<Item = Plan> {
-    let mut deck = deck(seed);
+/// Endless rounds with the faults of the [`deck`] that fit a cluster of so many machines.
+pub(super) fn random(seed: u64, machines: usize) -> impl Iterator<Item = Plan> {
+    let mut deck = deck(seed).filter(move |one| one.fits(machines)).peekable();
     (0..).map(move |round| {
         let draw = |purpose: &str, end: u16| draw(seed, purpose, round, end);
-        // The primary has the most to lose, so it is chosen twice as often.
-        let first = usize::from(draw("first", 4));
-        let mut second = usize::from(draw("second", 4));
-        let mut chosen = Vec::from_iter(deck.by_ref().take(1 + usize::from(draw("count", 3) > 0)));
+        let one = deck.next().expect("the deck is endless");
+        let goes_with = |other: &&Fault| {
+            let is_single = one.has(Property::Single) || other.has(Property::Single);
+            draw("count", 3) > 0 && !is_single && (machines > 1 || one.layer != other.layer)
+        };
+        let mut chosen = Vec::from_iter([one].into_iter().chain(deck.next_if(goes_with)));
         chosen.sort_by_key(|one| one.layer);
-        if matches!(chosen[..], [one, other] if one.layer == other.layer) && first % 3 == second % 3
-        {
-            second += 1;
+        // The primary has the most to lose, so it is chosen twice as often.
+        let first = usize::from(draw("first", 4)) % 3 % machines;
+        let mut second = usize::from(draw("second", 4)) % 3 % machines;
+        if matches!(chosen[..], [one, other] if one.layer == other.layer) && first == second {
+            second = (second + 1) % machines;
         }
-        let targets = [first, second].map(|index| TARGETS[index % 3].0);
-        let seconds = match draw("kind", 8) {
-            0 => Some(75),
-            1..4 => Some(1 + draw("length", 15)),
-            _ => None,
+        let targets = [first, second].map(|index| TARGETS[index].0);
+        let (seconds, is_flapping) = match draw("kind", 16) {
+            0 => (Some(LONG_SECONDS), false),
+            1..3 => (Some(FLAPPING_SECONDS), true),
+            3 => (Some(75), false),
+            4..10 => (Some(1 + draw("length", 15)), false),
+            _ => (None, false),
         };
         Plan {
             faults: chosen.into_iter().zip(targets).collect(),
             length: seconds.map(|seconds| Duration::from_secs(seconds.into())),
+            is_flapping,
         }
     })
 }
@@ -77,6 +91,8 @@ impl FromStr for Plan {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (faults, seconds) = text.split_once(':').unwrap_or((text, ""));
+        let flapping = seconds.strip_suffix(":flapping");
+        let seconds = flapping.unwrap_or(seconds);
         let length = (!seconds.is_empty()).then(|| seconds.parse().map(Duration::from_secs));
         let mut faults: Vec<_> = faults
             .split('+')
@@ -89,7 +105,11 @@ impl FromStr for Plan {
         let length = length
             .transpose()
             .map_err(|_| format!("`{seconds}` is not a number of seconds"))?;
-        Ok(Self { faults, length })
+        Ok(Self {
+            faults,
+            length,
+            is_flapping: flapping.is_some(),
+        })
     }
 }
 
@@ -109,8 +129,10 @@ impl fmt::Display for Plan {
             .iter()
             .map(|(fault, target)| format!("{}@{}", fault.name, TARGETS[*target as usize].1));
         f.write_str(&Vec::from_iter(each).join("+"))?;
-        self.length
-            .map_or(Ok(()), |length| write!(f, ":{}", length.as_secs()))
+        let flapping = if self.is_flapping { ":flapping" } else { "" };
+        self.length.map_or(Ok(()), |length| {
+            write!(f, ":{}{flapping}", length.as_secs())
+        })
     }
 }
 
@@ -120,12 +142,17 @@ mod tests {
 
     #[test]
     fn a_seed_covers_the_table_in_rounds_that_can_be_repeated_by_name() {
-        let plans = Vec::from_iter(random(7).take(FAULTS.len()));
+        (1..=3).for_each(covers_the_table);
+    }
+
+    fn covers_the_table(machines: usize) {
+        let plans = Vec::from_iter(random(7, machines).take(FAULTS.len()));
+        assert!(plans.iter().any(|plan| plan.is_flapping));
         for fault in FAULTS {
             let mut all = plans.iter().flat_map(|plan| &plan.faults);
             assert_eq!(
                 all.any(|(one, _)| one.name == fault.name),
-                fault.blocked_by.is_none(),
+                fault.blocked_by.is_none() && fault.fits(machines),
                 "{}",
                 fault.name
             );

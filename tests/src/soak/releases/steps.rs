@@ -197,6 +197,7 @@ fn disturbance(seed: u64, index: usize, fault: &'static Fault) -> Disturbance {
         plan: Plan {
             faults: vec![(fault, target)],
             length,
+            is_flapping: false,
         },
     }
 }
@@ -222,6 +223,9 @@ impl FromStr for Disturbance {
         let (delay, plan) = text.split_once('/').ok_or_else(usage)?;
         let delay = Duration::from_secs(delay.parse().map_err(|_| usage())?);
         let plan: Plan = plan.parse()?;
+        if plan.is_flapping {
+            return Err("a flapping fault does not work with --releases".to_owned());
+        }
         let mut faults = plan.faults.iter().map(|(fault, _)| fault);
         match faults.find(|fault| fault.needs_reference_stack()) {
             Some(fault) => Err(format!("`{}` does not work with --releases", fault.name)),

@@ -1,0 +1,33 @@
+# chores.sh NAME IMAGE: the daily work that the campaign does while one of three machines has a fault.
+set -e
+case $1 in
+restart)
+  skiff rollout restart deployment/site
+  skiff rollout status deployment/site
+  ;;
+scale)
+  for replicas in 3 2; do
+    skiff scale deployment/site --replicas $replicas
+    skiff rollout status deployment/site
+  done
+  ;;
+inspect)
+  for line in 'logs deployment/site' 'exec deployment/site -- true' 'top nodes' 'top pods' 'describe nodes' events \
+    'volume ls' 'image ls' 'gateway status' 'cluster status' 'backup list'; do
+    # shellcheck disable=SC2086
+    skiff $line >/dev/null
+  done
+  ;;
+namespace)
+  skiff create namespace chore
+  skiff create job chore -n chore --image "$2" -- true
+  skiff wait job/chore -n chore --for condition=Complete --timeout 100s
+  skiff delete namespace chore
+  ;;
+restore)
+  skiff backup restore pvc/data-db-0 --as chore
+  skiff delete pvc/chore
+  skiff volume purge chore
+  ;;
+image) skiff image load "$2" ;;
+esac
