@@ -209,7 +209,7 @@ async fn heartbeats_are_sent_at_once_and_every_second() {
         let sent = beat["sentMillis"].as_u64().unwrap();
         assert_eq!(
             beat,
-            json!({"agentId": "id", "seq": seq, "sentMillis": sent})
+            json!({"agentId": "id", "pods": 0, "seq": seq, "sentMillis": sent})
         );
         assert!(line.ends_with(b"\n"));
         assert_eq!(began.elapsed().as_secs(), u64::from(seq), "beat {seq}");

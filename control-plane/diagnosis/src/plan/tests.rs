@@ -351,6 +351,14 @@ fn the_health_of_a_replicated_volume_is_a_finding() {
         let found = crate::status::survey(world.context(), None).findings;
         assert_eq!(found.first().map(|one| one.finding.cause), expected);
     }
+
+    change_record(&mut world, |record| {
+        record.health = Health::Degraded;
+        record.copies.entry("n2".into()).or_default().is_kept = true;
+    });
+    let found = crate::status::survey(world.context(), None).findings;
+    let causes = Vec::from_iter(found.iter().map(|one| one.finding.cause));
+    assert_eq!(causes, [Cause::VolumeDiverged]);
 }
 
 #[test]

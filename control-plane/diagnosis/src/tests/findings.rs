@@ -197,6 +197,7 @@ fn an_agent_has_a_minute_to_start() {
     };
     let mut gateway = stopped(1);
     gateway["metadata"]["annotations"] = json!({"network.skiff.io/gateway": "0.0.0.0:80"});
+    gateway["metadata"]["labels"] = json!({"node-restriction.kubernetes.io/gateway": "true"});
     let mut flapping = node("True", "");
     flapping["spec"]["taints"] =
         json!([{"key": skiff_api::UNSTEADY, "effect": "PreferNoSchedule"}]);

@@ -189,7 +189,7 @@ fn stopped_agent(node: &Object, ready: &Value, now: Millis) -> Finding {
     let mut finding = of_condition(Cause::AgentRestarting, node, ready, remedy.to_owned());
     finding.severity = severity;
     if has_gateway {
-        finding.evidence += " Until then, its gateway answers no visitors.";
+        finding.evidence += " Without it, the gateway answers no visitors.";
     }
     finding
 }
