@@ -20,8 +20,8 @@ inspect)
   ;;
 namespace)
   skiff create namespace chore
-  skiff create job chore -n chore --image "$2" -- true
-  skiff wait job/chore -n chore --for condition=Complete --timeout 100s
+  skiff create deployment chore -n chore --image "$2" -- sh -c 'trap exit TERM; sleep 600 & wait'
+  skiff rollout status deployment/chore -n chore
   skiff delete namespace chore
   ;;
 restore)
