@@ -54,8 +54,9 @@ pub(crate) use backups::{
 pub(crate) use clone::{CloneArgs, DrillArgs};
 pub(crate) use cluster::{BackupArgs, ClusterCommand};
 pub(crate) use compose::{
-    ComposeCommand, ComposeLogsArgs, ConvertArgs, DeployArgs, DownArgs, ProjectArgs, ReleasesArgs,
-    RollbackArgs, ServicesArgs, TargetArgs, UpArgs,
+    ComposeCommand, ComposeExecArgs, ComposeLogsArgs, ComposeRunArgs, ControlArgs, ConvertArgs,
+    DeployArgs, DownArgs, ProjectArgs, ReleasesArgs, RollbackArgs, ServiceCommand, ServicesArgs,
+    TargetArgs, UpArgs,
 };
 pub(crate) use create::{CreateKind, DataArgs, NewObject, SecretKind};
 pub(crate) use diagnose::{HistoryArgs, Moment, PlanArgs, UiArgs, UndoCommandArgs, WhyArgs};

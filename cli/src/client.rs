@@ -4,4 +4,5 @@ pub(crate) mod connect;
 pub(crate) mod discover;
 pub(crate) mod images;
 pub(crate) mod input;
+pub(crate) mod meant;
 pub(crate) mod resource;

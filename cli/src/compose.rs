@@ -10,8 +10,9 @@
 //! | `up`, `down` | make a release of the objects, and delete them |
 //! | `source`, `releases`, `rollback` | find a release's commit, list the releases, and return to one |
 //! | `deploy` | makes a project of one service from a Dockerfile |
-//! | `inspect` | `ps` and `logs` |
+//! | `inspect`, `control`, `once` | `ps`, `logs` and `exec`; `stop`, `start` and `restart`; `run` |
 
+mod control;
 mod convert;
 pub(crate) mod deploy;
 mod diagnostic;
@@ -21,6 +22,7 @@ mod inspect;
 mod item;
 mod load;
 mod marks;
+mod once;
 mod placement;
 mod project;
 pub(crate) mod releases;
@@ -37,10 +39,11 @@ use std::fs;
 use serde_json::Value;
 use skiff_api::manifest;
 
-use crate::args::{ComposeCommand, Connection, ConvertArgs};
+use crate::args::{ComposeCommand, Connection, ConvertArgs, ProjectArgs};
 use crate::client::connect;
 use crate::output::error::CliError;
 use crate::output::print;
+use control::Verb;
 use convert::{Conversion, Target};
 use project::{Project, ProjectName};
 
@@ -64,16 +67,44 @@ const FIELD_ORDER: [&str; 8] = [
 
 /// Runs a `skiff compose` subcommand.
 pub(crate) async fn run(connection: &Connection, command: &ComposeCommand) -> Result<(), CliError> {
+    let connect = |project: &ProjectArgs| connect::connect(&in_namespace(connection, project));
     match command {
-        ComposeCommand::Convert(args) => show(connection, args),
+        ComposeCommand::Convert(args) => {
+            show(&in_namespace(connection, &args.target.project), args)
+        }
         ComposeCommand::Up(args) => Box::pin(up::run(connection, args)).await,
-        ComposeCommand::Ps(args) => inspect::ps(&connect::connect(connection)?, args).await,
-        ComposeCommand::Logs(args) => inspect::logs(&connect::connect(connection)?, args).await,
+        ComposeCommand::Ps(args) => inspect::ps(&connect(&args.project)?, args).await,
+        ComposeCommand::Logs(args) => inspect::logs(&connect(&args.of.project)?, args).await,
+        ComposeCommand::Exec(args) => {
+            Box::pin(inspect::exec(&connect(&args.of.project)?, args)).await
+        }
+        ComposeCommand::Run(args) => Box::pin(once::run(&connect(&args.of.project)?, args)).await,
+        ComposeCommand::Stop(args) => {
+            control::run(&connect(&args.of.project)?, args, Verb::Stop).await
+        }
+        ComposeCommand::Start(args) => {
+            control::run(&connect(&args.of.project)?, args, Verb::Start).await
+        }
+        ComposeCommand::Restart(args) => {
+            control::run(&connect(&args.of.project)?, args, Verb::Restart).await
+        }
         ComposeCommand::Down(args) => {
             let name = ProjectName::of(&args.project)?;
-            let cluster = connect::connect(connection)?;
-            Box::pin(down::run(cluster, &name, args)).await
+            Box::pin(down::run(connect(&args.project)?, &name, args)).await
         }
+    }
+}
+
+/// The namespace that a project's files name. A command that needs those files reports what is wrong with them.
+pub(crate) fn namespace(project: &ProjectArgs) -> Option<String> {
+    Project::read(project).ok()?.namespace()
+}
+
+/// The connection, with the project's namespace unless the user has named one.
+fn in_namespace(connection: &Connection, project: &ProjectArgs) -> Connection {
+    Connection {
+        namespace: connection.namespace.clone().or_else(|| namespace(project)),
+        ..connection.clone()
     }
 }
 

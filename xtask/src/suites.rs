@@ -55,6 +55,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_backups", &[Nodes, Mounts, Shop, Curl, S3, Restic, Postgres, Clients]),
     ("hosts_deploy", &[Nodes, DockerNewest, Buildx, Pebble, Registry]),
     ("hosts_deploy::full::applications", &[StandIns, PythonServers]),
+    ("hosts_deploy::full::keys", &[StandIns, PowerCuts]),
     ("hosts_deploy::full::previous_version", &[StandIns, Releases]),
     ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
     ("hosts_docker::full", &[DockerNewest, Docker26]),

@@ -74,7 +74,7 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
     }
 }
 
-pub(super) struct Claim<'a> {
+pub(crate) struct Claim<'a> {
     client: &'a Client,
     key: Key,
     /// The bound PersistentVolume; null if the claim is not bound.
@@ -91,7 +91,7 @@ impl<'a> Claim<'a> {
         Self::at(&cluster.client, key).await
     }
 
-    pub(super) async fn at(client: &'a Client, key: Key) -> Result<Self, CliError> {
+    pub(crate) async fn at(client: &'a Client, key: Key) -> Result<Self, CliError> {
         let claim: Value = client.get(&key).await?;
         let named = match volume::volume_ref(&claim) {
             Some(key) => client.get_opt(&key).await?,

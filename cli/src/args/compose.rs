@@ -21,6 +21,16 @@ pub(crate) enum ComposeCommand {
     /// Print the logs of the services
     #[command(mut_arg("files", |files| files.short(None)))]
     Logs(ComposeLogsArgs),
+    /// Run a command in a running pod of a service
+    Exec(ComposeExecArgs),
+    /// Run a command once in a new pod of a service, and exit with its code
+    Run(ComposeRunArgs),
+    /// Stop services, and keep their objects
+    Stop(ControlArgs),
+    /// Start stopped services, and wait until they are ready
+    Start(ControlArgs),
+    /// Replace the pods of services, and wait until they are ready
+    Restart(ControlArgs),
 }
 
 /// Flags that select the Compose project.
@@ -83,6 +93,9 @@ pub(crate) struct ConvertArgs {
 pub(crate) struct UpArgs {
     #[command(flatten)]
     pub target: TargetArgs,
+    /// Services to start, with those that they depend on [default: all]
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
     /// Delete the project's services that are no longer in the Compose file
     #[arg(long)]
     pub remove_orphans: bool,
@@ -143,6 +156,65 @@ pub(crate) struct ServicesArgs {
     pub services: Vec<String>,
 }
 
+/// Arguments of `skiff compose stop`, `start` and `restart`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ControlArgs {
+    #[command(flatten)]
+    pub of: ServicesArgs,
+    /// Maximum time to wait for the services
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    pub timeout: Duration,
+}
+
+/// A command for one service.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ServiceCommand {
+    #[command(flatten)]
+    pub project: ProjectArgs,
+    /// Do not allocate a terminal [default: only if standard input and output are one]
+    #[arg(short = 'T', long)]
+    pub no_tty: bool,
+    /// Accepted as by Docker; standard input is always passed on
+    #[arg(short, long, hide = true)]
+    pub interactive: bool,
+    /// Accepted as by Docker
+    #[arg(short, long, hide = true)]
+    pub tty: bool,
+    /// Service, and the command with its arguments
+    #[arg(
+        value_name = "SERVICE [COMMAND]",
+        required = true,
+        trailing_var_arg = true
+    )]
+    pub words: Vec<String>,
+}
+
+/// Arguments of `skiff compose exec`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ComposeExecArgs {
+    #[command(flatten)]
+    pub of: ServiceCommand,
+}
+
+/// Arguments of `skiff compose run`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ComposeRunArgs {
+    /// Variable to set; without a value, that of this shell; may be repeated
+    #[arg(short, long = "env", value_name = "NAME=VALUE")]
+    pub env: Vec<String>,
+    /// Program to run in place of the service's entrypoint
+    #[arg(long, value_name = "PROGRAM")]
+    pub entrypoint: Option<String>,
+    /// Accepted as by Docker; the pod is always removed
+    #[arg(long, hide = true)]
+    pub rm: bool,
+    /// Maximum time to wait for the pod to start
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    pub timeout: Duration,
+    #[command(flatten)]
+    pub of: ServiceCommand,
+}
+
 /// Arguments of `skiff compose logs`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ComposeLogsArgs {
@@ -165,7 +237,7 @@ pub(crate) struct ComposeLogsArgs {
 /// Flags of both `skiff compose up` and `skiff deploy`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ReleaseArgs {
-    /// Accept the terms of Let's Encrypt for this cluster, with this contact address; needed once, for HTTPS
+    /// Accept the terms of Let's Encrypt for this cluster, with this contact address, or change that; needed once, for HTTPS
     #[arg(long, value_name = "ADDRESS", env = "SKIFF_ACME_EMAIL")]
     pub acme_email: Option<String>,
     /// Build and show the plan, but change nothing in the cluster; exit with 3 if something would not run

@@ -4,6 +4,7 @@ mod build;
 mod container;
 mod content;
 mod environment;
+pub(super) mod extension;
 mod health;
 mod image;
 mod mount;
@@ -14,9 +15,13 @@ mod ports;
 mod pre_start;
 mod resources;
 mod route;
+mod schedule;
+mod secrecy;
+mod selection;
 mod service;
 mod storage;
 mod volumes;
+mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,11 +29,11 @@ use std::path::Path;
 use serde_json::Value;
 use skiff_operations::release::Until;
 
-pub(super) use environment::VARIABLES;
 pub(super) use image::{Build, Image};
 pub(super) use pre_start::PRECEDES;
-pub(super) use route::Route;
-pub(super) use volumes::{EXTERNAL, VOLUME};
+pub(super) use route::{HTTPS_ONLY, Route, Site};
+pub(super) use secrecy::VARIABLES;
+pub(super) use volumes::{EXTERNAL, VOLUME, Wish};
 
 use super::diagnostic::{Diagnostics, KeyPath};
 use super::files::{self, PathReader};
@@ -40,6 +45,7 @@ use content::Contents;
 use mount::Mount;
 use names::Names;
 use networks::Networks;
+use secrecy::Secrecy;
 use service::ConvertedService;
 use volumes::Volumes;
 
@@ -69,8 +75,12 @@ pub(super) struct Target {
     pub has_own_acme: bool,
     /// Variables that every service gets as if from its last `env_file`.
     pub variables: Variables,
-    /// The services whose versions do not overlap on a volume, whatever the file says.
-    pub exclusive: BTreeSet<String>,
+    /// The services that are converted as by Skiff 0.2.0, because they run unchanged since then.
+    pub unchanged: BTreeSet<String>,
+    /// The services that answer plain HTTP beside HTTPS today, and go on doing so unless the file says otherwise.
+    pub serving_http: BTreeSet<String>,
+    /// The services that the command names, by their names in the cluster. If there are none, all are converted.
+    pub selected: BTreeSet<String>,
     /// Set if the namespace is a clone.
     pub clone: Option<skiff_engine::policy::backup::clones::CloneHosts>,
 }
@@ -111,7 +121,7 @@ struct Shared<'r> {
     dependencies: Vec<Dependency>,
     /// The top-level `secrets`, which builds use too.
     secrets: Value,
-    /// The Secrets with the values from files of variables.
+    /// The Secrets with the values of variables.
     variables: Vec<Value>,
 }
 
@@ -131,6 +141,8 @@ pub(super) struct Conversion {
     pub shared: Vec<Value>,
     /// The services, each after those that it depends on.
     pub steps: Vec<Step>,
+    /// What the file asks of each claim.
+    pub wishes: BTreeMap<String, Wish>,
 }
 
 /// A converted service and its dependencies.
@@ -150,6 +162,7 @@ struct Draft<'r> {
     own_name: String,
     fields: Fields<'r>,
     mounts: Vec<Mount<'r>>,
+    secrecy: Secrecy,
     after: Vec<Dependency>,
 }
 
@@ -168,6 +181,7 @@ pub(super) struct Dependency {
 pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics) -> Conversion {
     let mut file = Item::root(file, remarks).fields();
     file.ignore(&["name", "version"]);
+    extension::check_project(&mut file);
     let mut shared = Shared {
         secrets: file.peek("secrets").cloned().unwrap_or_default(),
         variables: Vec::new(),
@@ -183,7 +197,7 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         return Conversion::default();
     };
     if let Some(jobs) = file.take("jobs") {
-        jobs.error("not supported; use `pre_start` for a migration, and a CronJob for a schedule");
+        jobs.error("not supported; use `pre_start` for a migration, and `schedule` in x-skiff for a periodic job");
     }
     file.finish();
     let mut drafts = sort_by_dependencies(drafts(services.fields(), context, &mut shared), remarks);
@@ -211,16 +225,20 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         }
         steps.extend(pre_start::in_order(hooks, Step { unit, after }));
     }
+    let wishes = std::mem::take(&mut shared.volumes.wishes);
     let objects = [
         shared.volumes.into_claims(),
         shared.contents.into_objects(),
         shared.variables,
         shared.networks.policies(),
     ];
-    Conversion {
+    let mut conversion = Conversion {
         shared: objects.concat(),
         steps,
-    }
+        wishes,
+    };
+    selection::narrow(&mut conversion, &context.target.selected, remarks);
+    conversion
 }
 
 /// Selects the enabled services and consumes the fields that relate them to each other: networks, names, volumes and
@@ -239,10 +257,11 @@ fn drafts<'r>(
         // A profile with an empty name is enabled while no other is.
         let is_default =
             profiles.is_empty() || context.profiles.is_empty() && profiles.contains(&String::new());
-        if !is_default && !context.profiles.iter().any(selects) {
+        let name = text::name(&own_name);
+        let is_named = context.target.selected.contains(&name);
+        if !is_default && !is_named && !context.profiles.iter().any(selects) {
             continue;
         }
-        let name = text::name(&own_name);
         if drafts.iter().any(|draft| draft.name == name) {
             fields.error(format!(
                 "another service is also named {name} in the cluster; rename one of them"
@@ -252,6 +271,7 @@ fn drafts<'r>(
         add_implied_dependencies(&fields, &mut after);
         let mounts = mount::take(&mut fields);
         let mut draft = Draft {
+            secrecy: Secrecy::take(&name, &mut fields, context),
             name,
             own_name,
             fields,

@@ -29,6 +29,7 @@ const SHELL_CHARACTERS: [char; 10] = ['&', '|', ';', '<', '>', '$', '`', '*', '(
 pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<(), CliError> {
     let up = UpArgs {
         target: TargetArgs::default(),
+        services: Vec::new(),
         remove_orphans: false,
         build: true,
         with_registry_auth: false,
@@ -92,7 +93,7 @@ fn check_origin(basis: &Basis, name: &str) -> Result<(), CliError> {
 }
 
 /// The variables of `--env`.
-fn given_variables(words: &[String]) -> Result<Variables, CliError> {
+pub(super) fn given_variables(words: &[String]) -> Result<Variables, CliError> {
     let read = |word: &String| match word.split_once('=') {
         Some(("", _)) => Err(CliError::usage("--env needs a name before the =")),
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),

@@ -1,12 +1,20 @@
-//! File access for the conversion. The conversion reads through a [`PathReader`] function; only [`on_disk`] touches the disk.
+//! File access for the conversion. The conversion reads through a [`PathReader`] function; only [`on_disk`] and
+//! [`stream`] touch the disk.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 /// Maximum size of a file that is read. A larger one would exceed the object size limit of both Skiff and etcd.
 const FILE_MAX: u64 = 3 << 20;
+
+pub(super) const STDIN: &str = "/dev/stdin";
+
+/// What each stream has given. It can be read only once, but a project is converted several times.
+static STREAMS: Mutex<BTreeMap<PathBuf, PathEntry>> = Mutex::new(BTreeMap::new());
 
 /// What was found at a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +23,8 @@ pub(super) enum PathEntry {
     File(LocalFile),
     /// A directory, with the sorted names of its entries.
     Directory(Vec<String>),
+    /// A pipe or standard input, which has not been opened, with its full path.
+    Stream(PathBuf),
     /// A socket, a device, or a file that is too large to read.
     Other,
     /// The path does not exist.
@@ -49,6 +59,9 @@ pub(super) fn expand_home(path: &Path) -> PathBuf {
 }
 
 fn read_path(path: &Path) -> io::Result<PathEntry> {
+    if path == Path::new(STDIN) {
+        return Ok(PathEntry::Stream(path.to_owned()));
+    }
     let found = match fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(PathEntry::Missing),
         found => found?,
@@ -60,6 +73,9 @@ fn read_path(path: &Path) -> io::Result<PathEntry> {
             .collect::<io::Result<Vec<String>>>()?;
         names.sort();
         return Ok(PathEntry::Directory(names));
+    }
+    if found.file_type().is_fifo() {
+        return Ok(PathEntry::Stream(path.to_owned()));
     }
     if !found.is_file() || found.len() > FILE_MAX {
         return Ok(PathEntry::Other);
@@ -73,17 +89,24 @@ fn read_path(path: &Path) -> io::Result<PathEntry> {
     }))
 }
 
-/// Reads standard input like a file.
-pub(super) fn stdin() -> io::Result<PathEntry> {
+/// Reads a [`PathEntry::Stream`] like a file.
+pub(super) fn stream(path: &Path) -> io::Result<PathEntry> {
+    let mut known = STREAMS.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(found) = known.get(path) {
+        return Ok(found.clone());
+    }
+    let source: Box<dyn io::Read> = match path == Path::new(STDIN) {
+        true => Box::new(io::stdin()),
+        false => Box::new(File::open(path)?),
+    };
     let mut file = LocalFile::default();
-    let size = io::stdin()
-        .take(FILE_MAX + 1)
-        .read_to_end(&mut file.content)?;
-    Ok(if size as u64 > FILE_MAX {
-        PathEntry::Other
-    } else {
-        PathEntry::File(file)
-    })
+    let size = source.take(FILE_MAX + 1).read_to_end(&mut file.content)?;
+    let found = match size as u64 > FILE_MAX {
+        true => PathEntry::Other,
+        false => PathEntry::File(file),
+    };
+    known.insert(path.to_owned(), found.clone());
+    Ok(found)
 }
 
 /// Removes the `.` and `..` components from an absolute path.

@@ -1,12 +1,18 @@
-//! `skiff compose ps` and `logs`: `skiff get pods` and `skiff logs` for the services of a project.
+//! `skiff compose ps`, `logs` and `exec`: `skiff get pods`, `skiff logs` and `skiff exec` for the services of a project.
+
+use std::io::{self, IsTerminal as _};
 
 use clap::{Args, Command};
 use skiff_api::Kind;
+use skiff_operations::release::Stored;
 
 use super::project::ProjectName;
 use super::{marks, text};
-use crate::args::{ComposeLogsArgs, LogsArgs, ServicesArgs};
+use crate::args::{
+    ComposeExecArgs, ComposeLogsArgs, LogsArgs, ProjectArgs, ServiceCommand, ServicesArgs,
+};
 use crate::client::connect::Cluster;
+use crate::client::resource;
 use crate::output::error::CliError;
 use crate::verbs;
 
@@ -27,8 +33,46 @@ pub(super) async fn logs(cluster: &Cluster, args: &ComposeLogsArgs) -> Result<()
     Box::pin(verbs::logs::run(cluster, &args)).await
 }
 
+pub(super) async fn exec(cluster: &Cluster, args: &ComposeExecArgs) -> Result<(), CliError> {
+    let ((key, _), command) = service_and_command(cluster, &args.of).await?;
+    if command.is_empty() {
+        return Err(CliError::usage("specify a command after the service"));
+    }
+    if key.kind == Kind::CronJob {
+        let name = &key.name;
+        return Err(CliError::Usage(format!(
+            "{name} runs only on its schedule; use `skiff compose run {name}`"
+        )));
+    }
+    let streams = if wants_terminal(&args.of) {
+        "-qit"
+    } else {
+        "-qi"
+    };
+    let to = parse(&[streams, &resource::display(key.kind, &key.name)])?;
+    verbs::session::exec::run(cluster, &to, command).await
+}
+
+pub(super) fn wants_terminal(args: &ServiceCommand) -> bool {
+    !args.no_tty && io::stdin().is_terminal() && io::stdout().is_terminal()
+}
+
+/// The workload of the service that the first word names, and the other words.
+pub(super) async fn service_and_command<'a>(
+    cluster: &Cluster,
+    args: &'a ServiceCommand,
+) -> Result<(Stored, &'a [String]), CliError> {
+    let (service, command) = args.words.split_at_checked(1).unwrap_or_default();
+    let found = workloads(cluster, &args.project, service).await?.pop();
+    let found = found.ok_or_else(|| CliError::usage("specify a service"))?;
+    match command {
+        [separator, command @ ..] if separator == "--" => Ok((found, command)),
+        _ => Ok((found, command)),
+    }
+}
+
 /// The arguments of another command, with its defaults.
-fn parse<T: Args>(words: &[&str]) -> Result<T, CliError> {
+pub(super) fn parse<T: Args>(words: &[&str]) -> Result<T, CliError> {
     let command = T::augment_args(Command::new("skiff").no_binary_name(true));
     let parsed = command
         .try_get_matches_from(words)
@@ -36,26 +80,30 @@ fn parse<T: Args>(words: &[&str]) -> Result<T, CliError> {
     parsed.map_err(|error| CliError::Usage(error.to_string()))
 }
 
-async fn selector(cluster: &Cluster, args: &ServicesArgs) -> Result<String, CliError> {
-    let project = ProjectName::of(&args.project)?;
-    let mut running = Vec::new();
-    for kind in [Kind::Deployment, Kind::Pod] {
-        let found = marks::project(cluster, &project).of_kind(kind).await?;
-        running.extend(
-            found
-                .iter()
-                .map(|object| crate::json::name(object).to_owned()),
-        );
-    }
-    let asked = Vec::from_iter(args.services.iter().map(|name| text::name(name)));
-    let unknown = asked.iter().find(|name| !running.contains(name));
-    if running.is_empty() || unknown.is_some() {
+/// The workloads of the named services, or of all.
+pub(super) async fn workloads(
+    cluster: &Cluster,
+    project: &ProjectArgs,
+    services: &[String],
+) -> Result<Vec<Stored>, CliError> {
+    let project = ProjectName::of(project)?;
+    let mut found = marks::project(cluster, &project).workloads().await?;
+    let asked = text::names(services);
+    let exists = |name: &&String| found.iter().any(|(key, _)| *key.name == ***name);
+    let unknown = asked.iter().find(|name| !exists(name));
+    if found.is_empty() || unknown.is_some() {
         let what = unknown.map_or("services".to_owned(), |name| format!("service {name}"));
         return Err(CliError::Usage(format!(
             "project {} has no {what} in namespace {}",
             project.name, cluster.namespace
         )));
     }
-    let names = if asked.is_empty() { running } else { asked };
+    found.retain(|(key, _)| asked.is_empty() || asked.contains(&*key.name));
+    Ok(found)
+}
+
+async fn selector(cluster: &Cluster, args: &ServicesArgs) -> Result<String, CliError> {
+    let found = workloads(cluster, &args.project, &args.services).await?;
+    let names = Vec::from_iter(found.iter().map(|(key, _)| &*key.name));
     Ok(format!("--selector=app in ({})", names.join(",")))
 }

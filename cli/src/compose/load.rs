@@ -3,6 +3,7 @@
 
 mod env_file;
 mod merge;
+mod origins;
 mod variables;
 mod yaml;
 
@@ -10,10 +11,11 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+pub(super) use origins::{ORIGINS, Origins};
 pub(super) use variables::{Lookup, Variables};
 
 use super::diagnostic::{Diagnostics, KeyPath};
-use super::files::{PathEntry, PathReader};
+use super::files::{self, PathEntry, PathReader};
 use super::item::Item;
 use crate::json;
 use crate::output::error::CliError;
@@ -95,7 +97,7 @@ impl<'a> Loader<'a> {
         variables::interpolate_all(
             &mut name,
             &KeyPath::default().at("name"),
-            variables,
+            &|name| variables.get(name).cloned(),
             self.remarks,
         );
         Ok(json::text(&name, "").to_owned())
@@ -178,14 +180,6 @@ impl<'a> Loader<'a> {
                 "include and extends refer to files more than {READS_MAX} times"
             )));
         }
-        // Standard input can be read only once.
-        if let Some((_, text)) = self
-            .texts
-            .iter()
-            .find(|(name, _)| *name == file.name && file.name == "-")
-        {
-            return yaml::parse(text).map_err(|why| file.error(why));
-        }
         let text = read_text(self.read_path, file)?;
         let documents = yaml::parse(&text).map_err(|why| file.error(why));
         self.texts.retain(|(name, _)| *name != file.name);
@@ -203,8 +197,15 @@ impl<'a> Loader<'a> {
             if !value.is_object() {
                 return Err(file.error("not a Compose file"));
             }
-            variables::interpolate_all(value, &KeyPath::default(), scope.variables, self.remarks);
+            let mut written = value.clone();
+            let lookup = |name: &str| scope.variables.get(name).cloned();
+            variables::interpolate_all(value, &KeyPath::default(), &lookup, self.remarks);
             merge::section(value, "services").for_each(merge::normalize);
+            merge::section(&mut written, "services").for_each(merge::normalize);
+            let services = merge::section(value, "services");
+            for (service, written) in services.zip(merge::section(&mut written, "services")) {
+                origins::note(service, written, scope.variables);
+            }
             merge::relocate(value, scope.dir);
         }
         Ok(documents)
@@ -372,10 +373,13 @@ pub(super) fn read_variables(
 
 /// Reads a file as text, without its byte order mark. The name `-` stands for standard input.
 fn read_text(read_path: PathReader<'_>, file: &Source) -> Result<String, CliError> {
-    let found = if file.name == "-" {
-        super::files::stdin()
-    } else {
-        read_path(&file.path)
+    let path = match file.name.as_str() {
+        "-" => Path::new(files::STDIN),
+        _ => &file.path,
+    };
+    let found = match read_path(path) {
+        Ok(PathEntry::Stream(path)) => files::stream(&path),
+        found => found,
     };
     match found.map_err(CliError::file("read", Path::new(&file.name)))? {
         PathEntry::File(found) => {
@@ -383,8 +387,8 @@ fn read_text(read_path: PathReader<'_>, file: &Source) -> Result<String, CliErro
                 .ok_or_else(|| file.error("not valid UTF-8"))?;
             Ok(text.trim_start_matches('\u{feff}').to_owned())
         }
-        PathEntry::Directory(_) | PathEntry::Other => {
-            Err(file.error("not a regular file, or too large"))
+        PathEntry::Directory(_) | PathEntry::Stream(_) | PathEntry::Other => {
+            Err(file.error("not a regular file or a pipe, or too large"))
         }
         PathEntry::Missing if file.name.contains("://") => {
             Err(file.error("only local files are supported"))

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
 use skiff_client::{ListOptions, Patch, WriteOptions};
@@ -14,8 +15,9 @@ use skiff_node_contract::host::{self, DIRECTORIES, SYSCTLS, VOLUMES};
 
 use super::convert::{Conversion, Target, VOLUME};
 use super::project::{Project, ProjectName};
+use super::up::claims;
 use super::{marks, text};
-use crate::args::TargetArgs;
+use crate::args::UpArgs;
 use crate::client::connect::Cluster;
 use crate::json;
 use crate::output::error::CliError;
@@ -155,8 +157,9 @@ pub(super) async fn target(
     cluster: &Cluster,
     project: &Project,
     existing: &[(Key, Value)],
-    args: &TargetArgs,
+    args: &UpArgs,
 ) -> Result<Target, CliError> {
+    let (selected, args) = (&args.services, &args.target);
     let (namespace, id) = (cluster.namespace.as_str(), &project.id);
     let nodes = nodes(cluster).await?;
     let claims = cluster
@@ -186,6 +189,7 @@ pub(super) async fn target(
         avoids_claims: args.volume_dirs || is_unknown,
         sysctls: nodes.iter().map(|node| node.sysctls.clone()).collect(),
         variables: project.kept_variables.clone(),
+        selected: text::names(selected),
         ..Target::default()
     };
     let needs = Needs::of(&project.try_convert(&target).0, &claims, namespace)?;
@@ -260,6 +264,8 @@ struct Needs {
     directories: BTreeSet<String>,
     /// The existing claims that are on a node, with that node.
     placed_claims: Vec<(String, String)>,
+    /// Whether a replicated claim exists. It may have left the node that was chosen for it.
+    has_replicated: bool,
 }
 
 impl Needs {
@@ -289,6 +295,10 @@ impl Needs {
                 return Err(CliError::Usage(format!(
                     "the claim {name} holds another volume, {volume}; choose another namespace with --namespace"
                 )));
+            }
+            if Deserialize::deserialize(found).is_ok_and(|claim| claims::is_replicated(&claim)) {
+                needs.has_replicated = true;
+                continue;
             }
             needs
                 .placed_claims
@@ -350,7 +360,7 @@ fn choose<'a>(
     let of_claims = needs.placed_claims.first().map(|(_, node)| node.as_str());
     let first_ready = nodes
         .iter()
-        .find(|node| node.takes_pods)
+        .find(|node| node.takes_pods && (needs.has_host_paths || !needs.has_replicated))
         .map(|node| node.name.as_str());
     match previous.or(of_claims).or(first_ready) {
         None if needs.has_host_paths => Err(
@@ -450,6 +460,7 @@ mod tests {
                 has_claims: true,
                 directories: listed("data", ""),
                 placed_claims: Vec::from_iter(claim.map(|node: &str| ("db".into(), node.into()))),
+                has_replicated: false,
             };
             let found = format!("{:?}", choose(&needs, asked, known, &nodes));
             assert!(found.contains(expected), "{case}: {found}");

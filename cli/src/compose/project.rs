@@ -187,8 +187,21 @@ impl Project {
 
     /// Whether the files define a service with this name in the cluster, in any profile.
     pub(super) fn defines(&self, service: &str) -> bool {
-        crate::json::entries(&self.value, "/services")
-            .any(|(name, _)| super::text::name(name) == service)
+        self.services().any(|name| name == service)
+    }
+
+    /// The names that its services have in the cluster, in any profile.
+    pub(super) fn services(&self) -> impl Iterator<Item = String> {
+        crate::json::entries(&self.value, "/services").map(|(name, _)| super::text::name(name))
+    }
+
+    /// The namespace that the files name.
+    pub(super) fn namespace(&self) -> Option<String> {
+        let named = self
+            .value
+            .get(convert::extension::FIELD)?
+            .get("namespace")?;
+        super::text::namespace(named.as_str()?)
     }
 
     /// Converts the project and returns the diagnostics without printing them.

@@ -14,7 +14,7 @@ use crate::output::{age, print};
 
 /// Runs `skiff releases`.
 pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<(), CliError> {
-    let cluster = connect::connect(connection)?;
+    let cluster = connect::connect(&super::in_namespace(connection, &ProjectArgs::default()))?;
     let project = find(&cluster, args.project_name.as_deref()).await?;
     let mut record = project.releases().await?;
     let current = record.current().map(|one| one.number);

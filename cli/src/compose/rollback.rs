@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use skiff_operations::release::Goal;
 
 use super::releases;
-use crate::args::{Connection, RollbackArgs};
+use crate::args::{Connection, ProjectArgs, RollbackArgs};
 use crate::client::connect;
 use crate::output::error::CliError;
 use crate::output::print;
@@ -13,7 +13,7 @@ use crate::verbs::{operation, plan};
 
 /// Runs `skiff rollback`.
 pub(crate) async fn run(connection: &Connection, args: &RollbackArgs) -> Result<(), CliError> {
-    let cluster = connect::connect(connection)?;
+    let cluster = connect::connect(&super::in_namespace(connection, &ProjectArgs::default()))?;
     let project = releases::find(&cluster, args.project_name.as_deref()).await?;
     let goal = args.number.map_or(Goal::Previous, Goal::Number);
     let rollback = Box::pin(project.plan_rollback(goal)).await?;

@@ -13,6 +13,7 @@ use super::files_of;
 use super::load::{Loader, Source, Variables};
 use super::project::ProjectName;
 
+mod extension;
 mod release;
 mod storage;
 

@@ -90,6 +90,21 @@ pub(super) fn bytes(text: &str) -> Option<i64> {
     skiff_api::quantity::units(&format!("{number}{suffix}")).ok()
 }
 
+/// The names that the given services have in the cluster.
+pub(super) fn names(services: &[String]) -> std::collections::BTreeSet<String> {
+    services.iter().map(|service| name(service)).collect()
+}
+
+/// The text, if it is valid as the name of a namespace.
+pub(super) fn namespace(text: &str) -> Option<String> {
+    Some(name(text)).filter(|valid| valid == text)
+}
+
+/// A size as Compose writes it, such as `20g`, or as Kubernetes does, such as `20Gi`.
+pub(super) fn size(text: &str) -> Option<i64> {
+    bytes(text).or_else(|| bytes(&format!("{text}b")).filter(|_| text.ends_with('i')))
+}
+
 /// Maximum length of a container, Service or volume name.
 const NAME_MAX: usize = 63;
 

@@ -1,6 +1,7 @@
 //! `skiff compose up` and `skiff deploy`: builds a project's images, converts it, and hands the objects to a release.
 //! The project's objects change only after all builds and checks have passed.
 
+pub(super) mod claims;
 mod clone;
 mod docker;
 mod images;
@@ -25,7 +26,7 @@ use tokio::time::Instant;
 use super::convert::{self, Conversion};
 use super::placement::{self, HostData};
 use super::project::{Project, ProjectName};
-use super::{marks, source};
+use super::{marks, source, text};
 use crate::args::{Connection, DryRun, UpArgs};
 use crate::client::connect::{self, Cluster};
 use crate::client::resource;
@@ -51,7 +52,8 @@ struct Prepared<'a> {
     conversion: Conversion,
     target: release::Target,
     images: images::Built<'a>,
-    /// The contact address, if ACME is yet to be set up.
+    claims: Vec<claims::Change>,
+    /// The contact address for ACME, if it is to be stored.
     contact: Option<String>,
 }
 
@@ -61,10 +63,12 @@ pub(super) async fn run(connection: &Connection, args: &UpArgs) -> Result<(), Cl
         let project = Project::read(&args.target.project)?;
         project.check(&convert::Target {
             is_up: true,
+            selected: text::names(&args.services),
             ..convert::Target::default()
         })?;
         Ok(project)
     };
+    let connection = &super::in_namespace(connection, &args.target.project);
     let project = or_refused(connection, args, read()).await?;
     let request = Request {
         id: &project.id,
@@ -192,7 +196,8 @@ impl Request<'_> {
             let checked = basis.check_source(source);
             checked.map_err(skiff_operations::Error::from)?;
         }
-        let mut known = placement::target(cluster, project, existing, &args.target).await?;
+        let mut known = placement::target(cluster, project, existing, args).await?;
+        known.serving_http = routes::serving_http(project, basis);
         known.clone = clone::hosts(cluster).await?;
         let contact = routes::prepare(cluster, project, &mut known, args).await?;
         let draft = project.check(&known)?;
@@ -213,6 +218,7 @@ impl Request<'_> {
         replace::check_others(cluster, project, &target, existing).await?;
         Ok(Prepared {
             project: project.clone(),
+            claims: claims::changes(cluster, &conversion).await?,
             conversion,
             target,
             images,
@@ -226,6 +232,9 @@ impl Request<'_> {
         if !self.args.release.force {
             let checked = basis.check_data(&prepared.target);
             checked.map_err(skiff_operations::Error::from)?;
+        }
+        for line in prepared.claims.iter().flat_map(claims::Change::lines) {
+            print::note(&line);
         }
         let (mut question, recreated) = prepared.target.question(&basis.live);
         for key in recreated {
@@ -273,6 +282,14 @@ impl Request<'_> {
         let objects = wanted.chain(basis.live.iter().map(|(_, object)| object));
         let data = HostData::of(objects, &cluster.namespace);
         data.record(&guarded, &project.id).await?;
+        let live = &attempt.basis().live;
+        Box::pin(claims::apply(
+            &guarded,
+            &prepared.claims,
+            live,
+            args.timeout,
+        ))
+        .await?;
         let options = Options {
             timeout: args.timeout,
             watch: args.watch.unwrap_or_default(),

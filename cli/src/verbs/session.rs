@@ -4,6 +4,7 @@ pub(crate) mod copy;
 pub(crate) mod debug;
 pub(crate) mod exec;
 pub(crate) mod forward;
+pub(crate) mod once;
 mod pick;
 mod unpack;
 
@@ -67,22 +68,22 @@ async fn connect(client: &Client, request: &Request) -> Result<Connection, CliEr
     Ok(Side::Client.open(client.websocket(request, V5, &websocket::key()).await?))
 }
 
-/// Relays the streams of a remote process until it exits. Its stdout is written to the file descriptor `out` if given,
-/// otherwise to the local stdout.
+/// Relays the streams of a remote process until it exits. Its stdout and stderr are written to the given file
+/// descriptors, or else to the local ones.
 ///
 /// # Errors
 /// [`CliError::Exited`] for a non-zero exit code.
 async fn relay_streams(
     mut server: Connection,
     input: Option<Box<dyn Read + Send>>,
-    out: Option<OwnedFd>,
+    [out, err]: [Option<OwnedFd>; 2],
 ) -> Result<(), CliError> {
     let file = |fd: io::Result<OwnedFd>| {
         fd.map(|fd| File::from_std(fd.into()))
             .map_err(CliError::Output)
     };
     let mut out = file(out.map_or_else(|| io::stdout().as_fd().try_clone_to_owned(), Ok))?;
-    let mut err = file(io::stderr().as_fd().try_clone_to_owned())?;
+    let mut err = file(err.map_or_else(|| io::stderr().as_fd().try_clone_to_owned(), Ok))?;
     let up = async {
         let Some(mut pieces) = input.map(spawn_reader) else {
             return Ok(());

@@ -18,6 +18,7 @@ use skiff_engine::{State, Viewer};
 
 pub(crate) use self::addresses::Address;
 pub(crate) use self::mounts::{Backing, File, Mount, is_below};
+pub use self::variables::names_a_credential;
 pub(crate) use self::variables::{Defect, Variable};
 
 /// Where a value is written.

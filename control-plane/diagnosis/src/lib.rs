@@ -19,5 +19,6 @@ mod tests;
 mod text;
 pub mod why;
 
+pub use self::environment::names_a_credential;
 pub use self::observe::{Context, Observations, Observer};
 pub use self::problem::{Problem, Repair};

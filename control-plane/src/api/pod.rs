@@ -168,6 +168,18 @@ fn options(query: &Query, path: &mut String) -> Result<(), Refused> {
         }
         append(path, name, &number.to_string());
     }
+    match query.get("stream") {
+        None | Some("" | "All") => {}
+        Some(stream @ ("Stdout" | "Stderr")) if query.get("tailLines").is_none() => {
+            append(path, "stream", stream)
+        }
+        Some(stream) => {
+            let message = format!(
+                "PodLogOptions \"\" is invalid: stream: Invalid value: {stream:?}: must be All, or without tailLines Stdout or Stderr"
+            );
+            return Err(refuse(Reason::Invalid, message));
+        }
+    }
     if let Some(time) = query.get("sinceTime") {
         let time = skiff_api::Millis::parse(time).ok_or_else(|| {
             let message = format!("parsing time {time:?} as \"2006-01-02T15:04:05Z07:00\"");

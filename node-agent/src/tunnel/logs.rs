@@ -1,8 +1,10 @@
 //! `GET /pods/{namespace}/{name}/{uid}/log`: selects the container and streams its log.
 //! `GET /kept-logs/{namespace}/{uid}`: lists the pods whose last lines are kept; all of them if the uid is empty.
 
+use std::future::ready;
+
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use http::Response;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
@@ -18,7 +20,7 @@ use crate::pod::DesiredPod;
 use crate::pod::observed::ObservedPod;
 use crate::runtime::docker::read_log_file;
 use crate::runtime::{
-    ContainerId, ContainerState, LogChunk, LogOptions, RuntimeError, RuntimeStream,
+    ContainerId, ContainerState, LogChunk, LogOptions, LogStream, RuntimeError, RuntimeStream,
 };
 use crate::sync::actions::awaits_restart;
 use crate::sync::reconcile::View;
@@ -38,6 +40,8 @@ pub(super) struct LogRequest {
     since_seconds: Option<u64>,
     since_time: Option<Millis>,
     timestamps: bool,
+    /// The only stream that is wanted.
+    stream: Option<LogStream>,
 }
 
 impl LogRequest {
@@ -70,6 +74,8 @@ impl LogRequest {
             "restartCount" => self.attempt = Some(value.parse().ok()?),
             "follow" => self.follow = flag(value)?,
             "timestamps" => self.timestamps = flag(value)?,
+            "stream" if value == "Stdout" => self.stream = Some(LogStream::Stdout),
+            "stream" if value == "Stderr" => self.stream = Some(LogStream::Stderr),
             "tailLines" => self.tail = Some(value.parse().ok()?),
             "limitBytes" => self.limit_bytes = Some(value.parse().ok()?),
             "sinceSeconds" => self.since_seconds = Some(value.parse().ok()?),
@@ -240,6 +246,9 @@ impl Tunnel {
     ) -> Result<TunnelResponse, Status> {
         let request = LogRequest::parse(name, uid, query.unwrap_or(""))?;
         let chunks = self.log_chunks(namespace, &request).await?;
+        let only = request.stream;
+        let is_wanted = move |chunk: &LogChunk| ready(only.is_none_or(|only| only == chunk.stream));
+        let chunks: RuntimeStream<LogChunk> = Box::pin(chunks.try_filter(is_wanted));
         let left = request.limit_bytes.unwrap_or(u64::MAX);
         let frames = stream::unfold((chunks, left), |(mut chunks, left)| async move {
             if left == 0 {

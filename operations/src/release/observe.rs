@@ -165,6 +165,9 @@ impl Observed {
 
     fn state(&self, service: &Service, pods: &[&Pod]) -> State {
         let name = &service.name;
+        if service.is_scheduled() {
+            return State::Done(String::new());
+        }
         let Some((kind, object)) = self.workload(name) else {
             return State::Waiting(format!("Waiting for {name} to be created..."));
         };

@@ -21,6 +21,12 @@ pub(super) fn dependencies(
     let own = |service: &Service| {
         let mut after = service.after.clone();
         let name = service.name.as_str();
+        // A scheduled service gets its new version last, so that it never runs one that is taken back.
+        if service.is_scheduled() {
+            let others = services.iter().filter(|one| !one.is_scheduled());
+            after.extend(others.map(|other| on(other, Until::Ready)));
+            return after;
+        }
         if !replaced.contains(name) || before_once.contains(name) {
             return after;
         }

@@ -16,7 +16,8 @@ pub const LABEL_VERSION: &str = "compose.skiff.io/version";
 
 /// The kinds of a service's own objects, in deletion order. Workloads come first, so that their pods still have
 /// Services while they terminate.
-pub const SERVICE_KINDS: [Kind; 5] = [
+pub const SERVICE_KINDS: [Kind; 6] = [
+    Kind::CronJob,
     Kind::Deployment,
     Kind::Pod,
     Kind::Ingress,
@@ -48,11 +49,30 @@ impl Project {
     /// # Errors
     /// If a request fails.
     pub async fn objects(&self) -> Result<Vec<Stored>, ClientError> {
+        self.of_kinds(&[&SERVICE_KINDS[..], &MOUNTED_KINDS].concat())
+            .await
+    }
+
+    /// The workloads of its services.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn workloads(&self) -> Result<Vec<Stored>, ClientError> {
+        self.of_kinds(&[Kind::Deployment, Kind::Pod, Kind::CronJob])
+            .await
+    }
+
+    async fn of_kinds(&self, kinds: &[Kind]) -> Result<Vec<Stored>, ClientError> {
         let mut all = Vec::new();
-        for kind in SERVICE_KINDS.into_iter().chain(MOUNTED_KINDS) {
+        for &kind in kinds {
             let found = match persist(|| self.of_kind(kind)).await {
-                // Only a project with a host name needs this right.
-                Err(error) if kind == Kind::Ingress && error.is(Reason::Forbidden) => continue,
+                // Only a project with a host name or a schedule needs these rights.
+                Err(error)
+                    if matches!(kind, Kind::Ingress | Kind::CronJob)
+                        && error.is(Reason::Forbidden) =>
+                {
+                    continue;
+                }
                 found => found?,
             };
             all.extend(found.into_iter().map(|one| (json::key(kind, &one), one)));
@@ -61,10 +81,7 @@ impl Project {
     }
 
     /// Its objects of one kind.
-    ///
-    /// # Errors
-    /// If the request fails.
-    pub async fn of_kind(&self, kind: Kind) -> Result<Vec<Value>, ClientError> {
+    pub(super) async fn of_kind(&self, kind: Kind) -> Result<Vec<Value>, ClientError> {
         let Self { name, former, .. } = self;
         let options = ListOptions::labels(format!("{COMPOSE_PROJECT} in ({name},{former})"));
         let listed = self.client.list(kind, Some(&self.namespace), &options);

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::k8s_openapi::api::core::v1::Pod;
 use skiff_api::{Key, Kind};
+use skiff_client::{Patch, WriteOptions};
 use skiff_engine::policy::release::Step;
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::answer::{Answer, Check, Grade};
@@ -32,7 +33,7 @@ const BINDING_WAIT: Duration = Duration::from_secs(30);
 /// A service after a good release.
 #[derive(Debug)]
 pub struct Running {
-    /// Its Deployment or pod.
+    /// Its Deployment, pod or CronJob.
     pub workload: Key,
     /// Its pods.
     pub pods: Vec<Pod>,
@@ -96,9 +97,8 @@ impl<'a> Switch<'a> {
         };
         switch.judge.is_patient = options.is_patient;
         for service in &target.services {
-            let is_left = service
-                .workload()
-                .is_some_and(|one| basis.is_left(&one.key));
+            let workload = service.workload().filter(|_| !service.is_scheduled());
+            let is_left = workload.is_some_and(|one| basis.is_left(&one.key));
             if service.role == Role::Lasting && (is_left || service.starts_pods(&basis.live)) {
                 switch.note_change(service, attempt.now()).await;
             }
@@ -307,6 +307,16 @@ impl<'a> Switch<'a> {
             };
             self.write(&wanted).await?;
         }
+        if let Some(patch) = service.start_patch(&self.live).map(Patch::Merge) {
+            let key = self.project.key(Kind::Deployment, name);
+            let options = WriteOptions::default();
+            persist(|| {
+                self.project
+                    .client
+                    .patch::<Value>(&key, None, &patch, &options)
+            })
+            .await?;
+        }
         self.replace_held_pods(name, check).await
     }
 
@@ -314,9 +324,12 @@ impl<'a> Switch<'a> {
     async fn reroute(&mut self) -> Result<(), Error> {
         for service in std::mem::take(&mut self.rerouted) {
             let is_ready = self.verdicts.get(service.name.as_str()) == Some(&Verdict::Ready);
-            match service.ingress().filter(|_| is_ready) {
-                Some(ingress) => self.write(ingress).await?,
-                None => self.rerouted.push(service),
+            if !is_ready {
+                self.rerouted.push(service);
+                continue;
+            }
+            for ingress in service.ingresses() {
+                self.write(ingress).await?;
             }
         }
         Ok(())

@@ -11,11 +11,11 @@ use skiff_node_contract::answer::{Check, Grade};
 
 use super::project::SERVICE_KINDS;
 use super::snapshot::{digest, id, is_config};
-use super::view::{Any, Route, Template, service_of};
+use super::view::{self, Any, Route, Template, service_of};
 use super::{Stored, find};
 use crate::objects::delete;
 use crate::objects::merge::LAST_APPLIED;
-use crate::objects::write::Desired;
+use crate::objects::write::{Desired, Form};
 
 /// The annotation of a service's Ingress with the path of its first answer, or `false`.
 pub const CHECK: &str = "compose.skiff.io/check";
@@ -81,7 +81,7 @@ pub enum Until {
 }
 
 impl Service {
-    /// Its Deployment or its pod.
+    /// Its Deployment, its pod or its CronJob.
     #[must_use]
     pub fn workload(&self) -> Option<&Desired> {
         self.objects.first()
@@ -97,9 +97,27 @@ impl Service {
         workload.is_some_and(|one| Any::of(&one.value).starts_first())
     }
 
+    pub(super) fn is_scheduled(&self) -> bool {
+        self.workload()
+            .is_some_and(|one| one.key.kind == Kind::CronJob)
+    }
+
+    pub(super) fn ingresses(&self) -> impl Iterator<Item = &Desired> {
+        self.objects
+            .iter()
+            .filter(|one| one.key.kind == Kind::Ingress)
+    }
+
+    /// The Ingress that leads to its pods. Another one may redirect to that.
     pub(super) fn ingress(&self) -> Option<&Desired> {
-        let mut all = self.objects.iter();
-        all.find(|one| one.key.kind == Kind::Ingress)
+        self.ingresses().find(|one| *one.key.name == *self.name)
+    }
+
+    /// The patch that starts it, if it is stopped and its file does not say how many pods it has.
+    pub(super) fn start_patch(&self, live: &[Stored]) -> Option<Value> {
+        let wanted = self.workload().filter(|one| one.form == Form::Generated)?;
+        let has_count = Any::of(&wanted.value).spec.replicas.is_some();
+        view::start_patch(find(live, &wanted.key)?).filter(|_| !has_count)
     }
 
     pub(super) fn publishes_a_port(&self) -> bool {
@@ -139,7 +157,7 @@ impl Service {
 
     /// Whether writing it starts new pods.
     pub(super) fn starts_pods(&self, live: &[Stored]) -> bool {
-        let Some(wanted) = self.workload() else {
+        let Some(wanted) = self.workload().filter(|_| !self.is_scheduled()) else {
             return false;
         };
         match live.iter().find(|(key, _)| *key == wanted.key) {

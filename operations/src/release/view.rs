@@ -11,8 +11,12 @@ use skiff_api::{Key, Kind};
 use skiff_engine::policy::release::Image;
 use skiff_node_contract::answer::PORT;
 
+use crate::objects::merge::LAST_APPLIED;
+
 /// The pod annotation that replaces the pods when another image is loaded under the same name.
 pub const IMAGE_DIGEST: &str = "compose.skiff.io/image";
+/// The annotation of a stopped Deployment with its former number of pods.
+pub const STOPPED: &str = "compose.skiff.io/stopped";
 /// The label of a service's pods, with its name.
 pub(super) const APP: &str = "app";
 
@@ -107,16 +111,33 @@ pub fn service_of(object: &Value) -> Option<String> {
         .or(metadata.labels.remove(APP))
 }
 
-/// Whether an object is the Deployment or the pod of a service.
+/// Whether an object is the Deployment, the pod or the CronJob of a service.
 #[must_use]
 pub fn is_workload(key: &Key) -> bool {
-    matches!(key.kind, Kind::Deployment | Kind::Pod)
+    matches!(key.kind, Kind::Deployment | Kind::Pod | Kind::CronJob)
 }
 
-/// A Deployment's pod template, or else the object itself.
+/// The pod template of a Deployment or a CronJob, or else the object itself.
 #[must_use]
 pub fn pod(workload: &Value) -> &Value {
-    workload.pointer("/spec/template").unwrap_or(workload)
+    let job = workload.pointer("/spec/jobTemplate").unwrap_or(workload);
+    job.pointer("/spec/template").unwrap_or(workload)
+}
+
+/// The patch that starts a Deployment again; `None` if it runs, or if its file gives it no pods.
+#[must_use]
+pub fn start_patch(deployment: &Value) -> Option<Value> {
+    let view = Any::of(deployment);
+    view.spec.replicas.filter(|count| *count == 0)?;
+    let former = view.metadata.annotations.get(STOPPED);
+    let applied = view.metadata.annotations.get(LAST_APPLIED);
+    let applied = applied.and_then(|text| serde_json::from_str::<Any>(text).ok());
+    let count = former.and_then(|text| text.parse().ok());
+    let count = count
+        .or(applied.and_then(|one| one.spec.replicas))
+        .unwrap_or(1);
+    let patch = serde_json::json!({"metadata": {"annotations": {STOPPED: null}}, "spec": {"replicas": count}});
+    (count > 0).then_some(patch)
 }
 
 /// The pods of a service.
@@ -129,7 +150,7 @@ pub struct Template {
 }
 
 impl Template {
-    /// Reads a Deployment or a pod. Anything else has no containers.
+    /// Reads a workload. Anything else has no containers.
     #[must_use]
     pub fn of(workload: &Value) -> Self {
         let read = PodTemplateSpec::deserialize(pod(workload)).unwrap_or_default();
@@ -199,7 +220,8 @@ pub struct Route {
     pub certified: Vec<String>,
     /// The Service with its ready pods.
     pub(super) service: String,
-    pub(super) annotations: Texts,
+    /// Those of the Ingress.
+    pub annotations: Texts,
 }
 
 impl Route {

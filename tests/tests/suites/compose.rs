@@ -2,6 +2,7 @@
 
 mod behaviour;
 mod oracle;
+mod verbs;
 
 use std::fs;
 use std::io::{Read as _, Write as _};

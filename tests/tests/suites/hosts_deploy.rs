@@ -49,6 +49,7 @@ fn deploy_with_https(developer: &Developer) -> Pebble {
         says 'app is served at https://app.example.org' $deploy
         says 'deployment.apps/app unchanged' skiff deploy -n shop
         says v1-secret get https://app.example.org
+        says 308 curl -sI --connect-to "::$GATEWAY:" http://app.example.org
         says 'delete Deployment' skiff undo --dry-run
         says kubernetes.io/arch skiff get deployment app -n shop -o yaml
         fails 'no node has the platform' skiff deploy -n shop --platform linux/s390x
@@ -110,6 +111,7 @@ fn a_broken_version_does_not_serve(developer: &Developer) {
 
 mod full {
     mod applications;
+    mod keys;
     mod previous_version;
 
     use super::*;

@@ -41,7 +41,7 @@ fn scrub_progress(record: &Record) -> Option<String> {
 }
 
 impl Claim<'_> {
-    pub(super) async fn convert(&self, node: Option<&str>) -> Result<(), CliError> {
+    pub(crate) async fn convert(&self, node: Option<&str>) -> Result<(), CliError> {
         let from = format!("pv/{}", self.volume_name()?);
         let node = node.map(node_name);
         let copy = self.operate(Operation::Convert { node }).await?;
@@ -81,7 +81,7 @@ impl Claim<'_> {
         })?;
         let others = record.given_up_for(&node);
         print::line(&format!(
-            "{loss}\nThe data on {} will be overwritten or deleted when it is reachable again.",
+            "{loss}\nThe data on {} will be overwritten or deleted as soon as that node is reachable.",
             others.join(" and ")
         ))?;
         if !is_confirmed {

@@ -5,7 +5,8 @@ use skiff_node_contract::compose::Options;
 
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};
-use super::{Context, Draft, environment, text};
+use super::secrecy::Secrecy;
+use super::{Context, Draft, environment};
 
 /// The names of Linux's signals, by their number from 1.
 const SIGNALS: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP \
@@ -21,11 +22,11 @@ pub(super) fn take(
     let service = &mut draft.fields;
     let mut container = ObjectBuilder::default();
     container.set("name", draft.name.as_str());
-    command(service, &mut container);
-    container.set(
-        "env",
-        environment::variables(&draft.name, service, context, secrets),
-    );
+    let secrecy = &mut draft.secrecy;
+    command(service, secrecy, &mut container);
+    let mut variables = environment::variables(service, context, secrecy);
+    variables.extend(secrecy.store(&draft.name, secrets));
+    container.set("env", variables);
     container.set("workingDir", service.take_text("working_dir"));
     container.set("securityContext", security(service, options));
     let stop_signal = service.take("stop_signal");
@@ -40,7 +41,7 @@ pub(super) fn take(
     container
 }
 
-fn command(service: &mut Fields<'_>, container: &mut ObjectBuilder) {
+fn command(service: &mut Fields<'_>, secrecy: &mut Secrecy, container: &mut ObjectBuilder) {
     let mut entrypoint = service.take("entrypoint").map(Item::command);
     let mut args = service.take("command").map(Item::command);
     // An empty entrypoint removes the image's, so that the command runs by itself.
@@ -53,12 +54,12 @@ fn command(service: &mut Fields<'_>, container: &mut ObjectBuilder) {
             service.warn("an empty entrypoint needs a command; the image's entrypoint is used");
         }
     }
-    for (field, words) in [("command", entrypoint), ("args", args)] {
-        container.set(
-            field,
-            Vec::from_iter(words.into_iter().flatten().map(text::literal)),
-        );
-    }
+    let entrypoint = secrecy.words("SKIFF_ENTRYPOINT", entrypoint.unwrap_or_default());
+    container.set("command", entrypoint);
+    container.set(
+        "args",
+        secrecy.words("SKIFF_COMMAND", args.unwrap_or_default()),
+    );
 }
 
 /// Kubernetes' name of a signal that is given by its name or number.

@@ -274,9 +274,11 @@ pub(super) fn small_files(path: &Path, found: PathEntry, look: PathReader<'_>) -
         PathEntry::File(file) if is_key(name) && file.content.len() <= COPY_MAX => {
             Some((name.to_owned(), file))
         }
-        PathEntry::File(_) | PathEntry::Directory(_) | PathEntry::Other | PathEntry::Missing => {
-            None
-        }
+        PathEntry::File(_)
+        | PathEntry::Directory(_)
+        | PathEntry::Stream(_)
+        | PathEntry::Other
+        | PathEntry::Missing => None,
     };
     let files = if let PathEntry::Directory(names) = &found
         && names.len() <= FILES_MAX

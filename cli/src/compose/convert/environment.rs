@@ -1,24 +1,19 @@
 //! Converts a service's environment variables and labels, including those in files.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 use super::files::PathEntry;
 use super::item::{Fields, Item};
 use super::load::{self, Lookup, Source, Variables};
+use super::secrecy::Secrecy;
 use super::{Context, names, text};
 
-/// The label of a Secret with a service's variables. Its value is the service's name.
-pub(crate) const VARIABLES: &str = "compose.skiff.io/variables-of";
-
 /// The container's `env`: the variables from `env_file`, overridden by those from `environment`. For `up`, the values
-/// from files go into a Secret, which is added to `secrets`.
+/// from files and other secret ones go to `secrecy` instead.
 pub(super) fn variables(
-    owner: &str,
     service: &mut Fields<'_>,
     context: &Context<'_>,
-    secrets: &mut Vec<Value>,
+    secrecy: &mut Secrecy,
 ) -> Vec<Value> {
     let own = service.take_fields("environment").into_items();
     let outer = |name: &str| {
@@ -48,39 +43,16 @@ pub(super) fn variables(
         }
         is_valid
     });
-    let is_hidden = |(name, _): &(String, String)| {
-        context.target.is_up && own.iter().all(|(key, _)| key != name)
-    };
-    let (hidden, plain): (Variables, Variables) = all.into_iter().partition(is_hidden);
-    let plain = plain
-        .into_iter()
-        .map(|(name, value)| json!({"name": name, "value": text::literal(value)}));
-    plain.chain(hide(owner, &hidden, secrets)).collect()
-}
-
-/// Stores variables in a Secret, and returns the references to it. It is named after its content, so that an earlier
-/// version of the service keeps its values.
-fn hide(owner: &str, variables: &Variables, secrets: &mut Vec<Value>) -> Vec<Value> {
-    if variables.is_empty() {
-        return Vec::new();
+    let mut plain = Vec::new();
+    for (name, value) in all {
+        let is_from_file = context.target.is_up && own.iter().all(|(key, _)| *key != name);
+        if is_from_file || secrecy.covers(&name, &value) {
+            secrecy.hide(name, value);
+        } else {
+            plain.push(json!({"name": name, "value": text::literal(value)}));
+        }
     }
-    let key = |name: &String| match name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
-        true => name.clone(),
-        false => format!("hex-{}", hex::encode(name)),
-    };
-    let data = Value::from_iter(
-        variables
-            .iter()
-            .map(|(name, value)| (key(name), STANDARD.encode(value))),
-    );
-    let secret = format!(
-        "{owner}-env-{:.8}",
-        skiff_image::digest(data.to_string().as_bytes()).hex()
-    );
-    let meta = json!({"name": secret, "labels": {VARIABLES: owner}});
-    secrets.push(json!({"apiVersion": "v1", "kind": "Secret", "metadata": meta, "data": data}));
-    let reference = |name: &String| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": secret, "key": key(name)}}});
-    variables.keys().map(reference).collect()
+    plain
 }
 
 /// Adds the variables of one entry of `env_file` or `label_file`.

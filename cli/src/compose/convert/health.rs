@@ -5,12 +5,14 @@ use serde_json::{Value, json};
 use skiff_node_contract::compose::{HealthTiming, ImageHealth, Options};
 
 use super::item::{Fields, Item};
+use super::secrecy::Secrecy;
 
 /// Consumes a service's `healthcheck`. If it has no `test`, the node runs that of the image. `is_awaited` means that
 /// another service waits for this one to be healthy.
 pub(super) fn take(
     service: &mut Fields<'_>,
     is_awaited: bool,
+    secrecy: &mut Secrecy,
     options: &mut Options,
 ) -> Option<Value> {
     let mut check = service.take_fields("healthcheck");
@@ -35,8 +37,16 @@ pub(super) fn take(
         return None;
     };
     let command = match (kind.as_str(), rest) {
-        ("CMD", [_, ..]) => rest.to_vec(),
-        ("CMD-SHELL", [_, ..]) => [&["/bin/sh".to_owned(), "-c".to_owned()], rest].concat(),
+        ("CMD", [_, ..]) => {
+            if rest.iter().any(|word| secrecy.is_in(word)) {
+                check.warn("its password is shown in plans and to the role view; with CMD-SHELL it is stored in a Secret");
+            }
+            rest.to_vec()
+        }
+        ("CMD-SHELL", [script, rest @ ..]) => {
+            let script = secrecy.script(script.clone());
+            [&["/bin/sh".to_owned(), "-c".to_owned(), script], rest].concat()
+        }
         ("NONE", _) => {
             if is_awaited {
                 check.error("is disabled, but another service waits for this one to be healthy");

@@ -8,6 +8,7 @@ use skiff_operations::release::Until;
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};
 use super::pod::NetworkMode;
+use super::secrecy::Secrecy;
 use super::service::ConvertedService;
 use super::{Context, Dependency, Draft, Route, Step, container, networks, text};
 use crate::json;
@@ -29,11 +30,11 @@ const NOT_INHERITED: [&str; 7] = [
 /// Consumes `pre_start`. `meta` and `spec` are those of the service's pod.
 pub(super) fn take(
     draft: &mut Draft<'_>,
-    meta: &ObjectBuilder,
-    spec: &ObjectBuilder,
+    (meta, spec): (&ObjectBuilder, &ObjectBuilder),
     mode: NetworkMode,
     is_on_node: bool,
     context: &Context<'_>,
+    secrets: &mut Vec<Value>,
 ) -> Vec<ConvertedService> {
     let mut steps = Vec::new();
     for (index, item) in draft.fields.take_items("pre_start").into_iter().enumerate() {
@@ -45,7 +46,9 @@ pub(super) fn take(
         meta.set("name", name.as_str());
         meta.put_in("labels", "app", name.as_str());
         meta.put_in("labels", PRECEDES, draft.name.as_str());
-        let mut objects = vec![pod(item.fields(), meta, spec.clone())];
+        let mut pod = pod(item.fields(), meta, spec.clone(), &mut draft.secrecy);
+        add_variables(&mut pod, draft.secrecy.store(&name, secrets));
+        let mut objects = vec![pod];
         objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(&name)));
         steps.push(ConvertedService {
             name,
@@ -59,7 +62,23 @@ pub(super) fn take(
     steps
 }
 
-fn pod(mut step: Fields<'_>, mut meta: ObjectBuilder, mut spec: ObjectBuilder) -> Value {
+fn add_variables(pod: &mut Value, more: Vec<Value>) {
+    let Some(Value::Object(container)) = pod.pointer_mut("/spec/containers/0") else {
+        return;
+    };
+    if !more.is_empty()
+        && let Value::Array(all) = container.entry("env").or_insert_with(|| json!([]))
+    {
+        all.extend(more);
+    }
+}
+
+fn pod(
+    mut step: Fields<'_>,
+    mut meta: ObjectBuilder,
+    mut spec: ObjectBuilder,
+    secrecy: &mut Secrecy,
+) -> Value {
     let inherited = Value::from(meta.clone());
     let inherited = json!({"metadata": inherited});
     let options = serde_json::from_str(json::annotation(&inherited, ANNOTATION));
@@ -71,7 +90,7 @@ fn pod(mut step: Fields<'_>, mut meta: ObjectBuilder, mut spec: ObjectBuilder) -
     spec.set("restartPolicy", "Never");
     let mut spec = Value::from(spec);
     if let Some(Value::Object(container)) = spec.pointer_mut("/containers/0") {
-        change(container, &mut step, &mut options);
+        change(container, &mut step, &mut options, secrecy);
     }
     if let Some(item) = step.take("per_replica").filter(Item::is_on) {
         item.error("not supported; a step runs once for the service");
@@ -89,7 +108,12 @@ fn pod(mut step: Fields<'_>, mut meta: ObjectBuilder, mut spec: ObjectBuilder) -
 }
 
 /// Makes the service's container that of a step.
-fn change(container: &mut Map<String, Value>, step: &mut Fields<'_>, options: &mut Options) {
+fn change(
+    container: &mut Map<String, Value>,
+    step: &mut Fields<'_>,
+    options: &mut Options,
+    secrecy: &mut Secrecy,
+) {
     container.retain(|name, _| !NOT_INHERITED.contains(&name.as_str()));
     let mut own = ObjectBuilder::default();
     let words = step.take("command").map(Item::command).unwrap_or_default();
@@ -102,9 +126,9 @@ fn change(container: &mut Map<String, Value>, step: &mut Fields<'_>, options: &m
         None if words.is_empty() => step.error("a command is required"),
         None => {}
     }
-    own.set("args", Vec::from_iter(words.into_iter().map(text::literal)));
+    own.set("args", secrecy.words("SKIFF_STEP", words));
     own.set("workingDir", step.take_text("working_dir"));
-    own.set("env", variables(container.remove("env"), step));
+    own.set("env", variables(container.remove("env"), step, secrecy));
     let mut security = container
         .remove("securityContext")
         .unwrap_or_else(|| json!({}));
@@ -126,7 +150,7 @@ fn extend(fields: &mut Map<String, Value>, more: ObjectBuilder) {
 }
 
 /// The service's variables, overridden by the step's.
-fn variables(inherited: Option<Value>, step: &mut Fields<'_>) -> Vec<Value> {
+fn variables(inherited: Option<Value>, step: &mut Fields<'_>, secrecy: &mut Secrecy) -> Vec<Value> {
     let mut all: Vec<Value> =
         serde_json::from_value(inherited.unwrap_or_default()).unwrap_or_default();
     let listed = step.take("environment");
@@ -148,7 +172,11 @@ fn variables(inherited: Option<Value>, step: &mut Fields<'_>) -> Vec<Value> {
     };
     for (name, value) in pairs {
         all.retain(|one| one.get("name").is_none_or(|own| *own != name));
-        all.push(json!({"name": name, "value": text::literal(value)}));
+        if secrecy.covers(&name, &value) || secrecy.is_in(&value) {
+            secrecy.hide(name, value);
+        } else {
+            all.push(json!({"name": name, "value": text::literal(value)}));
+        }
     }
     all
 }

@@ -1,4 +1,4 @@
-//! Converts a service's `x-skiff` to an Ingress, and decides whether its versions may overlap during an update.
+//! Converts the route in a service's `x-skiff` to Ingresses, and decides whether its versions may overlap during an update.
 
 use serde_json::{Value, json};
 use skiff_api::gateway::ACME;
@@ -8,7 +8,7 @@ use skiff_operations::release::CHECK;
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};
 use super::ports::Port;
-use super::{Context, Draft, names, text};
+use super::{Context, names, text};
 use crate::json;
 
 /// Top-level domains for which no public CA issues certificates.
@@ -27,12 +27,31 @@ const PRIVATE: [&str; 10] = [
 /// How long a container may take to open its port before it is restarted.
 const START_SECONDS_MAX: u32 = 3600;
 
-/// How a service receives requests.
+/// The annotation that redirects plain HTTP, only for the host names with a certificate.
+pub(crate) const HTTPS_ONLY: &str = "nginx.ingress.kubernetes.io/ssl-redirect";
+const BODY_LIMIT: &str = "gateway.skiff.io/body-limit";
+const REDIRECT: &str = "gateway.skiff.io/permanent-redirect";
+const REDIRECT_CODE: &str = "gateway.skiff.io/permanent-redirect-code";
+
+/// The host names of one Ingress.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Route {
+pub(crate) struct Site {
+    /// The name of the Ingress.
+    pub name: String,
     pub hosts: Vec<String>,
     /// Those of them that get a certificate.
     pub certified: Vec<String>,
+}
+
+/// How a service receives requests.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Route {
+    pub served: Site,
+    /// The names that redirect to the first served one. They have their own certificate, so that a missing DNS record
+    /// for one of them does not cost the site its own.
+    pub redirected: Site,
+    is_https_only: bool,
+    body_bytes_max: Option<i64>,
     pub wants_https: bool,
     pub port: Option<u16>,
     /// The path of its first answer, or `false`.
@@ -51,69 +70,114 @@ pub(super) struct Sharing {
     pub stays_exclusive: bool,
 }
 
+impl Site {
+    fn new(name: String, hosts: Vec<String>, wants_https: bool, context: &Context<'_>) -> Self {
+        let can_certify = |host: &&String| context.target.has_own_acme || is_public(host);
+        let certified = hosts.iter().filter(|host| wants_https && can_certify(host));
+        Self {
+            name,
+            certified: certified.cloned().collect(),
+            hosts,
+        }
+    }
+
+    /// The Secret with its certificate.
+    pub(crate) fn secret(&self) -> String {
+        format!("{}-tls", self.name)
+    }
+
+    /// Whether one of its names can be in the public DNS.
+    pub(crate) fn is_public(&self) -> bool {
+        self.hosts.iter().any(|host| is_public(host))
+    }
+
+    pub(crate) fn url(&self, host: &str) -> String {
+        match self.certified.iter().any(|one| one == host) {
+            true => format!("https://{host}"),
+            false => format!("http://{host}"),
+        }
+    }
+
+    fn ingress(&self, service: &str, mut annotations: ObjectBuilder) -> Value {
+        let backend = json!({"service": {"name": backend_name(service), "port": {"name": HTTP}}});
+        let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
+        let rule = |host: &String| json!({"host": host, "http": {"paths": paths}});
+        let mut spec = ObjectBuilder::default();
+        spec.set("rules", Vec::from_iter(self.hosts.iter().map(rule)));
+        if !self.certified.is_empty() {
+            annotations.set(ACME, "true");
+            spec.set(
+                "tls",
+                json!([{"hosts": self.certified, "secretName": self.secret()}]),
+            );
+        }
+        let mut meta = ObjectBuilder::default();
+        meta.set("name", self.name.as_str())
+            .set("annotations", annotations);
+        meta.put_in("labels", "app", service);
+        json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": Value::from(meta), "spec": Value::from(spec)})
+    }
+}
+
 impl Route {
-    /// Consumes `x-skiff`. `is_pending` means that the image is yet to be built.
+    /// Consumes its keys of a service's `x-skiff`. `is_pending` means that the image is yet to be built.
     pub(super) fn take(
-        draft: &mut Draft<'_>,
+        service: &str,
+        fields: &mut Fields<'_>,
         context: &Context<'_>,
         listed: &[Port],
         is_pending: bool,
     ) -> Self {
-        let mut fields = draft.fields.take_fields("x-skiff");
-        let host = |item: &Item<'_>| item.read("a host name such as shop.example.com", host);
-        let mut hosts = Vec::from_iter(fields.take_items("host").iter().filter_map(host));
+        let mut hosts = take_hosts(fields, "host");
+        if hosts.is_empty() {
+            let keys = ["check", "redirect-from", "max-body", "https-only"];
+            for item in keys.iter().filter_map(|key| fields.take(key)) {
+                item.error("needs a host");
+            }
+        }
+        let mut redirected = take_hosts(fields, "redirect-from");
+        if let Some(both) = redirected.iter().find(|name| hosts.contains(name)) {
+            fields.error(format!("{both} is in both host and redirect-from"));
+        }
         let mut wants_https = fields.take("https").is_none_or(|item| item.is_on());
+        let mut is_https_only = match fields.take("https-only") {
+            Some(item) => item.is_on(),
+            None => !context.target.serving_http.contains(service),
+        };
         if let Some(clone) = &context.target.clone {
             hosts = hosts.iter().map(|host| clone.derive(host)).collect();
             wants_https &= !hosts.iter().any(|host| clone.is_derived(host));
+            // The server removes a clone's redirects.
+            redirected.clear();
+            is_https_only = false;
         }
-        let mut ports = Vec::from_iter(
-            listed
-                .iter()
-                .filter(|port| port.protocol == "TCP")
-                .map(|port| port.inside),
-        );
-        if let Some(item) = fields.take("port") {
-            ports = Vec::from_iter(item.read("a port from 1 to 65535", |text| {
-                text.parse::<u16>().ok().filter(|port| *port > 0)
-            }));
-        } else if let (Some(image), []) = (context.target.images.get(&draft.name), &ports[..]) {
-            ports.clone_from(&image.ports);
-        }
-        ports.dedup();
-        let port = ports.first().copied().filter(|_| ports.len() == 1);
-        if port.is_none() && !hosts.is_empty() && !is_pending {
-            let found = if ports.is_empty() {
-                "no port is".to_owned()
-            } else {
-                format!("the ports {ports:?} are")
-            };
-            fields.error(format!("{found} exposed; name the one for HTTP with `skiff deploy --port`, or with `port` in x-skiff"));
-        }
-        let check = fields.take("check").and_then(|item| {
-            if hosts.is_empty() {
-                item.error("needs a host; use a healthcheck for a service without one");
-            }
-            item.read("a path such as /health, or false", check)
-        });
-        for (_, item) in fields.into_items() {
-            item.error("x-skiff has only host, port, https and check");
-        }
-        let certified = hosts
-            .iter()
-            .filter(|host| wants_https && (context.target.has_own_acme || is_public(host)));
+        let exposed = context.target.images.get(service).map(|one| &one.ports[..]);
+        let is_needed = !hosts.is_empty() && !is_pending;
+        let port = take_port(fields, listed, exposed.unwrap_or_default(), is_needed);
+        let check = fields.take("check");
+        let body = fields.take("max-body");
+        let redirecting = text::distinct_name(&format!("{service}-redirect"));
         Self {
-            certified: certified.cloned().collect(),
-            hosts,
+            served: Site::new(service.to_owned(), hosts, wants_https, context),
+            redirected: Site::new(redirecting, redirected, wants_https, context),
+            is_https_only,
+            body_bytes_max: body
+                .and_then(|item| item.read("a size such as 100m, or 0", text::size)),
             wants_https,
             port,
-            check,
+            check: check.and_then(|item| item.read("a path such as /health, or false", path)),
         }
+    }
+
+    /// Its Ingresses.
+    pub(crate) fn sites(&self) -> impl Iterator<Item = &Site> {
+        let both = [&self.served, &self.redirected].into_iter();
+        both.filter(|site| !site.hosts.is_empty())
     }
 
     /// The port that the gateways connect to.
     pub(super) fn published(&self) -> Option<u16> {
-        self.port.filter(|_| !self.hosts.is_empty())
+        self.port.filter(|_| !self.served.hosts.is_empty())
     }
 
     /// Names the port among those of a container.
@@ -138,43 +202,32 @@ impl Route {
         )
     }
 
-    /// The Secret with a service's certificate.
-    pub(crate) fn secret(service: &str) -> String {
-        format!("{service}-tls")
-    }
-
-    /// The Ingress, and a Service with only the ready pods.
+    /// The Ingresses, and a Service with only the ready pods.
     pub(super) fn objects(&self, service: &str) -> Vec<Value> {
-        if self.hosts.is_empty() {
+        let Some(first) = self.served.hosts.first() else {
             return Vec::new();
-        }
-        let name = names::object_name(&text::distinct_name(&format!("{service}-{HTTP}")));
+        };
         let ports = json!([{"name": HTTP, "port": 80, "targetPort": HTTP}]);
         let pods = json!({"clusterIP": "None", "selector": {"app": service}, "ports": ports});
-        let backend = json!({"service": {"name": name, "port": {"name": HTTP}}});
-        let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
-        let rules = self
-            .hosts
-            .iter()
-            .map(|host| json!({"host": host, "http": {"paths": paths}}));
-        let mut meta = ObjectBuilder::default();
-        meta.set("name", service).put_in("labels", "app", service);
-        if let Some(check) = &self.check {
-            meta.put_in("annotations", CHECK, check.as_str());
+        let redirects = self.is_https_only && !self.served.certified.is_empty();
+        let mut settings = ObjectBuilder::default();
+        settings.set(CHECK, self.check.as_deref());
+        settings.set(HTTPS_ONLY, redirects.then_some("true"));
+        settings.set(
+            BODY_LIMIT,
+            self.body_bytes_max.map(|bytes| bytes.to_string()),
+        );
+        let mut objects = vec![
+            json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": backend_name(service)}, "spec": pods}),
+            self.served.ingress(service, settings),
+        ];
+        if !self.redirected.hosts.is_empty() {
+            let mut settings = ObjectBuilder::default();
+            settings.set(REDIRECT, self.served.url(first) + "$request_uri");
+            settings.set(REDIRECT_CODE, "308");
+            objects.push(self.redirected.ingress(service, settings));
         }
-        let mut spec = ObjectBuilder::default();
-        spec.set("rules", Vec::from_iter(rules));
-        if !self.certified.is_empty() {
-            meta.put_in("annotations", ACME, "true");
-            spec.set(
-                "tls",
-                json!([{"hosts": self.certified, "secretName": Self::secret(service)}]),
-            );
-        }
-        vec![
-            json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": pods}),
-            json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": Value::from(meta), "spec": Value::from(spec)}),
-        ]
+        objects
     }
 
     /// Consumes `update_config`. Returns whether a new version starts before the old one stops.
@@ -188,13 +241,14 @@ impl Route {
         let asked = update
             .take("order")
             .and_then(|item| item.read("start-first or stop-first", order));
-        let is_wanted = asked.unwrap_or(!self.hosts.is_empty());
+        let has_host = !self.served.hosts.is_empty();
+        let is_wanted = asked.unwrap_or(has_host);
         // Files often share `start-first` through an anchor, so it is not enough for a service without a host name.
-        let may_share = !self.hosts.is_empty() && (asked == Some(true) || sharing.is_replicated);
+        let may_share = has_host && (asked == Some(true) || sharing.is_replicated);
         let volume = (sharing.writes_data && !may_share).then_some("a writable volume");
         let obstacle = sharing.obstacle.or(volume);
         if let Some(what) = obstacle.filter(|_| is_wanted) {
-            let hint = match sharing.obstacle.is_none() && !self.hosts.is_empty() {
+            let hint = match sharing.obstacle.is_none() && has_host {
                 true => ", and `order: start-first` lets two versions share the volume",
                 false => "",
             };
@@ -205,7 +259,44 @@ impl Route {
     }
 }
 
-fn check(text: &str) -> Option<String> {
+fn backend_name(service: &str) -> String {
+    names::object_name(&text::distinct_name(&format!("{service}-{HTTP}")))
+}
+
+fn take_hosts(fields: &mut Fields<'_>, key: &str) -> Vec<String> {
+    let read = |item: &Item<'_>| item.read("a host name such as shop.example.com", host);
+    fields.take_items(key).iter().filter_map(read).collect()
+}
+
+/// Consumes `port`. Without it, the port is the only one that the service lists, or else that its image exposes.
+fn take_port(
+    fields: &mut Fields<'_>,
+    listed: &[Port],
+    exposed: &[u16],
+    is_needed: bool,
+) -> Option<u16> {
+    let listed = listed.iter().filter(|port| port.protocol == "TCP");
+    let mut ports = Vec::from_iter(listed.map(|port| port.inside));
+    if let Some(item) = fields.take("port") {
+        ports = Vec::from_iter(item.read("a port from 1 to 65535", |text| {
+            text.parse::<u16>().ok().filter(|port| *port > 0)
+        }));
+    } else if ports.is_empty() {
+        ports = exposed.to_vec();
+    }
+    ports.dedup();
+    let found = match ports[..] {
+        [only] => return Some(only),
+        [] => "no port is".to_owned(),
+        _ => format!("the ports {ports:?} are"),
+    };
+    if is_needed {
+        fields.error(format!("{found} exposed; name the one for HTTP with `skiff deploy --port`, or with `port` in x-skiff"));
+    }
+    None
+}
+
+fn path(text: &str) -> Option<String> {
     let is_path = text.starts_with('/') && text.parse::<http::uri::PathAndQuery>().is_ok();
     (is_path || text == "false").then(|| text.to_owned())
 }

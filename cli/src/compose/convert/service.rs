@@ -1,5 +1,4 @@
-//! Converts a Compose service to a Deployment (or a Pod, if it runs to completion) and to the Services for its DNS
-//! names.
+//! Converts a Compose service to a Deployment, a Pod or a CronJob, and to the Services for its DNS names.
 
 use serde_json::{Value, json};
 use skiff_api::exclusive::EXCLUSIVE_VOLUMES;
@@ -11,9 +10,10 @@ use super::item::Fields;
 use super::pod::NetworkMode;
 use super::route::Sharing;
 use super::storage::Storage;
+use super::workload::{RestartMode, Workload};
 use super::{
-    Build, Context, Draft, Route, Shared, Until, container, environment, health, image, networks,
-    pod, ports, pre_start, resources,
+    Build, Context, Draft, Route, Shared, Until, container, environment, extension, health, image,
+    networks, pod, ports, pre_start, resources,
 };
 
 /// How long a new version must be ready, so that one which exits at once does not count.
@@ -43,17 +43,6 @@ const HINTS: [(&str, &str); 6] = [
     ),
     ("develop", "ignored; only `docker compose watch` uses it"),
 ];
-
-/// The restart behavior of a service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RestartMode {
-    /// Restart whenever it exits.
-    Always,
-    /// Restart until it succeeds.
-    UntilSuccess,
-    /// Never restart.
-    Once,
-}
 
 /// The objects that one Compose service converts to.
 #[derive(Clone, Debug)]
@@ -102,10 +91,15 @@ impl Template {
             context,
             &mut options,
         );
+        let must_be_healthy = shared.is_awaited(&draft.name, Until::Ready);
+        let probe = health::take(
+            &mut draft.fields,
+            must_be_healthy,
+            &mut draft.secrecy,
+            &mut options,
+        );
         let mut container = container::take(draft, context, &mut options, &mut shared.variables);
         let service = &mut draft.fields;
-        let must_be_healthy = shared.is_awaited(&draft.name, Until::Ready);
-        let probe = health::take(service, must_be_healthy, &mut options);
         container.set("readinessProbe", probe.clone());
         container.set("resources", resources::take(service, deploy, &mut options));
         container.set("volumeMounts", storage.mounts);
@@ -195,51 +189,47 @@ pub(super) fn unit(
     let mode = NetworkMode::take(&mut draft.fields);
     let mut deploy = draft.fields.take_fields("deploy");
     let mut template = Template::take(&mut draft, &mut deploy, mode, context, shared);
-    let build = image::take(
-        &mut draft,
-        context,
-        &shared.secrets,
-        &mut template.container,
-        &mut template.pod,
-    );
-    let must_complete = shared.is_awaited(&name, Until::Done);
-    let has_count = deploy.peek("replicas").is_some();
-    let (run, replicas) = workload(&mut draft.fields, &mut deploy, must_complete);
+    let Template { container, pod, .. } = &mut template;
+    let build = image::take(&mut draft, context, &shared.secrets, container, pod);
+    let mut own = extension::take(&mut draft.fields, &extension::OF_SERVICE);
+    let workload = Workload::take(&mut draft, &mut deploy, &mut own, context, shared);
     let ports = ports::take_for(&mut draft.fields, context.target);
     let is_pending = context.target.is_up && !context.target.images.contains_key(&name);
-    let route = Route::take(&mut draft, context, &ports, is_pending);
+    let route = Route::take(&name, &mut own, context, &ports, is_pending);
     let sharing = Sharing {
-        obstacle: obstacle(mode, &ports, run),
+        obstacle: obstacle(mode, &ports, workload.run),
         writes_data: template.writes_data,
-        is_replicated: replicas.is_some_and(|count| count > 1),
-        stays_exclusive: context.target.exclusive.contains(&name),
+        is_replicated: workload.replicas.is_some_and(|count| count > 1),
+        stays_exclusive: context.target.unchanged.contains(&name),
     };
     let starts_first = route.starts_first(&mut deploy, sharing);
     template.listen(&ports, &route, starts_first);
-    if replicas.is_none() && !starts_first {
+    if workload.replicas.is_none() && !starts_first && !workload.is_scheduled() {
         template.options.own_names = shared.names.exclusive(&name);
     }
     let is_on_node = template.is_on_node;
     let (mut meta, pod) = template.finish(&mut draft, context, shared);
-    let hooks = pre_start::take(&mut draft, &meta, &pod, mode, is_on_node, context);
+    let secrets = &mut shared.variables;
+    let hooks = pre_start::take(
+        &mut draft,
+        (&meta, &pod),
+        mode,
+        is_on_node,
+        context,
+        secrets,
+    );
     if starts_first && sharing.writes_data {
         meta.put_in("annotations", EXCLUSIVE_VOLUMES, "");
     }
     finish(draft.fields, deploy);
-    let replicas = replicas.or(has_count.then_some(1));
     let ready_seconds = (starts_first || build.is_some()).then_some(READY_SECONDS);
-    let mut objects = vec![match run {
-        RestartMode::Always => deployment(&name, replicas, starts_first, ready_seconds, meta, pod),
-        RestartMode::UntilSuccess => one_off_pod(&name, "OnFailure", meta, pod),
-        RestartMode::Once => one_off_pod(&name, "Never", meta, pod),
-    }];
-    objects.extend(shared.names.services(&name, &ports, starts_first));
+    let mut objects = vec![workload.object(&name, starts_first, ready_seconds, meta, pod)];
+    if !workload.is_scheduled() {
+        objects.extend(shared.names.services(&name, &ports, starts_first));
+    }
     objects.extend(route.objects(&name));
-    objects.extend(
-        shared
-            .networks
-            .published_ports_policy(&name, &ports, route.published()),
-    );
+    let networks = &shared.networks;
+    objects.extend(networks.published_ports_policy(&name, &ports, route.published()));
     objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(&name)));
     let unit = ConvertedService {
         name,
@@ -274,97 +264,4 @@ fn finish(mut service: Fields<'_>, mut deploy: Fields<'_>) {
         }
     }
     service.finish();
-}
-
-fn run(service: &mut Fields<'_>, deploy: &mut Fields<'_>, is_awaited: bool) -> RestartMode {
-    let mut policy = deploy.take_fields("restart_policy");
-    let condition = policy.take("condition").or(service.take("restart"));
-    policy.finish();
-    let default = if is_awaited {
-        RestartMode::Once
-    } else {
-        RestartMode::Always
-    };
-    let Some(condition) = condition.filter(|condition| condition.value != "") else {
-        return default;
-    };
-    let read = |text: &str| match text {
-        "always" | "unless-stopped" | "any" => Some(RestartMode::Always),
-        "no" | "none" | "false" => Some(RestartMode::Once),
-        text => text
-            .starts_with("on-failure")
-            .then_some(RestartMode::UntilSuccess),
-    };
-    let run = condition.read("one of always, unless-stopped, on-failure or no", read);
-    if condition.value.as_str().unwrap_or_default().contains(':') {
-        condition.warn("the retry limit is ignored; the container restarts until it succeeds");
-    }
-    run.unwrap_or(default)
-}
-
-/// How a service is restarted, and its number of replicas unless that is 1.
-fn workload(
-    service: &mut Fields<'_>,
-    deploy: &mut Fields<'_>,
-    is_awaited: bool,
-) -> (RestartMode, Option<i64>) {
-    let run = run(service, deploy, is_awaited);
-    if is_awaited && run == RestartMode::Always {
-        service.warn("the service is always restarted, so those that wait for it to complete start when it is ready");
-    }
-    let Some(item) = deploy.take("replicas").or(service.take("scale")) else {
-        return (run, None);
-    };
-    match item.int() {
-        None | Some(1) => (run, None),
-        Some(2..) if is_awaited && run != RestartMode::Always => {
-            item.warn("ignored; a service that runs to completion gets one pod");
-            (run, None)
-        }
-        Some(count) => {
-            if count > 1 && run != RestartMode::Always {
-                item.warn("a service with several replicas is restarted whenever it exits");
-            }
-            (RestartMode::Always, Some(count))
-        }
-    }
-}
-
-/// Builds a Pod that runs to completion.
-fn one_off_pod(
-    name: &str,
-    restart: &str,
-    mut meta: ObjectBuilder,
-    mut pod: ObjectBuilder,
-) -> Value {
-    meta.set("name", name);
-    pod.set("restartPolicy", restart);
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": Value::from(meta), "spec": Value::from(pod)})
-}
-
-/// Builds a Deployment. Without `starts_first`, a container stops before its replacement starts, as in Docker Compose.
-fn deployment(
-    name: &str,
-    replicas: Option<i64>,
-    starts_first: bool,
-    ready_seconds: Option<u32>,
-    meta: ObjectBuilder,
-    pod: ObjectBuilder,
-) -> Value {
-    let mut spec = ObjectBuilder::default();
-    spec.set("replicas", replicas);
-    spec.set("selector", json!({"matchLabels": {"app": name}}));
-    if starts_first {
-        let limits = json!({"maxUnavailable": 0, "maxSurge": "25%"});
-        spec.set(
-            "strategy",
-            json!({"type": "RollingUpdate", "rollingUpdate": limits}),
-        );
-    } else {
-        spec.set("strategy", json!({"type": "Recreate"}));
-    }
-    spec.set("minReadySeconds", ready_seconds);
-    let template = json!({"metadata": Value::from(meta), "spec": Value::from(pod)});
-    spec.set("template", template);
-    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": Value::from(spec)})
 }

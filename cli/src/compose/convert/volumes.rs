@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use skiff_api::quantity;
+use skiff_engine::policy::replicated::{CLASS, COPIES};
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::host::VOLUMES;
 
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};
-use super::{Context, ProjectName, content, text};
+use super::{Context, ProjectName, content, extension, text};
 
 /// The claim annotation with the name that the volume has in Docker.
 pub(crate) const VOLUME: &str = "compose.skiff.io/volume";
@@ -16,8 +18,34 @@ pub(crate) const VOLUME: &str = "compose.skiff.io/volume";
 /// The annotation on the claim of an external volume, which `down` never deletes.
 pub(crate) const EXTERNAL: &str = "compose.skiff.io/external";
 
-/// The size that a new claim requests. It is not enforced; exceeding it causes a warning.
+/// The size that a new claim requests. It is enforced only if the volume has copies.
 const SIZE: &str = "10Gi";
+
+/// What a volume's `x-skiff` asks for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Wish {
+    pub copies: Option<u8>,
+    pub bytes: Option<i64>,
+}
+
+impl Wish {
+    fn take(volume: &mut Fields<'_>) -> Self {
+        let mut fields = extension::take(volume, &extension::OF_VOLUME);
+        let count = |text: &str| text.parse().ok().filter(|count| (1..=3).contains(count));
+        let size = |text: &str| text::size(text).filter(|bytes| *bytes > 0);
+        let copies = fields.take("copies");
+        let bytes = fields.take("size");
+        Self {
+            copies: copies.and_then(|item| item.read("1, 2 or 3", count)),
+            bytes: bytes.and_then(|item| item.read("a size such as 20g", size)),
+        }
+    }
+
+    /// The number of copies, if it asks for a replicated volume.
+    pub(crate) fn replicas(self) -> Option<u8> {
+        self.copies.filter(|count| *count > 1)
+    }
+}
 
 /// Where a named volume is stored.
 pub(super) enum Place {
@@ -31,6 +59,8 @@ pub(super) enum Place {
 pub(super) struct Volumes<'r> {
     definitions: BTreeMap<String, Item<'r>>,
     claims: BTreeMap<String, Value>,
+    /// By the name of the claim.
+    pub wishes: BTreeMap<String, Wish>,
 }
 
 impl<'r> Volumes<'r> {
@@ -38,6 +68,7 @@ impl<'r> Volumes<'r> {
         Self {
             definitions: definitions.into_items().into_iter().collect(),
             claims: BTreeMap::new(),
+            wishes: BTreeMap::new(),
         }
     }
 
@@ -59,11 +90,20 @@ impl<'r> Volumes<'r> {
         };
         let mut fields = item.clone().fields();
         let (own_name, is_external) = content::own_name(&mut fields);
+        let wish = Wish::take(&mut fields);
+        let directory = |path: String| {
+            if wish != Wish::default() {
+                item.error(format!(
+                    "x-skiff needs a claim, but the volume is the directory {path}"
+                ));
+            }
+            Some(Place::Directory(path))
+        };
         if let Some(path) = device(fields, context) {
             item.warn(format!(
                 "stored in {path} on the pod's node; the image's files are not copied into it"
             ));
-            return Some(Place::Directory(path));
+            return directory(path);
         }
         let target = context.target;
         let (name, directories) = names(key, own_name, is_external, context.project);
@@ -83,7 +123,7 @@ impl<'r> Volumes<'r> {
         {
             let path = format!("{VOLUMES}/{}/{name}", target.namespace);
             item.warn(format!("stored in {path} on the pod's node; it is not a claim, so `skiff volume` does not back it up"));
-            return Some(Place::Directory(path));
+            return directory(path);
         }
         if is_external && is_new {
             item.warn(format!("the external Docker volume is not used; `skiff volume restore` can fill the claim {claim}"));
@@ -91,10 +131,11 @@ impl<'r> Volumes<'r> {
         if !target.is_up {
             item.warn(format!("stored in the claim {claim}; if its data is in {VOLUMES} on a node, add --volume-dirs"));
         }
+        self.wishes.insert(claim.clone(), wish);
         let object = self
             .claims
             .entry(claim.clone())
-            .or_insert_with(|| build_claim(&claim, &name, is_external, context));
+            .or_insert_with(|| build_claim(&claim, &name, is_external, wish, context));
         if crate::json::annotation(object, VOLUME) != name {
             item.error(format!(
                 "another volume also gets the claim {claim}; give one of them another name"
@@ -148,20 +189,33 @@ fn device(mut fields: Fields<'_>, context: &Context<'_>) -> Option<String> {
         .take_text("driver")
         .filter(|driver| driver != "local")
     {
-        fields.warn(format!("volume driver {driver} is not supported"));
+        fields.warn(format!(
+            "volume driver {driver} is not supported; `x-skiff: {{copies: 2}}` replicates a volume"
+        ));
     }
     fields.ignore(&["labels"]);
     fields.finish();
     path
 }
 
-fn build_claim(claim: &str, volume: &str, is_external: bool, context: &Context<'_>) -> Value {
+fn build_claim(
+    claim: &str,
+    volume: &str,
+    is_external: bool,
+    wish: Wish,
+    context: &Context<'_>,
+) -> Value {
     let mut annotations = ObjectBuilder::default();
     annotations
         .set(VOLUME, volume)
         .set(EXTERNAL, is_external.then_some("true"));
     annotations.set(SELECTED_NODE, context.target.node.as_deref());
+    annotations.set(COPIES, wish.replicas().map(|count| count.to_string()));
+    let size = wish.bytes.map_or(SIZE.to_owned(), quantity::format_bytes);
+    let mut spec = ObjectBuilder::default();
+    spec.set("accessModes", json!(["ReadWriteOnce"]));
+    spec.set("resources", json!({"requests": {"storage": size}}));
+    spec.set("storageClassName", wish.replicas().map(|_| CLASS));
     json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
-        "metadata": {"name": claim, "annotations": Value::from(annotations)},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": SIZE}}}})
+        "metadata": {"name": claim, "annotations": Value::from(annotations)}, "spec": Value::from(spec)})
 }

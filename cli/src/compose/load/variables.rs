@@ -22,11 +22,11 @@ const DEPTH_MAX: usize = 32;
 pub(super) fn interpolate_all(
     value: &mut Value,
     spot: &KeyPath,
-    variables: &Variables,
+    variables: Lookup<'_>,
     remarks: &Diagnostics,
 ) {
     match value {
-        Value::String(text) => match interpolate(text, &|name| variables.get(name).cloned()) {
+        Value::String(text) => match interpolate(text, variables) {
             Ok(filled) => {
                 for name in &filled.unset {
                     let remark = format!("the variable {name} is not set; using an empty string");

@@ -73,7 +73,7 @@ fn a_route_needs_a_name_and_one_port() {
         );
     }
     let (converted, _) = up("x-skiff: {host: [A.org., a.lan]}, expose: [1]", "");
-    assert_eq!(converted.steps[0].unit.route.certified, ["a.org"]);
+    assert_eq!(converted.steps[0].unit.route.served.certified, ["a.org"]);
 }
 
 #[test]
@@ -140,4 +140,50 @@ fn jobs_are_refused() {
     let file = "{services: {a: {image: a}}, jobs: {b: {image: b}}}";
     let (_, remarks) = converted_for(&[("compose.yaml", file)], &[], Target::default());
     assert!(remarks[0].starts_with('!'), "{remarks:?}");
+}
+
+#[test]
+fn a_password_is_only_in_a_secret_however_it_is_spelled() {
+    for fields in [
+        "environment: {A: '${TOKEN}'}",
+        "environment: ['A=x-${TOKEN:-none}']",
+        "environment: [TOKEN]",
+        "environment: {DB_PASSWORD: t0k3n}",
+        "environment: {DB: 'postgres://app:t0k3n@db/app'}",
+        "command: 'redis-server --requirepass ${TOKEN}'",
+        "entrypoint: [sh, -c, 'login $TOKEN']",
+        "healthcheck: {test: 'ping -p${TOKEN}'}",
+        "pre_start: [{command: 'migrate $TOKEN'}]",
+        "pre_start: [{command: migrate, environment: {A: $TOKEN}}]",
+    ] {
+        let (converted, remarks) = up(fields, "");
+        assert_eq!(remarks, [""; 0], "{fields}");
+        let objects = converted.steps.iter().flat_map(|step| &step.unit.objects);
+        let shown = Value::from_iter(objects.cloned()).to_string();
+        assert!(!shown.contains("t0k3n"), "{fields}: {shown}");
+        let secret = converted.shared[0]["metadata"]["name"].as_str().unwrap();
+        assert!(shown.contains(secret), "{fields}: {shown}");
+    }
+    let (_, remarks) = up("healthcheck: {test: [CMD, ping, $TOKEN]}", "");
+    assert!(remarks[0].contains("CMD-SHELL"), "{remarks:?}");
+    let (plain, _) = up("command: run $TAG, environment: {A: '${NONE:-a}'}", "");
+    assert_eq!(plain.shared, [] as [Value; 0]);
+}
+
+#[test]
+fn the_origin_of_a_value_follows_an_override() {
+    let base = "services: {web: {image: a, environment: {A: $TAG, B: b}}}";
+    let other = "services: {web: {environment: [A=a, B=$TAG]}}";
+    let files = [("compose.yaml", base), ("compose.override.yaml", other)];
+    let hidden = |unchanged: &[&str]| {
+        let target = Target {
+            is_up: true,
+            unchanged: unchanged.iter().map(|name| (*name).to_owned()).collect(),
+            ..Target::default()
+        };
+        let secrets = converted_for(&files, &[], target).0.shared;
+        Value::from_iter(secrets.iter().map(|one| one["data"].clone()))
+    };
+    assert_eq!(hidden(&[]), json!([{"B": "MS4y"}]));
+    assert_eq!(hidden(&["web"]), json!([]));
 }

@@ -37,15 +37,19 @@ pub(super) async fn prepare(
         .iter()
         .filter(is_pulled)
         .map(|step| ImageName::parse(images::named(step)));
-    let may_be_private =
-        |name: &ImageName<'_>| name.registry() != DOCKER_HUB || name.repository().contains('/');
-    let hosts = BTreeSet::from_iter(names.filter(may_be_private).map(|name| name.registry()));
+    let names = Vec::from_iter(names);
+    let hosts = BTreeSet::from_iter(names.iter().map(ImageName::registry));
     let mut secrets = Vec::new();
     for host in hosts {
         let name = text::distinct_name(&format!("{}-login-{host}", project.id.name));
         let exists = !marks::find(existing, &[Kind::Secret], &name).is_null();
+        // Docker Hub's official images need a login only for its higher limit of pulls.
+        let has_owner =
+            |name: &ImageName<'_>| name.registry() == host && name.repository().contains('/');
+        let may_be_private = host != DOCKER_HUB || names.iter().any(has_owner);
         if let Some(stored) = Stored::find(&configuration(), host)
-            && (args.with_registry_auth || !exists && agrees(host, &target.namespace)?)
+            && (args.with_registry_auth
+                || !exists && may_be_private && agrees(host, &target.namespace)?)
         {
             let secret = pull_secret(&json!({host: stored.read().await?}));
             secrets.push(json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "type": secret.get("type"), "data": secret.get("data")}));

@@ -92,12 +92,13 @@ pub(super) fn orphans(
     let removes = removes || project.is_on("COMPOSE_REMOVE_ORPHANS");
     let mut leaving = Vec::new();
     let mut staying = BTreeSet::new();
+    let is_written = |name: &str| target.services.iter().any(|one| one.name == name);
+    let is_left_out = |name: &str| project.defines(name) && !is_written(name);
     for (key, object) in existing {
-        let is_wanted = |name: &String| {
-            project.defines(name) || target.services.iter().any(|one| one.name == *name)
-        };
+        let is_wanted = |name: &String| project.defines(name) || is_written(name);
         let service = service_of(object).filter(|_| key.kind != Kind::PersistentVolumeClaim);
         match service.filter(|name| !is_wanted(name)) {
+            Some(_) if marks::label(object, PRECEDES).is_some_and(is_left_out) => {}
             Some(_) if removes || marks::label(object, PRECEDES).is_some() => {
                 leaving.push(key.clone())
             }

@@ -1,18 +1,22 @@
 //! Sets up ACME for a project's host names, and prints a URL once it has a gateway and its certificate.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use skiff_api::k8s_openapi::api::core::v1::ConfigMap;
 use skiff_api::{Key, Kind, Reason, protocol};
 use skiff_client::{ListOptions, Patch, Request, WriteOptions};
 use skiff_engine::policy::host_names;
 use skiff_operations::objects::{POLL_INTERVAL, blocking};
+use skiff_operations::release::{Basis, view};
 use tokio::time::{Instant, sleep};
 
 use crate::args::UpArgs;
 use crate::client::connect::Cluster;
-use crate::compose::convert::{Route, Step, Target};
+use crate::compose::convert::{HTTPS_ONLY, Site, Step, Target};
 use crate::compose::project::Project;
 use crate::compose::{marks, text};
 use crate::json;
@@ -36,7 +40,22 @@ async fn inputs(cluster: &Cluster) -> Result<Value, CliError> {
         .await?)
 }
 
-/// Tells `target` which names can get a certificate. Returns the contact address if ACME is yet to be set up.
+fn sites(steps: &[Step]) -> impl Iterator<Item = &Site> {
+    steps.iter().flat_map(|step| step.unit.route.sites())
+}
+
+/// The services that have a certificate in the current release, and do not redirect to it.
+pub(super) fn serving_http(project: &Project, basis: &Basis) -> BTreeSet<String> {
+    let serves_http = |service: &String| {
+        basis.object(Kind::Ingress, service).is_some_and(|ingress| {
+            let route = view::Route::of(ingress);
+            !route.certified.is_empty() && !route.annotations.contains_key(HTTPS_ONLY)
+        })
+    };
+    project.services().filter(serves_http).collect()
+}
+
+/// Tells `target` which names can get a certificate. Returns the contact address for ACME, if it is to be stored.
 pub(super) async fn prepare(
     cluster: &Cluster,
     project: &Project,
@@ -44,7 +63,7 @@ pub(super) async fn prepare(
     args: &UpArgs,
 ) -> Result<Option<String>, CliError> {
     let steps = project.check(target)?.steps;
-    if steps.iter().all(|step| step.unit.route.hosts.is_empty()) {
+    if sites(&steps).next().is_none() {
         return Ok(None);
     }
     let orphans_of = args.remove_orphans.then(|| text::label(&project.id.name));
@@ -52,13 +71,12 @@ pub(super) async fn prepare(
     let inputs = inputs(cluster).await?;
     check_refused(&inputs, &steps, &cluster.namespace)?;
     target.has_own_acme = json::flag(&inputs, "/acme/ownDirectory");
-    let needs_none = project
-        .check(target)?
-        .steps
-        .iter()
-        .all(|step| step.unit.route.certified.is_empty());
-    if needs_none || json::flag(&inputs, "/acme/agreed") {
+    let needs_none = sites(&project.check(target)?.steps).all(|site| site.certified.is_empty());
+    if needs_none {
         return Ok(None);
+    }
+    if json::flag(&inputs, "/acme/agreed") {
+        return other_contact(cluster, args.release.acme_email.as_deref()).await;
     }
     let plain = if project.has_file() {
         "`https: false` in x-skiff"
@@ -82,10 +100,7 @@ pub(super) async fn prepare(
             "HTTPS needs an ACME account, by default at Let's Encrypt (https://letsencrypt.org/repository/).\nTo accept its terms, enter your email address:",
         )?,
     };
-    let is_address = contact
-        .split_once('@')
-        .is_some_and(|(user, domain)| !user.is_empty() && domain.contains('.'));
-    if !is_address || contact.contains([' ', ',']) {
+    if !is_address(&contact) {
         return Err(CliError::Usage(format!(
             "HTTPS needs an email address: --acme-email ADDRESS accepts the terms of Let's Encrypt, and {plain} serves plain HTTP"
         )));
@@ -93,10 +108,41 @@ pub(super) async fn prepare(
     Ok(Some(contact))
 }
 
+fn is_address(text: &str) -> bool {
+    let parts = text.split_once('@');
+    parts.is_some_and(|(user, domain)| !user.is_empty() && domain.contains('.'))
+        && !text.contains([' ', ','])
+}
+
+/// The given address, if it replaces the stored one.
+async fn other_contact(cluster: &Cluster, given: Option<&str>) -> Result<Option<String>, CliError> {
+    let Some(given) = given.filter(|given| !given.is_empty()) else {
+        return Ok(None);
+    };
+    let stored = match cluster.client.get_opt::<ConfigMap>(&settings()).await {
+        Err(error) if error.is(Reason::Forbidden) => {
+            print::warning(
+                "--acme-email has no effect: HTTPS is set up, and only an administrator can change its address",
+            );
+            return Ok(None);
+        }
+        found => found?.and_then(|one| one.data?.remove("contact")),
+    };
+    if stored.as_deref() == Some(given) {
+        return Ok(None);
+    }
+    match is_address(given) {
+        true => Ok(Some(given.to_owned())),
+        false => Err(CliError::Usage(format!(
+            "--acme-email {given:?} is not an email address"
+        ))),
+    }
+}
+
 /// Refuses a host name that the namespace has lost. The server checks only the names that an Ingress adds.
 fn check_refused(inputs: &Value, steps: &[Step], namespace: &str) -> Result<(), CliError> {
     let refused = Vec::<String>::deserialize(&inputs["refusedHosts"]).unwrap_or_default();
-    let mut hosts = steps.iter().flat_map(|step| &step.unit.route.hosts);
+    let mut hosts = sites(steps).flat_map(|site| &site.hosts);
     match hosts.find(|host| refused.contains(host)) {
         Some(host) => Err(CliError::Usage(host_names::refusal(host, namespace))),
         None => Ok(()),
@@ -119,10 +165,12 @@ async fn check_hosts(
             &others.unwrap_or_default(),
         )
         .await?;
-    for ingress in all
-        .iter()
-        .filter(|one| steps.iter().all(|step| step.unit.name != json::name(one)))
-    {
+    let is_own = |ingress: &Value| {
+        let mut routes = steps.iter().map(|step| &step.unit.route);
+        let name = json::name(ingress);
+        routes.any(|route| route.served.name == name || route.redirected.name == name)
+    };
+    for ingress in all.iter().filter(|one| !is_own(one)) {
         let has_root = |rule: &&Value| {
             json::items(rule, "/http/paths")
                 .iter()
@@ -131,9 +179,9 @@ async fn check_hosts(
         let rules = json::items(ingress, "/spec/rules").iter().filter(has_root);
         taken.extend(rules.map(|rule| (json::text(rule, "/host"), json::name(ingress))));
     }
-    for unit in steps.iter().map(|step| &step.unit) {
-        for host in &unit.route.hosts {
-            if let Some(other) = taken.insert(host, &unit.name) {
+    for site in sites(steps) {
+        for host in &site.hosts {
+            if let Some(other) = taken.insert(host, &site.name) {
                 return Err(CliError::Usage(format!(
                     "{host} already leads to ingress/{other}; delete that, or choose another host name"
                 )));
@@ -176,10 +224,17 @@ pub(super) async fn announce(
     let name = &step.unit.name;
     let route = &step.unit.route;
     let namespace = &cluster.namespace;
-    let before = marks::find(existing, &[Kind::Ingress], name);
-    warn_of_removed_hosts(before, route);
+    for site in [&route.served, &route.redirected] {
+        let before = view::Route::of(marks::find(existing, &[Kind::Ingress], &site.name));
+        let is_kept = |host: &String| route.sites().any(|site| site.hosts.contains(host));
+        for host in before.hosts.iter().filter(|host| !is_kept(host)) {
+            print::warning(&format!(
+                "{host} is no longer served; `skiff undo` brings it back"
+            ));
+        }
+    }
     match route.port {
-        _ if !route.hosts.is_empty() => {}
+        _ if !route.served.hosts.is_empty() => {}
         _ if project.has_file() => return Ok(()),
         None => {
             return print::line(&format!(
@@ -195,46 +250,56 @@ pub(super) async fn announce(
             ));
         }
     }
-    let key = cluster.key(Kind::Ingress, name);
-    let ingress = until_addressed(cluster, &key).await?;
-    check_owner(cluster, &key, route).await?;
-    let gateways = json::items(&ingress, "/status/loadBalancer/ingress").iter();
-    let addresses = Vec::from_iter(gateways.map(|one| json::text(one, "/ip"))).join(", ");
-    print::note(&format!(
-        "DNS must lead {} to {addresses}",
-        route.hosts.join(" and ")
-    ));
-    let is_new =
-        !route.certified.is_empty() && before.pointer("/spec/tls") != ingress.pointer("/spec/tls");
-    if until_certified(cluster, &ingress, route, deadline).await? || is_new {
-        print::note("Waiting for the gateways to load the certificate...");
-        sleep(skiff_node_contract::SECRET_POLL_INTERVAL + Duration::from_secs(1)).await;
-    }
-    for host in &route.hosts {
-        let scheme = if route.certified.contains(host) {
-            "https"
-        } else {
-            "http"
-        };
-        if route.wants_https && scheme == "http" {
+    until_served(cluster, &route.served, existing, deadline).await?;
+    for host in &route.served.hosts {
+        if route.wants_https && !route.served.certified.contains(host) {
             print::note(&format!(
                 "{host} is not a public name, so it gets no certificate."
             ));
         }
-        print::line(&format!("{name} is served at {scheme}://{host}"))?;
+        print::line(&format!("{name} is served at {}", route.served.url(host)))?;
+    }
+    if let (Some(first), [_, ..]) = (route.served.hosts.first(), &route.redirected.hosts[..]) {
+        until_served(cluster, &route.redirected, existing, deadline).await?;
+        for host in &route.redirected.hosts {
+            let (from, to) = (route.redirected.url(host), route.served.url(first));
+            print::line(&format!("{from} redirects to {to}"))?;
+        }
     }
     Ok(())
 }
 
-fn warn_of_removed_hosts(before: &Value, route: &Route) {
-    let hosts = json::items(before, "/spec/rules")
-        .iter()
-        .map(|rule| json::text(rule, "/host"));
-    for host in hosts.filter(|host| route.hosts.iter().all(|kept| kept != host)) {
-        print::warning(&format!(
-            "{host} is no longer served; `skiff undo` brings it back"
-        ));
+/// Waits until a site has gateways, and those have its certificate.
+async fn until_served(
+    cluster: &Cluster,
+    site: &Site,
+    existing: &[(Key, Value)],
+    deadline: Instant,
+) -> Result<(), CliError> {
+    let key = cluster.key(Kind::Ingress, &site.name);
+    let ingress = until_addressed(cluster, &key).await?;
+    check_owner(cluster, &key, site).await?;
+    let gateways = json::items(&ingress, "/status/loadBalancer/ingress").iter();
+    let addresses = Vec::from_iter(gateways.map(|one| json::text(one, "/ip")));
+    let hosts = site.hosts.join(" and ");
+    print::note(&format!(
+        "DNS must lead {hosts} to {}",
+        addresses.join(", ")
+    ));
+    let is_private = |text: &&str| text.parse().is_ok_and(|ip: Ipv4Addr| ip.is_private());
+    if site.is_public() && addresses.iter().all(is_private) {
+        print::note(
+            "That is private. If the machine is behind NAT, use its public address, which `--node-external-ip` tells its agent.",
+        );
     }
+    let before = marks::find(existing, &[Kind::Ingress], &site.name);
+    let is_new =
+        !site.certified.is_empty() && before.pointer("/spec/tls") != ingress.pointer("/spec/tls");
+    if until_certified(cluster, &ingress, site, deadline).await? || is_new {
+        print::note("Waiting for the gateways to load the certificate...");
+        sleep(skiff_node_contract::SECRET_POLL_INTERVAL + Duration::from_secs(1)).await;
+    }
+    Ok(())
 }
 
 async fn until_addressed(cluster: &Cluster, key: &Key) -> Result<Value, CliError> {
@@ -253,10 +318,10 @@ async fn until_addressed(cluster: &Cluster, key: &Key) -> Result<Value, CliError
 }
 
 /// Fails if another namespace has a host name, and the diagnosis objects to that.
-async fn check_owner(cluster: &Cluster, key: &Key, route: &Route) -> Result<(), CliError> {
+async fn check_owner(cluster: &Cluster, key: &Key, site: &Site) -> Result<(), CliError> {
     let inputs = inputs(cluster).await?;
     let Some(host) =
-        json::texts(&inputs, "/sharedHosts").find(|host| route.hosts.iter().any(|own| own == host))
+        json::texts(&inputs, "/sharedHosts").find(|host| site.hosts.iter().any(|own| own == host))
     else {
         return Ok(());
     };
@@ -278,12 +343,12 @@ async fn check_owner(cluster: &Cluster, key: &Key, route: &Route) -> Result<(), 
 async fn until_certified(
     cluster: &Cluster,
     ingress: &Value,
-    route: &Route,
+    site: &Site,
     deadline: Instant,
 ) -> Result<bool, CliError> {
     let mut has_waited = false;
     let name = json::name(ingress);
-    let key = cluster.key(Kind::Secret, &Route::secret(name));
+    let key = cluster.key(Kind::Secret, &site.secret());
     let failures = ListOptions::field(format!(
         "reason=CertificateFailed,involvedObject.uid={}",
         json::text(ingress, "/metadata/uid")
@@ -294,7 +359,7 @@ async fn until_certified(
         let secret: Value = cluster.client.get_opt(&key).await?.unwrap_or_default();
         let covered =
             Vec::from_iter(json::annotation(&secret, "gateway.skiff.io/acme-hosts").split(','));
-        let Some(host) = route
+        let Some(host) = site
             .certified
             .iter()
             .find(|host| !covered.contains(&host.as_str()))

@@ -7,6 +7,7 @@ use skiff_api::Kind;
 use skiff_api::json::annotation;
 use skiff_operations::Error;
 use skiff_operations::objects::merge::LAST_APPLIED;
+use skiff_operations::release::view::is_workload;
 use skiff_operations::release::{Dependency, Role, Service, Stored, Target, Until};
 
 use crate::client::input::Manifest;
@@ -52,25 +53,25 @@ pub(super) fn of(id: &ProjectName, conversion: &Conversion, known: &convert::Tar
     }
 }
 
-/// Leaves the services exclusive that Skiff 0.2.0 made so, until they change. The newer rule would restart them.
+/// Converts the services that Skiff 0.2.0 has deployed by its rules, until they change. Today's would restart them.
 pub(super) fn keep_former_rules(
     project: &Project,
     known: &mut convert::Target,
     existing: &[Stored],
 ) -> Result<(), CliError> {
-    let routed = existing.iter().filter(|(key, _)| key.kind == Kind::Ingress);
-    known.exclusive = routed.map(|(key, _)| key.name.to_string()).collect();
+    let workloads = existing.iter().filter(|(key, _)| is_workload(key));
+    known.unchanged = workloads.map(|(key, _)| key.name.to_string()).collect();
     let mut conversion = project.check(known)?;
     marks::annotate_hashes(&mut conversion);
     let is_unchanged = |step: &&Step| {
-        let live = marks::find(existing, &[Kind::Deployment], &step.unit.name);
+        let live = marks::find(existing, &[Kind::Deployment, Kind::Pod], &step.unit.name);
         let applied: Value =
             serde_json::from_str(annotation(live, LAST_APPLIED)).unwrap_or_default();
         let workload = step.unit.objects.first();
         workload.is_some_and(|workload| workload.get("spec") == applied.get("spec"))
     };
     let unchanged = conversion.steps.iter().filter(is_unchanged);
-    known.exclusive = BTreeSet::from_iter(unchanged.map(|step| step.unit.name.clone()));
+    known.unchanged = BTreeSet::from_iter(unchanged.map(|step| step.unit.name.clone()));
     Ok(())
 }
 

@@ -55,10 +55,11 @@ async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<
     let unreadable = CliError::file("read", Path::new(&args.from));
     let from = Path::new(&args.from).canonicalize().map_err(unreadable)?;
     let test = container.open(&["test", "-d", to], false, false).await?;
-    let (dir, name) = match to.ends_with('/') || relay_streams(test, None, None).await.is_ok() {
-        true => (to, split(&args.from).1),
-        false => split(to),
-    };
+    let (dir, name) =
+        match to.ends_with('/') || relay_streams(test, None, [None, None]).await.is_ok() {
+            true => (to, split(&args.from).1),
+            false => split(to),
+        };
     let mut command = vec!["tar", "-xmf", "-", "-C", dir];
     if args.no_preserve {
         command.extend(["--no-same-permissions", "--no-same-owner"]);
@@ -75,7 +76,7 @@ async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<
             false => archive.append_path_with_name(from, name),
         }
     });
-    relay_streams(server, Some(Box::new(Metered::new(reader))), None).await?;
+    relay_streams(server, Some(Box::new(Metered::new(reader))), [None, None]).await?;
     packing
         .await
         .unwrap_or_else(|panic| Err(panic.into()))
@@ -114,7 +115,7 @@ async fn download_once(
         .await?;
     let (reader, writer) = io::pipe().map_err(broken)?;
     let unpacking = spawn_blocking(move || unpack(Metered::new(reader), Path::new(&name), &to));
-    let carried = relay_streams(server, None, Some(writer.into())).await;
+    let carried = relay_streams(server, None, [Some(writer.into()), None]).await;
     let unpacked = unpacking.await.unwrap_or_else(|panic| Err(panic.into()));
     match carried {
         Ok(()) | Err(CliError::Closed) => unpacked.map_err(broken),

@@ -7,12 +7,13 @@ use std::time::Duration;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use serde_json::Value;
 use skiff_streams::websocket::Side;
-use skiff_streams::{Input, Sink, Size};
+use skiff_streams::{Connection, Input, Sink, Size};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{Container, pick, relay_streams};
 use crate::args::{AttachArgs, PodArgs, StdioArgs};
 use crate::client::connect::Cluster;
+use crate::client::meant;
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
@@ -23,7 +24,18 @@ pub(crate) async fn run(
     args: &AttachArgs,
     command: &[String],
 ) -> Result<(), CliError> {
-    let pod = pick::pod(cluster, &args.pod, &pick::named(cluster, &args.pod).await?).await?;
+    let (cluster, named) = match pick::named(cluster, &args.pod).await {
+        Err(CliError::Client(error)) if error.is_not_found() => {
+            let key = meant::workload(cluster, &args.pod.pod).await.ok_or(error)?;
+            (
+                cluster.of(&key),
+                (key.kind, cluster.client.get(&key).await?),
+            )
+        }
+        named => (cluster.clone(), named?),
+    };
+    let cluster = &cluster;
+    let pod = pick::pod(cluster, &args.pod, &named).await?;
     let stdio = &args.stdio;
     let container = pick::container(cluster, &pod, stdio.container.as_deref(), stdio.quiet)?;
     join(&container, &pod, stdio, command).await
@@ -46,7 +58,7 @@ pub(crate) async fn to_stderr(
         .as_fd()
         .try_clone_to_owned()
         .map_err(CliError::Output)?;
-    relay_streams(server, None, Some(out)).await
+    relay_streams(server, None, [Some(out), None]).await
 }
 
 /// Connects the local streams to the remote process until it exits.
@@ -79,11 +91,16 @@ pub(super) async fn join(
     for (_, note) in notes.iter().filter(|(applies, _)| *applies && !stdio.quiet) {
         print::note(note);
     }
+    relay(server, stdin, tty).await
+}
+
+/// Relays the local streams, with the terminal in raw mode if `tty`.
+pub(super) async fn relay(server: Connection, stdin: bool, tty: bool) -> Result<(), CliError> {
     let to = server.to.clone();
     tokio::select! {
         biased;
         Err(why) = run_raw_terminal(&to), if tty => Err(CliError::process("the terminal session ended", why)),
-        ended = relay_streams(server, stdin.then(|| Box::new(io::stdin()) as _), None) => ended,
+        ended = relay_streams(server, stdin.then(|| Box::new(io::stdin()) as _), [None, None]) => ended,
     }
 }
 

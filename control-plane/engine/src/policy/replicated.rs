@@ -24,7 +24,7 @@ use crate::{Draft, Stamper, State, Write};
 /// The first format whose servers manage replicated volumes.
 pub const SINCE: u16 = 10;
 /// The name of the built-in StorageClass.
-pub(crate) const CLASS: &str = "replicated";
+pub const CLASS: &str = "replicated";
 /// Claim annotation, `true` on a converted claim. Its class is immutable, but its new volumes must be replicated too.
 pub const CONVERTED: &str = "skiff.io/replicated";
 /// Claim annotation that overrides [`REBUILD_DELAY`].
@@ -32,7 +32,7 @@ pub(crate) const REBUILD_AFTER: &str = "skiff.io/rebuild-after";
 /// How long a copy may be away before another node gets one. A reboot takes less, and needs only a resync.
 const REBUILD_DELAY: Duration = Duration::from_secs(300);
 /// Annotation of a claim or its class: the number of copies.
-const COPIES: &str = "skiff.io/copies";
+pub const COPIES: &str = "skiff.io/copies";
 /// Annotation of a claim or its class that overrides [`SCRUB_INTERVAL`]. `0` turns periodic scrubs off.
 const SCRUB_EVERY: &str = "skiff.io/scrub-every";
 /// The time between two periodic scrubs.

@@ -6,12 +6,14 @@ use skiff_api::Kind;
 use skiff_api::gateway::FIRST_ANSWER;
 use skiff_engine::policy::release::REVISION;
 
+use crate::release::view::STOPPED;
+
 /// The annotation by which `rollout restart` replaces pods. A restart makes no other version.
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 const VARIABLES: &str = "/spec/template/spec/containers/0/env";
 const STRATEGY: &str = "/spec/strategy";
 
-/// The object without its status, its identity, its node and its number of pods.
+/// The object without its status, its identity, its node, its number of pods, and whether it is stopped.
 pub(crate) fn copy(kind: Kind, live: &Value) -> Value {
     let mut object = live.clone();
     if let Some(fields) = object.as_object_mut() {
@@ -23,10 +25,13 @@ pub(crate) fn copy(kind: Kind, live: &Value) -> Value {
         matches!(name, "name" | "labels" | "annotations")
     });
     retain(&mut object, "/metadata/annotations", |name| {
-        ![REVISION, FIRST_ANSWER].contains(&name)
+        ![REVISION, FIRST_ANSWER, STOPPED].contains(&name)
     });
     retain(&mut object, "/spec", |name| {
-        !matches!(name, "replicas" | "nodeName" | "ephemeralContainers")
+        !matches!(
+            name,
+            "replicas" | "suspend" | "nodeName" | "ephemeralContainers"
+        )
     });
     retain(&mut object, "/spec/template/metadata/annotations", |name| {
         name != RESTARTED_AT

@@ -158,6 +158,14 @@ impl Switch<'_> {
         let mut all = Vec::new();
         for service in &self.target.services {
             let name = &service.name;
+            if let Some(scheduled) = service.workload().filter(|_| service.is_scheduled()) {
+                all.push(Running {
+                    workload: scheduled.key.clone(),
+                    pods: Vec::new(),
+                    is_stopped: false,
+                });
+                continue;
+            }
             let Some((wanted, (_, live))) = service.workload().zip(self.observed.workload(name))
             else {
                 continue;

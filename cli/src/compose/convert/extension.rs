@@ -1,0 +1,42 @@
+//! The keys of `x-skiff`. `docs/x-skiff.schema.json` has the same ones, for editors.
+
+use super::item::Fields;
+use super::text;
+
+pub(crate) const FIELD: &str = "x-skiff";
+
+/// The keys at the top of a file.
+pub(crate) const OF_PROJECT: [&str; 1] = ["namespace"];
+pub(crate) const OF_SERVICE: [&str; 9] = [
+    "host",
+    "port",
+    "https",
+    "https-only",
+    "redirect-from",
+    "max-body",
+    "check",
+    "schedule",
+    "time-zone",
+];
+pub(crate) const OF_VOLUME: [&str; 2] = ["copies", "size"];
+
+/// Consumes the `x-skiff` of a mapping, and refuses its unknown keys.
+pub(super) fn take<'r>(outer: &mut Fields<'r>, known: &[&str]) -> Fields<'r> {
+    let fields = outer.take_fields(FIELD);
+    for (key, item) in fields.clone().into_items() {
+        if !known.contains(&key.as_str()) {
+            item.error(format!("x-skiff has only {} here", known.join(", ")));
+        }
+    }
+    fields
+}
+
+/// Consumes the `x-skiff` at the top of a file, which the commands have read before.
+pub(super) fn check_project(file: &mut Fields<'_>) {
+    if let Some(item) = take(file, &OF_PROJECT).take("namespace") {
+        item.read(
+            "a name of lowercase letters, digits and inner dashes",
+            text::namespace,
+        );
+    }
+}

@@ -1,0 +1,57 @@
+//! Converts a service with a `schedule` to a CronJob.
+
+use serde_json::{Value, json};
+
+use super::Context;
+use super::build::ObjectBuilder;
+use super::item::Fields;
+
+/// When a service runs.
+pub(super) struct Schedule {
+    /// A cron expression, which the server checks.
+    times: String,
+    time_zone: Option<String>,
+    /// A clone must not repeat the work of its original, such as sending invoices.
+    is_suspended: bool,
+}
+
+impl Schedule {
+    /// Consumes its keys of a service's `x-skiff`.
+    pub(super) fn take(fields: &mut Fields<'_>, context: &Context<'_>) -> Option<Self> {
+        let time_zone = fields.take("time-zone");
+        let Some(times) = fields.take_text("schedule") else {
+            time_zone?.error("needs a schedule");
+            return None;
+        };
+        if fields.peek("host").is_some() {
+            fields.error("a service with a schedule has no host");
+        }
+        Some(Self {
+            times,
+            is_suspended: context.target.clone.is_some(),
+            time_zone: time_zone.and_then(|item| item.text()),
+        })
+    }
+
+    /// A run is not repeated if it fails, and is left out while the previous one lasts.
+    pub(super) fn cron_job(
+        &self,
+        name: &str,
+        meta: ObjectBuilder,
+        mut pod: ObjectBuilder,
+    ) -> Value {
+        pod.set("restartPolicy", "Never");
+        let template = json!({"metadata": Value::from(meta), "spec": Value::from(pod)});
+        let mut spec = ObjectBuilder::default();
+        spec.set("schedule", self.times.as_str());
+        spec.set("timeZone", self.time_zone.as_deref());
+        spec.set("concurrencyPolicy", "Forbid")
+            .set("suspend", self.is_suspended);
+        spec.set(
+            "jobTemplate",
+            json!({"spec": {"backoffLimit": 0, "template": template}}),
+        );
+        let meta = json!({"name": name, "labels": {"app": name}});
+        json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": meta, "spec": Value::from(spec)})
+    }
+}

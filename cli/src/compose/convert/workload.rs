@@ -1,0 +1,172 @@
+//! Decides whether a service is a Deployment, a Pod or a CronJob, and builds that around its pod.
+
+use serde_json::{Value, json};
+
+use super::build::ObjectBuilder;
+use super::item::Fields;
+use super::schedule::Schedule;
+use super::{Context, Draft, Shared, Until};
+
+/// The restart behavior of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RestartMode {
+    /// Restart whenever it exits.
+    Always,
+    /// Restart until it succeeds.
+    UntilSuccess,
+    /// Never restart.
+    Once,
+}
+
+/// When and how often a service runs.
+pub(super) struct Workload {
+    pub run: RestartMode,
+    /// Its number of pods, unless that is 1.
+    pub replicas: Option<i64>,
+    /// Whether the file gives that number.
+    has_count: bool,
+    schedule: Option<Schedule>,
+}
+
+impl Workload {
+    /// `own` is the service's `x-skiff`.
+    pub(super) fn take(
+        draft: &mut Draft<'_>,
+        deploy: &mut Fields<'_>,
+        own: &mut Fields<'_>,
+        context: &Context<'_>,
+        shared: &Shared<'_>,
+    ) -> Self {
+        let must_complete = shared.is_awaited(&draft.name, Until::Done);
+        let has_count = deploy.peek("replicas").is_some();
+        let (run, replicas) = run_and_replicas(&mut draft.fields, deploy, must_complete);
+        let schedule = Schedule::take(own, context);
+        if schedule.is_some() && shared.dependencies.iter().any(|one| one.name == draft.name) {
+            own.error("no service can depend on one with a schedule");
+        }
+        Self {
+            run,
+            replicas,
+            has_count,
+            schedule,
+        }
+    }
+
+    pub(super) const fn is_scheduled(&self) -> bool {
+        self.schedule.is_some()
+    }
+
+    pub(super) fn object(
+        &self,
+        name: &str,
+        starts_first: bool,
+        ready_seconds: Option<u32>,
+        meta: ObjectBuilder,
+        pod: ObjectBuilder,
+    ) -> Value {
+        if let Some(schedule) = &self.schedule {
+            return schedule.cron_job(name, meta, pod);
+        }
+        let replicas = self.replicas.or(self.has_count.then_some(1));
+        match self.run {
+            RestartMode::Always => {
+                deployment(name, replicas, starts_first, ready_seconds, meta, pod)
+            }
+            RestartMode::UntilSuccess => one_off_pod(name, "OnFailure", meta, pod),
+            RestartMode::Once => one_off_pod(name, "Never", meta, pod),
+        }
+    }
+}
+
+fn run(service: &mut Fields<'_>, deploy: &mut Fields<'_>, is_awaited: bool) -> RestartMode {
+    let mut policy = deploy.take_fields("restart_policy");
+    let condition = policy.take("condition").or(service.take("restart"));
+    policy.finish();
+    let default = if is_awaited {
+        RestartMode::Once
+    } else {
+        RestartMode::Always
+    };
+    let Some(condition) = condition.filter(|condition| condition.value != "") else {
+        return default;
+    };
+    let read = |text: &str| match text {
+        "always" | "unless-stopped" | "any" => Some(RestartMode::Always),
+        "no" | "none" | "false" => Some(RestartMode::Once),
+        text => text
+            .starts_with("on-failure")
+            .then_some(RestartMode::UntilSuccess),
+    };
+    let run = condition.read("one of always, unless-stopped, on-failure or no", read);
+    if condition.value.as_str().unwrap_or_default().contains(':') {
+        condition.warn("the retry limit is ignored; the container restarts until it succeeds");
+    }
+    run.unwrap_or(default)
+}
+
+/// How a service is restarted, and its number of replicas unless that is 1.
+fn run_and_replicas(
+    service: &mut Fields<'_>,
+    deploy: &mut Fields<'_>,
+    is_awaited: bool,
+) -> (RestartMode, Option<i64>) {
+    let run = run(service, deploy, is_awaited);
+    if is_awaited && run == RestartMode::Always {
+        service.warn("the service is always restarted, so those that wait for it to complete start when it is ready");
+    }
+    let Some(item) = deploy.take("replicas").or(service.take("scale")) else {
+        return (run, None);
+    };
+    match item.int() {
+        None | Some(1) => (run, None),
+        Some(2..) if is_awaited && run != RestartMode::Always => {
+            item.warn("ignored; a service that runs to completion gets one pod");
+            (run, None)
+        }
+        Some(count) => {
+            if count > 1 && run != RestartMode::Always {
+                item.warn("a service with several replicas is restarted whenever it exits");
+            }
+            (RestartMode::Always, Some(count))
+        }
+    }
+}
+
+/// Builds a Pod that runs to completion.
+fn one_off_pod(
+    name: &str,
+    restart: &str,
+    mut meta: ObjectBuilder,
+    mut pod: ObjectBuilder,
+) -> Value {
+    meta.set("name", name);
+    pod.set("restartPolicy", restart);
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": Value::from(meta), "spec": Value::from(pod)})
+}
+
+/// Builds a Deployment. Without `starts_first`, a container stops before its replacement starts, as in Docker Compose.
+fn deployment(
+    name: &str,
+    replicas: Option<i64>,
+    starts_first: bool,
+    ready_seconds: Option<u32>,
+    meta: ObjectBuilder,
+    pod: ObjectBuilder,
+) -> Value {
+    let mut spec = ObjectBuilder::default();
+    spec.set("replicas", replicas);
+    spec.set("selector", json!({"matchLabels": {"app": name}}));
+    if starts_first {
+        let limits = json!({"maxUnavailable": 0, "maxSurge": "25%"});
+        spec.set(
+            "strategy",
+            json!({"type": "RollingUpdate", "rollingUpdate": limits}),
+        );
+    } else {
+        spec.set("strategy", json!({"type": "Recreate"}));
+    }
+    spec.set("minReadySeconds", ready_seconds);
+    let template = json!({"metadata": Value::from(meta), "spec": Value::from(pod)});
+    spec.set("template", template);
+    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": Value::from(spec)})
+}

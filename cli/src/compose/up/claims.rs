@@ -1,0 +1,194 @@
+//! Gives existing claims the size and the copies that the Compose file asks for. It never makes one smaller, and never
+//! removes its replication.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use skiff_api::{Kind, quantity};
+use skiff_client::{Patch, WriteOptions};
+use skiff_engine::policy::replicated::{CLASS, CONVERTED, COPIES};
+use skiff_operations::release::Stored;
+use skiff_operations::release::view::{Template, is_workload};
+
+use crate::admin::volume::Claim;
+use crate::client::connect::Cluster;
+use crate::compose::control;
+use crate::compose::convert::{Conversion, Wish};
+use crate::output::error::CliError;
+use crate::output::print;
+
+/// What happens to an existing claim.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Change {
+    claim: String,
+    grows_to_bytes: Option<i64>,
+    copies: Option<u8>,
+    /// Whether it is local, and becomes replicated.
+    is_converted: bool,
+}
+
+fn annotation<'a>(claim: &'a PersistentVolumeClaim, name: &str) -> Option<&'a str> {
+    Some(claim.metadata.annotations.as_ref()?.get(name)?)
+}
+
+pub(in crate::compose) fn is_replicated(claim: &PersistentVolumeClaim) -> bool {
+    let class = claim
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.storage_class_name.as_deref());
+    class == Some(CLASS) || annotation(claim, CONVERTED) == Some("true")
+}
+
+fn requested_bytes(claim: &PersistentVolumeClaim) -> Option<i64> {
+    let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
+    quantity::units(&requests.get("storage")?.0).ok()
+}
+
+impl Change {
+    /// Also returns what cannot be done.
+    fn of(name: &str, claim: &PersistentVolumeClaim, wish: Wish) -> (Self, Option<String>) {
+        let bytes = requested_bytes(claim).unwrap_or_default();
+        let copies = annotation(claim, COPIES).and_then(|text| text.parse().ok());
+        let change = Self {
+            claim: name.to_owned(),
+            grows_to_bytes: wish.bytes.filter(|wanted| *wanted > bytes),
+            copies: wish.replicas().filter(|count| Some(*count) != copies),
+            is_converted: wish.replicas().is_some() && !is_replicated(claim),
+        };
+        let limit = if wish.copies == Some(1) && is_replicated(claim) {
+            Some(format!("the claim {name} stays replicated"))
+        } else {
+            let size = quantity::format_bytes(bytes);
+            let smaller = wish.bytes.filter(|wanted| *wanted < bytes);
+            smaller.map(|_| format!("the claim {name} cannot shrink, and keeps its {size}"))
+        };
+        (change, limit)
+    }
+
+    /// One line for each of its parts.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let claim = &self.claim;
+        let size = self.grows_to_bytes.map(quantity::format_bytes);
+        let lines = [
+            size.map(|size| format!("The claim {claim} grows to {size}.")),
+            self.copies
+                .map(|count| format!("The claim {claim} gets {count} copies.")),
+            self.is_converted
+                .then(|| format!("The services that use {claim} stop while its data is copied.")),
+        ];
+        lines.into_iter().flatten().collect()
+    }
+
+    fn patch(&self) -> Option<Value> {
+        let mut fields = serde_json::Map::new();
+        if let Some(size) = self.grows_to_bytes.map(quantity::format_bytes) {
+            fields.insert(
+                "spec".into(),
+                json!({"resources": {"requests": {"storage": size}}}),
+            );
+        }
+        if let Some(count) = self.copies {
+            fields.insert(
+                "metadata".into(),
+                json!({"annotations": {COPIES: count.to_string()}}),
+            );
+        }
+        (!fields.is_empty()).then(|| fields.into())
+    }
+
+    fn is_mounted_by(&self, workload: &Value) -> bool {
+        let volumes = Template::of(workload).spec.volumes.into_iter().flatten();
+        let mut claims = volumes.filter_map(|volume| volume.persistent_volume_claim);
+        claims.any(|source| source.claim_name == self.claim)
+    }
+}
+
+/// The changes that the file asks for. Warns of those that are not possible.
+pub(super) async fn changes(
+    cluster: &Cluster,
+    conversion: &Conversion,
+) -> Result<Vec<Change>, CliError> {
+    let mut changes = Vec::new();
+    let wishes = conversion.wishes.iter();
+    for (name, wish) in wishes.filter(|(_, wish)| **wish != Wish::default()) {
+        let key = cluster.key(Kind::PersistentVolumeClaim, name);
+        let Some(claim) = cluster.client.get_opt(&key).await? else {
+            continue;
+        };
+        let (change, limit) = Change::of(name, &claim, *wish);
+        limit.iter().for_each(|limit| print::warning(limit));
+        changes.push(change);
+    }
+    Ok(changes)
+}
+
+/// Carries the changes out. The services that a conversion stops are started again, also if it fails.
+pub(super) async fn apply(
+    cluster: &Cluster,
+    changes: &[Change],
+    live: &[Stored],
+    timeout: Duration,
+) -> Result<(), CliError> {
+    for change in changes {
+        change.lines().iter().for_each(|line| print::note(line));
+        if let Some(patch) = change.patch().map(Patch::Merge) {
+            let key = cluster.key(Kind::PersistentVolumeClaim, &change.claim);
+            let options = WriteOptions::default();
+            let _: Value = cluster.client.patch(&key, None, &patch, &options).await?;
+        }
+    }
+    let converted = Vec::from_iter(changes.iter().filter(|one| one.is_converted));
+    let is_user = |(key, object): &&Stored| {
+        is_workload(key) && converted.iter().any(|one| one.is_mounted_by(object))
+    };
+    let users = Vec::from_iter(live.iter().filter(is_user).cloned());
+    // A user who may not convert fails here, before anything stops.
+    let mut claims = Vec::new();
+    for change in &converted {
+        let key = cluster.key(Kind::PersistentVolumeClaim, &change.claim);
+        claims.push(Claim::at(&cluster.client, key).await?);
+    }
+    let convert = async {
+        control::stop(cluster, &users, timeout).await?;
+        for claim in &claims {
+            claim.convert(None).await?;
+        }
+        Ok(())
+    };
+    let result = Box::pin(convert).await;
+    let started = control::start(cluster, &users, timeout).await;
+    result.and(started)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claim_only_grows_and_gains_copies() {
+        const GIB: i64 = 1 << 30;
+        #[rustfmt::skip]
+        let rows = [
+            ("local", "", Some(2), Some(GIB), "gets 2 copies|stop while"),
+            ("local", "2", Some(2), None, "stop while"),
+            ("local", "", Some(1), Some(2 * GIB), "grows to 2Gi"),
+            ("replicated", "2", Some(2), Some(GIB), ""),
+            ("replicated", "2", Some(3), None, "gets 3 copies"),
+            ("replicated", "2", Some(1), None, "stays replicated"),
+            ("replicated", "2", None, Some(1), "cannot shrink"),
+        ];
+        for (class, has, copies, bytes, expected) in rows {
+            let claim = json!({"metadata": {"annotations": {COPIES: has}},
+                "spec": {"storageClassName": class, "resources": {"requests": {"storage": "1Gi"}}}});
+            let claim = serde_json::from_value(claim).unwrap();
+            let (change, limit) = Change::of("c", &claim, Wish { copies, bytes });
+            let lines = Vec::from_iter(change.lines().into_iter().chain(limit));
+            let parts = Vec::from_iter(expected.split_terminator('|'));
+            assert_eq!(lines.len(), parts.len(), "{lines:?}");
+            for (line, part) in lines.iter().zip(parts) {
+                assert!(line.contains(part), "{line}");
+            }
+        }
+    }
+}
