@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use skiff_api::volume::replicated::Record;
 use skiff_api::{Key, Kind, Reason, Subresource, volume};
@@ -18,6 +19,9 @@ use crate::output::print;
 
 /// Delay before retrying an eviction that a disruption budget rejected.
 const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// How often an eviction is sent again without an answer. A cordon moves the node's floating addresses, which breaks
+/// the connections to them.
+const LOSSES_MAX: u32 = 5;
 
 /// Whether to mark a node as unschedulable or schedulable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,9 +115,14 @@ async fn drain_node(
     for pod in &steps.evict {
         let shown = format!("{}/{}", json::namespace(pod), json::name(pod));
         print::line(&format!("evicting pod {shown}{}", args.dry_run.suffix()))?;
-        if args.dry_run != DryRun::Client {
-            evict(cluster, args, pod, deadline).await?;
-        }
+    }
+    if args.dry_run != DryRun::Client {
+        // A pod that must wait does not hold up the others.
+        let evictions = steps
+            .evict
+            .iter()
+            .map(|pod| evict(cluster, args, pod, deadline));
+        try_join_all(evictions).await?;
     }
     if args.dry_run != DryRun::None {
         return Ok(());
@@ -203,6 +212,7 @@ async fn evict(
         dry_run,
         ..WriteOptions::default()
     };
+    let mut losses = 0;
     loop {
         let sent: Result<Value, _> = cluster
             .client
@@ -219,6 +229,10 @@ async fn evict(
                 }
                 let name = &key.name;
                 print::note(&format!("pod {name:?} cannot be evicted yet: {error}"));
+                sleep(EVICTION_RETRY_INTERVAL).await;
+            }
+            Err(error) if error.status().is_none() && losses < LOSSES_MAX => {
+                losses += 1;
                 sleep(EVICTION_RETRY_INTERVAL).await;
             }
             Err(error) => return Err(error.into()),

@@ -148,7 +148,7 @@ pub enum Refusal {
     Budget(#[from] Exhausted),
     /// The pod could run nowhere else.
     #[error(
-        "The pod's node has the only in-sync copy of claim {0}; wait until `skiff volume ls` shows it as in sync, or delete the pod"
+        "The pod's node has the only in-sync copy of claim {0}; wait until `skiff volume ls` shows it as in sync, give it another with `skiff volume move {0} NODE`, or delete the pod"
     )]
     LastCopy(Arc<str>),
 }

@@ -70,7 +70,7 @@ fn divergence(claim: &Key, record: &Record) -> Option<Finding> {
     );
     let remedy = format!(
         "Choose the data to keep. `skiff volume promote {0} {node} -n {1}` returns to the kept copy, and \
-         `skiff volume promote {0} {primary} -n {1}` deletes it. Each first says what is lost.",
+         `skiff volume promote {0} {primary} -n {1}` deletes it. Before either, `skiff volume backup {0} -n {1} --to FILE` saves what is served now.",
         claim.name, claim.namespace
     );
     Some(Finding {
