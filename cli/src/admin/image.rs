@@ -159,16 +159,23 @@ async fn open(image: &str, docker_host: &str) -> Result<File, CliError> {
     }
 }
 
-/// Exports an image through Docker's API.
+/// Whether the `docker` command uses another daemon than the default one.
 #[cfg(feature = "node")]
-async fn export(image: &str, docker_host: &str, failure: String) -> Result<File, CliError> {
-    let saved = skiff_node_agent::runtime::docker::save(docker_host, image).await;
-    spool(saved.map_err(|source| CliError::process(failure, source))?).await
+async fn has_docker_context() -> bool {
+    let mut command = tokio::process::Command::new("docker");
+    let format = ["context", "inspect", "--format", "{{.Name}}"];
+    let shown = command.args(format).output().await;
+    shown.is_ok_and(|shown| shown.status.success() && shown.stdout.trim_ascii() != b"default")
 }
 
-/// Exports an image with the `docker` command, because a client lacks the agent's Docker client.
-#[cfg(not(feature = "node"))]
+/// Exports an image. Docker's API needs no `docker` command, but only that command follows a context, and a client
+/// lacks the agent's Docker client.
 async fn export(image: &str, docker_host: &str, failure: String) -> Result<File, CliError> {
+    #[cfg(feature = "node")]
+    if docker_host != crate::args::docker_host() || !has_docker_context().await {
+        let saved = skiff_node_agent::runtime::docker::save(docker_host, image).await;
+        return spool(saved.map_err(|source| CliError::process(failure, source))?).await;
+    }
     let mut command = tokio::process::Command::new("docker");
     // Without the flag, Docker's current context applies, which names the socket on macOS.
     if docker_host != crate::args::docker_host() {

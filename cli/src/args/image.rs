@@ -33,7 +33,7 @@ pub(crate) struct LoadArgs {
     /// Node to load the image onto; may be repeated [default: all ready nodes]
     #[arg(long = "node", value_name = "NODE")]
     pub nodes: Vec<String>,
-    /// Docker daemon to read the image from
+    /// Docker daemon to read the image from; without this flag, that of a selected Docker context comes first
     #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
 }

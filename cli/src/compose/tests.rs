@@ -124,7 +124,6 @@ fn a_project_becomes_manifests_that_people_can_read() {
         str![[r#"
 services.web.depends_on.db: manifests have no start order, so this service may restart until its dependency is up; `skiff compose up` waits instead
 services.web.depends_on.migrate: manifests have no start order, so this service may restart until its dependency is up; `skiff compose up` waits instead
-volumes.data: stored in the claim shop-data; if its data is in /var/lib/skiff-volumes on a node, add --volume-dirs
 "#]]
     );
 }

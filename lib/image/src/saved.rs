@@ -16,6 +16,8 @@ use crate::blob::{Reader, digest, invalid};
 const JSON_BYTES_MAX: u64 = 4 << 20;
 /// Limits the memory for an archive that is not an image.
 const ENTRIES_MAX: usize = 20_000;
+/// As many names as a cluster records. Each costs a copy of its image's list of layers.
+const NAMES_MAX: usize = 1000;
 /// zstd's default, which is faster than most links.
 const LEVEL: i32 = 3;
 
@@ -221,6 +223,11 @@ impl Saved {
         layers: Vec<Option<Part>>,
         known: &BTreeMap<Digest, u64>,
     ) -> io::Result<()> {
+        if self.records.len() + names.len() > NAMES_MAX {
+            return Err(invalid(format!(
+                "the archive has more than {NAMES_MAX} names"
+            )));
+        }
         let bytes = part.start(JSON_BYTES_MAX)?;
         let Config {
             os,

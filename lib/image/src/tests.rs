@@ -16,9 +16,13 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 /// An archive with a plain layer, a compressed one and a link to the first.
 fn archive(top: &str) -> Vec<u8> {
+    named_archive(top, &["web:1"])
+}
+
+fn named_archive(top: &str, names: &[&str]) -> Vec<u8> {
     let layers = ["base", top, "base"].map(|text| digest(text.as_bytes()));
     let config = json!({"os": "linux", "architecture": "amd64", "rootfs": {"diff_ids": layers}});
-    let manifest = json!([{"Config": "c", "RepoTags": ["web:1"], "Layers": ["0/l", "1/l", "2/l"]}]);
+    let manifest = json!([{"Config": "c", "RepoTags": names, "Layers": ["0/l", "1/l", "2/l"]}]);
     let mut tar = tar::Builder::new(Vec::new());
     let mut link = tar::Header::new_gnu();
     link.set_entry_type(tar::EntryType::Symlink);
@@ -111,4 +115,13 @@ fn removing_an_image_keeps_shared_layers() {
     store.remove(&old).unwrap();
     assert_eq!(store.images().unwrap(), [new]);
     assert_eq!(store.blobs().unwrap().len(), 3);
+}
+
+#[test]
+fn an_archive_has_a_limited_number_of_names() {
+    open(&named_archive("top", &["web:1"; 1000])).unwrap();
+    let refusal = open(&named_archive("top", &["web:1"; 1001]))
+        .map(drop)
+        .unwrap_err();
+    assert!(refusal.to_string().contains("1000 names"), "{refusal}");
 }

@@ -117,6 +117,7 @@ impl Storage {
         if !path.starts_with('/') {
             let found = (context.read_path)(Path::new(path)).unwrap_or(PathEntry::Other);
             let is_file = matches!(found, PathEntry::File(_));
+            let has_files = matches!(&found, PathEntry::Directory(names) if !names.is_empty());
             // A copy would not show what a service writes to the directory.
             let is_written = shared.written.iter().any(|other| match *other == place {
                 true => !is_file,
@@ -148,9 +149,18 @@ impl Storage {
                 mount.sub_path = files.into_keys().next().filter(|_| is_file);
                 return self.add(&copy.name, copy.source, mount);
             }
+            let effect = match (has_files, is_written) {
+                (false, _) => "",
+                (true, true) => {
+                    ", so the service does not get the files that are here; if no service writes them, `:ro` gives it a copy"
+                }
+                (true, false) => {
+                    ", so the service does not get the files that are here; they cannot be copied, so put them into its image"
+                }
+            };
             mount
                 .item
-                .warn(format!("mounted from {place} on the pod's node"));
+                .warn(format!("mounted from {place} on the pod's node{effect}"));
         }
         if name == "docker.sock" {
             mount.item.warn("Docker's socket shows the containers of one node, without Compose's names and labels");

@@ -128,9 +128,6 @@ impl<'r> Volumes<'r> {
         if is_external && is_new {
             item.warn(format!("the external Docker volume is not used; `skiff volume restore` can fill the claim {claim}"));
         }
-        if !target.is_up {
-            item.warn(format!("stored in the claim {claim}; if its data is in {VOLUMES} on a node, add --volume-dirs"));
-        }
         self.wishes.insert(claim.clone(), wish);
         let object = self
             .claims

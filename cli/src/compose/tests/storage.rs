@@ -65,3 +65,15 @@ fn private_files_become_secrets_and_shared_directories_are_not_copied() {
         {"name": "www", "hostPath": {"path": "/home/ann/shop/www"}}]);
     assert_eq!(*volumes(&conversion), expected);
 }
+
+#[test]
+fn a_directory_whose_files_do_not_reach_the_service_is_named() {
+    for (file, mount, expected) in [
+        ("init/a.sql", "./init:/init", "`:ro` gives it a copy"),
+        ("init/a b.sql", "./init:/init:ro", "put them into its image"),
+    ] {
+        let text = format!("services: {{db: {{image: a, volumes: ['{mount}']}}}}");
+        let (_, remarks) = converted(&[("compose.yaml", &text), (file, "select")], &[]);
+        assert!(remarks[0].ends_with(expected), "{remarks:?}");
+    }
+}

@@ -7,6 +7,10 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use rustls::InconsistentKeys;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 use serde_json::{Map, Value, json};
 use skiff_api::Kind;
 use skiff_api::image::ImageName;
@@ -84,6 +88,7 @@ pub(crate) fn pull_secret(auths: &Value) -> Value {
 
 fn tls(cert: &Path, key: &Path) -> Result<Value, CliError> {
     let mut data = Data::default();
+    let mut texts = Vec::new();
     for (name, path, label) in [
         ("tls.crt", cert, "CERTIFICATE"),
         ("tls.key", key, "PRIVATE KEY"),
@@ -95,9 +100,38 @@ fn tls(cert: &Path, key: &Path) -> Result<Value, CliError> {
                 path.display()
             )));
         }
-        data.add(name, text.into())?;
+        data.add(name, text.clone().into())?;
+        texts.push(text);
+    }
+    if is_mismatched(&texts.join("\n")) {
+        return Err(CliError::Usage(format!(
+            "{} is not the key of the first certificate in {}",
+            key.display(),
+            cert.display()
+        )));
     }
     Ok(data.secret("kubernetes.io/tls"))
+}
+
+/// Whether the first key in PEM is proven not to be that of the first certificate. Pods may use kinds of keys that
+/// this cannot read.
+fn is_mismatched(pem: &str) -> bool {
+    let certificate = CertificateDer::from_pem_slice(pem.as_bytes());
+    let (Ok(certificate), Ok(key)) = (certificate, PrivateKeyDer::from_pem_slice(pem.as_bytes()))
+    else {
+        return false;
+    };
+    let pair = CertifiedKey::from_der(
+        vec![certificate],
+        key,
+        &rustls::crypto::ring::default_provider(),
+    );
+    matches!(
+        pair,
+        Err(rustls::Error::InconsistentKeys(
+            InconsistentKeys::KeyMismatch
+        ))
+    )
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, CliError> {
@@ -220,5 +254,26 @@ impl Data {
             fields.entry(field).or_default().insert(key, text.into());
         }
         json!(fields)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_must_be_that_of_its_certificate() {
+        let directory = tempfile::tempdir().unwrap();
+        let [own, other] = ["own", "other"].map(|name| {
+            let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+            let path = directory.path().join(name);
+            std::fs::write(path.with_extension("crt"), made.cert.pem()).unwrap();
+            std::fs::write(&path, made.signing_key.serialize_pem()).unwrap();
+            path
+        });
+        let certificate = own.with_extension("crt");
+        tls(&certificate, &own).unwrap();
+        let refusal = tls(&certificate, &other).unwrap_err().to_string();
+        assert!(refusal.contains("is not the key"), "{refusal}");
     }
 }

@@ -44,10 +44,12 @@ mod full {
             says v2-built skiff compose logs web
             fails 'no service db' skiff compose logs -f db
             fails 'runs from a Compose file' skiff deploy
+            docker context create own --docker host=$DOCKER_HOST; unset DOCKER_HOST; docker context use own
             for version in 3 4; do
                 edit $version; docker buildx build -qt app-web .; skiff image load app-web
                 says 'deployment.apps/web configured' skiff compose up
-            done",
+            done
+            docker context use default",
         );
         developer.eventually("says v4 get web.test");
         traffic.assert_no_failure("the updates");
