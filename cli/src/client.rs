@@ -4,5 +4,4 @@ pub(crate) mod connect;
 pub(crate) mod discover;
 pub(crate) mod images;
 pub(crate) mod input;
-pub(crate) mod meant;
 pub(crate) mod resource;

@@ -11,6 +11,7 @@
 //! | `source`, `releases`, `rollback` | find a release's commit, list the releases, and return to one |
 //! | `deploy` | makes a project of one service from a Dockerfile |
 //! | `inspect`, `control`, `once` | `ps`, `logs` and `exec`; `stop`, `start` and `restart`; `run` |
+//! | `meant` | finds a service for `skiff logs`, `exec` and `why` |
 
 mod control;
 mod convert;
@@ -22,6 +23,7 @@ mod inspect;
 mod item;
 mod load;
 mod marks;
+pub(crate) mod meant;
 mod once;
 mod placement;
 mod project;
@@ -96,7 +98,7 @@ pub(crate) async fn run(connection: &Connection, command: &ComposeCommand) -> Re
 }
 
 /// The namespace that a project's files name. A command that needs those files reports what is wrong with them.
-pub(crate) fn namespace(project: &ProjectArgs) -> Option<String> {
+fn namespace(project: &ProjectArgs) -> Option<String> {
     Project::read(project).ok()?.namespace()
 }
 

@@ -214,7 +214,7 @@ fn dependencies_between_crates_only_go_down() {
 const LAYERS: [(&str, &str); 14] = [
     ("operations", "objects release"),
     ("cli/ui", "widgets dialogs pages"),
-    ("cli", "args output client verbs compose admin daemon"),
+    ("cli", "args output client verbs admin compose daemon"),
     (
         "control-plane",
         "http identity cluster nodes api leader findings backup server",

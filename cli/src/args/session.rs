@@ -7,7 +7,7 @@ use clap::{ArgAction, Args, ValueEnum};
 use super::parse_duration;
 
 /// Arguments that select a pod.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct PodArgs {
     /// Pod name, or a workload or Service to pick a pod from: POD, deploy/NAME, svc/NAME
     pub pod: String,
@@ -17,7 +17,7 @@ pub(crate) struct PodArgs {
 }
 
 /// Flags that select a container and the standard streams to connect.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct StdioArgs {
     /// Container name [default: the pod's default container, or a generated name for `skiff debug`]
     #[arg(short, long, value_name = "NAME")]
@@ -34,7 +34,7 @@ pub(crate) struct StdioArgs {
 }
 
 /// Arguments of `skiff attach`.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct AttachArgs {
     #[command(flatten)]
     pub pod: PodArgs,

@@ -20,7 +20,6 @@ use crate::output::error::CliError;
 use crate::output::{age, print};
 
 /// The cluster and namespace that a command operates on.
-#[derive(Clone)]
 pub(crate) struct Cluster {
     /// The API client.
     pub client: Client,

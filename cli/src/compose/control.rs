@@ -8,9 +8,10 @@ use skiff_api::k8s_openapi::api::apps::v1::Deployment;
 use skiff_api::k8s_openapi::api::core::v1::Pod;
 use skiff_api::{Key, Kind};
 use skiff_client::{ListOptions, Patch, WriteOptions};
+use skiff_engine::policy::release::STOPPED;
 use skiff_operations::objects::POLL_INTERVAL;
 use skiff_operations::release::Stored;
-use skiff_operations::release::view::{STOPPED, start_patch};
+use skiff_operations::release::view::start_patch;
 use tokio::time::{Instant, sleep};
 
 use super::inspect;

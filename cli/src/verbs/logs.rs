@@ -15,7 +15,7 @@ use skiff_client::{Client, Request};
 use self::select::{Group, Target};
 use crate::args::LogsArgs;
 use crate::client::connect::Cluster;
-use crate::client::{meant, resource};
+use crate::client::resource;
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
@@ -47,15 +47,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliErr
     let (pods, group) = match target.resolve(cluster).await {
         Ok(found) => found,
         Err(CliError::Client(error)) if error.is_not_found() => {
-            let name = args.target.first().map_or("", String::as_str);
-            let Some(key) = meant::workload(cluster, name).await else {
-                return without_pods(cluster, args, &target, None, error.into()).await;
-            };
-            let args = LogsArgs {
-                target: vec![resource::display(key.kind, &key.name)],
-                ..args.clone()
-            };
-            return Box::pin(run(&cluster.of(&key), &args)).await;
+            return without_pods(cluster, args, &target, None, error.into()).await;
         }
         Err(error) => return Err(error),
     };

@@ -8,7 +8,7 @@ use skiff_diagnosis::{Problem, Repair, plan::Question};
 use super::history::needs_upgrade;
 use crate::args::WhyArgs;
 use crate::client::connect::Cluster;
-use crate::client::{meant, resource};
+use crate::client::resource;
 use crate::output::error::CliError;
 use crate::output::{age, print};
 
@@ -21,14 +21,6 @@ pub(crate) async fn run(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliErro
     let object = args.object.join("/");
     let request = match object.strip_prefix("server/") {
         Some(name) => Request::get(protocol::WHY).query("server", name),
-        None if !object.contains('/') => {
-            let unknown = format!(
-                "namespace {} has no workload or host name {object:?}; choose another with -n, or give TYPE/NAME",
-                cluster.namespace
-            );
-            let key = meant::object(cluster, &object).await;
-            about(protocol::WHY, &key.ok_or(CliError::Usage(unknown))?)
-        }
         None => {
             let target = resource::parse_slashed(&object)?;
             about(

@@ -8,15 +8,13 @@ use skiff_api::exclusive::{Data, EXCLUSIVE_VOLUMES, written};
 use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec, PodTemplateSpec};
 use skiff_api::k8s_openapi::api::networking::v1::Ingress;
 use skiff_api::{Key, Kind};
-use skiff_engine::policy::release::Image;
+use skiff_engine::policy::release::{Image, STOPPED};
 use skiff_node_contract::answer::PORT;
 
 use crate::objects::merge::LAST_APPLIED;
 
 /// The pod annotation that replaces the pods when another image is loaded under the same name.
 pub const IMAGE_DIGEST: &str = "compose.skiff.io/image";
-/// The annotation of a stopped Deployment with its former number of pods.
-pub const STOPPED: &str = "compose.skiff.io/stopped";
 /// The label of a service's pods, with its name.
 pub(super) const APP: &str = "app";
 

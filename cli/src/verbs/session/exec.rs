@@ -13,7 +13,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{Container, pick, relay_streams};
 use crate::args::{AttachArgs, PodArgs, StdioArgs};
 use crate::client::connect::Cluster;
-use crate::client::meant;
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
@@ -24,18 +23,7 @@ pub(crate) async fn run(
     args: &AttachArgs,
     command: &[String],
 ) -> Result<(), CliError> {
-    let (cluster, named) = match pick::named(cluster, &args.pod).await {
-        Err(CliError::Client(error)) if error.is_not_found() => {
-            let key = meant::workload(cluster, &args.pod.pod).await.ok_or(error)?;
-            (
-                cluster.of(&key),
-                (key.kind, cluster.client.get(&key).await?),
-            )
-        }
-        named => (cluster.clone(), named?),
-    };
-    let cluster = &cluster;
-    let pod = pick::pod(cluster, &args.pod, &named).await?;
+    let pod = pick::pod(cluster, &args.pod, &pick::named(cluster, &args.pod).await?).await?;
     let stdio = &args.stdio;
     let container = pick::container(cluster, &pod, stdio.container.as_deref(), stdio.quiet)?;
     join(&container, &pod, stdio, command).await

@@ -17,6 +17,8 @@ use crate::object::references::mentions;
 pub const LABEL: &str = "compose.skiff.io/releases-of";
 /// What the names of the record and the lease begin with.
 pub const PREFIX: &str = "releases.";
+/// The annotation of a stopped Deployment with its former number of pods.
+pub const STOPPED: &str = "compose.skiff.io/stopped";
 /// The annotation that numbers the versions of a Deployment, on it and on its ReplicaSets.
 pub const REVISION: &str = "deployment.kubernetes.io/revision";
 /// The query parameter `NAME/HOLDER`. A write with it is refused unless that Lease of its namespace has that holder.

@@ -4,9 +4,7 @@
 use serde_json::{Value, json};
 use skiff_api::Kind;
 use skiff_api::gateway::FIRST_ANSWER;
-use skiff_engine::policy::release::REVISION;
-
-use crate::release::view::STOPPED;
+use skiff_engine::policy::release::{REVISION, STOPPED};
 
 /// The annotation by which `rollout restart` replaces pods. A restart makes no other version.
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
