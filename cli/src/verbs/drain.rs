@@ -231,13 +231,18 @@ async fn evict(
                 print::note(&format!("pod {name:?} cannot be evicted yet: {error}"));
                 sleep(EVICTION_RETRY_INTERVAL).await;
             }
-            Err(error) if error.status().is_none() && losses < LOSSES_MAX => {
+            Err(error) if is_unanswered(&error) && losses < LOSSES_MAX => {
                 losses += 1;
                 sleep(EVICTION_RETRY_INTERVAL).await;
             }
             Err(error) => return Err(error.into()),
         }
     }
+}
+
+/// Whether a request has reached no leader, or has lost its answer.
+fn is_unanswered(error: &skiff_client::ClientError) -> bool {
+    error.status().is_none() || error.is(Reason::ServiceUnavailable)
 }
 
 /// The warnings about claims whose data is only on `node`.
