@@ -31,15 +31,16 @@ pub(super) enum Verb {
 
 pub(super) async fn run(cluster: &Cluster, args: &ControlArgs, verb: Verb) -> Result<(), CliError> {
     let services = inspect::workloads(cluster, &args.of.project, &args.of.services).await?;
-    let mut pods = services.iter().filter(|(key, _)| key.kind == Kind::Pod);
-    if let Some((key, _)) = pods
-        .next()
-        .filter(|_| !args.of.services.is_empty() && !matches!(verb, Verb::Stop))
-    {
+    let pods = services.iter().filter(|(key, _)| key.kind == Kind::Pod);
+    for (key, _) in pods.filter(|_| !matches!(verb, Verb::Stop)) {
         let name = &key.name;
-        return Err(CliError::Usage(format!(
-            "{name} runs to completion; `skiff compose up {name}` runs it again"
-        )));
+        let text = format!(
+            "{name} runs to completion, so it is not started again; use `skiff compose up {name}`"
+        );
+        if !args.of.services.is_empty() {
+            return Err(CliError::Usage(text));
+        }
+        print::note(&text);
     }
     match verb {
         Verb::Stop => stop(cluster, &services, args.timeout).await,
@@ -60,7 +61,8 @@ fn deployments(services: &[Stored]) -> impl Iterator<Item = String> {
 }
 
 async fn patch(cluster: &Cluster, key: &Key, patch: Value, done: &str) -> Result<(), CliError> {
-    let (patch, options) = (Patch::Merge(patch), WriteOptions::default());
+    let patch = Patch::Merge(patch);
+    let options = WriteOptions::default();
     let _: Value = cluster.client.patch(key, None, &patch, &options).await?;
     print::line(&format!(
         "{} {done}",
@@ -132,7 +134,8 @@ async fn until_stopped(
             return Ok(());
         };
         if Instant::now() >= deadline {
-            let (pod, namespace) = (pod.metadata.name.unwrap_or_default(), &cluster.namespace);
+            let pod = pod.metadata.name.unwrap_or_default();
+            let namespace = &cluster.namespace;
             return Err(CliError::Timeout {
                 message: format!(
                     "{service} has not stopped; see `skiff why pod/{pod} -n {namespace}`"

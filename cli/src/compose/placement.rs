@@ -159,7 +159,8 @@ pub(super) async fn target(
     existing: &[(Key, Value)],
     args: &UpArgs,
 ) -> Result<Target, CliError> {
-    let (selected, args) = (&args.services, &args.target);
+    let selected = &args.services;
+    let args = &args.target;
     let (namespace, id) = (cluster.namespace.as_str(), &project.id);
     let nodes = nodes(cluster).await?;
     let claims = cluster

@@ -35,7 +35,9 @@ pub(super) fn stream(
     view: watch::Receiver<View>,
 ) -> impl Stream<Item = Result<Frame<Bytes>, RuntimeError>> + Send + use<> {
     stream::unfold(None, move |beats| {
-        let (agent_id, applied, view) = (agent_id.clone(), applied.clone(), view.clone());
+        let agent_id = agent_id.clone();
+        let applied = applied.clone();
+        let view = view.clone();
         async move {
             let mut beats = beats.unwrap_or_else(|| Heartbeats {
                 agent_id,

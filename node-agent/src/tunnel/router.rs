@@ -116,7 +116,8 @@ impl Tunnel {
     }
 
     fn heartbeats(self: &Arc<Self>) -> TunnelResponse {
-        let (applied, view) = (self.applied.clone(), self.view.clone());
+        let applied = self.applied.clone();
+        let view = self.view.clone();
         let beats = heartbeats::stream(self.agent_id.clone(), self.heartbeat, applied, view);
         let (this, begun) = (Arc::clone(self), Instant::now());
         let beats = beats.inspect(move |_| {

@@ -21,8 +21,8 @@ const FLAP: (Duration, Duration) = (Duration::from_secs(40), Duration::from_secs
 const DELIVERY_MAX: Duration = Duration::from_secs(30);
 /// The time until a lost copy of the volume is replaced: the delay of five minutes, and the rebuild.
 const REBUILD_MAX: Duration = Duration::from_secs(380);
-/// The names in `chores.sh`.
-const CHORES: [&str; 6] = [
+/// The names in `tasks.sh`.
+const TASKS: [&str; 6] = [
     "restart",
     "scale",
     "inspect",
@@ -41,7 +41,7 @@ pub(super) struct Course {
     /// The time for which a leader has named a fault.
     known: Stopwatch,
     has_had_two_copies: bool,
-    chore: Option<&'static str>,
+    task: Option<&'static str>,
 }
 
 impl Course {
@@ -49,8 +49,8 @@ impl Course {
     pub(super) fn new(round: &Round<'_>, plan: &Plan, number: usize) -> Self {
         let lab = &*round.lab;
         let is_spared = |one: &usize| round.faults.iter().all(|(_, at)| at != one);
-        let has_chore = round.must_serve() && round.any_has(Property::Lasting) && !plan.is_flapping;
-        let chore = draw(lab.seed, "chore", number, u16::MAX);
+        let has_task = round.must_serve() && round.any_has(Property::Lasting) && !plan.is_flapping;
+        let task = draw(lab.seed, "task", number, u16::MAX);
         Self {
             began: Instant::now(),
             truth: Truth::of(lab, &round.faults),
@@ -59,7 +59,7 @@ impl Course {
             is_named: false,
             known: Stopwatch::new(),
             has_had_two_copies: false,
-            chore: has_chore.then_some(CHORES[usize::from(chore) % CHORES.len()]),
+            task: has_task.then_some(TASKS[usize::from(task) % TASKS.len()]),
         }
     }
 }
@@ -72,12 +72,13 @@ impl Round<'_> {
         length: Option<Duration>,
     ) -> Result<(), Violation> {
         course.began = Instant::now();
-        let (mut is_present, mut changed) = (true, course.began);
+        let mut is_present = true;
+        let mut changed = course.began;
         loop {
             let is_settled = self.observe(&mut course)? && course.began.elapsed() > SETTLE;
-            if let Some(chore) = course.chore.take_if(|_| is_settled) {
+            if let Some(task) = course.task.take_if(|_| is_settled) {
                 course.known.record(false);
-                Heals.check(self.does(chore))?;
+                Heals.check(self.does(task))?;
             }
             if length.map_or(is_settled, |length| course.began.elapsed() > length) {
                 break;
@@ -193,14 +194,15 @@ impl Round<'_> {
     }
 
     /// Does daily work on the degraded cluster.
-    fn does(&self, chore: &str) -> Check {
-        let (lab, began) = (&*self.lab, Instant::now());
+    fn does(&self, task: &str) -> Check {
+        let lab = &*self.lab;
+        let began = Instant::now();
         let script = format!(
-            "timeout 150 sh -x /soak/chores.sh {chore} {} >&2",
+            "timeout 150 sh -x /soak/tasks.sh {task} {} >&2",
             given::BUSYBOX
         );
         lab.shell(lab.operator, &script).result()?;
-        lab.note(&format!("  `{chore}` works, in {:.0?}", began.elapsed()));
+        lab.note(&format!("  `{task}` works, in {:.0?}", began.elapsed()));
         Ok(())
     }
 }

@@ -44,6 +44,9 @@ impl Workload {
         if schedule.is_some() && shared.dependencies.iter().any(|one| one.name == draft.name) {
             own.error("no service can depend on one with a schedule");
         }
+        if schedule.is_some() && replicas.is_some() {
+            own.error("a service with a schedule has one pod for each run; remove its replicas");
+        }
         Self {
             run,
             replicas,

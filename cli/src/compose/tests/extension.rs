@@ -55,6 +55,10 @@ fn a_wrong_key_or_value_is_an_error() {
             "services: {a: {image: a, x-skiff: {schedule: '@daily'}}, b: {image: a, depends_on: [a]}}".to_owned(),
             "can depend on",
         ),
+        (
+            "services: {a: {image: a, scale: 0, x-skiff: {schedule: '@daily'}}}".to_owned(),
+            "remove its replicas",
+        ),
         (volume("x-skiff: {replicas: 2}"), "has only copies, size"),
         (volume("x-skiff: {copies: 4}"), "1, 2 or 3"),
         (volume("x-skiff: {size: 0}"), "not a size"),

@@ -262,7 +262,8 @@ pub(super) async fn announce(
     if let (Some(first), [_, ..]) = (route.served.hosts.first(), &route.redirected.hosts[..]) {
         until_served(cluster, &route.redirected, existing, deadline).await?;
         for host in &route.redirected.hosts {
-            let (from, to) = (route.redirected.url(host), route.served.url(first));
+            let from = route.redirected.url(host);
+            let to = route.served.url(first);
             print::line(&format!("{from} redirects to {to}"))?;
         }
     }

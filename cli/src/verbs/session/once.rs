@@ -27,7 +27,8 @@ pub(crate) async fn run(cluster: &Cluster, pod: &Pod, timeout: Duration) -> Resu
     let listen = |kind| signal(kind).map_err(|why| CliError::process("cannot handle signals", why));
     let mut interrupted = listen(SignalKind::interrupt())?;
     let mut terminated = listen(SignalKind::terminate())?;
-    let (client, options) = (&cluster.client, WriteOptions::default());
+    let client = &cluster.client;
+    let options = WriteOptions::default();
     let scope = Some(cluster.namespace.as_str());
     let created: Value = client
         .create(Kind::Pod, scope, &serde_json::json!(pod), &options)

@@ -1,4 +1,4 @@
-# chores.sh NAME IMAGE: the daily work that the campaign does while one of three machines has a fault.
+# tasks.sh NAME IMAGE: the daily work that the campaign does while one of three machines has a fault.
 set -e
 case $1 in
 restart)
@@ -19,15 +19,15 @@ inspect)
   done
   ;;
 namespace)
-  skiff create namespace chore
-  skiff create deployment chore -n chore --image "$2" -- sh -c 'trap exit TERM; sleep 600 & wait'
-  skiff rollout status deployment/chore -n chore
-  skiff delete namespace chore
+  skiff create namespace task
+  skiff create deployment task -n task --image "$2" -- sh -c 'trap exit TERM; sleep 600 & wait'
+  skiff rollout status deployment/task -n task
+  skiff delete namespace task
   ;;
 restore)
-  skiff backup restore pvc/data-db-0 --as chore
-  skiff delete pvc/chore
-  skiff volume purge chore
+  skiff backup restore pvc/data-db-0 --as task
+  skiff delete pvc/task
+  skiff volume purge task
   ;;
 image) skiff image load "$2" ;;
 esac
