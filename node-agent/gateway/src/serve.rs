@@ -170,14 +170,18 @@ pub(crate) async fn connection(
     (mut client, tls): (IpAddr, bool),
     slot: &ConnectionSlot,
 ) {
+    let mut is_https = tls;
     if worker.shared.proxies.use_proxy_protocol && worker.shared.proxies.ranges.lists(client) {
         match Box::pin(client_behind(client, &mut stream, &worker, slot)).await {
-            Some(behind) => client = behind,
+            Some(behind) => {
+                client = behind.client;
+                is_https |= behind.is_tls;
+            }
             None => return,
         }
     }
     worker.shared.connections.fetch_add(1, Ordering::Relaxed);
-    let connection = Arc::new(Connection::new(Arc::clone(&worker), client, tls));
+    let connection = Arc::new(Connection::new(Arc::clone(&worker), client, is_https));
     let served = async {
         if tls {
             secure(&connection, stream, slot).await;
@@ -204,7 +208,7 @@ async fn client_behind(
     stream: &mut TcpStream,
     worker: &Worker,
     slot: &ConnectionSlot,
-) -> Option<IpAddr> {
+) -> Option<origin::Origin> {
     let header = tokio::select! {
         header = timeout(HEAD_TIME_MAX, origin::read_header(stream)) => header.ok()?,
         () = slot.evicted() => return None,
@@ -222,7 +226,11 @@ async fn client_behind(
     {
         tracing::warn!(%proxy, %error, "closing connections without a PROXY header; enable it in the proxy, or remove --gateway-proxy-protocol");
     }
-    Some(header.ok()?.unwrap_or(proxy))
+    let own = origin::Origin {
+        client: proxy,
+        is_tls: false,
+    };
+    Some(header.ok()?.unwrap_or(own))
 }
 
 async fn plain(connection: &Arc<Connection>, stream: TcpStream, slot: &ConnectionSlot) {

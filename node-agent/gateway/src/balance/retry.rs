@@ -26,6 +26,14 @@ pub enum Failure {
     TimedOut,
 }
 
+impl Failure {
+    /// The endpoint, if it has accepted the request on a new connection and then dropped it.
+    #[must_use]
+    pub fn drops<T>(self, endpoint: T) -> Option<T> {
+        (self == Self::Broken).then_some(endpoint)
+    }
+}
+
 /// The facts about a request that decide whether it may be retried.
 #[derive(Clone, Copy, Debug)]
 pub struct RetryContext<'a> {

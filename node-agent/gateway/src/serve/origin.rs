@@ -14,11 +14,31 @@ use crate::route::AddressRules;
 const LINE_MAX: usize = 107;
 /// The longest header of version 2 that is accepted. Load balancers add a few hundred bytes at most.
 const BINARY_MAX: u16 = 4096;
+const HTTPS_PORT: u16 = 443;
+/// The bit of the field `PP2_TYPE_SSL` which says that the client has used TLS.
+const CLIENT_SSL: u8 = 1;
+
+/// What a PROXY header says of a client's connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Origin {
+    pub(super) client: IpAddr,
+    /// Whether the client has used TLS, which the proxy may have ended.
+    pub(super) is_tls: bool,
+}
+
+impl Origin {
+    fn new(client: impl Into<IpAddr>, port: u16) -> Self {
+        Self {
+            client: client.into(),
+            is_tls: port == HTTPS_PORT,
+        }
+    }
+}
 
 /// Reads a PROXY header, and nothing after it. `None` means a connection of the proxy itself, such as a health check.
 pub(super) async fn read_header(
     stream: &mut (impl AsyncRead + Unpin),
-) -> io::Result<Option<IpAddr>> {
+) -> io::Result<Option<Origin>> {
     // Version 2 has its length after these bytes, and no header of version 1 is shorter.
     let mut header = vec![0; 14];
     stream.read_exact(&mut header).await?;
@@ -33,8 +53,8 @@ pub(super) async fn read_header(
     }
     let parsed = v1::Header::try_from(header.as_slice()).map_err(io::Error::other)?;
     Ok(match parsed.addresses {
-        v1::Addresses::Tcp4(both) => Some(both.source_address.into()),
-        v1::Addresses::Tcp6(both) => Some(both.source_address.into()),
+        v1::Addresses::Tcp4(both) => Some(Origin::new(both.source_address, both.destination_port)),
+        v1::Addresses::Tcp6(both) => Some(Origin::new(both.source_address, both.destination_port)),
         v1::Addresses::Unknown => None,
     })
 }
@@ -42,7 +62,7 @@ pub(super) async fn read_header(
 async fn read_binary(
     stream: &mut (impl AsyncRead + Unpin),
     mut header: Vec<u8>,
-) -> io::Result<Option<IpAddr>> {
+) -> io::Result<Option<Origin>> {
     let length = stream.read_u16().await?;
     if length > BINARY_MAX {
         return Err(io::Error::other("the header is too long"));
@@ -50,12 +70,23 @@ async fn read_binary(
     header.extend(length.to_be_bytes());
     stream.take(length.into()).read_to_end(&mut header).await?;
     let parsed = v2::Header::try_from(header.as_slice()).map_err(io::Error::other)?;
-    Ok(match parsed.addresses {
+    let says_tls = parsed.tlvs().map_while(Result::ok).any(|field| {
+        let flags = field
+            .value
+            .first()
+            .filter(|_| field.kind == u8::from(v2::Type::SSL));
+        flags.is_some_and(|flags| flags & CLIENT_SSL != 0)
+    });
+    let origin = match parsed.addresses {
         _ if parsed.command == v2::Command::Local => None,
-        v2::Addresses::IPv4(both) => Some(both.source_address.into()),
-        v2::Addresses::IPv6(both) => Some(both.source_address.into()),
+        v2::Addresses::IPv4(both) => Some(Origin::new(both.source_address, both.destination_port)),
+        v2::Addresses::IPv6(both) => Some(Origin::new(both.source_address, both.destination_port)),
         v2::Addresses::Unspecified | v2::Addresses::Unix(_) => None,
-    })
+    };
+    Ok(origin.map(|origin| Origin {
+        is_tls: origin.is_tls || says_tls,
+        ..origin
+    }))
 }
 
 /// The last address in `X-Forwarded-For` that is no trusted proxy. The client may have written all that precedes it.
@@ -142,11 +173,20 @@ mod tests {
         for (header, expected) in cases {
             let bytes = [header, b"GET"].concat();
             let mut rest = bytes.as_slice();
-            assert_eq!(read_header(&mut rest).await.unwrap(), expected.parse().ok());
+            let origin = read_header(&mut rest).await.unwrap();
+            assert_eq!(origin.map(|one| one.client), expected.parse().ok());
+            assert!(origin.is_none_or(|one| !one.is_tls));
             assert_eq!(rest, b"GET");
             for length in 0..header.len() {
                 read_header(&mut &header[..length]).await.unwrap_err();
             }
+        }
+        let ended_tls: [&[u8]; 2] = [
+            b"PROXY TCP4 192.0.2.1 192.0.2.2 4711 443\r\n",
+            b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x14\xc0\0\x02\x01\xc0\0\x02\x02\x12\x67\x20\xfb\x20\0\x05\x01\0\0\0\0",
+        ];
+        for mut header in ended_tls {
+            assert!(read_header(&mut header).await.unwrap().unwrap().is_tls);
         }
         for line in [
             "GET / HTTP/1.1\r\n",

@@ -88,21 +88,23 @@ impl Attempts<'_> {
         let progress = progress.as_deref();
         let mut next = request;
         let (mut tries, mut avoid, mut fresh) = (0_u8, None, false);
+        let mut dropped_by = None;
         loop {
             let times = times(self.worker, self.live);
             let lease = self
                 .upstream
                 .pick(times, avoid, self.affinity)
                 .map_err(|error| self.unavailable(error))?;
+            // The request itself may have killed the process that was handling it.
+            if dropped_by == Some(lease.endpoint.address) {
+                return Err(self.error_response(Failure::Broken));
+            }
             record.tried(lease.endpoint.address);
             tries += 1;
             let may_repeat = progress.is_none() && retry::is_idempotent(&method);
             let spare = (may_repeat && tries <= settings.retries).then(|| RetryCopy::of(&next));
             let waiting = self.wait(record, &lease, &next, progress, times.0);
-            let sent = match lease.protocol {
-                Protocol::Http1 => self.once_http1(&lease, next, progress, fresh).await,
-                Protocol::Http2 => self.once_http2(&lease, next, progress, fresh).await,
-            };
+            let sent = self.once(&lease, next, progress, fresh).await;
             waiting.end(sent.is_ok());
             let failed = match sent {
                 Ok(response) => {
@@ -135,8 +137,23 @@ impl Attempts<'_> {
                 _ => return Err(self.error_response(failed.failure)),
             }
             record.retried();
+            dropped_by = dropped_by
+                .or((failed.failure == Failure::Broken).then_some(lease.endpoint.address));
             fresh |= failed.failure == Failure::Stale;
             avoid = failed.is_endpoint_fault.then_some(lease.endpoint.address);
+        }
+    }
+
+    async fn once(
+        &self,
+        lease: &Lease,
+        request: Request<Payload>,
+        progress: Option<&Progress>,
+        fresh: bool,
+    ) -> Result<Response<Source>, Failed> {
+        match lease.protocol {
+            Protocol::Http1 => self.once_http1(lease, request, progress, fresh).await,
+            Protocol::Http2 => self.once_http2(lease, request, progress, fresh).await,
         }
     }
 
