@@ -105,12 +105,15 @@ async fn load(client: &Client, image: &str, args: &LoadArgs) -> Result<(), CliEr
 
 /// Sends each image of an archive. Returns one result for each node.
 async fn send_layers(sender: &Sender<'_>, saved: &Saved) -> Result<Deliveries, CliError> {
-    saved
-        .records
-        .iter()
-        .try_for_each(|record| sender.check_platform(record))?;
-    let mut all = Deliveries::default();
+    let records = saved.records.iter();
+    let runnable = Vec::from_iter(records.filter(|one| sender.check_platform(one).is_ok()));
     for record in &saved.records {
+        if runnable.iter().all(|one| one.name != record.name) {
+            sender.check_platform(record)?;
+        }
+    }
+    let mut all = Deliveries::default();
+    for record in runnable {
         let Deliveries { nodes, skipped } = sender.send(saved, record).await?;
         all.skipped = skipped;
         for Delivery { node, outcome } in nodes {

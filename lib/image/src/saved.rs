@@ -1,5 +1,7 @@
 //! Reads an archive of `docker save`, in the layout of any Docker version and image store. It extracts no path.
 
+mod index;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek as _};
@@ -148,7 +150,7 @@ fn normalize(path: &Path) -> PathBuf {
 /// The named images of an archive.
 #[derive(Clone, Default)]
 pub struct Saved {
-    /// One record for each name.
+    /// One record for each name and platform.
     pub records: Vec<Record>,
     blobs: BTreeMap<Digest, Part>,
 }
@@ -189,6 +191,7 @@ impl Saved {
         if saved.records.is_empty() {
             return Err(invalid("the archive has no image"));
         }
+        saved.add_other_platforms(&entries, known)?;
         Ok(saved)
     }
 
