@@ -1,5 +1,5 @@
 //! Keeps the mounts of replicated volumes in line with pods and volume processes: detaches a volume after its last pod,
-//! grows it, and stops the pods of one that has failed. Never mounts; a pod does that when it starts.
+//! grows and syncs it, and stops the pods of one that has failed. Never mounts; a pod does that when it starts.
 
 use std::io;
 use std::sync::Arc;
@@ -23,6 +23,8 @@ use crate::volumes::replicated::{Attachment, Locked, Replicated, with_volume};
 
 /// Interval between passes while a volume is open, and before a failed step is retried.
 const RESYNC: Duration = Duration::from_secs(1);
+/// Interval between syncs of a mounted volume. It bounds the age of the writes that a failover loses.
+const SYNC_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a pod that has asked for a volume may be missing from the reconciler's published view.
 const VIEW_DELAY: Duration = Duration::from_secs(2);
 /// The longest time that containers get to exit when Docker cannot stop them. Their replacement waits meanwhile.
@@ -42,6 +44,8 @@ enum Step {
     Abandon,
     Detach,
     Grow,
+    /// Send the writes that no program has synced to the other copies.
+    Sync,
 }
 
 /// `opened` is `None` while the state of the volume process is unknown.
@@ -104,7 +108,11 @@ pub(crate) async fn monitor(tools: Arc<PodServices>, mut view: watch::Receiver<V
                 supervisor.report_damage(&volume.name, damaged);
             }
             let abandon = must_abandon(&view, &volume).then_some(Step::Abandon);
-            let Some(step) = next_step(&volume, opened.or(absent)).or(abandon) else {
+            let is_due = volume
+                .synced_at
+                .is_some_and(|at| at.elapsed() >= SYNC_INTERVAL);
+            let sync = (is_due && opened.flatten().is_some()).then_some(Step::Sync);
+            let Some(step) = next_step(&volume, opened.or(absent)).or(abandon).or(sync) else {
                 continue;
             };
             let (tools, name) = (Arc::clone(&tools), volume.name.clone());
@@ -158,6 +166,9 @@ async fn execute(tools: &PodServices, view: &View, volume: Locked, step: Step) -
             tools.volumes.replicated()?.detach(volume, space).await
         }
         Step::Detach => tools.volumes.replicated()?.detach(volume, space).await,
+        Step::Sync => with_volume(volume, move |volume| volume.sync(&space))
+            .await
+            .map(drop),
         Step::Grow => {
             let status = tools.volumes.replicated()?.supervisor.status(&name);
             let Some(opened) = status.and_then(|status| status.opened) else {

@@ -57,6 +57,8 @@ pub(crate) struct Attachment {
     pub(crate) is_closed: bool,
     /// The name of the mounted file.
     pub(crate) mounted: Option<PathBuf>,
+    /// When the mounted file system was last synced, or else found.
+    pub(crate) synced_at: Option<Instant>,
     /// The mounted loop device.
     device: Option<PathBuf>,
     /// The size to which the mounted file system was last asked to grow.
@@ -276,6 +278,9 @@ impl Attachment {
     pub(crate) fn inspect(&mut self, space: &MountNamespace) -> io::Result<()> {
         let device = space.enter(|| device::mounted_at(&self.mount_point))?;
         self.device.clone_from(&device);
+        self.synced_at = device
+            .as_ref()
+            .map(|_| self.synced_at.unwrap_or_else(Instant::now));
         self.mounted = device.map(|device| device::backing_file(&device).unwrap_or(device));
         Ok(())
     }
@@ -304,6 +309,7 @@ impl Attachment {
                 space.enter(|| device.mount(&self.mount_point, "rw"))?;
                 tracing::info!(volume = self.name, device = %device.path.display(), "mounted a replicated volume");
                 self.device = Some(device.path.clone());
+                self.synced_at = Some(Instant::now());
                 self.unmounted = None;
                 self.mounted = opened.file.file_name().map(PathBuf::from);
                 self.size_bytes = if ext4::can_grow_online() {
@@ -323,8 +329,14 @@ impl Attachment {
         }
         self.unmounted = None;
         self.device = None;
+        self.synced_at = None;
         self.pods.clear();
         Ok(())
+    }
+
+    pub(crate) fn sync(&mut self, space: &MountNamespace) -> io::Result<()> {
+        self.synced_at = Some(Instant::now());
+        space.enter(|| device::sync(&self.mount_point))
     }
 
     /// Grows the mounted file system. After a failure, the next mount tries again.
