@@ -55,8 +55,8 @@ pub(crate) use clone::{CloneArgs, DrillArgs};
 pub(crate) use cluster::{BackupArgs, ClusterCommand};
 pub(crate) use compose::{
     ComposeCommand, ComposeExecArgs, ComposeLogsArgs, ComposeRunArgs, ControlArgs, ConvertArgs,
-    DeployArgs, DownArgs, ProjectArgs, ReleasesArgs, RollbackArgs, ServiceCommand, ServicesArgs,
-    TargetArgs, UpArgs,
+    DeployArgs, DownArgs, ImportArgs, ProjectArgs, PullArgs, PullPolicy, ReleaseArgs, ReleasesArgs,
+    RollbackArgs, ServiceCommand, ServicesArgs, TargetArgs, UpArgs,
 };
 pub(crate) use create::{CreateKind, DataArgs, NewObject, SecretKind};
 pub(crate) use diagnose::{HistoryArgs, Moment, PlanArgs, UiArgs, UndoCommandArgs, WhyArgs};
@@ -78,8 +78,8 @@ pub(crate) use user::{AddUserArgs, UserCommand};
 pub(crate) use volume::VolumeCommand;
 pub(crate) use write::{
     ApplyArgs, Cascade, ChangeArgs, CordonArgs, CreateArgs, DeleteArgs, DrainArgs, DryRun,
-    EditArgs, ExposeArgs, PatchArgs, PatchType, ReplaceArgs, Rollout, ScaleArgs, SetCommand,
-    StatusArgs, UndoArgs,
+    EditArgs, ExposeArgs, PatchArgs, PatchType, Pruning, ReplaceArgs, Rollout, ScaleArgs,
+    SetCommand, StatusArgs, UndoArgs,
 };
 
 #[cfg(feature = "node")]

@@ -7,7 +7,7 @@
 //! | `item`, `diagnostic` | read values and report every field that is not converted |
 //! | `convert` | pure conversion to objects |
 //! | `placement` | finds out from the cluster where a project's data is |
-//! | `up`, `down` | make a release of the objects, and delete them |
+//! | `up`, `down` | make a release of the objects, and delete them; `pull` and `import` |
 //! | `source`, `releases`, `rollback` | find a release's commit, list the releases, and return to one |
 //! | `deploy` | makes a project of one service from a Dockerfile |
 //! | `inspect`, `control`, `once` | `ps`, `logs` and `exec`; `stop`, `start` and `restart`; `run` |
@@ -89,6 +89,12 @@ pub(crate) async fn run(connection: &Connection, command: &ComposeCommand) -> Re
         }
         ComposeCommand::Restart(args) => {
             control::run(&connect(&args.of.project)?, args, Verb::Restart).await
+        }
+        ComposeCommand::Pull(args) => {
+            Box::pin(up::pull::run(&connect(&args.of.project)?, args)).await
+        }
+        ComposeCommand::Import(args) => {
+            Box::pin(up::import::run(&connect(&args.target.project)?, args)).await
         }
         ComposeCommand::Down(args) => {
             let name = ProjectName::of(&args.project)?;

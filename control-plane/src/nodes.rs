@@ -21,6 +21,7 @@ use tokio::sync::watch;
 
 mod applied;
 pub(crate) mod images;
+pub(crate) mod inspection;
 mod lease;
 mod link;
 mod links;

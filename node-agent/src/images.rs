@@ -17,7 +17,7 @@ pub use crate::runtime::LOADED;
 pub use copies::Copies;
 pub use keeper::{Keeper, report};
 pub use loader::Loader;
-pub use logins::{Login, logins, pull_error_message};
+pub use logins::{Login, attempts, logins, pull_error_message};
 pub use manager::{ImageManager, ImageManagerDeps, SpaceReclaimer};
 pub use pulls::Pulls;
 

@@ -15,6 +15,7 @@ mod progress;
 pub mod simulated;
 mod spec;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -245,6 +246,15 @@ pub trait Runtime: Send + Sync + 'static {
     /// The variables, command, user and working directory of a container in any state, if the runtime has them.
     fn facts<'a>(&'a self, _id: &'a ContainerId) -> RuntimeFuture<'a, Option<ContainerFacts>> {
         Box::pin(async { Ok(None) })
+    }
+
+    /// The volumes that the runtime has made for a container's `VOLUME`: the directory of each in
+    /// [`Runtime::mount_space`], by its path in the container.
+    fn anonymous_volumes<'a>(
+        &'a self,
+        _id: &'a ContainerId,
+    ) -> RuntimeFuture<'a, BTreeMap<String, PathBuf>> {
+        Box::pin(async { Ok(BTreeMap::new()) })
     }
 
     /// A container's log, oldest first. It stays available after the container exits, until the container is removed.

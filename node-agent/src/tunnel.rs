@@ -13,6 +13,7 @@ mod facts;
 mod health;
 mod heartbeats;
 mod images;
+mod inspection;
 mod logs;
 mod pause;
 mod port_test;

@@ -3,6 +3,7 @@
 //! async threads.
 
 mod access;
+pub(crate) mod anonymous;
 mod atomic;
 mod claim;
 mod content;

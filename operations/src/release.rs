@@ -4,13 +4,14 @@
 //! | module | purpose |
 //! |---|---|
 //! | `view` | typed views of a project's objects |
-//! | `snapshot`, `basis`, `target`, `order`, `judge`, `back` | pure: what ran, what should run, what comes next, and what to return to |
+//! | `snapshot`, `basis`, `target`, `order`, `judge`, `back`, `carried` | pure: what ran, what should run, what comes next, and what to return to |
 //! | `project`, `store`, `lease`, `observe` | read and write the objects, the record and the lease |
 //! | `attempt`, `check`, `switch`, `rollback`, `undo` | carry out the steps |
 
 mod attempt;
 mod back;
 mod basis;
+mod carried;
 mod check;
 mod judge;
 mod lease;

@@ -51,7 +51,7 @@ impl Pebble {
     pub fn start(gateway: [&str; 2], requires_external_account: bool) -> Self {
         let temp_dir = tempfile::tempdir().expect("a temporary directory");
         let [address, management, dns, dns_management] = [(); 4].map(|()| free_address());
-        let names = ["127.0.0.1", "0.0.0.0"].map(str::to_owned);
+        let names = ["127.0.0.1", "0.0.0.0", "ca.test"].map(str::to_owned);
         let tls = rcgen::generate_simple_self_signed(names).expect("a certificate");
         let [http, https] = gateway.map(|at| at.parse::<SocketAddr>().expect("an address").port());
         let config = json!({"pebble": {

@@ -178,7 +178,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "control-plane",
-        "api backup client conn-limit diagnosis engine image repository store streams upgrade util",
+        "api backup client conn-limit diagnosis engine image node-contract repository store streams upgrade util",
     ),
 ];
 

@@ -178,6 +178,21 @@ impl<'a> Claim<'a> {
         ))
     }
 
+    /// Replaces the data with that of a tar archive.
+    pub(crate) async fn import(&self, archive: &str, node: Option<String>) -> Result<(), CliError> {
+        let copy = self.reserve(node, Purpose::Restore).await?;
+        self.replace_from(archive, &copy).await?;
+        self.name_previous_data(&copy)
+    }
+
+    fn name_previous_data(&self, copy: &str) -> Result<(), CliError> {
+        replicated::nodes(&self.volume).map_or(Ok(()), |old| {
+            print::line(&format!(
+                "The previous data on node {old} is kept until you run `skiff volume purge pv/{copy}`"
+            ))
+        })
+    }
+
     async fn restore(&self, from: &str, node: Option<String>) -> Result<(), CliError> {
         let name = &self.key.name;
         let source: Value = match from.strip_prefix("pv/") {
@@ -219,11 +234,7 @@ impl<'a> Claim<'a> {
                 "scheduled backups will fail because their destination is now the volume's own node; choose another with `skiff volume backup --to`",
             );
         }
-        replicated::nodes(&self.volume).map_or(Ok(()), |old| {
-            print::line(&format!(
-                "The previous data on node {old} is kept until you run `skiff volume purge pv/{copy}`"
-            ))
-        })
+        self.name_previous_data(&copy)
     }
 
     /// Records that unknown data, on all its nodes, is no longer newer than the claim that was restored from it.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 
 use super::{VersionFormat, parse_duration};
 
@@ -31,6 +31,44 @@ pub(crate) enum ComposeCommand {
     Start(ControlArgs),
     /// Replace the pods of services, and wait until they are ready
     Restart(ControlArgs),
+    /// Pull the images of services; the next `up` deploys them
+    Pull(PullArgs),
+    /// Copy the volumes that the project has in this machine's Docker into the cluster
+    Import(ImportArgs),
+}
+
+/// When `skiff compose up` pulls an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum PullPolicy {
+    Always,
+    Missing,
+    Never,
+}
+
+/// Arguments of `skiff compose pull`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct PullArgs {
+    #[command(flatten)]
+    pub of: ServicesArgs,
+    /// Use this machine's `docker login` for the services' registries, without asking
+    #[arg(long)]
+    pub with_registry_auth: bool,
+    /// Maximum time to wait for each image
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    pub timeout: Duration,
+}
+
+/// Arguments of `skiff compose import`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ImportArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+    /// Also replace the data of claims that exist; it is kept until you purge it
+    #[arg(long)]
+    pub replace: bool,
+    /// Maximum time to wait for the services that use those claims
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    pub timeout: Duration,
 }
 
 /// Flags that select the Compose project.
@@ -102,6 +140,9 @@ pub(crate) struct UpArgs {
     /// Build the images of the services with `build`, and send them to the cluster
     #[arg(long)]
     pub build: bool,
+    /// When to pull images before the release; without a value, always [default: each service's pull_policy]
+    #[arg(long, value_name = "WHEN", num_args = 0..=1, default_missing_value = "always")]
+    pub pull: Option<PullPolicy>,
     /// Store this machine's `docker login` for the services' registries in a pull secret, without asking
     #[arg(long)]
     pub with_registry_auth: bool,

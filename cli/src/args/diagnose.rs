@@ -35,6 +35,8 @@ pub(crate) struct PlanArgs {
     /// Apply this manifest file or directory, or - for standard input; may be repeated
     #[arg(short = 'f', long = "filename", value_name = "FILE", group = "change")]
     pub files: Vec<PathBuf>,
+    #[command(flatten)]
+    pub pruning: super::Pruning,
     /// Scale a workload, as in deploy/web=5; may be repeated
     #[arg(long, value_name = "TYPE/NAME=N", group = "change", value_parser = parse_scale)]
     pub scale: Vec<(String, u32)>,

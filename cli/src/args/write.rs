@@ -47,14 +47,9 @@ impl DryRun {
     }
 }
 
-/// Arguments of `skiff apply`.
+/// Flags of `skiff apply` and `skiff plan` that select manifests and delete what they lack.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct ApplyArgs {
-    #[command(flatten)]
-    pub files: Files,
-    /// Whether to only preview the change
-    #[arg(long, value_enum, default_value_t, value_name = "MODE")]
-    pub dry_run: DryRun,
+pub(crate) struct Pruning {
     /// Apply only the manifests with these labels, and prune only such objects
     #[arg(short = 'l', long, value_name = "LABELS", group = "pruned")]
     pub selector: Option<String>,
@@ -67,6 +62,18 @@ pub(crate) struct ApplyArgs {
     /// Kind to prune, such as pvc or core/v1/ConfigMap; may be repeated [default: workloads, Services, Ingresses, ConfigMaps and Secrets]
     #[arg(long, value_name = "KIND", requires = "prune")]
     pub prune_allowlist: Vec<String>,
+}
+
+/// Arguments of `skiff apply`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ApplyArgs {
+    #[command(flatten)]
+    pub files: Files,
+    /// Whether to only preview the change
+    #[arg(long, value_enum, default_value_t, value_name = "MODE")]
+    pub dry_run: DryRun,
+    #[command(flatten)]
+    pub pruning: Pruning,
     /// Wait until the workloads are ready; exit with 2 if one fails, or 3 on timeout
     #[arg(long)]
     pub wait: bool,

@@ -47,7 +47,7 @@ pub(crate) async fn record(client: &Client, record: &Record) -> Result<(), Clien
 }
 
 /// The directory for archives. `/tmp` is often in memory.
-fn scratch() -> PathBuf {
+pub(crate) fn scratch() -> PathBuf {
     let on_disk = PathBuf::from("/var/tmp");
     if std::env::var_os("TMPDIR").is_none() && on_disk.is_dir() {
         on_disk

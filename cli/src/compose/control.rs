@@ -11,10 +11,11 @@ use skiff_client::{ListOptions, Patch, WriteOptions};
 use skiff_engine::policy::release::STOPPED;
 use skiff_operations::objects::POLL_INTERVAL;
 use skiff_operations::release::Stored;
-use skiff_operations::release::view::start_patch;
+use skiff_operations::release::view::{service_of, start_patch};
 use tokio::time::{Instant, sleep};
 
-use super::inspect;
+use super::project::ProjectName;
+use super::{inspect, marks};
 use crate::args::{ControlArgs, Rollout};
 use crate::client::connect::Cluster;
 use crate::client::resource;
@@ -43,7 +44,10 @@ pub(super) async fn run(cluster: &Cluster, args: &ControlArgs, verb: Verb) -> Re
         print::note(&text);
     }
     match verb {
-        Verb::Stop => stop(cluster, &services, args.timeout).await,
+        Verb::Stop => {
+            Box::pin(mark_stopped_pods(cluster, args, &services)).await?;
+            stop(cluster, &services, args.timeout).await
+        }
         Verb::Start => start(cluster, &services, args.timeout).await,
         Verb::Restart => {
             for name in deployments(&services) {
@@ -52,6 +56,28 @@ pub(super) async fn run(cluster: &Cluster, args: &ControlArgs, verb: Verb) -> Re
             start(cluster, &services, args.timeout).await
         }
     }
+}
+
+/// Notes on their Services that these pods are deleted on purpose, so that they do not count as lost.
+async fn mark_stopped_pods(
+    cluster: &Cluster,
+    args: &ControlArgs,
+    services: &[Stored],
+) -> Result<(), CliError> {
+    let project = marks::project(cluster, &ProjectName::of(&args.of.project)?);
+    for (pod, _) in services.iter().filter(|(key, _)| key.kind == Kind::Pod) {
+        let basis = project.preview().await?;
+        let mark = basis.record.current().map(|one| one.stop_mark(&pod.name));
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {STOPPED: mark}}}));
+        let is_own = |(key, object): &&Stored| {
+            key.kind == Kind::Service && service_of(object).as_deref() == Some(&pod.name)
+        };
+        if let Some((key, _)) = basis.live.iter().find(is_own) {
+            let options = WriteOptions::default();
+            let _: Value = cluster.client.patch(key, None, &patch, &options).await?;
+        }
+    }
+    Ok(())
 }
 
 fn deployments(services: &[Stored]) -> impl Iterator<Item = String> {

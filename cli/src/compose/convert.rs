@@ -1,5 +1,6 @@
 //! Converts a Compose file to Kubernetes objects. Does no I/O: files are read only through [`Context::read_path`].
 
+pub(super) mod anonymous;
 mod build;
 mod container;
 mod content;
@@ -20,6 +21,7 @@ mod secrecy;
 mod selection;
 mod service;
 mod storage;
+mod ulimits;
 mod volumes;
 mod workload;
 
@@ -33,7 +35,7 @@ pub(super) use image::{Build, Image};
 pub(super) use pre_start::PRECEDES;
 pub(super) use route::{HTTPS_ONLY, Route, Site};
 pub(super) use secrecy::VARIABLES;
-pub(super) use volumes::{EXTERNAL, VOLUME, Wish};
+pub(super) use volumes::{EXTERNAL, VOLUME, Wish, anonymous_claim};
 
 use super::diagnostic::{Diagnostics, KeyPath};
 use super::files::{self, PathReader};
@@ -77,6 +79,9 @@ pub(super) struct Target {
     pub variables: Variables,
     /// The services that are converted as by Skiff 0.2.0, because they run unchanged since then.
     pub unchanged: BTreeSet<String>,
+    /// The services that run unchanged since before anonymous volumes were claims. They get no digest and no `ulimits`,
+    /// and `restart: on-failure` makes them pods.
+    pub former: BTreeSet<String>,
     /// The services that answer plain HTTP beside HTTPS today, and go on doing so unless the file says otherwise.
     pub serving_http: BTreeSet<String>,
     /// The services that the command names, by their names in the cluster. If there are none, all are converted.

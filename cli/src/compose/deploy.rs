@@ -32,6 +32,7 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
         services: Vec::new(),
         remove_orphans: false,
         build: true,
+        pull: None,
         with_registry_auth: false,
         release: args.release.clone(),
     };

@@ -27,6 +27,15 @@ impl<'r> Item<'r> {
         }
     }
 
+    /// A null value that stands for a mapping in messages.
+    pub(super) fn at(fields: &Fields<'r>) -> Self {
+        Self {
+            spot: fields.spot.clone(),
+            value: Value::Null,
+            remarks: fields.remarks,
+        }
+    }
+
     /// Adds a warning: the manifests will behave differently from this value.
     pub(super) fn warn(&self, text: impl Into<String>) {
         self.remarks.warn(&self.spot, text);

@@ -6,6 +6,7 @@ use serde_json::Value;
 use skiff_api::k8s_openapi::api::core::v1::{Container, EnvVar, Pod, PodTemplateSpec};
 use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use skiff_api::{Key, Kind};
+use skiff_engine::policy::anonymous;
 use skiff_node_contract::compose::{ANNOTATION, Options};
 use skiff_operations::objects::merge::LAST_APPLIED;
 use skiff_operations::release::{LABEL_VERSION, view};
@@ -60,6 +61,11 @@ impl Task<'_> {
         let mut spec = template.spec.unwrap_or_default();
         spec.restart_policy = Some("Never".to_owned());
         spec.containers.truncate(1);
+        let volumes = spec.volumes.iter_mut().flatten();
+        for volume in volumes.filter(|one| one.name.starts_with(anonymous::PREFIX)) {
+            volume.persistent_volume_claim = None;
+            volume.empty_dir = Some(Default::default());
+        }
         spec.containers.iter_mut().for_each(|one| self.change(one));
         let mut metadata = metadata(&key.name, template.metadata.unwrap_or_default());
         // It goes with its service if this command is killed.

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
 use skiff_client::{ListOptions, Patch, WriteOptions};
+use skiff_engine::policy::anonymous::Replacement;
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::host::{self, DIRECTORIES, SYSCTLS, VOLUMES};
 
@@ -17,7 +18,7 @@ use super::convert::{Conversion, Target, VOLUME};
 use super::project::{Project, ProjectName};
 use super::up::claims;
 use super::{marks, text};
-use crate::args::UpArgs;
+use crate::args::TargetArgs;
 use crate::client::connect::Cluster;
 use crate::json;
 use crate::output::error::CliError;
@@ -157,10 +158,9 @@ pub(super) async fn target(
     cluster: &Cluster,
     project: &Project,
     existing: &[(Key, Value)],
-    args: &UpArgs,
+    args: &TargetArgs,
+    selected: &[String],
 ) -> Result<Target, CliError> {
-    let selected = &args.services;
-    let args = &args.target;
     let (namespace, id) = (cluster.namespace.as_str(), &project.id);
     let nodes = nodes(cluster).await?;
     let claims = cluster
@@ -282,6 +282,7 @@ impl Needs {
             .shared
             .iter()
             .filter(|object| json::text(object, "/kind") == "PersistentVolumeClaim")
+            .filter(|claim| Replacement::of(claim).is_none())
         {
             needs.has_claims = true;
             let name = json::name(wanted);

@@ -1,12 +1,15 @@
 //! `skiff compose up` and `skiff deploy`: builds a project's images, converts it, and hands the objects to a release.
 //! The project's objects change only after all builds and checks have passed.
 
+mod anonymous;
 pub(super) mod claims;
 mod clone;
 mod docker;
 mod images;
+pub(super) mod import;
 mod logins;
 mod platform;
+pub(super) mod pull;
 mod push;
 mod replace;
 mod routes;
@@ -53,6 +56,7 @@ struct Prepared<'a> {
     target: release::Target,
     images: images::Built<'a>,
     claims: Vec<claims::Change>,
+    keeping: anonymous::Keeping,
     /// The contact address for ACME, if it is to be stored.
     contact: Option<String>,
 }
@@ -196,21 +200,25 @@ impl Request<'_> {
             let checked = basis.check_source(source);
             checked.map_err(skiff_operations::Error::from)?;
         }
-        let mut known = placement::target(cluster, project, existing, args).await?;
+        let mut known =
+            placement::target(cluster, project, existing, &args.target, &args.services).await?;
         known.serving_http = routes::serving_http(project, basis);
         known.clone = clone::hosts(cluster).await?;
         let contact = routes::prepare(cluster, project, &mut known, args).await?;
         let draft = project.check(&known)?;
         let mut images = images::Images::new(cluster, project, basis);
         known.images = Box::pin(images.prepare(&draft, args.build)).await?;
-        let logins = logins::prepare(project, &draft.steps, existing, &mut known, args).await?;
-        target::keep_former_rules(project, &mut known, existing)?;
+        let completed = self.complete_images(cluster, basis, project, &draft, &mut known);
+        let (logins, pulled) = Box::pin(completed).await?;
         let mut conversion = project.convert(&known)?;
+        let adapted = anonymous::prepare(cluster, &mut conversion, &known, existing);
+        let keeping = Box::pin(adapted).await?;
         conversion.shared.extend(logins);
         marks::annotate_hashes(&mut conversion);
         let images = images.finish();
         let mut target = target::of(&project.id, &conversion, &known);
         target.leaving = replace::orphans(project, &target, existing, args.remove_orphans);
+        target.leaving.extend(pulled);
         target.built = images.names();
         if known.clone.is_some() && !args.release.force {
             clone::check(&cluster.namespace, &target)?;
@@ -219,11 +227,41 @@ impl Request<'_> {
         Ok(Prepared {
             project: project.clone(),
             claims: claims::changes(cluster, &conversion).await?,
+            keeping,
             conversion,
             target,
             images,
             contact,
         })
+    }
+
+    /// Adds what registries and nodes know of the images. Returns the pull secrets to write, and the records of `pull`
+    /// to delete.
+    async fn complete_images(
+        &self,
+        cluster: &Cluster,
+        basis: &Basis,
+        project: &Project,
+        draft: &Conversion,
+        known: &mut convert::Target,
+    ) -> Result<(Vec<Value>, Vec<Key>), CliError> {
+        let args = self.args;
+        let steps = &draft.steps;
+        let logins = logins::prepare(project, steps, &basis.live, known, args.with_registry_auth);
+        let logins = logins.await?;
+        let inspector = pull::Inspector {
+            cluster,
+            basis,
+            logins: &logins,
+            timeout: args.release.timeout,
+        };
+        let renewed = inspector.renewed(steps, known, args.pull);
+        target::keep_former_rules(project, known, &basis.live, &renewed)?;
+        inspector
+            .complete(steps, known, args.pull, &args.release)
+            .await?;
+        let pulled = inspector.records(steps);
+        Ok((logins, pulled))
     }
 
     async fn forecast(&self, cluster: &Cluster, source: &Source) -> Result<(), CliError> {
@@ -290,6 +328,7 @@ impl Request<'_> {
             args.timeout,
         ))
         .await?;
+        prepared.keeping.announce(&guarded).await?;
         let options = Options {
             timeout: args.timeout,
             watch: args.watch.unwrap_or_default(),

@@ -1,6 +1,6 @@
 //! `skiff apply`: applies each object with a three-way merge and optionally waits for the workloads.
 
-mod prune;
+pub(super) mod prune;
 mod wait;
 
 pub(crate) use wait::{follow, until_ready};
@@ -20,8 +20,8 @@ use crate::output::print;
 pub(crate) async fn run(cluster: &Cluster, args: &ApplyArgs) -> Result<(), CliError> {
     let mut manifests = input::read(cluster, &args.files.files).await?;
     manifests.iter().try_for_each(Manifest::named)?;
-    prune::select(args, &mut manifests)?;
-    let obsolete = prune::obsolete(cluster, args, &manifests).await?;
+    prune::select(&args.pruning, &mut manifests)?;
+    let obsolete = prune::obsolete(cluster, &args.pruning, &manifests).await?;
     let applied = all(cluster, &manifests, args.dry_run).await?;
     prune::delete(cluster, &obsolete, args.dry_run).await?;
     if args.wait && args.dry_run == DryRun::None {

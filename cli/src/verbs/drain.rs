@@ -259,6 +259,7 @@ fn data_warnings(volumes: &[Value], node: &str) -> Vec<String> {
             Some(record) if record.healthy().eq([node]) => warnings.push(format!(
                 "{node} has the only in-sync copy of claim {claim}; keep it running until `skiff volume ls` shows the claim as in sync"
             )),
+            None if json::annotation(one, skiff_engine::policy::anonymous::EMPTY) == "true" => {}
             None if volume::node(one) == Some(node) => local.push(claim),
             Some(_) | None => {}
         }

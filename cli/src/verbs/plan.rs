@@ -42,12 +42,15 @@ pub(crate) async fn run(cluster: &Cluster, args: &PlanArgs) -> Result<(), CliErr
     for word in &args.delete {
         others.push(delete::request(&key_of(word)?));
     }
-    let manifests = if args.files.is_empty() {
+    let mut manifests = if args.files.is_empty() {
         Vec::new()
     } else {
         input::read(cluster, &args.files).await?
     };
+    super::apply::prune::select(&args.pruning, &mut manifests)?;
+    let obsolete = super::apply::prune::obsolete(cluster, &args.pruning, &manifests).await?;
     let mut requests = apply_requests(cluster, &manifests).await?;
+    requests.extend(obsolete.iter().map(|(key, _)| delete::request(key)));
     requests.extend(others);
     let names = |words: &[String]| super::drain::node_names(words).map(str::to_owned).collect();
     let question = Question {

@@ -15,14 +15,12 @@ use skiff_api::{Key, Kind, Labels, Object};
 use skiff_engine::Viewer;
 use skiff_engine::object::owners::{self, WORKLOADS};
 use skiff_engine::object::references::{config_references, mentions};
-use skiff_engine::policy::release::{self, Release};
+use skiff_engine::policy::release::{self, COMPOSE_PROJECT, Release};
 
 use crate::rules::helm::RELEASE as HELM_RELEASE;
 
 pub use self::urls::{Route, routes};
 
-/// The label of a Compose project's objects, with its name.
-pub const COMPOSE_PROJECT: &str = "compose.skiff.io/project";
 /// The [`Application::origin`] of a project.
 pub const COMPOSE: &str = "Compose";
 /// The period that [`Traffic`] covers.

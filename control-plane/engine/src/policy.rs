@@ -1,6 +1,7 @@
 //! Cluster-wide rules that both admission and controllers apply: quotas, priorities, Pod Security, address
 //! allocation and storage classes. Pure functions of the state.
 
+pub mod anonymous;
 pub mod backends;
 pub mod backup;
 pub mod built_in_roles;

@@ -8,6 +8,7 @@ mod account;
 mod certificate;
 mod failure;
 mod order;
+mod reach;
 mod renewal;
 mod schedule;
 mod settings;
@@ -23,12 +24,14 @@ use skiff_engine::controllers::{
     IssuedCertificate, NeededCertificate, StoredCertificate, certificate, certificates,
 };
 use skiff_engine::object::event::{self, Note, Severity};
+use skiff_engine::policy::release;
 use skiff_engine::{Outcome, Stamper, State, Write};
 use skiff_store::Store;
 
 use self::certificate::Certificate;
 use self::failure::Failure;
 use self::order::{Finalized, Request};
+use self::reach::Reach;
 use self::renewal::RenewalChecks;
 use self::settings::{Revision, Settings};
 use crate::nodes::network::gateways::Gateways;
@@ -38,6 +41,9 @@ use crate::util::{now, stamper, ticker};
 /// needs a certificate.
 const INTERVAL: Duration = Duration::from_secs(2);
 
+/// How often the names of a missing certificate are checked while its order waits.
+const RECHECK: Duration = Duration::from_secs(15);
+
 /// The inputs of an attempt to order a certificate. If any of them changes after a failure, the order is retried
 /// without waiting for the backoff.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +52,8 @@ struct AttemptInputs {
     generation: i64,
     settings: Revision,
     has_gateway: bool,
+    /// The last release of the Ingress's project, so that a deployment tries again.
+    release: Option<u32>,
 }
 
 /// Backoff state of a failed order.
@@ -54,6 +62,8 @@ struct FailedAttempt {
     consecutive_failures: u32,
     next: Instant,
     finalized: Option<Finalized>,
+    /// The best that is known of its names, and when they are checked again. A renewal has none.
+    reach: Option<(Reach, Instant)>,
 }
 
 /// Identifies an order by its Secret, hosts and Ingress.
@@ -118,15 +128,40 @@ impl Controller {
             generation: lacking.ingress.meta().generation,
             settings: settings::revision(&state),
             has_gateway: !self.gateways.known(&state, Instant::now()).is_empty(),
+            release: release::last_number(&state, &lacking.ingress),
         };
         let key = order_key(lacking);
         let last = self.failed.get(&key).filter(|last| last.inputs == inputs);
-        if last.is_some_and(|last| Instant::now() < last.next) {
+        let earlier = last.map_or(0, |last| last.consecutive_failures);
+        let is_waiting = last.is_some_and(|last| Instant::now() < last.next);
+        let is_overdue = last.is_some() && !is_waiting;
+        let known = last.and_then(|last| last.reach.clone());
+        if is_waiting && known.as_ref().is_none_or(|(_, due)| Instant::now() < *due) {
             return;
         }
-        let earlier = last.map_or(0, |last| last.consecutive_failures);
+        let found = self.reach(lacking, &state).await;
+        let best = known.map(|(reach, _)| reach);
+        let reach = best.clone().max(found.clone());
+        let reach = reach.map(|reach| (reach, Instant::now() + RECHECK));
+        if let Some(last) = self
+            .failed
+            .get_mut(&key)
+            .filter(|_| is_waiting && found <= best)
+        {
+            last.reach = reach;
+            return;
+        }
         let mut finalized = self.failed.remove(&key).and_then(|last| last.finalized);
-        let Err(why) = self.obtain(lacking, &inputs, &mut finalized).await else {
+        // The leader's DNS may differ from the public one, so an obstacle only delays the order.
+        let obtained = match found
+            .as_ref()
+            .and_then(Reach::obstacle)
+            .filter(|_| !is_overdue)
+        {
+            Some(why) => Err(Failure::NotHere(why)),
+            None => self.obtain(lacking, &inputs, &mut finalized).await,
+        };
+        let Err(why) = obtained else {
             return;
         };
         let in_use = lacking.stored.as_ref().and_then(Certificate::of);
@@ -139,8 +174,18 @@ impl Controller {
             consecutive_failures: earlier.saturating_add(1),
             next: Instant::now() + pause,
             finalized,
+            reach,
         };
         self.failed.insert(key, failed);
+    }
+
+    /// Where the names of a first certificate lead.
+    async fn reach(&self, lacking: &NeededCertificate, state: &State) -> Option<Reach> {
+        if lacking.refused.is_some() || lacking.is_renewal() {
+            return None;
+        }
+        let settings = Settings::read(state).ok()?;
+        Some(reach::check(lacking, &settings, &self.gateways).await)
     }
 
     /// Obtains a certificate and stores it in its Secret.
@@ -206,6 +251,9 @@ async fn mark_issuer(store: &Store, stored: &StoredCertificate, directory: &str)
 
 fn failure_message(lacking: &NeededCertificate, why: &Failure, pause: Duration) -> String {
     let secret = &lacking.secret.name;
+    if matches!(why, Failure::NotHere(_)) {
+        return format!("no certificate for Secret {secret}: {why}");
+    }
     let minutes = pause.as_secs().div_ceil(60);
     let meanwhile = if lacking.stored.is_some() {
         "; the current certificate stays in use"

@@ -116,13 +116,16 @@ fn archives(
 ) -> axum::Router {
     images::load::router(transfer.clone(), leader)
         .merge(images::copies::router(transfer.clone()))
+        .merge(crate::nodes::inspection::router(transfer.clone()))
         .merge(upgrade::router(cluster.clone(), transfer.nodes.clone()))
         .merge(volumes::data(transfer))
 }
 
 fn is_archive(request: &Request) -> bool {
-    const PATHS: [&str; 5] = [
+    const PATHS: [&str; 7] = [
         protocol::IMAGES,
+        protocol::IMAGE_INSPECT,
+        protocol::VOLUMES_ANONYMOUS,
         protocol::IMAGE_BLOBS,
         protocol::IMAGE_INSTALL,
         protocol::IMAGE_SOURCES,

@@ -90,6 +90,10 @@ pub const IMAGES: &str = "/skiff/v1/images";
 pub const IMAGE_RECORDS: &str = "/skiff/v1/images/records";
 /// `GET`: the records of one image name.
 pub const IMAGE_RESOLVE: &str = "/skiff/v1/images/resolve";
+/// `POST`: the digests and `VOLUME` paths of an image, which a node pulls if necessary.
+pub const IMAGE_INSPECT: &str = "/skiff/v1/images/inspect";
+/// `GET`: the paths of a pod's anonymous volumes that hold files and are no claims.
+pub const VOLUMES_ANONYMOUS: &str = "/skiff/v1/volumes/anonymous";
 /// `GET`: the images of which the calling node keeps a copy.
 pub const IMAGE_ASSIGNMENT: &str = "/skiff/v1/images/assignment";
 /// `POST`: which nodes have the given blobs.

@@ -39,6 +39,9 @@ pub struct Options {
     /// Lowers the node's limit on processes.
     #[serde(skip_serializing_if = "is_default")]
     pub pids: Option<u64>,
+    /// The soft and the hard value of process limits; -1 is unlimited. See [`crate::ulimit`] for those that apply.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ulimits: BTreeMap<String, (i64, i64)>,
     /// Use the image's `HEALTHCHECK` if the container has no readiness probe.
     #[serde(skip_serializing_if = "is_default")]
     pub image_health: Option<ImageHealth>,

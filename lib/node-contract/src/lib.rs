@@ -5,7 +5,9 @@ pub mod alias;
 pub mod answer;
 pub mod compose;
 pub mod host;
+pub mod inspection;
 pub mod sysctl;
+pub mod ulimit;
 
 use std::time::Duration;
 

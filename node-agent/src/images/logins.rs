@@ -73,6 +73,12 @@ pub fn logins<'a>(image: &str, secrets: impl Iterator<Item = (&'a str, &'a Data)
     found.into_iter().map(|(_, login)| login).collect()
 }
 
+/// The logins to try one after the other, or a single attempt without one.
+pub fn attempts(logins: &[Login]) -> impl Iterator<Item = Option<&Login>> {
+    let without = logins.is_empty().then_some(None);
+    without.into_iter().chain(logins.iter().map(Some))
+}
+
 /// Formats the message for a failed pull, with the registry's error for each login tried. Also mentions if the pod has
 /// pull secrets but none matches the image.
 #[must_use]

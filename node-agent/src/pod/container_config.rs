@@ -143,6 +143,7 @@ pub fn container(
     Ok(ContainerSpec {
         default_user: user,
         init: options.init,
+        ulimits: limits::granted(options.ulimits, wire),
         stop_timeout: Some(pod.shutdown_grace()),
         // Compose services keep Docker's behaviour.
         oom_group: !skiff_node_contract::compose::is_service(&pod.wire),

@@ -252,7 +252,10 @@ impl Runtime for DockerRuntime {
                 // The network or the pause image may have been removed. Check them again for the next sandbox.
                 self.prerequisites.invalidate();
             }
-            result
+            match result {
+                Err(RuntimeError::ImageMissing { .. }) => self.create_sandbox(spec).await,
+                other => other,
+            }
         })
     }
 
@@ -436,6 +439,10 @@ impl Runtime for DockerRuntime {
 
     fn facts<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, Option<ContainerFacts>> {
         Box::pin(async { Ok(list::inspect(&self.docker, &id.0).await?.map(facts::of)) })
+    }
+
+    fn anonymous_volumes<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, volume::Paths> {
+        Box::pin(volume::anonymous(&self.docker, id))
     }
 
     fn logs(&self, id: &ContainerId, options: LogOptions) -> RuntimeStream<LogChunk> {

@@ -157,6 +157,8 @@ pub struct ImageInfo {
     pub user: String,
     /// The image's `HEALTHCHECK`.
     pub health_check: Option<HealthCheck>,
+    /// The paths of the image's `VOLUME`.
+    pub volumes: Vec<String>,
 }
 
 /// An image's `HEALTHCHECK`. `None` stands for Docker's default.

@@ -150,6 +150,8 @@ pub struct ContainerSpec {
     pub default_user: Option<String>,
     /// Run Docker's init process as PID 1.
     pub init: bool,
+    /// The soft and the hard value of process limits, by name.
+    pub ulimits: std::collections::BTreeMap<String, (i64, i64)>,
     /// The PID namespace to use.
     pub processes: Shared,
     /// See [`SandboxSpec::runtime`].
@@ -185,6 +187,7 @@ impl ContainerSpec {
             security: Security::default(),
             default_user: None,
             init: false,
+            ulimits: std::collections::BTreeMap::new(),
             processes: Shared::Nothing,
             runtime: None,
             host_users: false,

@@ -98,6 +98,8 @@ pub enum Action {
     },
     /// Stop these containers concurrently.
     Stop(Vec<Stop>),
+    /// Move the anonymous volumes of a deleted pod to where they outlast it.
+    KeepVolumes,
     /// Remove a container that is not running.
     RemoveContainer(ContainerId),
     /// Remove a sandbox, running or not.
@@ -286,7 +288,9 @@ fn halt(pod: &DesiredPod, observed: &ObservedPod) -> PodActions {
 fn delete(pod: &DesiredPod, observed: &ObservedPod, grace: Duration) -> PodActions {
     let mut actions = stop_all(Some(pod), observed, grace, &StopReason::Deleted);
     if actions.is_empty() {
-        actions = remove_all(observed);
+        let keeps = !skiff_node_contract::inspection::volumes_to_keep(&pod.wire).is_empty();
+        actions.extend(keeps.then_some(Action::KeepVolumes));
+        actions.extend(remove_all(observed));
         actions.extend([Action::RemoveVolumes, Action::ConfirmDeletion]);
     }
     PodActions::of(actions)

@@ -404,12 +404,14 @@ impl Reconciler {
     }
 }
 
-/// The longest grace period that the actions may wait for; `None` if they start anything. `end` is the pod's.
+/// The longest grace period that the actions may wait for; `None` if they start or copy anything. `end` is the pod's.
 fn longest_grace(actions: &[Action], end: Option<Duration>) -> Option<Duration> {
     let mut longest = Duration::ZERO;
     for action in actions {
         match action {
-            Action::StartSandbox { .. } | Action::StartContainer { .. } => return None,
+            Action::StartSandbox { .. } | Action::StartContainer { .. } | Action::KeepVolumes => {
+                return None;
+            }
             Action::Stop(stops) => {
                 let graces = stops.iter().map(|stop| stop.grace);
                 longest = graces.fold(longest, Duration::max);

@@ -1,6 +1,7 @@
 //! Executes one pod's actions in order, and makes no decisions. A failed action is recorded and the actions that depend
 //! on it are skipped; the next pass recomputes what to do.
 
+pub(crate) mod anonymous;
 mod claims;
 mod config_cache;
 mod drain;
@@ -271,6 +272,7 @@ impl PodWorker {
                 Ok(())
             }
             Action::Stop(stops) => self.stop(stops).await,
+            Action::KeepVolumes => self.keep_volumes().await,
             Action::RemoveContainer(id) => self.remove_container(id).await,
             Action::RemoveSandbox(id) => self.remove_sandbox(id).await,
             Action::RemoveVolumes => self.tools.remove_volumes(Arc::clone(&self.pod.uid)).await,
@@ -338,7 +340,9 @@ impl PodWorker {
             .observed
             .all()
             .all(|one| crate::sync::actions::exit_code(one).is_some());
-        !self.should_keep_running() && has_ended && *action != Action::ConfirmDeletion
+        !self.should_keep_running()
+            && has_ended
+            && !matches!(action, Action::KeepVolumes | Action::ConfirmDeletion)
     }
 
     /// Whether the pod should keep running. If so, a failure to remove an old sandbox must not block the pod's

@@ -101,6 +101,14 @@ impl Tunnel {
         let record = || serde_json::from_slice::<Record>(&body);
         match verb {
             "loaded" => Ok(json!(copies.loaded_names().await?)),
+            "inspect" => {
+                let answer = Box::pin(self.inspect(copies, serde_json::from_slice(&body)?));
+                Ok(json!(answer.await?))
+            }
+            "volumes" => Ok(json!(
+                self.anonymous_volumes(serde_json::from_slice(&body)?)
+                    .await?
+            )),
             "capture" => Ok(json!(copies.capture(serde_json::from_slice(&body)?).await?)),
             "present" => {
                 let record = record()?;

@@ -63,7 +63,10 @@ impl Tunnel {
         let volumes = self.volumes.clone();
         let result = match operation {
             "measure" => {
-                json!({"bytes": crate::sync::storage::directory_size(volumes.managed().existing(&name)?).await?})
+                let dir = volumes.managed().existing(&name)?;
+                let bytes = crate::sync::storage::directory_size(dir.clone()).await?;
+                let has_files = spawn_blocking(move || crate::volumes::anonymous::has_files(&dir));
+                json!({"bytes": bytes, "isEmpty": !has_files.await?})
             }
             "estimate" => {
                 json!({"bytes": spawn_blocking(move || volumes.estimate(&name)).await??})

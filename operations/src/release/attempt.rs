@@ -265,6 +265,7 @@ impl Attempt {
         let snapshot = Snapshot::of(&Vec::from_iter(lasting.cloned()));
         self.release.content = self.project().save_snapshot(&snapshot).await?;
         self.release.images = images;
+        self.release.services = snapshot.services();
         self.release.outcome = Outcome::Succeeded;
         self.release.step = self.release.step.max(Step::Switch);
         self.basis.snapshot = snapshot;

@@ -13,7 +13,7 @@ use super::project::SERVICE_KINDS;
 use super::snapshot::{Snapshot, id, is_config};
 use super::target::{Role, Service, Target};
 use super::view::{Any, Template, is_workload, service_of};
-use super::{Stored, find};
+use super::{Stored, carried, find};
 use crate::Refusal;
 use crate::objects::write::{Desired, Form};
 
@@ -219,6 +219,9 @@ impl Restoration<'_> {
         {
             spec.insert("replicas".into(), (*replicas).into());
         }
+        if let Some(running) = find(self.live, &key).filter(|_| key.kind == Kind::Deployment) {
+            carried::keep_mounted(&mut value, running, self.live);
+        }
         Desired::new(key, value, Form::Copy)
     }
 
@@ -261,8 +264,8 @@ pub(super) fn kept(
         let image = new.image();
         let former = Template::of(former).image();
         let is_reloaded = image.name == former.name && image.digest != former.digest;
-        let has_opened = new.is_exclusive() && started.contains(&*key.name);
-        is_reloaded && !Any::of(object).starts_first() || image.name != former.name && has_opened
+        let has_opened = new.is_exclusive(live) && started.contains(&*key.name);
+        is_reloaded && !Any::of(object).starts_first() || image.is_other_than(&former) && has_opened
     };
     let kept = live.iter().filter(is_kept);
     kept.map(|(key, _)| key.name.to_string()).collect()

@@ -148,6 +148,7 @@ impl Basis {
             outcome: Outcome::Succeeded,
             step: Step::Switch,
             images: self.images(),
+            services: found.services(),
             content: Vec::from_iter(found.pack(record).into_iter().map(|(name, _)| name)),
             ..base
         };

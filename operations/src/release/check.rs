@@ -6,13 +6,14 @@ use skiff_api::exclusive::Data;
 use skiff_api::{Kind, protocol};
 use skiff_client::Request;
 use skiff_diagnosis::plan::Plan;
+use skiff_engine::policy::anonymous;
 use skiff_engine::policy::release::Source;
 
 use super::basis::Basis;
 use super::find;
 use super::project::Project;
 use super::target::{Service, Target};
-use super::view::Template;
+use super::view::{Template, claim};
 use crate::objects::persist;
 use crate::objects::write::Reach;
 use crate::{Error, Progress, Refusal};
@@ -51,7 +52,8 @@ impl Basis {
                 let is_left = |after: &Data| {
                     *after != before && (running.is_some() || matches!(after, Data::HostPath(_)))
                 };
-                if let Some(after) = wanted.remove(&mount).filter(is_left) {
+                let is_empty = matches!(&before, Data::Claim(name) if claim(&self.live, name).is_some_and(anonymous::is_empty));
+                if let Some(after) = wanted.remove(&mount).filter(is_left).filter(|_| !is_empty) {
                     return Err(Refusal::DataLeftBehind {
                         service: service.name.clone(),
                         mount,

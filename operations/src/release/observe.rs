@@ -7,6 +7,7 @@ use serde_json::Value;
 use skiff_api::finding::Cause;
 use skiff_api::json::annotation;
 use skiff_api::k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use skiff_api::k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use skiff_api::{Key, Kind, Millis, Reason, Subresource, protocol};
 use skiff_client::request::{about, object_path};
 use skiff_client::{ClientError, ListOptions, Request};
@@ -70,6 +71,23 @@ fn phase(pod: &Pod) -> Option<&str> {
     pod.status.as_ref()?.phase.as_deref()
 }
 
+/// The port that a running container has yet to open.
+fn closed_port(pod: &Pod) -> Option<i32> {
+    let status = container(pod).filter(|one| one.started == Some(false))?;
+    status.state.as_ref()?.running.as_ref()?;
+    let probe = pod
+        .spec
+        .as_ref()?
+        .containers
+        .first()?
+        .startup_probe
+        .as_ref()?;
+    match probe.tcp_socket.as_ref()?.port {
+        IntOrString::Int(port) => Some(port),
+        IntOrString::String(_) => None,
+    }
+}
+
 /// The exit code and the time of the end before a container's last start.
 fn last_exit(pod: &Pod) -> Option<(i32, Millis)> {
     let exit = container(pod)?.last_state.as_ref()?.terminated.as_ref()?;
@@ -114,6 +132,12 @@ impl Observed {
         pods.filter(move |pod| {
             label(pod, APP) == Some(service) && pod.metadata.deletion_timestamp.is_none()
         })
+    }
+
+    /// A service's pods that have exited with 0, for good.
+    pub(super) fn succeeded_pods<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Pod> {
+        self.all_pods(service)
+            .filter(|pod| phase(pod) == Some("Succeeded"))
     }
 
     /// The name of one of a service's ready pods.
@@ -172,6 +196,7 @@ impl Observed {
             return State::Waiting(format!("Waiting for {name} to be created..."));
         };
         let view = Any::of(object);
+        let closed_port = pods.iter().find_map(|pod| closed_port(pod));
         let is_own = |event: &&Event| {
             let mut uids = pods.iter().map(|pod| &pod.metadata.uid);
             uids.any(|uid| *uid == event.involved_object.uid)
@@ -190,6 +215,10 @@ impl Observed {
                 let namespace = skiff_api::json::namespace(object);
                 State::Failed(format!("{why}; see `skiff logs {name} -n {namespace}`"))
             }
+            (State::Waiting(_), _) if closed_port.is_some() => State::Waiting(format!(
+                "Waiting for {name} to listen on 0.0.0.0:{}...",
+                closed_port.unwrap_or_default()
+            )),
             // kubectl's wording blames the old pods.
             (State::Waiting(_), _) if view.starts_first() => State::Waiting(format!(
                 "Waiting for the new version of {name} to take over..."
@@ -219,6 +248,15 @@ impl Observed {
 }
 
 impl Project {
+    pub(super) async fn delete_pod(&self, pod: &Pod) -> Result<(), ClientError> {
+        let key = self.key(Kind::Pod, pod.metadata.name.as_deref().unwrap_or_default());
+        let options = skiff_client::DeleteOptions::default();
+        match self.client.delete(&key, &options).await {
+            Err(error) if !error.is_not_found() => Err(error),
+            Ok::<Value, _>(_) | Err(_) => Ok(()),
+        }
+    }
+
     /// The end of a pod's output.
     pub(super) async fn output(&self, pod: &str) -> String {
         self.log(pod, false).await
@@ -272,7 +310,10 @@ impl Project {
             None => None,
         };
         if let Some(found) = &mut explanation {
-            found.problems.retain(is_relevant);
+            // Its advice is to wait, which the command has done.
+            found
+                .problems
+                .retain(|one| one.cause != Cause::Starting && is_relevant(one));
         }
         let explanation = explanation.filter(|found| !found.problems.is_empty());
         let problem = explanation

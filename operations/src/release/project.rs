@@ -3,8 +3,7 @@
 use serde_json::Value;
 use skiff_api::{Key, Kind, Reason, json};
 use skiff_client::{Client, ClientError, ListOptions};
-use skiff_diagnosis::applications::COMPOSE_PROJECT;
-use skiff_engine::policy::release;
+use skiff_engine::policy::release::{self, COMPOSE_PROJECT};
 
 use super::Stored;
 use super::view::Any;

@@ -94,6 +94,12 @@ impl Snapshot {
             .retain(|id, _| key("", id).is_some_and(is_used));
     }
 
+    /// The names of its services.
+    pub(super) fn services(&self) -> Vec<String> {
+        let workloads = self.iter("").filter(|(key, _)| view::is_workload(key));
+        workloads.map(|(key, _)| key.name.to_string()).collect()
+    }
+
     pub(super) fn has_workloads(&self) -> bool {
         self.iter("").any(|(key, _)| view::is_workload(&key))
     }

@@ -23,7 +23,7 @@ use super::project::Project;
 use super::target::{Dependency, Role, Service, Target, Until};
 use super::view::{Any, is_workload};
 use super::{Stored, order};
-use crate::objects::write::{Desired, Reach};
+use crate::objects::write::{Desired, Form, Reach};
 use crate::objects::{POLL_INTERVAL, delete, persist};
 use crate::{Error, Fault, Progress};
 
@@ -317,7 +317,23 @@ impl<'a> Switch<'a> {
             })
             .await?;
         }
+        self.run_again(service).await?;
         self.replace_held_pods(name, check).await
+    }
+
+    /// Deletes the pods of a Deployment that have succeeded, because `up` starts a service that has exited.
+    async fn run_again(&self, service: &Service) -> Result<(), Error> {
+        let workload = service.workload();
+        let is_unchanged = !service.starts_pods(&self.live);
+        if workload
+            .is_some_and(|one| one.key.kind == Kind::Deployment && one.form == Form::Generated)
+            && is_unchanged
+        {
+            for pod in self.observed.succeeded_pods(&service.name) {
+                self.project.delete_pod(pod).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes the Ingresses that were held back, so that a bad version does not cost the site its former host name.
@@ -342,13 +358,7 @@ impl<'a> Switch<'a> {
                 && Check::of(pod).as_ref() != check
         };
         for pod in self.observed.pods(service).into_iter().filter(is_held) {
-            let name = pod.metadata.name.as_deref().unwrap_or_default();
-            let key = self.project.key(Kind::Pod, name);
-            let options = skiff_client::DeleteOptions::default();
-            match self.project.client.delete(&key, &options).await {
-                Err(error) if !error.is_not_found() => return Err(error.into()),
-                Ok::<Value, _>(_) | Err(_) => {}
-            }
+            self.project.delete_pod(pod).await?;
         }
         Ok(())
     }

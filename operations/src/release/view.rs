@@ -5,16 +5,20 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 use skiff_api::exclusive::{Data, EXCLUSIVE_VOLUMES, written};
-use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec, PodTemplateSpec};
+use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec, PodTemplateSpec, Volume};
 use skiff_api::k8s_openapi::api::networking::v1::Ingress;
 use skiff_api::{Key, Kind};
+use skiff_engine::policy::anonymous;
 use skiff_engine::policy::release::{Image, STOPPED};
 use skiff_node_contract::answer::PORT;
 
+use super::Stored;
 use crate::objects::merge::LAST_APPLIED;
 
 /// The pod annotation that replaces the pods when another image is loaded under the same name.
 pub const IMAGE_DIGEST: &str = "compose.skiff.io/image";
+/// The pod annotation with the paths of the image's `VOLUME`, as a JSON array.
+pub const IMAGE_VOLUMES: &str = "compose.skiff.io/image-volumes";
 /// The label of a service's pods, with its name.
 pub(super) const APP: &str = "app";
 
@@ -173,8 +177,11 @@ impl Template {
         let port = ports.find(|port| port.name.as_deref() == Some(PORT));
         let selector = self.spec.node_selector.as_ref();
         let name = container.and_then(|one| one.image.clone());
+        let volumes = self.annotations.get(IMAGE_VOLUMES);
+        let volumes = volumes.and_then(|text| serde_json::from_str(text).ok());
         Image {
             name: name.unwrap_or_default(),
+            volumes: volumes.unwrap_or_default(),
             digest: self.annotations.get(IMAGE_DIGEST).cloned(),
             arch: selector.and_then(|all| all.get("kubernetes.io/arch").cloned()),
             port: port.and_then(|port| port.container_port.try_into().ok()),
@@ -202,11 +209,33 @@ impl Template {
         data.collect()
     }
 
-    /// Whether it writes data on which two versions must not overlap.
-    pub(super) fn is_exclusive(&self) -> bool {
-        let listed = self.annotations.get(EXCLUSIVE_VOLUMES);
-        listed.is_none_or(|list| !list.is_empty()) && !self.data().is_empty()
+    /// Its anonymous volumes, by their paths in its container.
+    #[must_use]
+    pub fn anonymous(&self) -> BTreeMap<String, Volume> {
+        let mounts = self.container().and_then(|one| one.volume_mounts.as_ref());
+        let own = mounts.into_iter().flatten();
+        let own = own.filter(|mount| mount.name.starts_with(anonymous::PREFIX));
+        let found = own.filter_map(|mount| {
+            let mut volumes = self.spec.volumes.iter().flatten();
+            let volume = volumes.find(|volume| volume.name == mount.name)?;
+            Some((mount.mount_path.clone(), volume.clone()))
+        });
+        found.collect()
     }
+
+    /// Whether it writes data on which two versions must not overlap. `live` has its claims.
+    pub(super) fn is_exclusive(&self, live: &[Stored]) -> bool {
+        let listed = self.annotations.get(EXCLUSIVE_VOLUMES);
+        let is_empty = |data: &Data| matches!(data, Data::Claim(name) if claim(live, name).is_some_and(anonymous::is_empty));
+        listed.is_none_or(|list| !list.is_empty()) && !self.data().values().all(is_empty)
+    }
+}
+
+/// One of a project's claims.
+#[must_use]
+pub fn claim<'a>(live: &'a [Stored], name: &str) -> Option<&'a Value> {
+    let is_it = |(key, _): &&Stored| key.kind == Kind::PersistentVolumeClaim && *key.name == *name;
+    live.iter().find(is_it).map(|(_, claim)| claim)
 }
 
 /// How visitors reach a service.

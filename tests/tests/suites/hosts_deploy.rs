@@ -112,6 +112,8 @@ fn a_broken_version_does_not_serve(developer: &Developer) {
 mod full {
     mod applications;
     mod keys;
+    mod life;
+    mod machines;
     mod previous_version;
 
     use super::*;

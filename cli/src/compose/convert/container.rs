@@ -6,7 +6,7 @@ use skiff_node_contract::compose::Options;
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};
 use super::secrecy::Secrecy;
-use super::{Context, Draft, environment};
+use super::{Context, Draft, environment, ulimits};
 
 /// The names of Linux's signals, by their number from 1.
 const SIGNALS: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP \
@@ -28,6 +28,11 @@ pub(super) fn take(
     variables.extend(secrecy.store(&draft.name, secrets));
     container.set("env", variables);
     container.set("workingDir", service.take_text("working_dir"));
+    if context.target.former.contains(&draft.name) {
+        let ignored = service.take("ulimits");
+        ignored.inspect(|item| item.warn("applied when the service next changes"));
+    }
+    ulimits::take(service, options);
     container.set("securityContext", security(service, options));
     let stop_signal = service.take("stop_signal");
     if let Some(name) =
@@ -97,7 +102,11 @@ pub(super) fn security(service: &mut Fields<'_>, options: &mut Options) -> Objec
                 .trim_start_matches("CAP_")
                 .to_owned()
         });
-        capabilities.set(name, names.collect::<Vec<_>>());
+        let mut names = Vec::from_iter(names);
+        if field == "cap_add" {
+            names.extend(ulimits::implied_capability(options, &names));
+        }
+        capabilities.set(name, names);
     }
     security.set("capabilities", capabilities);
     let is_privileged = service.take_switch("privileged");

@@ -8,6 +8,24 @@ use super::load::{self, Lookup, Source, Variables};
 use super::secrecy::Secrecy;
 use super::{Context, names, text};
 
+/// Linux starts no program with a longer `NAME=VALUE`.
+const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
+/// An object's annotations hold 256 KiB, and those of a Secret repeat its values in Base64.
+const VARIABLES_BYTES_MAX: usize = 190 << 10;
+
+fn check_sizes(service: &Fields<'_>, all: &Variables) {
+    let bytes = |(name, value): (&String, &String)| name.len() + 1 + value.len();
+    for (name, _) in all.iter().filter(|one| bytes(*one) > VARIABLE_BYTES_MAX) {
+        service.error(format!(
+            "the variable {name} is longer than the 128 KiB that Linux allows; mount it as a file"
+        ));
+    }
+    if all.iter().map(bytes).sum::<usize>() > VARIABLES_BYTES_MAX {
+        service
+            .error("the variables have more than 190 KiB together; mount the large ones as files");
+    }
+}
+
 /// The container's `env`: the variables from `env_file`, overridden by those from `environment`. For `up`, the values
 /// from files and other secret ones go to `secrecy` instead.
 pub(super) fn variables(
@@ -43,6 +61,7 @@ pub(super) fn variables(
         }
         is_valid
     });
+    check_sizes(service, &all);
     let mut plain = Vec::new();
     for (name, value) in all {
         let is_from_file = context.target.is_up && own.iter().all(|(key, _)| *key != name);

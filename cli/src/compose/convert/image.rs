@@ -41,6 +41,10 @@ pub(crate) struct Image {
     pub ports: Vec<u16>,
     /// Its architecture, if the cluster has it for only one. A node that joins later may have another.
     pub arch: Option<String>,
+    /// The digest in its registry, which its pods name.
+    pub pinned: Option<String>,
+    /// The paths of its `VOLUME`, once they are known.
+    pub volumes: Option<Vec<String>>,
 }
 
 /// How to build a service's image, in the project directory.
@@ -105,6 +109,10 @@ pub(super) fn take(
         .get(&draft.name)
         .cloned()
         .unwrap_or_default();
+    if let Some(digest) = known.pinned {
+        container.set("imagePullPolicy", "IfNotPresent");
+        container.set("image", format!("{tag}@{digest}"));
+    }
     if let Some(name) = known.built {
         // No registry has this name, unless a stranger has taken it.
         container.set("imagePullPolicy", "Never").set("image", name);

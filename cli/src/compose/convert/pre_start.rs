@@ -54,6 +54,7 @@ pub(super) fn take(
             name,
             objects,
             is_on_node,
+            is_disposable: false,
             build: None,
             route: Route::default(),
             precedes: Some(draft.name.clone()),

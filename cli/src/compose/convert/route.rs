@@ -169,6 +169,14 @@ impl Route {
         }
     }
 
+    /// Whether it has a host name, and its `deploy` says that two versions may run at the same time.
+    pub(super) fn asks_to_overlap(&self, deploy: &Fields<'_>) -> bool {
+        let order = deploy
+            .peek("update_config")
+            .and_then(|all| all.get("order"));
+        !self.served.hosts.is_empty() && order.is_some_and(|order| order == "start-first")
+    }
+
     /// Its Ingresses.
     pub(crate) fn sites(&self) -> impl Iterator<Item = &Site> {
         let both = [&self.served, &self.redirected].into_iter();

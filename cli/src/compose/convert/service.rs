@@ -2,9 +2,11 @@
 
 use serde_json::{Value, json};
 use skiff_api::exclusive::EXCLUSIVE_VOLUMES;
+use skiff_engine::policy::anonymous::PREFIX;
 use skiff_node_contract::compose::{ANNOTATION, Options};
-use skiff_operations::release::view::IMAGE_DIGEST;
+use skiff_operations::release::view::{IMAGE_DIGEST, IMAGE_VOLUMES};
 
+use super::anonymous::{self, Life};
 use super::build::ObjectBuilder;
 use super::item::Fields;
 use super::pod::NetworkMode;
@@ -20,7 +22,7 @@ use super::{
 const READY_SECONDS: u32 = 2;
 
 /// Unsupported fields that get a specific hint instead of the generic warning.
-const HINTS: [(&str, &str); 6] = [
+const HINTS: [(&str, &str); 5] = [
     (
         "devices",
         "not converted; offer the device with `skiff agent --device` and request it as a resource",
@@ -37,10 +39,6 @@ const HINTS: [(&str, &str); 6] = [
         "logging",
         "not supported; the node stores container output, see `skiff logs`",
     ),
-    (
-        "ulimits",
-        "not supported; the limits of the node's Docker daemon apply",
-    ),
     ("develop", "ignored; only `docker compose watch` uses it"),
 ];
 
@@ -53,6 +51,8 @@ pub(crate) struct ConvertedService {
     pub objects: Vec<Value>,
     /// Whether the service uses a directory on its host and is therefore tied to one node.
     pub is_on_node: bool,
+    /// Whether its `x-skiff` says that it does not need the files of its anonymous volumes.
+    pub is_disposable: bool,
     pub build: Option<Build>,
     pub route: Route,
     /// For a step of `pre_start`, its service.
@@ -68,6 +68,8 @@ struct Template {
     has_health_check: bool,
     /// Whether it writes to a volume that outlives its pod.
     writes_data: bool,
+    /// Whether it has a claim, if only an anonymous one.
+    has_claims: bool,
 }
 
 impl Template {
@@ -75,11 +77,16 @@ impl Template {
         draft: &mut Draft<'_>,
         deploy: &mut Fields<'_>,
         mode: NetworkMode,
+        life: Life,
         context: &Context<'_>,
         shared: &mut Shared<'_>,
     ) -> Self {
-        let storage = Storage::take(draft, context, shared);
-        let writes = writes_data(&storage);
+        let storage = Storage::take(draft, life, context, shared);
+        let writes = writes_data(&storage, life);
+        let has_claims = storage
+            .volumes
+            .iter()
+            .any(|one| one.get("persistentVolumeClaim").is_some());
         let mut options = Options {
             volumes: storage.options,
             ..Options::default()
@@ -116,6 +123,7 @@ impl Template {
             is_on_node: storage.is_on_node,
             has_health_check: probe.is_some(),
             writes_data: writes,
+            has_claims,
         }
     }
 
@@ -147,13 +155,14 @@ impl Template {
             environment::annotations(&mut draft.fields, context),
         );
         meta.put_in("annotations", ANNOTATION, json!(self.options).to_string());
-        if let Some(digest) = context
-            .target
-            .images
-            .get(name)
-            .and_then(|image| image.digest.clone())
-        {
+        let image = context.target.images.get(name).cloned().unwrap_or_default();
+        if let Some(digest) = image.digest {
             meta.put_in("annotations", IMAGE_DIGEST, digest);
+        }
+        let is_recorded =
+            |all: &Vec<String>| !all.is_empty() && !context.target.former.contains(name);
+        if let Some(paths) = image.volumes.filter(is_recorded) {
+            meta.put_in("annotations", IMAGE_VOLUMES, json!(paths).to_string());
         }
         self.pod
             .set("containers", vec![Value::from(self.container)]);
@@ -161,13 +170,13 @@ impl Template {
     }
 }
 
-/// Whether a service writes to a volume that outlives its pod.
-fn writes_data(storage: &Storage) -> bool {
+/// Whether a service writes to a named volume or a host path. An anonymous volume counts only once it has files.
+fn writes_data(storage: &Storage, life: Life) -> bool {
     let is_lasting = |volume: &&Value| {
-        volume
-            .get("persistentVolumeClaim")
-            .or(volume.get("hostPath"))
-            .is_some()
+        let source = volume.get("persistentVolumeClaim");
+        let is_anonymous = crate::json::text(volume, "/name").starts_with(PREFIX);
+        let claim = source.filter(|_| life != Life::Project || !is_anonymous);
+        claim.or(volume.get("hostPath")).is_some()
     };
     let is_written = |volume: &Value| {
         let mut mounts = storage
@@ -188,11 +197,12 @@ pub(super) fn unit(
     let name = draft.name.clone();
     let mode = NetworkMode::take(&mut draft.fields);
     let mut deploy = draft.fields.take_fields("deploy");
-    let mut template = Template::take(&mut draft, &mut deploy, mode, context, shared);
-    let Template { container, pod, .. } = &mut template;
-    let build = image::take(&mut draft, context, &shared.secrets, container, pod);
     let mut own = extension::take(&mut draft.fields, &extension::OF_SERVICE);
     let workload = Workload::take(&mut draft, &mut deploy, &mut own, context, shared);
+    let life = anonymous::take(&mut draft, &mut own, &workload, context);
+    let mut template = Template::take(&mut draft, &mut deploy, mode, life, context, shared);
+    let Template { container, pod, .. } = &mut template;
+    let build = image::take(&mut draft, context, &shared.secrets, container, pod);
     let ports = ports::take_for(&mut draft.fields, context.target);
     let is_pending = context.target.is_up && !context.target.images.contains_key(&name);
     let route = Route::take(&name, &mut own, context, &ports, is_pending);
@@ -202,6 +212,7 @@ pub(super) fn unit(
         is_replicated: workload.replicas.is_some_and(|count| count > 1),
         stays_exclusive: context.target.unchanged.contains(&name),
     };
+    let shares_claims = template.has_claims && route.asks_to_overlap(&deploy);
     let starts_first = route.starts_first(&mut deploy, sharing);
     template.listen(&ports, &route, starts_first);
     if workload.replicas.is_none() && !starts_first && !workload.is_scheduled() {
@@ -218,7 +229,7 @@ pub(super) fn unit(
         context,
         secrets,
     );
-    if starts_first && sharing.writes_data {
+    if starts_first && (sharing.writes_data || shares_claims) {
         meta.put_in("annotations", EXCLUSIVE_VOLUMES, "");
     }
     finish(draft.fields, deploy);
@@ -227,19 +238,32 @@ pub(super) fn unit(
     if !workload.is_scheduled() {
         objects.extend(shared.names.services(&name, &ports, starts_first));
     }
-    objects.extend(route.objects(&name));
-    let networks = &shared.networks;
-    objects.extend(networks.published_ports_policy(&name, &ports, route.published()));
-    objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(&name)));
+    objects.extend(access(&name, mode, &ports, &route, shared));
     let unit = ConvertedService {
         name,
         objects,
         is_on_node,
+        is_disposable: life == Life::Disposable,
         build,
         route,
         precedes: None,
     };
     (hooks, unit)
+}
+
+/// The objects that decide who reaches a service from outside the project.
+fn access(
+    name: &str,
+    mode: NetworkMode,
+    ports: &[ports::Port],
+    route: &Route,
+    shared: &Shared<'_>,
+) -> Vec<Value> {
+    let mut objects = route.objects(name);
+    let networks = &shared.networks;
+    objects.extend(networks.published_ports_policy(name, ports, route.published()));
+    objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(name)));
+    objects
 }
 
 /// What two versions of a service can never use at the same time.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use skiff_api::{Kind, quantity};
 use skiff_node_contract::compose::VolumeOptions;
 
+use super::anonymous::{self, Life};
 use super::build::ObjectBuilder;
 use super::files::PathEntry;
 use super::mount::{Mount, Source};
@@ -43,6 +44,7 @@ impl Storage {
     /// Consumes all fields of a service that define mounts.
     pub(super) fn take(
         draft: &mut Draft<'_>,
+        life: Life,
         context: &Context<'_>,
         shared: &mut Shared<'_>,
     ) -> Self {
@@ -57,7 +59,7 @@ impl Storage {
             }
         }
         for mount in &mut draft.mounts {
-            storage.mount(&draft.name, mount, context, shared);
+            storage.mount(&draft.name, mount, life, context, shared);
         }
         storage
     }
@@ -66,13 +68,14 @@ impl Storage {
         &mut self,
         service: &str,
         mount: &mut Mount<'_>,
+        life: Life,
         context: &Context<'_>,
         shared: &mut Shared<'_>,
     ) {
         match &mount.source.clone() {
             Source::Named(key) => match shared.volumes.place(key, &mount.item, context) {
                 Some(Place::Claim(name)) => self.add(
-                    key,
+                    &anonymous::named(key, life),
                     json!({"persistentVolumeClaim": {"claimName": name}}),
                     mount,
                 ),
@@ -92,6 +95,19 @@ impl Storage {
                     .set("medium", "Memory")
                     .set("sizeLimit", size.map(quantity::format_bytes));
                 self.add("", json!({"emptyDir": Value::from(memory)}), mount);
+            }
+            Source::Anonymous if life == Life::Project => {
+                let name = anonymous::volume_name(context.project, service, &mount.target);
+                let claim = shared.volumes.add_anonymous(&name);
+                let source = json!({"persistentVolumeClaim": {"claimName": claim}});
+                self.add(&anonymous::pod_name(&mount.target), source, mount);
+            }
+            Source::Anonymous if life != Life::Unmanaged => {
+                self.add(
+                    &anonymous::pod_name(&mount.target),
+                    json!({"emptyDir": {}}),
+                    mount,
+                );
             }
             Source::Anonymous => {
                 mount.item.warn(format!(

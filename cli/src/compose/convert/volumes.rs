@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use skiff_api::quantity;
+use skiff_engine::policy::anonymous::{REPLACE, Replacement};
 use skiff_engine::policy::replicated::{CLASS, COPIES};
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::host::VOLUMES;
@@ -77,6 +78,14 @@ impl<'r> Volumes<'r> {
         self.claims.into_values().collect()
     }
 
+    /// Adds the claim of an anonymous volume, and returns its name.
+    pub(super) fn add_anonymous(&mut self, volume: &str) -> String {
+        let name = text::distinct_name(volume);
+        let claim = anonymous_claim(volume);
+        self.claims.entry(name.clone()).or_insert(claim);
+        name
+    }
+
     /// Where the volume `key` is stored. `used` is the mount that refers to it.
     pub(super) fn place(
         &mut self,
@@ -132,7 +141,7 @@ impl<'r> Volumes<'r> {
         let object = self
             .claims
             .entry(claim.clone())
-            .or_insert_with(|| build_claim(&claim, &name, is_external, wish, context));
+            .or_insert_with(|| named_claim(&name, is_external, wish, context));
         if crate::json::annotation(object, VOLUME) != name {
             item.error(format!(
                 "another volume also gets the claim {claim}; give one of them another name"
@@ -195,18 +204,23 @@ fn device(mut fields: Fields<'_>, context: &Context<'_>) -> Option<String> {
     path
 }
 
-fn build_claim(
-    claim: &str,
-    volume: &str,
-    is_external: bool,
-    wish: Wish,
-    context: &Context<'_>,
-) -> Value {
+fn named_claim(volume: &str, is_external: bool, wish: Wish, context: &Context<'_>) -> Value {
     let mut annotations = ObjectBuilder::default();
-    annotations
-        .set(VOLUME, volume)
-        .set(EXTERNAL, is_external.then_some("true"));
+    annotations.set(EXTERNAL, is_external.then_some("true"));
     annotations.set(SELECTED_NODE, context.target.node.as_deref());
+    build_claim(volume, wish, annotations)
+}
+
+/// The claim of an anonymous volume. Its first pod decides its node.
+pub(crate) fn anonymous_claim(volume: &str) -> Value {
+    let mut annotations = ObjectBuilder::default();
+    annotations.set(REPLACE, Replacement::IfEmpty.text());
+    build_claim(volume, Wish::default(), annotations)
+}
+
+fn build_claim(volume: &str, wish: Wish, mut annotations: ObjectBuilder) -> Value {
+    let claim = text::distinct_name(volume);
+    annotations.set(VOLUME, volume);
     annotations.set(COPIES, wish.replicas().map(|count| count.to_string()));
     let size = wish.bytes.map_or(SIZE.to_owned(), quantity::format_bytes);
     let mut spec = ObjectBuilder::default();

@@ -1,6 +1,7 @@
 //! Decides whether a service is a Deployment, a Pod or a CronJob, and builds that around its pod.
 
 use serde_json::{Value, json};
+use skiff_engine::policy::release::UNTIL_SUCCESS;
 
 use super::build::ObjectBuilder;
 use super::item::Fields;
@@ -25,6 +26,10 @@ pub(super) struct Workload {
     pub replicas: Option<i64>,
     /// Whether the file gives that number.
     has_count: bool,
+    /// Whether it is a Deployment whose pods stay stopped after a success.
+    ends_with_success: bool,
+    /// Whether others wait for its end.
+    must_complete: bool,
     schedule: Option<Schedule>,
 }
 
@@ -39,7 +44,16 @@ impl Workload {
     ) -> Self {
         let must_complete = shared.is_awaited(&draft.name, Until::Done);
         let has_count = deploy.peek("replicas").is_some();
-        let (run, replicas) = run_and_replicas(&mut draft.fields, deploy, must_complete);
+        let mut run = run(&mut draft.fields, deploy, must_complete);
+        let target = context.target;
+        let ends_with_success = run == RestartMode::UntilSuccess
+            && !must_complete
+            && target.is_up
+            && !target.former.contains(&draft.name);
+        if ends_with_success {
+            run = RestartMode::Always;
+        }
+        let (run, replicas) = run_and_replicas(&mut draft.fields, deploy, run, must_complete);
         let schedule = Schedule::take(own, context);
         if schedule.is_some() && shared.dependencies.iter().any(|one| one.name == draft.name) {
             own.error("no service can depend on one with a schedule");
@@ -51,6 +65,8 @@ impl Workload {
             run,
             replicas,
             has_count,
+            ends_with_success,
+            must_complete,
             schedule,
         }
     }
@@ -59,16 +75,24 @@ impl Workload {
         self.schedule.is_some()
     }
 
+    /// Whether each of its runs starts from nothing.
+    pub(super) fn is_task(&self) -> bool {
+        self.is_scheduled() || self.must_complete && self.run != RestartMode::Always
+    }
+
     pub(super) fn object(
         &self,
         name: &str,
         starts_first: bool,
         ready_seconds: Option<u32>,
-        meta: ObjectBuilder,
+        mut meta: ObjectBuilder,
         pod: ObjectBuilder,
     ) -> Value {
         if let Some(schedule) = &self.schedule {
             return schedule.cron_job(name, meta, pod);
+        }
+        if self.ends_with_success {
+            meta.put_in("annotations", UNTIL_SUCCESS, "true");
         }
         let replicas = self.replicas.or(self.has_count.then_some(1));
         match self.run {
@@ -111,9 +135,9 @@ fn run(service: &mut Fields<'_>, deploy: &mut Fields<'_>, is_awaited: bool) -> R
 fn run_and_replicas(
     service: &mut Fields<'_>,
     deploy: &mut Fields<'_>,
+    run: RestartMode,
     is_awaited: bool,
 ) -> (RestartMode, Option<i64>) {
-    let run = run(service, deploy, is_awaited);
     if is_awaited && run == RestartMode::Always {
         service.warn("the service is always restarted, so those that wait for it to complete start when it is ready");
     }

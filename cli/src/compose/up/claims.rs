@@ -96,12 +96,6 @@ impl Change {
         }
         (!fields.is_empty()).then(|| fields.into())
     }
-
-    fn is_mounted_by(&self, workload: &Value) -> bool {
-        let volumes = Template::of(workload).spec.volumes.into_iter().flatten();
-        let mut claims = volumes.filter_map(|volume| volume.persistent_volume_claim);
-        claims.any(|source| source.claim_name == self.claim)
-    }
 }
 
 /// The changes that the file asks for. Warns of those that are not possible.
@@ -139,10 +133,6 @@ pub(super) async fn apply(
         }
     }
     let converted = Vec::from_iter(changes.iter().filter(|one| one.is_converted));
-    let is_user = |(key, object): &&Stored| {
-        is_workload(key) && converted.iter().any(|one| one.is_mounted_by(object))
-    };
-    let users = Vec::from_iter(live.iter().filter(is_user).cloned());
     // A user who may not convert fails here, before anything stops.
     let mut claims = Vec::new();
     for change in &converted {
@@ -150,13 +140,34 @@ pub(super) async fn apply(
         claims.push(Claim::at(&cluster.client, key).await?);
     }
     let convert = async {
-        control::stop(cluster, &users, timeout).await?;
         for claim in &claims {
             claim.convert(None).await?;
         }
         Ok(())
     };
-    let result = Box::pin(convert).await;
+    let names = Vec::from_iter(converted.iter().map(|one| one.claim.as_str()));
+    Box::pin(while_unused(cluster, &names, live, timeout, convert)).await
+}
+
+/// Stops the services that use some claims, does the work, and starts them again, also if it fails.
+pub(super) async fn while_unused(
+    cluster: &Cluster,
+    claims: &[&str],
+    live: &[Stored],
+    timeout: Duration,
+    work: impl Future<Output = Result<(), CliError>>,
+) -> Result<(), CliError> {
+    let is_user = |(key, workload): &&Stored| {
+        let volumes = Template::of(workload).spec.volumes.into_iter().flatten();
+        let mut mounted = volumes.filter_map(|volume| volume.persistent_volume_claim);
+        is_workload(key) && mounted.any(|source| claims.contains(&source.claim_name.as_str()))
+    };
+    let users = Vec::from_iter(live.iter().filter(is_user).cloned());
+    let stop_and_work = async {
+        control::stop(cluster, &users, timeout).await?;
+        work.await
+    };
+    let result = Box::pin(stop_and_work).await;
     let started = control::start(cluster, &users, timeout).await;
     result.and(started)
 }

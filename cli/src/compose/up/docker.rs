@@ -33,12 +33,14 @@ pub(super) struct LocalImage {
     pub architecture: String,
     /// The TCP ports of its `EXPOSE`.
     pub ports: Vec<u16>,
+    /// The paths of its `VOLUME`.
+    pub volumes: Vec<String>,
     /// The digest of its configuration or, in the containerd store, of its manifest.
     pub id: Option<Digest>,
     pub layers: Vec<Digest>,
 }
 
-fn docker(args: &[&str]) -> Command {
+pub(super) fn docker(args: &[&str]) -> Command {
     let mut command = Command::new("docker");
     command.args(args).stdin(Stdio::null()).kill_on_drop(true);
     command
@@ -97,6 +99,7 @@ impl LocalImage {
             name,
             architecture: String::new(),
             ports: Vec::new(),
+            volumes: Vec::new(),
             id: None,
             layers: Vec::new(),
         }
@@ -165,6 +168,8 @@ impl LocalImage {
             .collect();
         json::text(&found, "/Architecture").clone_into(&mut self.architecture);
         self.id = digest(json::text(&found, "/Id"));
+        let volumes = json::entries(&found, "/Config/Volumes");
+        self.volumes = volumes.map(|(path, _)| path.to_owned()).collect();
         let exposed = json::entries(&found, "/Config/ExposedPorts");
         self.ports = exposed
             .filter_map(|(port, _)| port.trim_end_matches("/tcp").parse().ok())

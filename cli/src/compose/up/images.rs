@@ -282,8 +282,9 @@ impl<'a, 'b> Images<'a, 'b> {
         let image = Image {
             built: Some(local.name.clone()),
             ports: local.ports.clone(),
-            digest: None,
+            volumes: Some(local.volumes.clone()),
             arch: Some(local.architecture.clone()),
+            ..Image::default()
         };
         self.result.images.insert(service.clone(), local);
         Ok(image)

@@ -10,7 +10,6 @@ use skiff_api::{Key, Kind};
 use tokio::process::Command;
 
 use super::{docker, images};
-use crate::args::UpArgs;
 use crate::compose::convert::{Step, Target};
 use crate::compose::project::Project;
 use crate::compose::{marks, text};
@@ -25,7 +24,7 @@ pub(super) async fn prepare(
     steps: &[Step],
     existing: &[(Key, Value)],
     target: &mut Target,
-    args: &UpArgs,
+    is_agreed: bool,
 ) -> Result<Vec<Value>, CliError> {
     let is_pulled = |step: &&Step| {
         target
@@ -48,8 +47,7 @@ pub(super) async fn prepare(
             |name: &ImageName<'_>| name.registry() == host && name.repository().contains('/');
         let may_be_private = host != DOCKER_HUB || names.iter().any(has_owner);
         if let Some(stored) = Stored::find(&configuration(), host)
-            && (args.with_registry_auth
-                || !exists && may_be_private && agrees(host, &target.namespace)?)
+            && (is_agreed || !exists && may_be_private && agrees(host, &target.namespace)?)
         {
             let secret = pull_secret(&json!({host: stored.read().await?}));
             secrets.push(json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "type": secret.get("type"), "data": secret.get("data")}));

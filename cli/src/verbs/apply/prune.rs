@@ -7,7 +7,7 @@ use skiff_api::{Key, Kind, LabelSelector, Labels, Scope};
 use skiff_client::{DeleteOptions, ListOptions, Propagation};
 use skiff_operations::objects::merge;
 
-use crate::args::{ApplyArgs, DryRun};
+use crate::args::{DryRun, Pruning};
 use crate::client::connect::Cluster;
 use crate::client::input::Manifest;
 use crate::client::resource;
@@ -33,7 +33,7 @@ const KINDS: [Kind; 13] = [
 ];
 
 /// Keeps the manifests that `--selector` matches.
-pub(super) fn select(args: &ApplyArgs, manifests: &mut Vec<Manifest>) -> Result<(), CliError> {
+pub(crate) fn select(args: &Pruning, manifests: &mut Vec<Manifest>) -> Result<(), CliError> {
     let Some(text) = &args.selector else {
         return Ok(());
     };
@@ -54,9 +54,9 @@ pub(super) fn select(args: &ApplyArgs, manifests: &mut Vec<Manifest>) -> Result<
 }
 
 /// The objects to delete, with their UIDs. Only the namespaces of the manifests are searched.
-pub(super) async fn obsolete(
+pub(crate) async fn obsolete(
     cluster: &Cluster,
-    args: &ApplyArgs,
+    args: &Pruning,
     manifests: &[Manifest],
 ) -> Result<Vec<(Key, String)>, CliError> {
     if !args.prune || manifests.is_empty() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use skiff_api::gateway::FIRST_ANSWER;
+use skiff_api::image::ImageName;
 use skiff_api::json::annotation;
 use skiff_api::{Key, Kind, Millis, Object};
 
@@ -13,12 +14,18 @@ use crate::State;
 use crate::object::owners;
 use crate::object::references::mentions;
 
+/// The label with the name of an object's Compose project.
+pub const COMPOSE_PROJECT: &str = "compose.skiff.io/project";
 /// The label of the objects that hold a project's releases. Its value is that of the project's label.
 pub const LABEL: &str = "compose.skiff.io/releases-of";
 /// What the names of the record and the lease begin with.
 pub const PREFIX: &str = "releases.";
-/// The annotation of a stopped Deployment with its former number of pods.
+/// The annotation of a stopped Deployment with its former number of pods, and of a stopped pod's Services with
+/// [`Release::stop_mark`].
 pub const STOPPED: &str = "compose.skiff.io/stopped";
+/// Pod template annotation: with `true`, a ReplicaSet's pods are restarted only after a failure. One that has succeeded
+/// counts as an available replica, and is not replaced.
+pub const UNTIL_SUCCESS: &str = "compose.skiff.io/until-success";
 /// The annotation that numbers the versions of a Deployment, on it and on its ReplicaSets.
 pub const REVISION: &str = "deployment.kubernetes.io/revision";
 /// The query parameter `NAME/HOLDER`. A write with it is refused unless that Lease of its namespace has that holder.
@@ -64,6 +71,8 @@ pub struct Release {
     pub message: String,
     /// The image of each service.
     pub images: BTreeMap<String, Image>,
+    /// The services that were left running or scheduled.
+    pub services: Vec<String>,
     /// The command of `skiff deploy --migrate`.
     pub migrate: String,
     /// The one-time steps that it has started.
@@ -156,6 +165,9 @@ pub struct Image {
     pub arch: Option<String>,
     /// The port that receives requests.
     pub port: Option<u16>,
+    /// The paths of its `VOLUME`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<String>,
 }
 
 /// One run of a one-time step.
@@ -289,6 +301,12 @@ impl Release {
         }
     }
 
+    /// What says that one of its services was stopped on purpose. The next release makes it void.
+    #[must_use]
+    pub fn stop_mark(&self, service: &str) -> String {
+        format!("{service}/{}", self.number)
+    }
+
     /// Its number and commit, as in `7 (1a2b3c4+)`.
     #[must_use]
     pub fn version(&self) -> String {
@@ -296,6 +314,16 @@ impl Release {
             "" => self.number.to_string(),
             commit => format!("{} ({commit})", self.number),
         }
+    }
+}
+
+impl Image {
+    /// Whether the names differ in more than that only one of them has a digest.
+    #[must_use]
+    pub fn is_other_than(&self, other: &Self) -> bool {
+        let [own, other] = [self, other].map(|image| ImageName::parse(&image.name));
+        let digests = own.digest.zip(other.digest);
+        (own.name, own.tag) != (other.name, other.tag) || digests.is_some_and(|(a, b)| a != b)
     }
 }
 
@@ -356,6 +384,15 @@ pub fn records<'a>(
     let all = state.list(Kind::ConfigMap, namespace);
     let labelled = all.filter(|one| one.meta().labels.get(LABEL).is_some());
     labelled.filter_map(|one| Some((one, Record::read(&one.to_value()).ok()?)))
+}
+
+/// The number of the last release or attempt of an object's project.
+#[must_use]
+pub fn last_number(state: &State, object: &Object) -> Option<u32> {
+    let project = object.meta().labels.get(COMPOSE_PROJECT)?;
+    let stored = state.get(&key(Kind::ConfigMap, &object.key().namespace, project))?;
+    let record = Record::read(&stored.to_value()).ok()?;
+    record.items.iter().map(|one| one.number).max()
 }
 
 /// Whether a command is at work on the project of a record.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use skiff_api::volume::trailer::Discarded;
 use skiff_api::volume::{self, Step};
-use skiff_api::{Key, Kind, Object, json};
+use skiff_api::{Key, Kind, Object};
 use skiff_backup::claim::{self, Copier, Written};
 use skiff_diagnosis::alerts;
 use skiff_engine::controllers::storage::copies;
@@ -24,6 +24,8 @@ use crate::util::{now, stamper};
 const MEASURE_EVERY: Duration = Duration::from_secs(60);
 /// The shortest interval while an alert target exists, so that an alert on a full volume arrives within 90 seconds.
 const MEASURE_FOR_ALERTS: Duration = Duration::from_secs(10);
+/// The interval for an anonymous volume without files, whose first file ties its service to the node.
+const MEASURE_EMPTY: Duration = Duration::from_secs(3);
 /// The shorter interval is at least this multiple of the measurement's duration, to limit the load on the disk.
 const PAUSE_FACTOR: u32 = 20;
 /// Retry delay after a failed measurement or removal.
@@ -98,10 +100,14 @@ async fn measure(
 ) -> io::Result<Duration> {
     let started = Instant::now();
     let answer = transfer.walk(data, "measure").await?;
-    let bytes = json::int(&answer, "/bytes").max(0);
-    let file_system = serde_json::from_value(json::at(&answer, "/fileSystem").clone())?;
-    let write = |state: &State| tasks::measured(current(state, job)?, bytes, file_system);
+    let mut found: tasks::Measurement = serde_json::from_value(answer)?;
+    let state = transfer.store.state();
+    found.is_empty &= current(&state, job).is_some_and(|one| tasks::is_anonymous(&state, one));
+    let write = |state: &State| tasks::measured(current(state, job)?, found.clone());
     update(&transfer.store, write).await?;
+    if found.is_empty {
+        return Ok(MEASURE_EMPTY);
+    }
     let has_alerts = !alerts::targets(&transfer.store.state()).is_empty();
     Ok(measure_interval(started.elapsed(), has_alerts))
 }

@@ -136,6 +136,8 @@ pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
     ("GET", protocol::IMAGE_BLOBS, Nodes),
     ("POST", protocol::IMAGE_BLOBS, Users),
     ("POST", protocol::IMAGE_INSTALL, Users),
+    ("POST", protocol::IMAGE_INSPECT, Users),
+    ("GET", protocol::VOLUMES_ANONYMOUS, Users),
     ("GET", protocol::VOLUMES, Users),
     ("POST", protocol::VOLUME_REPLICATION, Admins),
     ("POST", protocol::VOLUME_TRASH, Admins),

@@ -14,6 +14,8 @@ pub(super) enum Failure {
     Settings(String),
     #[error("no gateway is running to serve the ACME challenge")]
     NoGateway,
+    #[error("{0}; it is ordered within a minute once the name leads to the cluster")]
+    NotHere(String),
     #[error(transparent)]
     Transient(Transient),
     /// The ACME server returned a problem document, and a retry would not help.

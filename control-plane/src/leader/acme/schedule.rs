@@ -52,6 +52,9 @@ impl Retries {
 /// long the current certificate stays valid. The backoff is limited to a quarter of that time, unless the ACME server
 /// demands a longer wait.
 pub(super) fn pause(earlier: u32, why: &Failure, remaining: Duration) -> Duration {
+    if matches!(why, Failure::NotHere(_)) {
+        return HOUR;
+    }
     let longest = match remaining.is_zero() {
         true => PAUSE_MAX,
         false => (remaining / 4).clamp(PAUSE_FIRST, DAY),

@@ -20,6 +20,14 @@ impl Settings {
         Some(self.0.get(name)?.trim()).filter(|value| !value.is_empty())
     }
 
+    /// Whether the endpoint has a path, as some providers show it with the bucket appended.
+    pub(super) fn has_endpoint_path(&self) -> bool {
+        let url = self
+            .endpoint()
+            .and_then(|url| url.parse::<http::Uri>().ok());
+        url.is_some_and(|url| url.path() != "/")
+    }
+
     pub(super) fn region(&self) -> &str {
         self.get("AWS_REGION")
             .or_else(|| self.get("AWS_DEFAULT_REGION"))

@@ -136,6 +136,9 @@ fn remedy(head: &Parts, body: &str, code: &str, settings: &Settings) -> Option<S
         ("SecondLevelDomainForbidden" | "PathStyleDomainForbidden", _) => {
             format!("set {ADDRESSING}=virtual")
         }
+        ("NoSuchKey" | "NoSuchBucket", _) if settings.has_endpoint_path() => {
+            "if AWS_ENDPOINT_URL ends with the bucket's name, remove that from it".into()
+        }
         _ => return None,
     })
 }

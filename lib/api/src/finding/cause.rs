@@ -78,6 +78,8 @@ pub enum Cause {
     RolloutStuck,
     /// A release was interrupted or has failed, and has not been taken back.
     ReleaseUnfinished,
+    /// A service of a project's current release has no workload.
+    WorkloadMissing,
     /// A Job has failed.
     JobFailed,
     /// A Service has no ready pod.
@@ -329,6 +331,7 @@ impl Cause {
             Self::PodNotReady => "Pod not ready",
             Self::RolloutStuck => "Rollout stuck",
             Self::ReleaseUnfinished => "Release unfinished",
+            Self::WorkloadMissing => "Workload missing",
             Self::JobFailed => "Job failed",
             Self::ServiceWithoutEndpoints => "Service without endpoints",
             Self::LoadBalancerPending => "Load balancer pending",

@@ -155,7 +155,7 @@ impl AgentStep<'_> {
             }
             Action::RemoveContainer(id) => call(runtime.remove_container(id)),
             Action::RemoveSandbox(id) => call(runtime.remove_sandbox(id)),
-            Action::RemoveVolumes | Action::ConfirmDeletion => Ok(()),
+            Action::KeepVolumes | Action::RemoveVolumes | Action::ConfirmDeletion => Ok(()),
         }
     }
 
@@ -223,9 +223,10 @@ fn duration(context: &mut Context, action: &Action) -> Duration {
         Action::Resize { .. } | Action::RemoveContainer(_) | Action::RemoveSandbox(_) => {
             context.some_millis(5, 100)
         }
-        Action::AwaitPredecessor(_) | Action::RemoveVolumes | Action::ConfirmDeletion => {
-            Duration::ZERO
-        }
+        Action::AwaitPredecessor(_)
+        | Action::KeepVolumes
+        | Action::RemoveVolumes
+        | Action::ConfirmDeletion => Duration::ZERO,
     }
 }
 
@@ -238,6 +239,7 @@ const fn action_name(action: &Action) -> &'static str {
         Action::Stop(_) => "stop",
         Action::RemoveContainer(_) => "remove container",
         Action::RemoveSandbox(_) => "remove sandbox",
+        Action::KeepVolumes => "keep volumes",
         Action::RemoveVolumes => "remove volumes",
         Action::ConfirmDeletion => "confirm deletion",
     }

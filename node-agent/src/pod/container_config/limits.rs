@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements};
 use skiff_api::k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use skiff_api::quantity;
+use skiff_node_contract::ulimit::{Requirement, requirement};
 
 use crate::runtime::Resources;
 
@@ -75,6 +76,24 @@ fn oom_score(qos: &str, memory_request: u64, node_memory: i64) -> i32 {
             i32::try_from(1000_u64.saturating_sub(part).clamp(3, 999)).unwrap_or(999)
         }
     }
+}
+
+/// Those of the process limits that grant a container no more than its security context does.
+pub(super) fn granted(
+    mut ulimits: BTreeMap<String, (i64, i64)>,
+    container: &Container,
+) -> BTreeMap<String, (i64, i64)> {
+    let context = container.security_context.clone().unwrap_or_default();
+    let added = context.capabilities.and_then(|all| all.add);
+    let added = added.unwrap_or_default();
+    ulimits.retain(|name, _| match requirement(name) {
+        None => false,
+        Some(Requirement::Nothing) => true,
+        Some(Requirement::Capability(needed)) => {
+            context.privileged == Some(true) || added.iter().any(|one| one == needed)
+        }
+    });
+    ulimits
 }
 
 #[cfg(test)]

@@ -293,6 +293,7 @@ mod tests {
             summary,
             user: user.into(),
             health_check: None,
+            volumes: Vec::new(),
         }
     }
 }

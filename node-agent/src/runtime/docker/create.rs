@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use bollard::models::{
     ContainerCreateBody, DeviceMapping, DeviceRequest, EndpointIpamConfig, EndpointSettings,
     HealthConfig, HostConfig, HostConfigLogConfig, Mount as EngineMount, MountBindOptions,
-    MountBindOptionsPropagationEnum, MountType, NetworkingConfig, RestartPolicy,
+    MountBindOptionsPropagationEnum, MountType, NetworkingConfig, ResourcesUlimits, RestartPolicy,
     RestartPolicyNameEnum,
 };
 
@@ -80,6 +80,7 @@ pub(super) fn container(
         runtime: spec.runtime.clone(),
         userns_mode: users(spec.host_users),
         init: spec.init.then_some(true),
+        ulimits: some(spec.ulimits.iter().map(ulimit).collect()),
         ..limits(&spec.resources)
     };
     for device in &spec.devices {
@@ -141,6 +142,14 @@ pub(super) fn join(body: &mut ContainerCreateBody, holder: &str) {
     let host = body.host_config.get_or_insert_default();
     host.network_mode = Some(format!("container:{holder}"));
     host.ipc_mode.clone_from(&host.network_mode);
+}
+
+fn ulimit((name, (soft, hard)): (&String, &(i64, i64))) -> ResourcesUlimits {
+    ResourcesUlimits {
+        name: Some(name.clone()),
+        soft: Some(*soft),
+        hard: Some(*hard),
+    }
 }
 
 fn add_device(host: &mut HostConfig, device: &Device) {

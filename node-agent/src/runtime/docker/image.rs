@@ -186,6 +186,7 @@ fn info(image: ImageInspect) -> ImageInfo {
             size_bytes: size(image.size.unwrap_or_default()),
         },
         user: config.user.unwrap_or_default(),
+        volumes: config.volumes.unwrap_or_default(),
         health_check: config
             .healthcheck
             .and_then(|check| health_check(check, config.shell)),

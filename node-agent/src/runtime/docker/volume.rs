@@ -6,7 +6,23 @@ use bollard::query_parameters::RemoveVolumeOptions;
 
 use super::END_TIMEOUT;
 use super::error::{Subject, optional, within};
-use crate::runtime::{Driver, RuntimeError, Step};
+use crate::runtime::{ContainerId, Driver, RuntimeError, Step};
+
+/// Directories of the host, by their paths in a container.
+pub(super) type Paths = std::collections::BTreeMap<String, std::path::PathBuf>;
+
+/// The volumes of a container that Docker has named itself, with 64 hexadecimal digits.
+pub(super) async fn anonymous(docker: &Docker, id: &ContainerId) -> Result<Paths, RuntimeError> {
+    let is_generated =
+        |name: &String| name.len() == 64 && name.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let container = super::list::inspect(docker, &id.0).await?;
+    let mounts = container.and_then(|one| one.mounts).into_iter().flatten();
+    let found = mounts.filter_map(|mount| {
+        mount.name.filter(is_generated)?;
+        Some((mount.destination?, mount.source?.into()))
+    });
+    Ok(found.collect())
+}
 
 pub(super) fn options(driver: &Driver) -> MountVolumeOptions {
     MountVolumeOptions {

@@ -130,6 +130,7 @@ fn info(image: &str, user: &str) -> ImageInfo {
     ImageInfo {
         summary: summary(image),
         health_check: None,
+        volumes: Vec::new(),
         user: user.to_owned(),
     }
 }

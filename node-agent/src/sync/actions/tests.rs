@@ -126,6 +126,7 @@ fn show(actions: &[Action]) -> String {
         Action::RemoveContainer(id) => format!("~{id}"),
         Action::RemoveSandbox(id) => format!("~{id}"),
         Action::AwaitPredecessor(_) => "wait".into(),
+        Action::KeepVolumes => "keep".into(),
         Action::RemoveVolumes => "volumes".into(),
         Action::ConfirmDeletion => "gone".into(),
     };

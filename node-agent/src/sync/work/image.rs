@@ -8,7 +8,7 @@ use skiff_api::k8s_openapi::api::core::v1::Container;
 
 use super::start::classify_error;
 use super::{ActionError, PodWorker};
-use crate::images::{Login, PullPolicy, logins, policy, pull_error_message};
+use crate::images::{Login, PullPolicy, attempts, logins, policy, pull_error_message};
 use crate::pod::DesiredPod;
 use crate::pod::refs::{Ref, RefKind};
 use crate::pod::transient::FailureKind;
@@ -122,10 +122,9 @@ impl PodWorker {
         image: &str,
         logins: &[Login],
     ) -> Result<ImageInfo, ActionError> {
-        let without = logins.is_empty().then_some(None);
         let mut refused = Vec::new();
         let mut fault = None;
-        for login in without.into_iter().chain(logins.iter().map(Some)) {
+        for login in attempts(logins) {
             match self.try_pull(subject, image, login).await {
                 Ok(info) => return Ok(info),
                 Err(error @ RuntimeError::Pull { .. }) => {

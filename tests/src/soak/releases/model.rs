@@ -97,6 +97,7 @@ impl Step {
                 | Self::Down
                 | Self::ForgottenNamespace
                 | Self::IntoClone
+                | Self::Verbs(_)
         )
     }
 
@@ -106,6 +107,7 @@ impl Step {
             Self::Release(_)
             | Self::Killed(..)
             | Self::Up
+            | Self::UpWith(_)
             | Self::Variable
             | Self::SecondCheckout
             | Self::TwoAtOnce => Some(Namespace::Production),
@@ -116,6 +118,7 @@ impl Step {
             | Self::Rollback
             | Self::Down
             | Self::OtherRepository
+            | Self::Verbs(_)
             | Self::ForgottenNamespace => None,
         }
     }
@@ -156,7 +159,9 @@ impl Model {
             (Step::Undo, _) => self.undo.is_none().then_some(good),
             (_, Standing::Down) if step == good => None,
             (_, Standing::Down) => (!is_reaction).then_some(Step::Up),
-            (Step::HandEdit | Step::IntoClone, Standing::Unfinished) => Some(Step::Up),
+            (Step::HandEdit | Step::IntoClone | Step::Verbs(_), Standing::Unfinished) => {
+                Some(Step::Up)
+            }
             (Step::Rollback, Standing::Current | Standing::Edited) => {
                 (!has_previous).then_some(good)
             }
@@ -174,7 +179,7 @@ impl Model {
             | Step::ForgottenNamespace
             | Step::IntoClone => vec![self.new_version()],
             Step::TwoAtOnce => vec![self.new_version(), self.new_version()],
-            Step::Up => vec![self.with_setting(self.setting)],
+            Step::Up | Step::UpWith(_) => vec![self.with_setting(self.setting)],
             Step::Variable => {
                 self.setting = Setting(self.next_number());
                 vec![self.with_setting(self.setting)]
@@ -183,7 +188,7 @@ impl Model {
                 let setting = Setting(self.next_number());
                 vec![self.with_setting(setting)]
             }
-            Step::Undo | Step::Rollback | Step::Down => Vec::new(),
+            Step::Undo | Step::Rollback | Step::Down | Step::Verbs(_) => Vec::new(),
         };
         if let Some(namespace) = step.namespace() {
             for program in &programs {
@@ -257,10 +262,19 @@ impl Model {
         let mut next = self.clone();
         match intent.step {
             Step::DryRun => return next,
-            Step::ForgottenNamespace | Step::IntoClone => return Self { undo: None, ..next },
+            // A script that has failed may have left a service stopped.
+            Step::Verbs(_) if !report.endings[0].is_success() => {
+                next.may_fail = true;
+                next.repair = Some(Step::Up);
+                return Self { undo: None, ..next };
+            }
+            Step::ForgottenNamespace | Step::IntoClone | Step::Verbs(_) => {
+                return Self { undo: None, ..next };
+            }
             Step::Release(_)
             | Step::Killed(..)
             | Step::Up
+            | Step::UpWith(_)
             | Step::Variable
             | Step::SecondCheckout
             | Step::OtherRepository

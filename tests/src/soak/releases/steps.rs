@@ -48,6 +48,10 @@ pub(super) enum Step {
     IntoClone,
     /// Two new versions from two checkouts.
     TwoAtOnce,
+    /// Commands that make no release, as a script.
+    Verbs(&'static str),
+    /// `compose up` without `--build`, with these further words.
+    UpWith(&'static str),
 }
 
 use Change::{Answers500, BadMigration, DestructiveMigration, Dies, Good, NoBoot, SlowBoot};
@@ -82,6 +86,11 @@ pub(super) const STEPS: &[(&str, Step)] = &[
     ("forgotten-namespace", Step::ForgottenNamespace),
     ("clone", Step::IntoClone),
     ("two-at-once", Step::TwoAtOnce),
+    ("run", Step::Verbs("compose run report; compose run web false || [ $? = 1 ]; compose exec db true")),
+    ("restart", Step::Verbs("compose restart web worker cache")),
+    ("stop-and-start", Step::Verbs("compose stop worker cache; compose start")),
+    ("pull", Step::UpWith("--pull always")),
+    ("up-services", Step::UpWith("web worker report cache")),
 ];
 
 /// One of these follows each `down`, and a third of the other steps.
@@ -119,7 +128,13 @@ impl Step {
     pub(super) const fn needs_releases(self) -> bool {
         matches!(
             self,
-            Release(Dies) | Killed(..) | Self::Rollback | Self::OtherRepository | Self::TwoAtOnce
+            Release(Dies)
+                | Killed(..)
+                | Self::Verbs(_)
+                | Self::UpWith(_)
+                | Self::Rollback
+                | Self::OtherRepository
+                | Self::TwoAtOnce
         )
     }
 }
@@ -249,17 +264,17 @@ mod tests {
     use super::*;
 
     fn names(seed: u64) -> Vec<String> {
-        random(seed).take(60).map(|turn| turn.to_string()).collect()
+        random(seed).take(80).map(|turn| turn.to_string()).collect()
     }
 
     #[test]
     fn a_seed_covers_the_table_in_steps_that_can_be_repeated_by_name() {
-        let turns = Vec::from_iter(random(7).take(60));
+        let turns = Vec::from_iter(random(7).take(80));
         for (name, step) in STEPS {
             assert!(turns.iter().any(|turn| turn.step == *step), "{name}");
         }
         let disturbed = turns.iter().filter(|turn| turn.disturbance.is_some());
-        assert_eq!(disturbed.count(), 15);
+        assert_eq!(disturbed.count(), 20);
         for name in names(7) {
             assert_eq!(name.parse::<Turn>().unwrap().to_string(), name);
         }

@@ -85,15 +85,18 @@ impl Workstation {
 
     fn check_out(&self, checkout: &str) {
         stand_ins::copy_example(&self.home.path().join(checkout));
+        let additions = match self.has_releases {
+            true => "keys",
+            false => "without-pre-start",
+        };
         let script = format!(
             r#"cp "$ADDITIONS/campaign.py" .
             cat "$ADDITIONS/settings.py" >>store/settings.py
-            {} || cp "$ADDITIONS/without-pre-start.yaml" compose.override.yaml
+            cp "$ADDITIONS/{additions}.yaml" compose.override.yaml
             git init -q
             git config user.name Developer
             git config user.email developer@example.com
-            git remote add origin {ORIGIN}"#,
-            self.has_releases
+            git remote add origin {ORIGIN}"#
         );
         self.shell(checkout, &script).ok();
     }
@@ -169,6 +172,10 @@ impl Workstation {
             Step::Killed(..) => format!("exec {BUILD}"),
             Step::Release(_) | Step::TwoAtOnce | Step::OtherRepository => BUILD.into(),
             Step::Up | Step::Variable | Step::SecondCheckout => UP.into(),
+            Step::UpWith(words) => format!("{UP} {words}"),
+            Step::Verbs(script) => format!(
+                r#"compose() {{ verb=$1; shift; skiff compose $verb -n production "$@"; }}; {script}"#
+            ),
             Step::DryRun => format!("{BUILD} --dry-run"),
             Step::HandEdit => hand_edit(intent.programs[0]),
             Step::Undo => "skiff undo -n production --yes".into(),

@@ -2,9 +2,11 @@
 
 use std::process::{Command, Stdio};
 
+use serde_json::json;
 use skiff_tests::clients::fixture;
 use skiff_tests::cluster::Cluster;
 use skiff_tests::given::BUSYBOX;
+use skiff_tests::registry::{PASSWORD, Registry};
 use skiff_tests::skiff::{binary, run};
 
 const PROJECT: &str = r#"
@@ -29,7 +31,6 @@ services:
 "#;
 
 const SCRIPT: &str = r#"
-    ln -s "$SKIFF_BIN" ~/bin/skiff
     says 'deployment.apps/web created' skiff compose up --env-file <(printf 'PASSWORD=s3cret\nWORD=one\n')
     says secretKeyRef skiff get deployment,cronjob,pod -n shop -o yaml
     [[ $(<~/output) != *s3cret* ]]
@@ -68,16 +69,64 @@ const SCRIPT: &str = r#"
 fn a_project_is_run_stopped_and_scheduled_without_a_kind_or_a_namespace() {
     let cluster = Cluster::dev(1);
     cluster.docker.busybox_image(BUSYBOX);
+    in_project(&cluster, &PROJECT.replace("IMAGE", BUSYBOX), SCRIPT);
+}
+
+#[test]
+fn a_pulled_image_changes_only_after_a_pull_and_a_lost_service_is_reported() {
+    let cluster = Cluster::dev(1);
+    let registry = Registry::start();
+    let publish = |version: &str| {
+        let local = format!("skiff-test/{}:{version}", cluster.prefix);
+        super::life::image_with_volumes(&cluster, &local, version);
+        let name = registry.push(&cluster.docker, &local, "app");
+        cluster.docker.invoke(&["rmi", &local]).ok();
+        name
+    };
+    let image = publish("one");
+    cluster.apply(&[
+        registry.secret("login", "", PASSWORD),
+        json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}, "imagePullSecrets": [{"name": "login"}]}),
+    ]);
+    let project = format!(
+        "services: {{web: {{image: {image}, command: [sleep, '600'], stop_grace_period: 1s, environment: [WORD]}}}}"
+    );
+    let step = |script: &str| in_project(&cluster, &project, script);
+    step(
+        "says 'web keeps /image in the claim' skiff compose up
+        says @sha256: skiff releases 1
+        skiff compose exec web sh -c 'echo kept >/image/f'
+        says 'has the newest' skiff compose pull",
+    );
+    publish("two");
+    step(
+        "WORD=other skiff compose up; says one skiff compose exec web cat /version
+        says 'with the next' skiff compose pull
+        skiff compose up; says two skiff compose exec web cat /version
+        skiff rollback --yes; skiff compose up; says one skiff compose exec web cat /version
+        skiff compose up --pull; says two skiff compose exec web cat /version
+        says 'has files in the anonymous volume /image' skiff compose up
+        says kept skiff compose exec web cat /image/f
+        sed -i s,/app,/other, compose.yaml; fails 'nothing was deployed' skiff compose up
+        skiff delete deployment web; fails 'has the service web' skiff status
+        skiff compose down --volumes; says pv/trash- skiff volume ls",
+    );
+    let pulled = cluster.docker.invoke(&["images", "--quiet", &image]).ok();
+    for id in pulled.lines() {
+        cluster.docker.invoke(&["rmi", "--force", id]);
+    }
+}
+
+/// Runs a script in the directory of a project.
+fn in_project(cluster: &Cluster, project: &str, script: &str) {
     let home = cluster.temp_dir().join("developer");
     for directory in ["bin", "app"] {
-        std::fs::create_dir_all(home.join(directory)).unwrap();
+        std::fs::create_dir_all(home.join(directory)).expect("create a directory");
     }
-    let _file = cluster.file(
-        "developer/app/compose.yaml",
-        &PROJECT.replace("IMAGE", BUSYBOX),
-    );
+    let _file = cluster.file("developer/app/compose.yaml", project);
+    let script = format!(r#"ln -sf "$SKIFF_BIN" ~/bin/skiff; {}"#, script.trim());
     let mut shell = Command::new("bash");
-    shell.args(["-exc", SCRIPT]).stdin(Stdio::null());
+    shell.args(["-exc", &script]).stdin(Stdio::null());
     shell
         .env("BASH_ENV", fixture("developer.sh"))
         .env("HOME", home);

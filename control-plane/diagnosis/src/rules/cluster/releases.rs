@@ -1,17 +1,50 @@
-//! Findings about releases that have neither succeeded nor been taken back.
+//! Findings about releases that have neither succeeded nor been taken back, and about services that a release has lost.
 
 use skiff_api::finding::{Cause, Finding, Severity};
-use skiff_api::{Millis, Object};
+use skiff_api::json::annotation;
+use skiff_api::{Kind, Millis, Object};
 use skiff_engine::State;
-use skiff_engine::policy::release::{self, LABEL, Outcome, Record};
+use skiff_engine::policy::release::{self, COMPOSE_PROJECT, LABEL, Outcome, Record, STOPPED};
 
 use crate::problem::warning;
+
+const WORKLOADS: [Kind; 3] = [Kind::Deployment, Kind::Pod, Kind::CronJob];
 
 pub(super) fn find(state: &State, now: Millis) -> Vec<Finding> {
     let records = release::records(state, None);
     let idle = records.filter(|(object, _)| !release::is_held(state, object.key(), now));
-    idle.filter_map(|(object, record)| examine(object, record))
-        .collect()
+    idle.filter_map(|(object, record)| {
+        missing(state, object, &record).or_else(|| examine(object, record))
+    })
+    .collect()
+}
+
+/// The services of the current release that have no workload, unless the project is down.
+fn missing(state: &State, object: &Object, record: &Record) -> Option<Finding> {
+    let namespace = &object.key().namespace;
+    let project = object.meta().labels.get(LABEL)?;
+    let current = record.current();
+    let current = current.filter(|one| *one.namespace == **namespace)?;
+    let is_own = |one: &&Object| one.meta().labels.get(COMPOSE_PROJECT) == Some(project);
+    let own = |kind| state.list(kind, Some(namespace)).filter(is_own);
+    let workloads = Vec::from_iter(WORKLOADS.into_iter().flat_map(own));
+    let is_down = workloads.is_empty() && own(Kind::Service).next().is_none();
+    if is_down || record.attempts().any(|one| !one.left.is_empty()) {
+        return None;
+    }
+    let mut lost = Vec::from_iter(current.services.iter().map(String::as_str));
+    lost.retain(|name| workloads.iter().all(|one| *one.key().name != **name));
+    for service in own(Kind::Service).map(Object::to_value) {
+        lost.retain(|name| current.stop_mark(name) != annotation(&service, STOPPED));
+    }
+    let evidence = format!(
+        "Release {} of project {project} has the service {}, which no longer exists.",
+        current.number,
+        Some(lost.join(", ")).filter(|names| !names.is_empty())?
+    );
+    let remedy = format!("Deploy again: skiff compose up -n {namespace}");
+    let cause = Cause::WorkloadMissing;
+    Some(warning(cause, object.key().into(), &evidence, remedy))
 }
 
 fn examine(object: &Object, mut record: Record) -> Option<Finding> {

@@ -103,6 +103,17 @@ pub struct NeededCertificate {
 }
 
 impl NeededCertificate {
+    /// Whether the existing certificate has all of its hosts.
+    #[must_use]
+    pub fn is_renewal(&self) -> bool {
+        let has = |stored: &StoredCertificate, host: &String| {
+            stored.hosts.split(',').any(|own| own == host)
+        };
+        self.stored
+            .as_ref()
+            .is_some_and(|stored| self.hosts.iter().all(|host| has(stored, host)))
+    }
+
     /// The existing certificate that a new order at the ACME server `directory` would replace. `None` if the existing
     /// one shares no host with the order or comes from another ACME server.
     #[must_use]

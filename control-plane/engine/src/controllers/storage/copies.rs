@@ -416,6 +416,7 @@ pub(super) fn swap_data(one: &mut Draft, other: &mut Draft) {
         }
         draft.annotate(FILE_SYSTEM, None);
         draft.annotate(HELD, None);
+        draft.annotate(crate::policy::anonymous::EMPTY, None);
         draft.annotate(RECORD, source["metadata"]["annotations"][RECORD].as_str());
     }
 }

@@ -10,6 +10,7 @@ use skiff_api::{Key, Kind, Millis, Object, duration};
 use crate::admit::deletion::remove_finalizer;
 use crate::object::references::mentions;
 use crate::object::timestamp::is_recent;
+use crate::policy::anonymous::{EMPTY, Replacement};
 use crate::policy::volume::{
     VOLUME_PROTECTION, any_node, bound_claim, find_node, is_ready, managed_location,
 };
@@ -147,10 +148,30 @@ pub fn removed(volume: &Object) -> Write {
     remove_finalizer(volume, VOLUME_PROTECTION)
 }
 
+/// What a node has found out about a volume.
+#[derive(Clone, Debug, Default, serde::Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Measurement {
+    /// Its disk usage.
+    pub bytes: i64,
+    /// The state of a replicated volume's file system.
+    pub file_system: Option<FileSystem>,
+    /// Whether it is known to have nothing but directories.
+    pub is_empty: bool,
+}
+
+/// Whether a volume is that of an anonymous claim.
+#[must_use]
+pub fn is_anonymous(state: &State, volume: &Object) -> bool {
+    let claim = bound_claim(state, &volume.to_value());
+    claim.is_some_and(|claim| Replacement::of(&claim.to_value()).is_some())
+}
+
 /// Records a volume's size if it changed significantly or crossed the volume's capacity, and any change to the
 /// state of its file system.
 #[must_use]
-pub fn measured(volume: &Object, bytes: i64, file_system: Option<FileSystem>) -> Option<Write> {
+pub fn measured(volume: &Object, found: Measurement) -> Option<Write> {
+    let bytes = found.bytes.max(0);
     let mut draft = Draft::of(volume);
     let capacity = volume::capacity(&draft.value);
     let has_changed = volume::used(&draft.value).is_none_or(|old| {
@@ -160,6 +181,8 @@ pub fn measured(volume: &Object, bytes: i64, file_system: Option<FileSystem>) ->
     if has_changed {
         draft.annotate(USED, Some(&bytes.to_string()));
     }
+    draft.annotate(EMPTY, found.is_empty.then_some("true"));
+    let file_system = found.file_system;
     let file_system = file_system.map(|found| serde_json::json!(found).to_string());
     draft.annotate(FILE_SYSTEM, file_system.as_deref());
     draft.write()

@@ -1,3 +1,4 @@
+mod anonymous;
 mod holds;
 mod trash;
 

@@ -123,6 +123,7 @@ fn successor(volume: &Value, name: &str, stamper: &mut Stamper) -> Draft {
         .with("spec", volume["spec"].clone());
     entry(&mut draft.value, "spec").remove("claimRef");
     draft.annotate(volume::health::HELD, None);
+    draft.annotate(crate::policy::anonymous::EMPTY, None);
     // `kubectl apply --prune` would delete an object with this annotation.
     draft.annotate("kubectl.kubernetes.io/last-applied-configuration", None);
     draft

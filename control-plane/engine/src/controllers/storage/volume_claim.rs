@@ -1,6 +1,7 @@
 //! The claim controller: binds each claim to a volume, delays its deletion while pods use it, and reports its problems.
 //! A claim and its volume are written atomically, so no volume is ever bound twice.
 
+mod anonymous;
 mod choose;
 
 use serde_json::Value;
@@ -53,7 +54,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let failed = |node: Option<&Object>| node.and_then(Object::node).map(has_failed);
     match change.key().kind {
         Kind::PersistentVolumeClaim => vec![change.key().clone()],
-        Kind::Pod if is_placed(was) != is_placed(now) => {
+        Kind::Pod if is_placed(was) != is_placed(now) || may_free_a_claim(now) => {
             now.or(was).map(claims_of).unwrap_or_default()
         }
         Kind::Node if failed(was) != failed(now) => all(state, Kind::PersistentVolumeClaim),
@@ -77,11 +78,24 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     }
 }
 
+/// Whether a pod's change may let an anonymous claim give up its volume.
+fn may_free_a_claim(pod: Option<&Object>) -> bool {
+    let has_ended = |pod: &Object| pod.pod().is_some_and(|view| view.phase.is_terminal());
+    pod.is_some_and(|pod| {
+        !claims_of(pod).is_empty() && (has_ended(pod) || anonymous::is_stuck(pod))
+    })
+}
+
 fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
     let mut result = Reconciliation::default();
     let Some(claim) = state.get(key) else {
         return result;
     };
+    if let Some(write) = anonymous::give_up(state, claim, stamper) {
+        result.writes.push(write);
+        result.requeue(stamper.at());
+        return result;
+    }
     let mut draft = Draft::of(claim);
     if !annotation(&draft.value, MOVING).is_empty() && active_users(state, key).next().is_some() {
         draft.annotate(MOVING, None);
@@ -124,6 +138,7 @@ fn sync_binding(
         }
     };
     follow_backups(state, &claim.value, &mut found);
+    anonymous::report(claim, &found.value);
     let (claim, volume) = (&mut claim.value, &mut found.value);
     // To expand a volume that is a Skiff-managed directory, just raise its recorded capacity. Admission has checked
     // that the storage class allows expansion. A replicated volume's images must have grown first.
@@ -169,6 +184,9 @@ fn mountable(volume: Draft) -> Result<Draft, ClaimProblem> {
 
 fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<ClaimProblem> {
     let node = volume::node(volume).filter(|node| is_lost(state, node))?;
+    if crate::policy::anonymous::is_empty(claim) {
+        return None;
+    }
     let (reason, is) = match find_node(state, node) {
         Some(_) => ("NodeNotReady", "is not ready"),
         None => ("NodeGone", "is not in the cluster"),

@@ -97,6 +97,17 @@ impl ExclusiveData {
         all.find(|data| !self.replicated.contains(data))
     }
 
+    /// Whether one of them is an anonymous volume with files.
+    pub(crate) fn has_anonymous_files(&self, state: &State, namespace: &str) -> bool {
+        self.volumes.iter().any(|(_, data)| {
+            let Data::Claim(name) = data else {
+                return false;
+            };
+            let claim = state.get(&Key::new(Kind::PersistentVolumeClaim, namespace, name));
+            claim.is_some_and(|claim| crate::policy::anonymous::has_files(&claim.to_value()))
+        })
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.volumes.is_empty()
     }

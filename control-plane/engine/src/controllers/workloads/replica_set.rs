@@ -8,7 +8,7 @@
 mod replacements;
 mod surplus;
 
-use skiff_api::{Kind, Labels, Model, Object};
+use skiff_api::{Kind, Labels, Model, Object, Phase};
 
 use self::replacements::REPLACES_ANNOTATION;
 use super::workload::{self, BURST, Workload, has_ended, is_deleted, is_lost, is_ready};
@@ -32,13 +32,15 @@ pub(crate) const CONTROLLER: Controller = Controller {
 
 pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     let staying = pods.iter().copied().filter(|pod| !is_deleted(pod)).cloned();
-    let (ended, others): (Vec<Object>, Vec<Object>) = staying.partition(has_ended);
+    let desired = set.spec["replicas"].as_u64().unwrap_or(1);
+    let desired = usize::try_from(desired).unwrap_or(usize::MAX);
+    let (mut ended, others): (Vec<Object>, Vec<Object>) = staying.partition(has_ended);
+    let completed = take_completed(set, &mut ended, desired);
+    let desired = desired.saturating_sub(completed);
     let (lost, mut active): (Vec<Object>, Vec<Object>) = others
         .into_iter()
         .partition(|pod| is_lost(pod) && !set.exclusive.is_held_by(pod));
     if set.may_change_pods() {
-        let desired = set.spec["replicas"].as_u64().unwrap_or(1);
-        let desired = usize::try_from(desired).unwrap_or(usize::MAX);
         let (old, fresh): (Vec<Object>, Vec<Object>) =
             ended.into_iter().partition(|pod| set.may_replace(pod));
         prune_terminated(set, old);
@@ -59,7 +61,24 @@ pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
             set.wait = set.exclusive.wait(set.state, pods.iter().copied());
         }
     }
-    report(set, &active);
+    report(set, &active, completed);
+}
+
+/// Takes the pods whose success counts out of `ended`, and deletes those beyond `desired`. Returns how many stay.
+fn take_completed(set: &mut Workload<'_>, ended: &mut Vec<Object>, desired: usize) -> usize {
+    let has_succeeded =
+        |pod: &mut Object| pod.pod().is_some_and(|one| one.phase == Phase::Succeeded);
+    if !set.runs_until_success() {
+        return 0;
+    }
+    let completed = Vec::from_iter(ended.extract_if(.., has_succeeded));
+    if set.may_change_pods() {
+        completed
+            .iter()
+            .skip(desired)
+            .for_each(|pod| set.delete(pod));
+    }
+    completed.len().min(desired)
 }
 
 /// Deletes terminated pods, except for the newest [`FAILED_KEPT`].
@@ -133,17 +152,17 @@ fn shrink(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], des
     }
 }
 
-fn report(set: &mut Workload<'_>, active: &[Object]) {
+fn report(set: &mut Workload<'_>, active: &[Object], completed: usize) {
     let labels = Labels::from_json(set.spec["template"]["metadata"].get("labels"));
     let labelled = active
         .iter()
         .filter(|pod| pod.meta().labels.contains(&labels));
     let available = active.iter().filter(|pod| set.is_available(pod)).count();
-    set.report("replicas", Some(active.len()));
-    set.count("fullyLabeledReplicas", labelled.count());
+    set.report("replicas", Some(active.len() + completed));
+    set.count("fullyLabeledReplicas", labelled.count() + completed);
     let ready = active.iter().filter(|pod| is_ready(pod)).count();
-    set.count("readyReplicas", ready);
-    set.count("availableReplicas", available);
+    set.count("readyReplicas", ready + completed);
+    set.count("availableReplicas", available + completed);
 }
 
 #[cfg(test)]

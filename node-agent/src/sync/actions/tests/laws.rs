@@ -31,6 +31,7 @@ impl Model {
                 });
             }
             Action::StartContainer { name, attempt } => self.start(pod, name, *attempt),
+            Action::KeepVolumes => panic!("no pod asks for that"),
             Action::Resize { id, .. } => panic!("{id} has all that it asks for"),
             Action::Stop(stops) => stops.iter().for_each(|stop| self.end(&stop.id)),
             Action::RemoveContainer(id) => {

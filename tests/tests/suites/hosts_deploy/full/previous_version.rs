@@ -73,3 +73,50 @@ fn projects_of_format_12_are_taken_over_without_a_restart_and_its_cli_still_depl
     let has = ["Butcher", "Older", "Unreleased"].map(|text| page.contains(text));
     assert_eq!(has, [true, true, false], "{page}");
 }
+
+#[test]
+fn anonymous_volumes_of_format_12_are_carried_over_or_kept() {
+    let previous = installed("release-12/skiff");
+    let mut developer = with_binary(&previous, || {
+        let mut developer = Developer::start(&[], 1);
+        developer.join(0..2);
+        developer.ok(&format!(
+            r#"ln -s {} ~/bin/previous; echo 'VOLUME /data' >>Dockerfile
+            cat >compose.yaml <<END
+x-base: &base {{build: ., environment: [WORD], ulimits: {{nofile: 512}}}}
+services:
+  web: {{<<: *base, x-skiff: {{host: app.test}}}}
+  db: {{<<: *base, volumes: [/scratch]}}
+  pair: {{<<: *base, deploy: {{replicas: 2}}}}
+  worker: {{<<: *base, restart: on-failure}}
+END
+            previous cordon n0; previous compose up --build; previous uncordon n0
+            for pod in $(previous get pods -o name); do previous exec $pod -- /busybox cp /index.html /data/page; done
+            previous exec deploy/db -- /busybox cp /index.html /scratch/page"#,
+            previous.display()
+        ));
+        developer
+    });
+    let containers = run(&developer, "pods");
+    developer.world.cluster.restart_server();
+    for node in ["n0", "n1"] {
+        developer.world.cluster.agent(node).terminate(UP_MAX);
+    }
+    developer.join(0..2);
+    developer.ok(&format!("ln -sf {} ~/bin/skiff", binary().display()));
+    developer.eventually("says v1 get app.test; skiff compose up");
+    assert_eq!(run(&developer, "pods"), containers);
+    let has_files = "for service in web db; do says v1 skiff compose exec $service /busybox cat /data/page; done
+        says v1 skiff compose exec db /busybox cat /scratch/page";
+    developer.ok(&format!(
+        "says 'The files of db in /scratch are carried over' env WORD=-b skiff compose up
+        grep 'of pod pair-.* in /data cannot be carried over' ~/output
+        says v1 skiff compose exec worker /busybox cat /data/page
+        {has_files}
+        skiff rollback --yes; {has_files}
+        skiff compose up; {has_files}"
+    ));
+    developer.eventually("says anonymous-data skiff volume ls -A");
+    developer.world.hosts().plug(1, "down");
+    developer.eventually("says v1 get app.test; fails 'No such file' timeout 5 skiff compose exec web /busybox cat /data/page");
+}

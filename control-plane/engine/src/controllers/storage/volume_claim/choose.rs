@@ -9,6 +9,7 @@ use skiff_api::{Key, Kind, LabelSelector, Object};
 
 use super::{ClaimProblem, FIRST_CONSUMER};
 use crate::object::references::mentions;
+use crate::policy::anonymous::{self, EMPTY, Replacement};
 use crate::policy::replicated;
 use crate::policy::volume::{
     LOCAL, SELECTED_NODE, active_users, any_node, class_of, draft_for, find_node, local_source,
@@ -210,6 +211,16 @@ fn provision(
     draft.value["spec"]["persistentVolumeReclaimPolicy"] = class["reclaimPolicy"].clone();
     if let Some(node) = node.filter(|_| is_replicated) {
         replicated::initialize(&mut draft.value, claim, node);
+    } else if provisioner == LOCAL && Replacement::of(claim).is_some() {
+        place_anonymous(state, claim, &mut draft, stamper);
     }
     Ok(draft)
+}
+
+/// Gives the volume a directory that none of the claim's former volumes had.
+fn place_anonymous(state: &State, claim: &Value, volume: &mut Draft, stamper: &mut Stamper) {
+    let carried = anonymous::carried_directory(state, claim);
+    volume.annotate(EMPTY, carried.is_none().then_some("true"));
+    let directory = carried.unwrap_or_else(|| format!("data-{}", stamper.uid()));
+    volume.value["spec"]["local"] = local_source(&directory);
 }

@@ -136,7 +136,10 @@ impl<'a> Rollout<'a> {
     /// Scales the ReplicaSets. Returns `false` if the new ReplicaSet's name is already taken.
     pub(super) fn decide(&mut self, stamper: &mut Stamper) -> bool {
         let paused = self.is_paused();
-        let recreate = is_recreate(&self.draft.value["spec"]);
+        // An anonymous volume may have got its files after `skiff compose up` chose the strategy.
+        let namespace = &self.deployment.key().namespace;
+        let recreate = is_recreate(&self.draft.value["spec"])
+            || self.exclusive.has_anonymous_files(self.state, namespace);
         progress::note_pause(&mut self.draft.value, paused, stamper.at());
         let all = self.new.iter().chain(&self.old).map(|set| &set.size);
         if paused || sizes::is_rescaled(&self.bounds, all) {

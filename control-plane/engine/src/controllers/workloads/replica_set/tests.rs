@@ -401,3 +401,26 @@ fn pods_wait_for_their_runtime_class() {
         "runsc"
     );
 }
+
+#[test]
+fn a_pod_that_runs_until_success_is_replaced_only_after_a_failure() {
+    let mut world = world(1);
+    let annotations = json!({crate::policy::release::UNTIL_SUCCESS: "true"});
+    world.patch(
+        &key(),
+        json!({"spec": {"replicas": 0, "template": {"metadata": {"annotations": annotations}}}}),
+    );
+    world.run_agent();
+    scale(&mut world, 2);
+    world.run_agent();
+    let pods = world.active();
+    assert_eq!(pods[0].to_value()["spec"]["restartPolicy"], "OnFailure");
+    world.exit(pods[0].key(), 0);
+    assert_eq!(world.active().len(), 2);
+    assert_eq!(status(&world)["availableReplicas"], 2);
+    world.exit(pods[1].key(), 1);
+    world.wait(600);
+    assert_eq!(world.active().len(), 3);
+    scale(&mut world, 0);
+    assert!(world.active().iter().all(|pod| pod.key() == pods[1].key()));
+}

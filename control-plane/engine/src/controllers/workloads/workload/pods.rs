@@ -65,7 +65,16 @@ impl Workload<'_> {
         if let Some(check) = release::first_answer(self.state, self.owner) {
             pod.annotate(FIRST_ANSWER, Some(&check));
         }
+        if self.runs_until_success() {
+            pod.value["spec"]["restartPolicy"] = "OnFailure".into();
+        }
         pod
+    }
+
+    /// Whether it is a ReplicaSet with [`release::UNTIL_SUCCESS`].
+    pub(crate) fn runs_until_success(&self) -> bool {
+        self.owner.kind() == Kind::ReplicaSet
+            && json::annotation(&self.spec["template"], release::UNTIL_SUCCESS) == "true"
     }
 
     /// Admits and creates a pod or a claim. `None` means that nothing more can be created in this pass.

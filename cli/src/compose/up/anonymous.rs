@@ -1,0 +1,273 @@
+//! Adapts a release to what the anonymous volumes hold: a service whose volume has files stops before it is replaced, and
+//! files that would be deleted with a pod of an earlier version are carried over to their claim, or else kept.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use skiff_api::exclusive::EXCLUSIVE_VOLUMES;
+use skiff_api::k8s_openapi::api::core::v1::{Pod, Volume};
+use skiff_api::{Key, Kind, protocol};
+use skiff_client::{ListOptions, Patch, Request, WriteOptions};
+use skiff_engine::policy::anonymous::{CARRIED_FROM, REPLACE, Replacement, has_files};
+use skiff_engine::policy::volume::SELECTED_NODE;
+use skiff_node_contract::inspection::KEEP_VOLUMES;
+use skiff_operations::release::Stored;
+use skiff_operations::release::view::{Template, claim};
+
+use crate::client::connect::Cluster;
+use crate::compose::convert::anonymous::pod_name;
+use crate::compose::convert::{Conversion, Step, Target, VOLUME};
+use crate::compose::marks;
+use crate::json;
+use crate::output::error::CliError;
+use crate::output::print;
+
+/// The pods whose anonymous volumes are kept, each with the content of [`KEEP_VOLUMES`].
+#[derive(Debug, Default)]
+pub(super) struct Keeping(Vec<(Key, BTreeMap<String, String>)>);
+
+/// A service that is about to be released.
+struct Service<'a> {
+    step: &'a mut Step,
+    /// The claims that the conversion has made.
+    claims: &'a mut Vec<Value>,
+    live: &'a [Stored],
+    wanted: Template,
+    running: Template,
+}
+
+fn claim_name(volume: &Volume) -> Option<&str> {
+    Some(&volume.persistent_volume_claim.as_ref()?.claim_name)
+}
+
+/// Changes the conversion, and says what happens to each volume.
+pub(super) async fn prepare(
+    cluster: &Cluster,
+    conversion: &mut Conversion,
+    known: &Target,
+    live: &[Stored],
+) -> Result<Keeping, CliError> {
+    let mut keeping = Keeping::default();
+    for step in &mut conversion.steps {
+        let name = &step.unit.name;
+        if step.unit.precedes.is_some() || known.former.contains(name) {
+            continue;
+        }
+        let running = marks::find(live, &[Kind::Deployment, Kind::Pod], name);
+        let mut service = Service {
+            wanted: step
+                .unit
+                .objects
+                .first()
+                .map(Template::of)
+                .unwrap_or_default(),
+            running: Template::of(running),
+            step,
+            claims: &mut conversion.shared,
+            live,
+        };
+        if service.may_have_unclaimed_files() {
+            for pod in pods(cluster, &service.step.unit.name).await? {
+                keeping.0.extend(service.carry_over(cluster, &pod).await);
+            }
+        }
+        service.respect_files();
+    }
+    Ok(keeping)
+}
+
+/// A service's pods that are on a node, and not being deleted.
+async fn pods(cluster: &Cluster, service: &str) -> Result<Vec<Pod>, CliError> {
+    let own = ListOptions::labels(format!("app={service}"));
+    let listed = cluster
+        .client
+        .list::<Pod>(Kind::Pod, Some(&cluster.namespace), &own);
+    let mut pods = listed.await?.items;
+    pods.retain(|pod| node(pod).is_some() && pod.metadata.deletion_timestamp.is_none());
+    Ok(pods)
+}
+
+fn node(pod: &Pod) -> Option<&str> {
+    pod.spec.as_ref()?.node_name.as_deref()
+}
+
+impl Service<'_> {
+    /// Whether it runs as an earlier version has converted it, and has volumes that such a pod takes with it.
+    fn may_have_unclaimed_files(&self) -> bool {
+        let has_volumes = |template: &Template| !template.image().volumes.is_empty();
+        let mut mounted = self.running.spec.volumes.iter().flatten();
+        let has_scratch = mounted.any(|volume| volume.empty_dir.is_some());
+        let is_former = self.running.anonymous().is_empty() && !has_volumes(&self.running);
+        self.running.container().is_some()
+            && is_former
+            && !self.step.unit.is_disposable
+            && (has_scratch || has_volumes(&self.wanted))
+    }
+
+    /// Plans what becomes of one pod's anonymous volumes.
+    async fn carry_over(
+        &mut self,
+        cluster: &Cluster,
+        pod: &Pod,
+    ) -> Option<(Key, BTreeMap<String, String>)> {
+        let name = pod.metadata.name.as_deref()?;
+        let request = Request::get(protocol::VOLUMES_ANONYMOUS).query("pod", name);
+        let request = request.query("namespace", &cluster.namespace);
+        let filled: Option<Vec<String>> = cluster.client.json(request).await.ok();
+        let mut paths = self.wanted.anonymous().into_keys().collect::<Vec<_>>();
+        paths.extend(filled.iter().flatten().cloned());
+        let names = BTreeMap::from_iter(
+            paths
+                .into_iter()
+                .map(|path| (path.clone(), pod_name(&path))),
+        );
+        let service = self.step.unit.name.clone();
+        let node = node(pod)?;
+        for (path, directory) in &names {
+            let has_files = filled.as_ref().map(|all| all.contains(path));
+            // A program may write its files only when it stops.
+            let is_due = has_files.is_some_and(|has_files| has_files || !self.starts_first());
+            let source = format!("{name}/{directory}");
+            if is_due && self.claim_from(path, &source, node) {
+                print::note(&format!(
+                    "The files of {service} in {path} are carried over."
+                ));
+            } else if has_files != Some(false) {
+                let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+                print::warning(&format!(
+                    "the files of pod {name} in {path} cannot be carried over; node {node} keeps them in volumes/{uid}-{directory}, see `skiff volume ls -A`"
+                ));
+            }
+        }
+        let volumes = Vec::from_iter(self.wanted.anonymous().into_values());
+        if self.step.unit.route.sites().next().is_some() && self.writes_only(&volumes) {
+            for claim in volumes.iter().filter_map(claim_name) {
+                self.annotate(claim, REPLACE, Replacement::Always.text());
+            }
+        }
+        (!names.is_empty()).then(|| (cluster.key(Kind::Pod, name), names))
+    }
+
+    /// Whether these are all of its claims and host paths.
+    fn writes_only(&self, volumes: &[Volume]) -> bool {
+        let all = self.wanted.spec.volumes.iter().flatten();
+        let mut others = all.filter(|one| !volumes.contains(one));
+        !self.step.unit.is_on_node && others.all(|one| claim_name(one).is_none())
+    }
+
+    /// Has the claim at a path begin with the directory `source`. Returns false if it has another.
+    fn claim_from(&mut self, path: &str, source: &str, node: &str) -> bool {
+        let volume = self.wanted.anonymous().remove(path);
+        let Some(name) = volume.as_ref().and_then(claim_name) else {
+            return false;
+        };
+        let stored = claim(self.live, name);
+        let found = self.claims.iter().find(|one| json::name(one) == name);
+        let former = stored
+            .or(found)
+            .map_or("", |one| json::annotation(one, CARRIED_FROM));
+        if former != source && (stored.is_some() || !former.is_empty()) {
+            return false;
+        }
+        self.annotate(name, CARRIED_FROM, source);
+        self.annotate(name, SELECTED_NODE, node);
+        self.stop_first();
+        true
+    }
+
+    /// Annotates a claim, which has an effect only if it is new.
+    fn annotate(&mut self, claim: &str, name: &str, value: &str) {
+        let found = self.claims.iter_mut().find(|one| json::name(one) == claim);
+        let meta = found.and_then(|claim| claim.get_mut("metadata"));
+        if let Some(annotations) = meta.and_then(|meta| json::map_at(meta, "annotations")) {
+            annotations.insert(name.to_owned(), value.into());
+        }
+    }
+
+    fn starts_first(&self) -> bool {
+        let workload = self.step.unit.objects.first();
+        workload.is_some_and(|one| json::text(one, "/spec/strategy/type") == "RollingUpdate")
+    }
+
+    fn stop_first(&mut self) {
+        let workload = self.step.unit.objects.first_mut();
+        if let Some(strategy) = workload.and_then(|one| one.pointer_mut("/spec/strategy")) {
+            *strategy = json!({"type": "Recreate"});
+        }
+    }
+
+    fn effect_of_new(&self, claim: &str) -> &'static str {
+        let found = self.claims.iter().find(|one| json::name(one) == claim);
+        match found.and_then(Replacement::of) {
+            Some(Replacement::Always) => {
+                "It still fails over, and then starts without those files."
+            }
+            Some(Replacement::IfEmpty) | None => {
+                "Once that has files, it stays on their node, unless its x-skiff has `disposable: true`."
+            }
+        }
+    }
+
+    /// Makes it exclusive if an anonymous claim has files, and says what each claim means for it.
+    fn respect_files(&mut self) {
+        let service = self.step.unit.name.clone();
+        let wanted = self.wanted.anonymous();
+        for (path, volume) in &wanted {
+            let Some(name) = claim_name(volume) else {
+                continue;
+            };
+            let Some(stored) = claim(self.live, name) else {
+                let effect = self.effect_of_new(name);
+                print::note(&format!(
+                    "{service} keeps {path} in the claim {name}. {effect}"
+                ));
+                continue;
+            };
+            if !has_files(stored) {
+                continue;
+            }
+            let mut effects = Vec::new();
+            if Replacement::of(stored) == Some(Replacement::IfEmpty) {
+                effects.push("tie it to their node");
+            }
+            if self.starts_first() && !self.wanted.annotations.contains_key(EXCLUSIVE_VOLUMES) {
+                effects.push("make an update interrupt it");
+                self.stop_first();
+            }
+            warn_of_files(&service, path, &effects, json::annotation(stored, VOLUME));
+        }
+        for (path, volume) in self.running.anonymous() {
+            let name = claim_name(&volume).unwrap_or_default();
+            let mut mounted = self.wanted.spec.volumes.iter().flatten();
+            if claim(self.live, name).is_some_and(has_files)
+                && mounted.all(|one| claim_name(one) != Some(name))
+            {
+                print::warning(&format!(
+                    "{service} no longer gets its files in {path}; they stay in the claim {name}"
+                ));
+            }
+        }
+    }
+}
+
+fn warn_of_files(service: &str, path: &str, effects: &[&str], volume: &str) {
+    if !effects.is_empty() {
+        print::warning(&format!(
+            "{service} has files in the anonymous volume {path}, which {}; if it does not need them, set `disposable: true` in its x-skiff; a named volume with `name: {volume}` takes them over",
+            effects.join(" and ")
+        ));
+    }
+}
+
+impl Keeping {
+    /// Tells the pods' nodes, before the pods are replaced.
+    pub(super) async fn announce(&self, cluster: &Cluster) -> Result<(), CliError> {
+        for (pod, names) in &self.0 {
+            let annotations = json!({KEEP_VOLUMES: json!(names).to_string()});
+            let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
+            let options = WriteOptions::default();
+            let _: Value = cluster.client.patch(pod, None, &patch, &options).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,339 @@
+//! Has nodes pull and inspect images, so that a release names each by its digest and knows its `VOLUME`. `skiff compose
+//! pull` records its digests in ConfigMaps, which the next `up` of each service consumes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use http::Method;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use skiff_api::image::ImageName;
+use skiff_api::k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
+use skiff_api::{Key, Kind, protocol};
+use skiff_client::{ClientError, Request};
+use skiff_node_contract::inspection::{Answer, Facts, Pull, Question};
+use skiff_operations::objects::write::Reach;
+use skiff_operations::release::Basis;
+use skiff_operations::release::view::Template;
+
+use super::{images, logins};
+use crate::args::{PullArgs, PullPolicy, ReleaseArgs};
+use crate::client::connect::Cluster;
+use crate::client::images::{is_unavailable, resolve};
+use crate::compose::convert::{Image, Step, Target};
+use crate::compose::project::Project;
+use crate::compose::{marks, text};
+use crate::output::error::CliError;
+use crate::output::print;
+
+/// Asks nodes about the images of a project.
+pub(super) struct Inspector<'a> {
+    pub cluster: &'a Cluster,
+    pub basis: &'a Basis,
+    /// The pull secrets that are not stored yet.
+    pub logins: &'a [Value],
+    pub timeout: Duration,
+}
+
+/// The name of the ConfigMap with what was pulled for a service. Its keys are `image` and `digest`.
+fn record_name(service: &str) -> String {
+    format!("pulled.{service}")
+}
+
+fn template(step: &Step) -> Template {
+    step.unit
+        .objects
+        .first()
+        .map(Template::of)
+        .unwrap_or_default()
+}
+
+/// When the file has a service's image pulled.
+fn policy(step: &Step) -> Pull {
+    let template = template(step);
+    match template
+        .container()
+        .and_then(|one| one.image_pull_policy.as_deref())
+    {
+        Some("Always") => Pull::Always,
+        Some("Never") => Pull::Never,
+        Some(_) | None => Pull::Missing,
+    }
+}
+
+/// Whether a service's image comes from a registry, under a name that may mean another one later.
+fn follows_a_tag(step: &Step, image: &Image) -> bool {
+    image.built.is_none()
+        && image.digest.is_none()
+        && policy(step) != Pull::Never
+        && ImageName::parse(images::named(step)).digest.is_none()
+}
+
+impl Inspector<'_> {
+    /// The digest that `skiff compose pull` has recorded for a service's image.
+    fn pulled(&self, step: &Step) -> Option<String> {
+        let name = record_name(&step.unit.name);
+        let record = marks::find(&self.basis.live, &[Kind::ConfigMap], &name);
+        let mut data = ConfigMap::deserialize(record).ok()?.data?;
+        data.get("image")
+            .filter(|name| *name == images::named(step))?;
+        data.remove("digest")
+    }
+
+    /// The digest under which the current release has a service's image.
+    fn released(&self, step: &Step) -> Option<String> {
+        let image = self.basis.inherited()?.images.get(&step.unit.name)?;
+        let (name, digest) = image.name.split_once('@')?;
+        (name == images::named(step)).then(|| digest.to_owned())
+    }
+
+    /// The services whose images the user has asked to renew.
+    pub(super) fn renewed(
+        &self,
+        steps: &[Step],
+        known: &Target,
+        asked: Option<PullPolicy>,
+    ) -> BTreeSet<String> {
+        let is_renewed = |step: &&Step| {
+            let image = known.images.get(&step.unit.name);
+            image.is_some_and(|image| follows_a_tag(step, image))
+                && (asked == Some(PullPolicy::Always) || self.pulled(step).is_some())
+        };
+        let renewed = steps.iter().filter(is_renewed);
+        renewed.map(|step| step.unit.name.clone()).collect()
+    }
+
+    /// The records that a release of these services consumes.
+    pub(super) fn records(&self, steps: &[Step]) -> Vec<Key> {
+        let keys = steps.iter().map(|step| {
+            self.cluster
+                .key(Kind::ConfigMap, &record_name(&step.unit.name))
+        });
+        let exists = |key: &Key| self.basis.live.iter().any(|(own, _)| own == key);
+        keys.filter(exists).collect()
+    }
+
+    /// Adds digests and volumes to the images of the services that are converted by today's rules.
+    pub(super) async fn complete(
+        &self,
+        steps: &[Step],
+        known: &mut Target,
+        asked: Option<PullPolicy>,
+        args: &ReleaseArgs,
+    ) -> Result<(), CliError> {
+        for step in steps.iter().filter(|step| step.unit.precedes.is_none()) {
+            let name = &step.unit.name;
+            let mut image = known.images.get(name).cloned().unwrap_or_default();
+            if image.volumes.is_some() || known.former.contains(name) {
+                continue;
+            }
+            let pull = match asked {
+                _ if args.dry_run || image.built.is_some() || image.digest.is_some() => Pull::Never,
+                _ if policy(step) == Pull::Never => Pull::Never,
+                Some(PullPolicy::Always) => Pull::Always,
+                Some(PullPolicy::Missing) => Pull::Missing,
+                Some(PullPolicy::Never) => Pull::Never,
+                None => policy(step),
+            };
+            let failure = self.inspect(step, &mut image, known, pull).await?;
+            if let Some(why) = failure {
+                let is_required = asked == Some(PullPolicy::Always) || self.replaces_another(step);
+                if is_required && !args.force {
+                    return Err(CliError::Failed(format!(
+                        "cannot pull the image of {name}: {why}; nothing was deployed"
+                    )));
+                }
+                print::warning(&format!("cannot pull the image of {name}: {why}"));
+            }
+            known.images.insert(name.clone(), image);
+        }
+        Ok(())
+    }
+
+    /// Whether the service runs now, with an image of another name.
+    fn replaces_another(&self, step: &Step) -> bool {
+        let running = marks::find(&self.basis.live, &[Kind::Deployment], &step.unit.name);
+        let name = Template::of(running).image().name;
+        !running.is_null()
+            && ![&name, name.split('@').next().unwrap_or_default()].contains(&images::named(step))
+    }
+
+    /// Completes one image. Without an answer it keeps what the current release knows. Returns why a pull has failed.
+    async fn inspect(
+        &self,
+        step: &Step,
+        image: &mut Image,
+        known: &Target,
+        pull: Pull,
+    ) -> Result<Option<String>, CliError> {
+        let service = &step.unit.name;
+        let released = self
+            .basis
+            .inherited()
+            .and_then(|one| one.images.get(service));
+        image.volumes = released.map(|one| one.volumes.clone());
+        let mut name = image
+            .built
+            .as_deref()
+            .unwrap_or(images::named(step))
+            .to_owned();
+        let is_pinned = follows_a_tag(step, image);
+        image.pinned = self
+            .pulled(step)
+            .or(self.released(step))
+            .filter(|_| is_pinned);
+        match &image.pinned {
+            Some(_) if pull == Pull::Always => {}
+            Some(_) if image.pinned == self.released(step) => return Ok(None),
+            Some(digest) => name = format!("{name}@{digest}"),
+            None => {}
+        }
+        match self.ask(step, name, known, pull).await {
+            Ok(Answer::Found(facts)) => {
+                image.pinned = choose(&facts, image.pinned.take()).filter(|_| is_pinned);
+                image.volumes = Some(Vec::from_iter(BTreeSet::from_iter(facts.volumes)));
+            }
+            Ok(Answer::Failed(why)) => return Ok(Some(why)),
+            Ok(Answer::Missing) => {}
+            Err(error) if pull == Pull::Always => return Ok(Some(error.to_string())),
+            Err(error) if is_unavailable(&error) => {}
+            Err(error) => print::warning(&format!(
+                "cannot inspect the image of {service}, so a new VOLUME in it is not kept: {error}"
+            )),
+        }
+        Ok(None)
+    }
+
+    async fn ask(
+        &self,
+        step: &Step,
+        image: String,
+        known: &Target,
+        pull: Pull,
+    ) -> Result<Answer, ClientError> {
+        let workload = step.unit.objects.first();
+        let question = Question {
+            logins: match pull {
+                Pull::Never => Vec::new(),
+                Pull::Missing | Pull::Always => self.logins_for(&image, known).await,
+            },
+            image,
+            pull,
+            service: step.unit.name.clone(),
+            arch: workload
+                .and_then(super::platform::architecture)
+                .map(str::to_owned),
+        };
+        let request = Request::new(Method::POST, protocol::IMAGE_INSPECT);
+        let request = request.query("namespace", &self.cluster.namespace);
+        let mut request = request.json("application/json", &question)?;
+        request.timeout = self.timeout;
+        self.cluster.client.json(request).await
+    }
+
+    /// The pull secrets that the service's pods get: the project's, or else those of the default ServiceAccount.
+    async fn logins_for(&self, image: &str, known: &Target) -> Vec<Secret> {
+        let client = &self.cluster.client;
+        let own = known.pull_secrets.get(ImageName::parse(image).registry());
+        let mut names = Vec::from_iter(own.cloned());
+        if names.is_empty() {
+            let key = self.cluster.key(Kind::ServiceAccount, "default");
+            let account = client.get::<ServiceAccount>(&key).await.unwrap_or_default();
+            names.extend(
+                account
+                    .image_pull_secrets
+                    .into_iter()
+                    .flatten()
+                    .map(|one| one.name),
+            );
+        }
+        let mut secrets = Vec::new();
+        for name in names {
+            let new = self
+                .logins
+                .iter()
+                .find(|one| crate::json::name(one) == name);
+            secrets.extend(match new {
+                Some(secret) => Secret::deserialize(secret).ok(),
+                None => client
+                    .get(&self.cluster.key(Kind::Secret, &name))
+                    .await
+                    .ok(),
+            });
+        }
+        secrets
+    }
+}
+
+/// One of an image's digests. An image may have several, and keeping the `former` one restarts nothing.
+fn choose(facts: &Facts, former: Option<String>) -> Option<String> {
+    let former = former.filter(|digest| facts.digests.contains(digest));
+    former.or(facts.digests.iter().min().cloned())
+}
+
+/// Runs `skiff compose pull`.
+pub(crate) async fn run(cluster: &Cluster, args: &PullArgs) -> Result<(), CliError> {
+    let project = Project::read(&args.of.project)?;
+    let mut known = Target {
+        is_up: true,
+        selected: text::names(&args.of.services),
+        ..Target::default()
+    };
+    let mut steps = project.check(&known)?.steps;
+    steps.retain(|step| known.selected.is_empty() || known.selected.contains(&step.unit.name));
+    let basis = Box::pin(marks::project(cluster, &project.id).preview()).await?;
+    known.namespace.clone_from(&cluster.namespace);
+    let logins = logins::prepare(
+        &project,
+        &steps,
+        &basis.live,
+        &mut known,
+        args.with_registry_auth,
+    )
+    .await?;
+    let inspector = Inspector {
+        cluster,
+        basis: &basis,
+        logins: &logins,
+        timeout: args.timeout,
+    };
+    for step in steps.iter().filter(|step| step.unit.precedes.is_none()) {
+        let service = &step.unit.name;
+        let name = images::named(step);
+        let is_loaded = !resolve(&cluster.client, name).await?.is_empty();
+        if step.unit.build.is_some() || is_loaded || !follows_a_tag(step, &Image::default()) {
+            print::note(&format!(
+                "{service} is skipped: its image is built, loaded, fixed by a digest, or never pulled."
+            ));
+            continue;
+        }
+        let digest = inspector.pull(step, &known).await?;
+        if inspector.pulled(step).is_none() && digest == inspector.released(step) {
+            print::line(&format!("{service} has the newest {name}"))?;
+            continue;
+        }
+        let record = json!({"apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": record_name(service)}, "data": {"image": name, "digest": digest}});
+        // Before the first release there may be no namespace, and `up` takes what the nodes have.
+        if basis.inherited().is_some() {
+            for record in marks::desired(&project.id, &cluster.namespace, &[record]) {
+                record.write(&cluster.client, Reach::Store).await?;
+            }
+        }
+        print::line(&format!(
+            "{service} gets the {name} of today with the next `skiff compose up`"
+        ))?;
+    }
+    Ok(())
+}
+
+impl Inspector<'_> {
+    async fn pull(&self, step: &Step, known: &Target) -> Result<Option<String>, CliError> {
+        let name = images::named(step);
+        match self.ask(step, name.to_owned(), known, Pull::Always).await? {
+            Answer::Found(facts) => Ok(choose(&facts, self.released(step))),
+            Answer::Failed(why) => Err(CliError::Failed(format!("cannot pull {name}: {why}"))),
+            Answer::Missing => Err(CliError::Failed(format!("no node has pulled {name}"))),
+        }
+    }
+}

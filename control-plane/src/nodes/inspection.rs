@@ -1,0 +1,137 @@
+//! Relays the questions of `skiff compose` to nodes: what an image is, and which anonymous volumes of a pod hold files.
+//! Whoever may create pods in the namespace could learn both from a pod. These routes need no leader.
+
+use axum::extract::{RawQuery, State as Shared};
+use axum::response::Response;
+use axum::routing::{get, post};
+use axum::{Extension, Router};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use serde_json::json;
+use skiff_api::{Key, Kind, Object, Status, protocol};
+use skiff_engine::policy::images::ready_nodes;
+use skiff_engine::{State, rbac::Action};
+use skiff_node_contract::inspection::{Answer, Pull, Question};
+
+use super::images::copies::{QUERY_TIMEOUT, WORK_TIMEOUT, ask};
+use super::volumes::transfer::Transfer;
+use crate::http::failure::{Failure, read};
+use crate::http::query::Query;
+use crate::http::response::{bad_request, ok};
+use crate::identity::auth::{Identity, demand};
+
+/// How many nodes are asked whether they have an image.
+const ASKED_MAX: usize = 16;
+
+pub(crate) fn router(cluster: Transfer) -> Router {
+    Router::new()
+        .route(protocol::IMAGE_INSPECT, post(image))
+        .route(protocol::VOLUMES_ANONYMOUS, get(anonymous_volumes))
+        .with_state(cluster)
+}
+
+/// The query's namespace, if the user may create pods in it.
+async fn namespace<'q>(
+    cluster: &Transfer,
+    who: &Identity,
+    query: &'q Query,
+) -> Result<&'q str, Status> {
+    let namespace = query.get("namespace").unwrap_or_default();
+    let action = Action::new("create", "", "pods", None);
+    demand(&cluster.store, who, namespace, action).await?;
+    Ok(namespace)
+}
+
+/// The ready nodes that can run the image: first those of the service, last those that take no new pods.
+fn candidates<'a>(state: &'a State, namespace: &str, question: &Question) -> Vec<&'a str> {
+    let fits = |node: &&Object| {
+        let own = node.meta().labels.get("kubernetes.io/arch");
+        question
+            .arch
+            .as_deref()
+            .is_none_or(|arch| own == Some(arch))
+    };
+    let is_of_service = |pod: &Object| {
+        *pod.key().namespace == *namespace
+            && pod.meta().labels.get("app") == Some(&question.service)
+    };
+    let mut nodes = Vec::from_iter(ready_nodes(state).filter(fits));
+    nodes.sort_by_cached_key(|node| {
+        let is_open = node
+            .node()
+            .is_some_and(|view| !view.unschedulable && view.taints.is_empty());
+        (
+            !state.pods_on(&node.key().name).any(is_of_service),
+            !is_open,
+        )
+    });
+    let names = nodes.into_iter().map(|node| &*node.key().name);
+    names.take(ASKED_MAX).collect()
+}
+
+/// The first answer of a node that has the image.
+async fn find(cluster: &Transfer, nodes: &[&str], image: &str) -> Option<Answer> {
+    let question = json!(Question {
+        image: image.to_owned(),
+        ..Question::default()
+    });
+    let ask = |node: &&str| {
+        let node = (*node).to_owned();
+        let question = &question;
+        async move { ask(&cluster.nodes, &node, "inspect", question, QUERY_TIMEOUT).await }
+    };
+    let mut answers = FuturesUnordered::from_iter(nodes.iter().map(ask));
+    while let Some(answer) = answers.next().await {
+        if let Ok(found @ Answer::Found(_)) = answer {
+            return Some(found);
+        }
+    }
+    None
+}
+
+async fn image(
+    Shared(cluster): Shared<Transfer>,
+    Extension(who): Extension<Identity>,
+    RawQuery(query): RawQuery,
+    body: axum::body::Body,
+) -> Result<Response, Failure> {
+    let query = Query::parse(query.as_deref())?;
+    let namespace = namespace(&cluster, &who, &query).await?;
+    let question: Question = read(&crate::http::body::read(body).await?)?;
+    let state = cluster.store.state();
+    let nodes = candidates(&state, namespace, &question);
+    // Clients would retry a 503.
+    let (first, others) = nodes
+        .split_at_checked(1)
+        .ok_or_else(|| *bad_request("no suitable node is ready"))?;
+    if question.pull != Pull::Always {
+        for group in [first, others] {
+            if let Some(found) = find(&cluster, group, &question.image).await {
+                return Ok(ok(&found));
+            }
+        }
+    }
+    let node = first.first().copied().unwrap_or_default();
+    let question = json!(question);
+    let answer = ask::<Answer>(&cluster.nodes, node, "inspect", &question, WORK_TIMEOUT).await;
+    Ok(ok(&answer.map_err(|status| *bad_request(status.message))?))
+}
+
+async fn anonymous_volumes(
+    Shared(cluster): Shared<Transfer>,
+    Extension(who): Extension<Identity>,
+    RawQuery(query): RawQuery,
+) -> Result<Response, Failure> {
+    let query = Query::parse(query.as_deref())?;
+    let namespace = namespace(&cluster, &who, &query).await?;
+    let name = query.get("pod").unwrap_or_default();
+    let state = cluster.store.state();
+    let pod = state.get(&Key::new(Kind::Pod, namespace, name));
+    let pod = pod.ok_or_else(|| Status::not_found(Kind::Pod, name))?;
+    let Some(node) = pod.pod().and_then(|view| view.node.as_deref()) else {
+        return Ok(ok(&json!([])));
+    };
+    let uid = json!(pod.meta().uid.as_str());
+    let paths = ask::<Vec<String>>(&cluster.nodes, node, "volumes", &uid, QUERY_TIMEOUT).await;
+    Ok(ok(&paths.map_err(|status| *bad_request(status.message))?))
+}
