@@ -287,8 +287,8 @@ fn fields_of_a_service_are_carried_over() {
 fn unsupported_fields_are_reported() {
     let cases = [
         (
-            "ulimits: {nofile: 1}",
-            "services.web.ulimits: not supported; the limits of the node's Docker daemon apply",
+            "ulimits: {nofile: 1, rtprio: 5}",
+            "services.web.ulimits.rtprio: left out; this limit needs `cap_add: [SYS_NICE]`",
         ),
         (
             "oom_score_adj: 5",

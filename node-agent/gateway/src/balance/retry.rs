@@ -1,6 +1,8 @@
 //! Retry policy. A failed request is retried only if that cannot repeat a side effect, and only within the retry
 //! budget.
 
+use std::net::SocketAddr;
+
 use http::Method;
 
 /// Each request adds this many thousandths of a retry to its backend's retry budget. A higher retry rate would overload
@@ -26,11 +28,22 @@ pub enum Failure {
     TimedOut,
 }
 
-impl Failure {
-    /// The endpoint, if it has accepted the request on a new connection and then dropped it.
+/// The endpoints that have received one request, and closed the connection without a response.
+#[derive(Debug, Default)]
+pub struct Drops(Vec<SocketAddr>);
+
+impl Drops {
+    /// Records a failed attempt.
+    pub fn note(&mut self, failure: Failure, endpoint: SocketAddr) {
+        if matches!(failure, Failure::Stale | Failure::Broken) {
+            self.0.push(endpoint);
+        }
+    }
+
+    /// Whether an endpoint has done so twice. Then the request itself probably kills the process that handles it.
     #[must_use]
-    pub fn drops<T>(self, endpoint: T) -> Option<T> {
-        (self == Self::Broken).then_some(endpoint)
+    pub fn rule_out(&self, endpoint: SocketAddr) -> bool {
+        self.0.iter().filter(|one| **one == endpoint).count() >= 2
     }
 }
 

@@ -64,7 +64,7 @@ async fn a_failed_request_is_retried_only_if_that_is_safe() {
         &[ingress(
             "a",
             "web",
-            json!({"gateway.skiff.io/retries": "1"}),
+            json!({"gateway.skiff.io/retries": "5"}),
         )],
         &[],
     );

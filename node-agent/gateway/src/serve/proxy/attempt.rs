@@ -88,15 +88,14 @@ impl Attempts<'_> {
         let progress = progress.as_deref();
         let mut next = request;
         let (mut tries, mut avoid, mut fresh) = (0_u8, None, false);
-        let mut dropped_by = None;
+        let mut drops = retry::Drops::default();
         loop {
             let times = times(self.worker, self.live);
             let lease = self
                 .upstream
                 .pick(times, avoid, self.affinity)
                 .map_err(|error| self.unavailable(error))?;
-            // The request itself may have killed the process that was handling it.
-            if dropped_by == Some(lease.endpoint.address) {
+            if drops.rule_out(lease.endpoint.address) {
                 return Err(self.error_response(Failure::Broken));
             }
             record.tried(lease.endpoint.address);
@@ -137,8 +136,7 @@ impl Attempts<'_> {
                 _ => return Err(self.error_response(failed.failure)),
             }
             record.retried();
-            dropped_by = dropped_by
-                .or((failed.failure == Failure::Broken).then_some(lease.endpoint.address));
+            drops.note(failed.failure, lease.endpoint.address);
             fresh |= failed.failure == Failure::Stale;
             avoid = failed.is_endpoint_fault.then_some(lease.endpoint.address);
         }

@@ -86,7 +86,7 @@ fn keeps_every_order_through_a_power_cut(third: &str) {
     let deploy = format!(
         r#"cd ~/store; skiff image load {}
         echo 'volumes: {{database: &v {{x-skiff: {{copies: 2, size: 200m}}}}, queue: *v, uploads: *v}}' >compose.override.yaml
-        skiff compose up --build --node n0"#,
+        skiff compose up --build --node m0"#,
         stand_ins::SERVERS
     );
     site.shell(1, &deploy).ok();

@@ -1,3 +1,5 @@
+//! Tests of the claims of anonymous volumes.
+
 use super::*;
 use crate::controllers::world::deployment;
 use crate::policy::anonymous::{CARRIED_FROM, REPLACE, has_files};
