@@ -367,7 +367,10 @@ impl Reconciler {
                     .get(uid)
                     .is_none_or(|observed| observed.running_ids().next().is_none())
             };
-            if (pod.terminal || pod.evicted.is_some())
+            // A deleted pod is terminal before its anonymous volumes are moved.
+            let is_kept =
+                || !skiff_node_contract::inspection::volumes_to_keep(&pod.wire).is_empty();
+            if (pod.terminal && !is_kept() || pod.evicted.is_some())
                 && pod.volumes().any(|volume| volume.empty_dir.is_some())
                 && has_stopped()
                 && state.freed.insert(Arc::clone(uid))

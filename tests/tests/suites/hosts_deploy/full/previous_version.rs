@@ -113,8 +113,8 @@ END
         grep 'of pod pair-.* in /data cannot be carried over' ~/output
         says v1 skiff compose exec worker /busybox cat /data/page
         {has_files}
-        skiff rollback --yes; {has_files}
-        skiff compose up; {has_files}"
+        echo after a rollback; skiff rollback --yes; {has_files}
+        echo after the next release; skiff compose up; {has_files}"
     ));
     developer.eventually("says anonymous-data skiff volume ls -A");
     developer.world.hosts().plug(1, "down");
