@@ -1,5 +1,5 @@
-//! Gives existing claims the size and the copies that the Compose file asks for. It never makes one smaller, and never
-//! removes its replication.
+//! Gives existing claims the size and the copies that the Compose file asks for. One gets smaller only as it becomes
+//! replicated, and none loses its replication.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use skiff_api::{Kind, quantity};
 use skiff_client::{Patch, WriteOptions};
 use skiff_engine::policy::replicated::{CLASS, CONVERTED, COPIES};
 use skiff_operations::release::Stored;
-use skiff_operations::release::view::{Template, is_workload};
+use skiff_operations::release::view::{self, Template, is_workload};
 
 use crate::admin::volume::Claim;
 use crate::client::connect::Cluster;
@@ -22,7 +22,7 @@ use crate::output::print;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Change {
     claim: String,
-    grows_to_bytes: Option<i64>,
+    new_bytes: Option<i64>,
     copies: Option<u8>,
     /// Whether it is local, and becomes replicated.
     is_converted: bool,
@@ -50,17 +50,20 @@ impl Change {
     fn of(name: &str, claim: &PersistentVolumeClaim, wish: Wish) -> (Self, Option<String>) {
         let bytes = requested_bytes(claim).unwrap_or_default();
         let copies = annotation(claim, COPIES).and_then(|text| text.parse().ok());
+        let is_converted = wish.replicas().is_some() && !is_replicated(claim);
         let change = Self {
             claim: name.to_owned(),
-            grows_to_bytes: wish.bytes.filter(|wanted| *wanted > bytes),
+            new_bytes: wish
+                .bytes
+                .filter(|wanted| *wanted > bytes || *wanted < bytes && is_converted),
             copies: wish.replicas().filter(|count| Some(*count) != copies),
-            is_converted: wish.replicas().is_some() && !is_replicated(claim),
+            is_converted,
         };
         let limit = if wish.copies == Some(1) && is_replicated(claim) {
             Some(format!("the claim {name} stays replicated"))
         } else {
             let size = quantity::format_bytes(bytes);
-            let smaller = wish.bytes.filter(|wanted| *wanted < bytes);
+            let smaller = wish.bytes.filter(|wanted| *wanted < bytes && !is_converted);
             smaller.map(|_| format!("the claim {name} cannot shrink, and keeps its {size}"))
         };
         (change, limit)
@@ -69,9 +72,12 @@ impl Change {
     /// One line for each of its parts.
     pub(super) fn lines(&self) -> Vec<String> {
         let claim = &self.claim;
-        let size = self.grows_to_bytes.map(quantity::format_bytes);
+        let size = self.new_bytes.map(quantity::format_bytes);
         let lines = [
-            size.map(|size| format!("The claim {claim} grows to {size}.")),
+            size.map(|size| match self.is_converted {
+                true => format!("The claim {claim} gets a size of {size}."),
+                false => format!("The claim {claim} grows to {size}."),
+            }),
             self.copies
                 .map(|count| format!("The claim {claim} gets {count} copies.")),
             self.is_converted
@@ -82,7 +88,7 @@ impl Change {
 
     fn patch(&self) -> Option<Value> {
         let mut fields = serde_json::Map::new();
-        if let Some(size) = self.grows_to_bytes.map(quantity::format_bytes) {
+        if let Some(size) = self.new_bytes.map(quantity::format_bytes) {
             fields.insert(
                 "spec".into(),
                 json!({"resources": {"requests": {"storage": size}}}),
@@ -162,7 +168,12 @@ pub(super) async fn while_unused(
         let mut mounted = volumes.filter_map(|volume| volume.persistent_volume_claim);
         is_workload(key) && mounted.any(|source| claims.contains(&source.claim_name.as_str()))
     };
-    let users = Vec::from_iter(live.iter().filter(is_user).cloned());
+    // What is stopped or suspended already must not be started afterwards.
+    let is_stopped = |(_, workload): &&Stored| {
+        crate::json::flag(workload, "/spec/suspend") || view::start_patch(workload).is_some()
+    };
+    let users = live.iter().filter(is_user).filter(|one| !is_stopped(one));
+    let users = Vec::from_iter(users.cloned());
     let stop_and_work = async {
         control::stop(cluster, &users, timeout).await?;
         work.await
@@ -183,6 +194,7 @@ mod tests {
         let rows = [
             ("local", "", Some(2), Some(GIB), "gets 2 copies|stop while"),
             ("local", "2", Some(2), None, "stop while"),
+            ("local", "2", Some(2), Some(GIB / 2), "a size of 512Mi|stop while"),
             ("local", "", Some(1), Some(2 * GIB), "grows to 2Gi"),
             ("replicated", "2", Some(2), Some(GIB), ""),
             ("replicated", "2", Some(3), None, "gets 3 copies"),

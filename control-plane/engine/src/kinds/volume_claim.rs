@@ -119,6 +119,11 @@ fn resize_refusal(state: &State, claim: &Value, before: i64) -> Option<&'static 
     // An expansion that the disks have no room for can be withdrawn.
     let least = if is_replicated {
         before.min(capacity(&volume))
+    } else if directory(&volume).is_some()
+        && !skiff_api::json::annotation(claim, crate::policy::replicated::COPIES).is_empty()
+    {
+        // A directory has no size of its own. This claim is about to get an image of the size that it requests.
+        0
     } else {
         before
     };
