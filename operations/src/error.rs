@@ -7,6 +7,9 @@ use skiff_api::finding::Reference;
 use skiff_api::{Key, Reason};
 use skiff_client::ClientError;
 
+use crate::data;
+use crate::objects::ready;
+
 /// Why an operation has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -24,6 +27,31 @@ pub enum Error {
     /// It was refused before it changed anything.
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// Its arguments cannot be carried out.
+    #[error(transparent)]
+    Invalid(#[from] data::Invalid),
+    /// A backup, a restore or a clone has failed.
+    #[error(transparent)]
+    Data(#[from] data::Failure),
+    /// A workload has failed. The text says which, and why.
+    #[error("{0}")]
+    WorkloadFailed(String),
+    /// A workload is not ready in time.
+    #[error("{} is not ready after {}s: {cause}", ready::name(key), after.as_secs())]
+    NotReady {
+        /// The workload.
+        key: Key,
+        /// How long it was awaited.
+        after: Duration,
+        /// What it waits for, and its first problem.
+        cause: String,
+    },
+    /// A release has failed in its rehearsal.
+    #[error("the rehearsal has failed, and production is unchanged: {0}")]
+    Rehearsal(Box<Self>),
+    /// A release could not be tried.
+    #[error("not rehearsed, and production is unchanged: {0}")]
+    NotRehearsed(Box<Self>),
     /// Another command still works on the project.
     #[error("a command of {0} still works on the project; see `skiff releases`")]
     Busy(String),
@@ -147,6 +175,16 @@ pub enum Refusal {
     /// A clone's record has the releases of its original.
     #[error("release {0} was made in namespace {1}, and has its host names")]
     OtherNamespace(u32, String),
+    /// There is no restore point to choose.
+    #[error(
+        "no release since then has run a migration or given a service with files a new image; leave out --with-data, or see `skiff backup restore`"
+    )]
+    NoDataChange,
+    /// The restore point that is needed does not exist.
+    #[error(
+        "release {0} has no restore point: it has expired, or was not taken; see `skiff releases` and `skiff backup restore`"
+    )]
+    NoRestorePoint(u32),
     /// The release to undo is not the current one.
     #[error(
         "the project has changed since release {0}; choose a release from `skiff releases` for `skiff rollback`"

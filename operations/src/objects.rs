@@ -3,6 +3,8 @@
 pub mod blocking;
 pub mod delete;
 pub mod merge;
+pub mod pods;
+pub mod ready;
 pub mod rollout;
 pub mod write;
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use serde::Deserialize;
 use skiff_api::Key;
 use skiff_diagnosis::Problem;
 use skiff_diagnosis::why::Explanation;
@@ -46,6 +47,28 @@ pub enum Progress {
     Failing(Box<Diagnosis>),
     /// The release with this number is being brought back.
     TakingBack(u32),
+    /// A step begins, or a choice was made.
+    Note(String),
+    /// A result, for people.
+    Done(String),
+    /// What the user should know, although the operation goes on.
+    Warning(String),
+    /// How far the current copy has come.
+    Copied(Copied),
+    /// A piece of the output of a command in a container.
+    Output(Vec<u8>),
+}
+
+/// A server's report on a transfer.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Copied {
+    /// The bytes so far.
+    pub bytes: u64,
+    /// The expected size.
+    pub total: Option<u64>,
+    /// The error that delays it, or empty.
+    pub retrying: String,
 }
 
 /// What is known about a failed service.

@@ -7,9 +7,11 @@
 //! | `snapshot`, `basis`, `target`, `order`, `judge`, `back`, `carried` | pure: what ran, what should run, what comes next, and what to return to |
 //! | `project`, `store`, `lease`, `observe` | read and write the objects, the record and the lease |
 //! | `attempt`, `check`, `switch`, `rollback`, `undo` | carry out the steps |
+//! | `points`, `back_with_data`, `rehearsal` | what a release does with data, through the server |
 
 mod attempt;
 mod back;
+mod back_with_data;
 mod basis;
 mod carried;
 mod check;
@@ -17,7 +19,11 @@ mod judge;
 mod lease;
 mod observe;
 mod order;
+mod points;
 mod project;
+mod rehearsal;
+mod removal;
+mod restoring;
 mod rollback;
 mod snapshot;
 mod store;
@@ -30,8 +36,10 @@ pub mod view;
 
 pub use attempt::{Aftermath, Attempt, Failure, Intent, Options};
 pub use back::{Goal, Return};
+pub use back_with_data::DataRollback;
 pub use basis::Basis;
 pub use project::{LABEL_VERSION, Project, SERVICE_KINDS};
+pub use restoring::restore;
 pub use rollback::Rollback;
 pub use switch::Running;
 pub use target::{CHECK, Dependency, Role, Service, Target, Until};

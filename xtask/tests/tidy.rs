@@ -156,11 +156,11 @@ const ALLOWED: &[(&str, &str)] = &[
     ("upgrade", "util"),
     (
         "operations",
-        "api client diagnosis engine node-contract util",
+        "api backup client diagnosis engine node-contract streams util",
     ),
     (
         "ui",
-        "api client diagnosis engine node-contract operations streams util",
+        "api backup client diagnosis engine node-contract operations streams util",
     ),
     ("store", "api engine util"),
     ("repository", "api"),
@@ -178,7 +178,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "control-plane",
-        "api backup client conn-limit diagnosis engine image node-contract repository store streams upgrade util",
+        "api backup client conn-limit diagnosis engine image node-contract operations repository store streams upgrade util",
     ),
 ];
 
@@ -212,7 +212,7 @@ fn dependencies_between_crates_only_go_down() {
 
 /// The directories directly in each crate's `src/`, lowest layer first.
 const LAYERS: [(&str, &str); 14] = [
-    ("operations", "objects release"),
+    ("operations", "objects data release"),
     ("cli/ui", "widgets dialogs pages"),
     ("cli", "args output client verbs admin compose daemon"),
     (

@@ -42,7 +42,7 @@ pub(crate) enum BackupCommand {
         #[command(flatten)]
         source: SourceArgs,
     },
-    /// Restore a claim, a namespace or everything
+    /// Restore a project, a claim, a namespace or everything
     Restore(Box<BackupRestoreArgs>),
     /// Test the newest backup of a namespace in a clone, now or on a schedule
     Drill(Box<DrillArgs>),
@@ -97,10 +97,10 @@ pub(crate) struct ScheduleArgs {
     /// Whether a failed hook fails its claims, or they are saved with a pause [default: pause for a new schedule]
     #[arg(long, value_name = "ACTION", value_parser = ["fail", "pause"])]
     pub on_hook_failure: Option<String>,
-    /// Also back up the images from `skiff deploy` and `skiff image load`
+    /// Back up all loaded images [default: those that workloads use]
     #[arg(long, conflicts_with = "no_images")]
     pub images: bool,
-    /// Undo --images
+    /// Back up no images
     #[arg(long)]
     pub no_images: bool,
     /// Run the schedule only on `skiff backup now`
@@ -139,9 +139,9 @@ pub(crate) struct SourceArgs {
 }
 
 /// Arguments of `skiff backup restore`.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct BackupRestoreArgs {
-    /// What to restore: namespace/NAME or pvc/NAME
+    /// What to restore: project/NAME, namespace/NAME or pvc/NAME
     #[arg(required_unless_present = "all")]
     pub what: Option<String>,
     /// Restore everything in the backup
@@ -161,19 +161,16 @@ pub(crate) struct BackupRestoreArgs {
     /// Also replace existing objects, and the data of existing claims, which is kept as a copy
     #[arg(long)]
     pub overwrite: bool,
+    /// Replace the data of claims that are in use, and restart their pods [default: ask on a terminal, else refuse]
+    #[arg(long)]
+    pub restart_pods: bool,
     /// Put the claims and pinned pods of one node on another; can be repeated
     #[arg(long, value_name = "OLD=NEW")]
     pub map_node: Vec<String>,
     /// Only show what would be restored
     #[arg(long)]
     pub dry_run: bool,
-    /// How long to wait for webhooks to become available
+    /// How long to wait for webhooks, and for restarted pods
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     pub timeout: Duration,
-    /// Set by `skiff volume restore`: the node for the data.
-    #[arg(skip)]
-    pub node: Option<String>,
-    /// Set by `skiff volume restore` and for clones, which cannot name a backup: they take this cluster's newest one.
-    #[arg(skip)]
-    pub takes_newest: bool,
 }

@@ -56,9 +56,6 @@ pub(crate) struct DrillArgs {
     /// Remove the scheduled drill
     #[arg(long, requires = "original", conflicts_with_all = ["every", "check", "timeout", "schedule"])]
     pub remove: bool,
-    /// Run for a server, until standard input is closed
-    #[arg(long, hide = true)]
-    pub scheduled: bool,
 }
 
 #[derive(Debug, thiserror::Error)]

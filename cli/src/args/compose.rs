@@ -290,6 +290,12 @@ pub(crate) struct ReleaseArgs {
     /// Keep watching for errors and restarts this long after the services are ready
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub watch: Option<Duration>,
+    /// First try the release on a clone with the present data, and stop if it fails there
+    #[arg(long, conflicts_with = "dry_run")]
+    pub rehearse: bool,
+    /// Take no restore point before a migration or a new image for a service with a volume
+    #[arg(long)]
+    pub no_restore_point: bool,
     /// Go on although this may harm the project, and accept any answer of the new version
     #[arg(long)]
     pub force: bool,
@@ -318,10 +324,16 @@ pub(crate) struct RollbackArgs {
     /// Project [default: that of this directory, or the only one in the namespace]
     #[arg(short, long, value_name = "NAME", env = "COMPOSE_PROJECT_NAME")]
     pub project_name: Option<String>,
+    /// Also return the data to its restore point, and lose all later writes; without NUMBER, take back the last change of data
+    #[arg(long)]
+    pub with_data: bool,
+    /// Use the restore point from before this release [default: the first release since NUMBER that has changed data]
+    #[arg(long, value_name = "RELEASE", requires = "with_data")]
+    pub data_before: Option<u32>,
     /// Only show the plan
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not ask for confirmation, which is asked only on a terminal
+    /// Do not ask for confirmation, which without --with-data is asked only on a terminal
     #[arg(short, long)]
     pub yes: bool,
     /// Go on although this may harm the project, and accept any answer of that release
@@ -340,6 +352,12 @@ pub(crate) struct DownArgs {
     /// Also delete the project's claims and their data, except those of external volumes
     #[arg(long)]
     pub volumes: bool,
+    /// Like --volumes, and also delete their trash, copies and restore points, and the releases, for good; needs an administrator
+    #[arg(long)]
+    pub purge: bool,
+    /// Do not ask before --purge
+    #[arg(short, long, requires = "purge")]
+    pub yes: bool,
     /// Maximum time to wait for the deletion
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub timeout: Duration,

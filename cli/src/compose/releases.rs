@@ -28,8 +28,13 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
             )));
         }
     }
+    // Only who may release the project can ask, and an older server has none.
+    let points = project.restore_points().await.unwrap_or_default();
+    let has_point = |release: &Release| points.iter().any(|one| one.before == release.into());
     if let Some(format) = args.output {
-        let document = json!({"project": project.name, "current": current, "state": state, "items": record.items});
+        let with_points = record.items.iter().filter(|one| has_point(one));
+        let with_points = Vec::from_iter(with_points.map(|one| one.number));
+        let document = json!({"project": project.name, "current": current, "state": state, "items": record.items, "restorePoints": with_points});
         return print::document(format, &document);
     }
     let mut table = Table::new(&["RELEASE", "COMMIT", "BY", "AGE", "OUTCOME"]);
@@ -47,6 +52,13 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
         project.name, project.namespace
     );
     print::table(&table, &none)?;
+    let numbers = record.items.iter().filter(|one| has_point(one));
+    let numbers = Vec::from_iter(numbers.map(|one| one.number.to_string())).join(", ");
+    if !numbers.is_empty() {
+        print::note(&format!(
+            "Restore points hold the data from before release {numbers}."
+        ));
+    }
     match args.number.and(record.items.first()) {
         Some(release) => print_details(release),
         None => Ok(()),

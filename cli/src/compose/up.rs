@@ -211,6 +211,10 @@ impl Request<'_> {
         let completed = self.complete_images(cluster, basis, project, &draft, &mut known);
         let (logins, pulled) = Box::pin(completed).await?;
         let mut conversion = project.convert(&known)?;
+        if known.clone.is_some() {
+            // A clone's claims stay local.
+            conversion.wishes.clear();
+        }
         let adapted = anonymous::prepare(cluster, &mut conversion, &known, existing);
         let keeping = Box::pin(adapted).await?;
         conversion.shared.extend(logins);
@@ -308,37 +312,50 @@ impl Request<'_> {
             .await
             .map_err(located)?;
         Box::pin(prepared.images.send()).await?;
-        if let Some(contact) = &prepared.contact {
-            routes::accept_terms(cluster, contact).await?;
-        }
-        let guarded = Cluster {
-            client: attempt.project().client.clone(),
-            namespace: cluster.namespace.clone(),
-            ..*cluster
-        };
-        let wanted = target.objects().map(|one| &one.value);
-        let objects = wanted.chain(basis.live.iter().map(|(_, object)| object));
-        let data = HostData::of(objects, &cluster.namespace);
-        data.record(&guarded, &project.id).await?;
-        let live = &attempt.basis().live;
-        Box::pin(claims::apply(
-            &guarded,
-            &prepared.claims,
-            live,
-            args.timeout,
-        ))
-        .await?;
-        prepared.keeping.announce(&guarded).await?;
         let options = Options {
             timeout: args.timeout,
             watch: args.watch.unwrap_or_default(),
             is_patient: project.has_file(),
             checks_answers: !args.force,
+            takes_point: !args.no_restore_point,
         };
+        if args.rehearse && basis.record.current().is_none() {
+            print::note("There is nothing to rehearse on, because this is the first release.");
+        } else if args.rehearse {
+            let unguarded = marks::project(cluster, self.id);
+            Box::pin(attempt.rehearse(&unguarded, target, options)).await?;
+        }
+        if let Some(contact) = &prepared.contact {
+            routes::accept_terms(cluster, contact).await?;
+        }
+        Box::pin(prepared.prepare_data(cluster, attempt, args.timeout)).await?;
         let running = Box::pin(attempt.run(target, options)).await;
         let running = running.map_err(|failure| located(operation::explain(failure)))?;
         replace::remove_old_variables(attempt.project(), &basis.live).await;
         Ok((prepared, running))
+    }
+}
+
+impl Prepared<'_> {
+    /// Records where the project's directories are, and converts or keeps its volumes.
+    async fn prepare_data(
+        &self,
+        cluster: &Cluster,
+        attempt: &Attempt,
+        timeout: Duration,
+    ) -> Result<(), CliError> {
+        let guarded = Cluster {
+            client: attempt.project().client.clone(),
+            namespace: cluster.namespace.clone(),
+            ..*cluster
+        };
+        let live = &attempt.basis().live;
+        let wanted = self.target.objects().map(|one| &one.value);
+        let objects = wanted.chain(live.iter().map(|(_, object)| object));
+        let data = HostData::of(objects, &cluster.namespace);
+        data.record(&guarded, &self.project.id).await?;
+        Box::pin(claims::apply(&guarded, &self.claims, live, timeout)).await?;
+        self.keeping.announce(&guarded).await
     }
 }
 

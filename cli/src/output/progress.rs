@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use serde_json::Value;
-use skiff_api::json::{at, text};
 use skiff_client::{ByteStream, Client, ClientError, Request, Upload};
+use skiff_operations::Copied;
+use skiff_operations::data::transfer::next_chunk;
+pub(crate) use skiff_operations::data::transfer::size;
 use tokio::time::timeout;
 
 use crate::output::error::CliError;
@@ -24,10 +25,6 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 /// Maximum time without upload progress. The server gives up on a stalled node sooner than this, so the user sees the
 /// server's error, which names the cause.
 const UPLOAD_IDLE_MAX: Duration = Duration::from_secs(20 * 60);
-/// Maximum time between two chunks of a response.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
-/// Maximum length of a line of a response. One holds all objects of a backup.
-const LINE_BYTES_MAX: usize = 2 << 30;
 
 /// Displays the progress of a transfer. A short transfer shows nothing.
 pub(crate) struct Meter {
@@ -61,12 +58,10 @@ impl Meter {
     }
 
     /// Shows a server's progress report.
-    pub(crate) fn report(&mut self, report: &Value) {
-        let bytes = at(report, "/bytes").as_u64().unwrap_or(0);
-        let retrying = text(report, "/retrying");
-        self.total = at(report, "/total").as_u64();
-        if bytes > 0 || !retrying.is_empty() {
-            self.set(bytes, retrying);
+    pub(crate) fn report(&mut self, report: &Copied) {
+        self.total = report.total;
+        if report.bytes > 0 || !report.retrying.is_empty() {
+            self.set(report.bytes, &report.retrying);
         }
     }
 
@@ -108,16 +103,6 @@ fn describe(bytes: u64, total: Option<u64>, elapsed: Duration, retrying: &str) -
     line.chars().take(COLUMNS).collect()
 }
 
-/// An amount of data, such as `1.5MB`.
-pub(crate) fn size(bytes: u64) -> String {
-    let (unit, name) = match bytes {
-        0..1_000_000 => (1_000, "kB"),
-        1_000_000..1_000_000_000 => (1_000_000, "MB"),
-        _ => (1_000_000_000, "GB"),
-    };
-    format!("{}.{}{name}", bytes / unit, bytes % unit * 10 / unit)
-}
-
 /// A reader that displays how many bytes were read.
 pub(crate) struct Metered<R>(R, Meter);
 
@@ -133,11 +118,6 @@ impl<R: Read> Read for Metered<R> {
     }
 }
 
-async fn next_chunk(stream: &mut ByteStream) -> Result<Option<Bytes>, ClientError> {
-    let waited = timeout(IDLE_TIMEOUT, stream.next()).await;
-    waited.map_err(|_| ClientError::BodyStalled(IDLE_TIMEOUT))?
-}
-
 /// Passes each chunk of a response of about `total` bytes to `write`.
 pub(crate) async fn download(
     mut stream: ByteStream,
@@ -150,38 +130,6 @@ pub(crate) async fn download(
         meter.add(chunk.len());
     }
     Ok(())
-}
-
-/// Shows a server's progress reports, one on each line, and returns the line that has the field `result`.
-pub(crate) async fn follow(mut stream: ByteStream, result: &str) -> Result<Value, CliError> {
-    let mut meter = Meter::new(None);
-    let mut buffer = Vec::new();
-    while let Some(chunk) = next_chunk(&mut stream).await? {
-        for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
-            buffer.extend_from_slice(piece);
-            if buffer.len() > LINE_BYTES_MAX {
-                return Err(ClientError::BodyTooLarge(LINE_BYTES_MAX).into());
-            }
-            if !piece.ends_with(b"\n") {
-                continue;
-            }
-            let line: Value = serde_json::from_slice(&buffer).map_err(ClientError::Decode)?;
-            buffer.clear();
-            if line.get(result).is_some() {
-                return Ok(line);
-            }
-            if let Some(status) = line.get("error") {
-                let status = serde_json::from_value(status.clone()).map_err(ClientError::Decode)?;
-                return Err(ClientError::Status(status).into());
-            }
-            meter.report(&line);
-        }
-    }
-    // An older server sends only the result, without a newline.
-    let rest = serde_json::from_slice::<Value>(&buffer).ok();
-    let stopped = "the server stopped before it was done; run the command again";
-    rest.filter(|line| line.get(result).is_some())
-        .ok_or_else(|| CliError::Failed(stopped.into()))
 }
 
 /// Uploads a large body and returns the response. There is no overall deadline, only an idle timeout.

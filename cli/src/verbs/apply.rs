@@ -3,7 +3,7 @@
 pub(super) mod prune;
 mod wait;
 
-pub(crate) use wait::{follow, until_ready};
+pub(crate) use wait::until_ready;
 
 use skiff_api::Key;
 use skiff_operations::objects::merge::LAST_APPLIED;

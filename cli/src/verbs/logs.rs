@@ -11,6 +11,7 @@ use serde_json::Value;
 use skiff_api::{Key, Kind, Subresource};
 use skiff_client::request::object_path;
 use skiff_client::{Client, Request};
+use skiff_operations::objects::pods::{DEFAULT_CONTAINER, best, default_container};
 
 use self::select::{Group, Target};
 use crate::args::LogsArgs;
@@ -20,13 +21,9 @@ use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
 use crate::output::print::quote;
-use crate::verbs::session;
 
 /// Default number of lines per container with `--selector`, as in kubectl.
 const SELECTED_TAIL: i64 = 10;
-
-/// The pod annotation that names the default container.
-const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 /// One container's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -177,7 +174,7 @@ async fn pick(cluster: &Cluster, group: &Group, pods: &[Value]) -> Option<Value>
     let created = |pod: &&Value| json::text(pod, "/metadata/creationTimestamp").to_owned();
     let pod = match is_cron_job {
         true => pods.iter().max_by_key(created)?,
-        false => session::best_pod(cluster, pods).await.or(pods.first())?,
+        false => best(&cluster.client, pods).await.or(pods.first())?,
     };
     if pods.len() > 1 {
         let all = match is_cron_job {
@@ -194,14 +191,6 @@ async fn pick(cluster: &Cluster, group: &Group, pods: &[Value]) -> Option<Value>
         ));
     }
     Some(pod.clone())
-}
-
-/// The container named by the pod's default-container annotation, or else its first container.
-pub(crate) fn default_container(pod: &Value) -> Option<&str> {
-    let containers = json::items(pod, "/spec/containers");
-    let mut names = containers.iter().map(|one| json::text(one, "/name"));
-    let default = json::annotation(pod, DEFAULT_CONTAINER);
-    names.clone().find(|name| *name == default).or(names.next())
 }
 
 /// The names of the selected containers: the `named` one, `all` of them, or the default one.

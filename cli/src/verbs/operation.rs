@@ -3,30 +3,48 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use skiff_operations::data::Session;
 use skiff_operations::objects::blocking;
 use skiff_operations::release::{Failure, Project, Return};
 use skiff_operations::{Diagnosis, Error, Fault, Observer, Progress};
 
 use super::{apply, why};
 use crate::args::DryRun;
+use crate::client::connect::Cluster;
 use crate::client::resource;
 use crate::output::error::{CliError, EXIT_TIMEOUT};
 use crate::output::print;
+use crate::output::progress::Meter;
+
+/// A connection whose operations print their progress.
+pub(crate) fn session(cluster: &Cluster) -> Session {
+    Session {
+        client: cluster.client.clone(),
+        observer: printer(),
+    }
+}
 
 /// An observer that prints each event.
 pub(crate) fn printer() -> Observer {
-    let line = Mutex::new(print::Progress::default());
+    let shown = Mutex::new((print::Progress::default(), None));
     Arc::new(move |progress| {
-        let mut line = line.lock().unwrap_or_else(PoisonError::into_inner);
+        let (line, meter) = &mut *shown.lock().unwrap_or_else(PoisonError::into_inner);
         if !matches!(progress, Progress::Waiting(_)) {
             line.clear();
         }
+        if !matches!(progress, Progress::Copied(_)) {
+            *meter = None;
+        }
         // A reader that has closed the output must not leave a release half done.
-        drop(show(progress, &mut line));
+        drop(show(progress, line, meter));
     })
 }
 
-fn show(progress: Progress, line: &mut print::Progress) -> Result<(), CliError> {
+fn show(
+    progress: Progress,
+    line: &mut print::Progress,
+    meter: &mut Option<Meter>,
+) -> Result<(), CliError> {
     match progress {
         Progress::Written(key, change) => apply::print_change(&key, change, DryRun::None)?,
         Progress::Deleted(key) => {
@@ -55,7 +73,13 @@ fn show(progress: Progress, line: &mut print::Progress) -> Result<(), CliError> 
         Progress::BadAnswer { service, message } => print::warning(&format!(
             "service {service}: {message}; that is accepted, because no running version does better"
         )),
-        Progress::Unchecked(what) => print::warning(&what),
+        Progress::Unchecked(what) | Progress::Warning(what) => print::warning(&what),
+        Progress::Note(text) => print::note(&text),
+        Progress::Done(text) => print::line(&text)?,
+        Progress::Copied(copied) => meter
+            .get_or_insert_with(|| Meter::new(None))
+            .report(&copied),
+        Progress::Output(bytes) => print::note(String::from_utf8_lossy(&bytes).trim_end()),
         Progress::Failing(diagnosis) => show_diagnosis(&diagnosis),
         Progress::TakingBack(number) => print::note(&format!("Returning to release {number}.")),
     }
@@ -94,7 +118,7 @@ impl From<Error> for CliError {
         let message = error.to_string();
         match error {
             Error::Request(source) | Error::Write { source, .. } => Self::Client(source),
-            Error::Refused(_) | Error::Damaged { .. } => Self::Usage(message),
+            Error::Refused(_) | Error::Invalid(_) | Error::Damaged { .. } => Self::Usage(message),
             Error::NotDeleted { key, finalizers } => {
                 let name = resource::display(key.kind, &key.name);
                 let mut message = format!("timed out waiting for {name} to be deleted");
@@ -106,6 +130,7 @@ impl From<Error> for CliError {
             }
             Error::Busy(_)
             | Error::Migrating(..)
+            | Error::NotReady { .. }
             | Error::Service {
                 fault: Fault::Timeout(..),
                 ..
@@ -113,7 +138,12 @@ impl From<Error> for CliError {
                 message,
                 code: EXIT_TIMEOUT,
             },
-            Error::TakenOver | Error::Service { .. } => Self::Failed(message),
+            Error::TakenOver
+            | Error::Service { .. }
+            | Error::Data(_)
+            | Error::WorkloadFailed(_)
+            | Error::Rehearsal(_)
+            | Error::NotRehearsed(_) => Self::Failed(message),
         }
     }
 }

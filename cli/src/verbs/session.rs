@@ -11,16 +11,15 @@ mod unpack;
 use std::io::{self, Read};
 use std::os::fd::{AsFd as _, OwnedFd};
 
-use skiff_api::{Key, Subresource};
-use skiff_client::request::object_path;
+use skiff_api::Key;
 use skiff_client::{Client, Request};
+use skiff_operations::objects::pods;
 use skiff_streams::websocket::{self, Side};
 use skiff_streams::{Connection, End, Input, Output, PIECE_MAX, V5};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
 
-pub(crate) use self::pick::best as best_pod;
 use crate::output::error::CliError;
 use crate::output::print;
 
@@ -42,24 +41,7 @@ impl Container<'_> {
         stdin: bool,
         tty: bool,
     ) -> Result<Connection, CliError> {
-        let part = if command.is_empty() {
-            Subresource::Attach
-        } else {
-            Subresource::Exec
-        };
-        let mut request =
-            Request::get(object_path(&self.pod, Some(part))).query("container", &self.name);
-        let flags = [
-            ("stdin", stdin),
-            ("stdout", true),
-            ("stderr", !tty),
-            ("tty", tty),
-        ];
-        let flags = flags.map(|(name, is_set)| (name, is_set.to_string()));
-        request.query.extend(flags);
-        for word in command {
-            request.query.push(("command", word.as_ref().to_owned()));
-        }
+        let request = pods::session(&self.pod, &self.name, command, stdin, tty);
         connect(self.client, &request).await
     }
 }

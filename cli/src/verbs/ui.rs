@@ -1,32 +1,13 @@
 //! `skiff ui`: serves the web UI until it is stopped, and prints login links.
 
-use std::ffi::OsString;
-
 use skiff_api::{Kind, Reason};
 use skiff_client::{Request, request::collection_path};
-use skiff_ui::{Program, Settings, Ui};
+use skiff_ui::{Settings, Ui};
 
 use crate::args::{Connection, UiArgs};
 use crate::client::connect::{Cluster, context_name};
 use crate::output::error::CliError;
 use crate::output::print;
-
-/// The context and the servers are fixed, so that a later `kubectl config use-context` cannot redirect a restore.
-fn program(
-    connection: &Connection,
-    cluster: &Cluster,
-    context: Option<&str>,
-) -> Result<Program, CliError> {
-    let servers = Vec::from_iter(cluster.client.servers().iter().map(ToString::to_string));
-    let mut flags = vec![OsString::from(format!("--server={}", servers.join(",")))];
-    flags.extend(context.map(|name| format!("--context={name}").into()));
-    if let Some(file) = &connection.kubeconfig {
-        flags.extend(["--kubeconfig".into(), file.into()]);
-    }
-    let path = std::env::current_exe()
-        .map_err(|error| CliError::process("cannot find the skiff binary", error))?;
-    Ok(Program { path, flags })
-}
 
 pub(crate) async fn run(
     connection: &Connection,
@@ -52,7 +33,6 @@ pub(crate) async fn run(
         client: cluster.client.clone(),
         cluster: Vec::from_iter(context.iter().cloned().chain(server)).join(" at "),
         home,
-        program: program(connection, cluster, context.as_deref())?,
     };
     let bound = Ui::bind(settings, args.port).await;
     let ui = bound.map_err(|error| {

@@ -12,7 +12,6 @@ use skiff_client::{
 };
 
 use crate::memo::{Memo, Slow};
-use crate::program::Program;
 
 /// How long a slow answer is used before it is fetched again.
 const FRESH_FOR: Duration = Duration::from_secs(3);
@@ -31,7 +30,6 @@ pub(crate) type Fetched<T> = Result<T, ClientError>;
 
 pub(crate) struct Api {
     pub(crate) client: Client,
-    pub(crate) program: Program,
     pub(crate) memo: Memo,
 }
 

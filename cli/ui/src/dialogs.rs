@@ -24,6 +24,8 @@ enum Invalid {
     NoObject,
     #[error("the new claim needs a name")]
     NoName,
+    #[error("write a time such as 4h or 3d")]
+    Period,
     #[error("the replicas must be a whole number")]
     Replicas,
     #[error("the text must be exactly one object")]

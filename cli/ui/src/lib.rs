@@ -9,7 +9,6 @@ mod link;
 mod login;
 mod memo;
 mod pages;
-mod program;
 mod repeats;
 mod routes;
 mod terminal;
@@ -25,7 +24,6 @@ use tokio::net::TcpListener;
 
 pub use self::dialogs::to_request;
 pub use self::login::Login;
-pub use self::program::Program;
 
 /// What a UI works with.
 pub struct Settings {
@@ -35,8 +33,6 @@ pub struct Settings {
     pub cluster: String,
     /// The namespace that pages show at first; `None` for all.
     pub home: Option<String>,
-    /// Runs the commands for backups and volumes.
-    pub program: Program,
 }
 
 /// A UI that listens, but does not serve yet.
@@ -58,7 +54,6 @@ impl Ui {
             app: Arc::new(routes::App {
                 api: api::Api {
                     client: settings.client,
-                    program: settings.program,
                     memo: memo::Memo::default(),
                 },
                 cluster: settings.cluster,

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use skiff_api::Reason;
 use skiff_api::json::text;
 use skiff_engine::policy::proxy;
+use skiff_node_contract::answer::VISITED_ORIGIN;
 use skiff_util::dial::{self, Stream};
 use tokio::io::copy_bidirectional;
 
@@ -60,6 +61,11 @@ pub(super) async fn response(
     let (prefix, path) = slash.map_or((uri.path(), "/"), |(at, _)| uri.path().split_at(at));
     let options: Value = session::admit(call, json!({"path": path})).await?;
     let to = proxy::destination(&call.api.store.state(), &call.key()?, rand::random())?;
+    let visited = call
+        .query
+        .get(VISITED_ORIGIN)
+        .and_then(|origin| origin.split_once("://"));
+    let query = if visited.is_some() { "" } else { &query };
     let request = Request::builder()
         .method(method)
         .uri(format!("{}{query}", text(&options, "/path")));
@@ -69,7 +75,11 @@ pub(super) async fn response(
     let headers = request.headers_mut();
     *headers = without_credentials(&call.headers);
     links::request_uncompressed(headers);
-    headers.extend(HeaderValue::try_from(&to.host).map(|host| (header::HOST, host)));
+    let host = visited.map_or(to.host.as_str(), |(_, host)| host);
+    headers.extend(HeaderValue::try_from(host).map(|host| (header::HOST, host)));
+    if let Some(Ok(scheme)) = visited.map(|(scheme, _)| HeaderValue::try_from(scheme)) {
+        headers.insert("x-forwarded-proto", scheme);
+    }
     if let Some(upgrade) = &upgrade {
         upgrade.announce(headers);
     }

@@ -4,7 +4,9 @@
 mod drills;
 mod hook;
 mod live;
+mod points;
 mod queues;
+mod releases;
 mod routes;
 mod run;
 mod volume;
@@ -14,8 +16,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skiff_backup::wire::Access;
+use skiff_client::{Client, Kubeconfig};
 use skiff_engine::State;
 use skiff_engine::policy::backup as policy;
+use skiff_operations::data::Session;
 use skiff_store::Store;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -50,6 +54,7 @@ pub(crate) struct Backups {
     pki: Arc<Pki>,
     running: Arc<Mutex<Option<Running>>>,
     slots: Arc<Semaphore>,
+    turns: Arc<releases::Turns>,
 }
 
 /// The current step of the current run.
@@ -69,6 +74,7 @@ impl Backups {
             pki: Arc::clone(pki),
             running: Arc::default(),
             slots: Arc::new(Semaphore::new(CALLS_MAX)),
+            turns: Arc::default(),
         }
     }
 
@@ -123,6 +129,22 @@ impl Backups {
             return UNRECORDED_DELAY;
         }
         Duration::ZERO
+    }
+
+    /// An administrator's connection to this server, for the operations that it runs itself.
+    fn session(&self) -> io::Result<Session> {
+        let file = Kubeconfig::read(&[self.pki.admin_kubeconfig()]).map_err(io::Error::other)?;
+        let config = file.client_config(None).map_err(io::Error::other)?;
+        let observer = |progress| {
+            if let skiff_operations::Progress::Warning(text) = progress {
+                tracing::debug!(text, "an operation warns");
+            }
+        };
+        let client = Client::new(config).map_err(io::Error::other)?;
+        Ok(Session {
+            client: client.for_command(policy::clones::TEMPORARY_CLONE_PROGRAM),
+            observer: Arc::new(observer),
+        })
     }
 
     async fn open(&self, access: &Access, may_create: bool) -> io::Result<Repository> {

@@ -10,6 +10,7 @@
 //! `total` and `retrying` where they apply. The last line is the result or `{"error": STATUS}`. The result of a
 //! point-in-time copy then also has `pausedMillis`.
 
+pub(crate) mod exchange;
 pub(crate) mod list;
 mod replicated;
 pub(crate) mod transfer;
@@ -53,6 +54,7 @@ pub(crate) fn steps(store: Store) -> Router {
     Router::new()
         .route(protocol::VOLUME_TRASH, post(operate_trash))
         .route(protocol::VOLUME_STEP, post(step))
+        .route(protocol::VOLUME_EXCHANGE, post(exchange::operate))
         .route(protocol::VOLUME_REPLICATION, post(replicated::operate))
         .with_state(store)
 }

@@ -177,3 +177,7 @@ pub struct NodeCertificate {
     /// the agent then derives the name from the CA.
     pub instance: Option<String>,
 }
+/// `POST`: reserves a copy of a claim that is in use, or gives several claims their copies at once.
+pub const VOLUME_EXCHANGE: &str = "/skiff/v1/volumes/exchange";
+/// `POST`: takes or restores a release's restore point, or manages the clone for a rehearsal.
+pub const RELEASE_DATA: &str = "/skiff/v1/releases/data";

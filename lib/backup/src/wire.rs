@@ -1,9 +1,11 @@
-//! The messages between `skiff backup` and the server.
+//! The messages about backups and restore points between clients and the server.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use skiff_engine::controllers::storage::copies::exchange::Exchange;
+use skiff_engine::policy::backup::release_points::ReleaseId;
 use skiff_engine::policy::backup::{self as policy, catalog::Backup};
 
 /// A repository and its password.
@@ -104,4 +106,61 @@ pub struct Live {
     pub backup: Backup,
     /// The objects that a backup of the namespace would have.
     pub items: Vec<Value>,
+}
+
+/// The request of [`skiff_api::protocol::VOLUME_EXCHANGE`].
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum ExchangeStep {
+    /// Reserves a copy, and returns what it holds.
+    Stage {
+        /// The claim's namespace.
+        namespace: String,
+        /// Its name.
+        claim: String,
+        /// The node for the copy.
+        node: Option<String>,
+    },
+    /// Gives the claims their copies, and returns the pods that it replaces.
+    Switch(Exchange),
+}
+
+/// The request of [`skiff_api::protocol::RELEASE_DATA`], whose query has the `namespace` and the `project`. The response
+/// is like that to a [`Call`].
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum ReleaseData {
+    /// Returns the project's restore points.
+    List,
+    /// Takes a point, and returns it. Returns null if there is nothing to save.
+    Take {
+        /// The release that follows.
+        before: ReleaseId,
+        /// The claims to save.
+        claims: Vec<String>,
+    },
+    /// Copies the data of a release's point beside the claims.
+    Stage(ReleaseId),
+    /// Gives the claims that data, replaces the project's pods, and returns them.
+    Switch {
+        /// The release whose point was staged.
+        point: ReleaseId,
+        /// The rollback, whose own point is the data that it replaces.
+        by: ReleaseId,
+    },
+    /// Deletes all points.
+    Purge,
+    /// Clones the namespace for a rehearsal, and returns a [`Rehearsal`].
+    BeginRehearsal,
+    /// Deletes that clone.
+    EndRehearsal,
+}
+
+/// The clone for a rehearsal.
+#[derive(Serialize, Deserialize)]
+pub struct Rehearsal {
+    /// Its name.
+    pub namespace: String,
+    /// The number of claims that have the original's data.
+    pub claims: usize,
 }

@@ -6,6 +6,9 @@ use skiff_api::k8s_openapi::api::core::v1::Pod;
 
 /// The name of the port that receives a service's requests.
 pub const PORT: &str = "http";
+/// The query parameter of a pod's proxy with the origin that a visitor asks for, such as `https://example.com`. The pod
+/// gets that host name, and no query.
+pub const VISITED_ORIGIN: &str = "skiff-visited-origin";
 
 /// The value of the annotation [`FIRST_ANSWER`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,8 +67,14 @@ impl Check {
     /// The URL that a visitor would ask for.
     #[must_use]
     pub fn url(&self) -> String {
+        format!("{}{}", self.origin(), self.path())
+    }
+
+    /// That URL without its path.
+    #[must_use]
+    pub fn origin(&self) -> String {
         let scheme = if self.https { "https" } else { "http" };
-        format!("{scheme}://{}{}", self.host, self.path())
+        format!("{scheme}://{}", self.host)
     }
 
     /// The path of the request.

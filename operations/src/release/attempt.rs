@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::{Key, Kind, Millis};
 use skiff_client::{Patch, WriteOptions};
+use skiff_engine::policy::backup::release_points::ReleaseId;
 use skiff_engine::policy::release::{Action, Migration, Outcome, Record, Release, Source, Step};
 use skiff_util::Chain;
 use tokio::time::{Instant, sleep};
@@ -47,6 +48,8 @@ pub struct Options {
     pub is_patient: bool,
     /// Whether first answers and routes can fail the release.
     pub checks_answers: bool,
+    /// Whether a restore point is taken before data may change.
+    pub takes_point: bool,
 }
 
 /// A release in the making. It has the project's lease.
@@ -199,6 +202,8 @@ impl Attempt {
         target: &Target,
         options: Options,
     ) -> Result<Vec<Running>, Box<Failure>> {
+        let limit = options.takes_point.then_some(options.timeout);
+        Box::pin(self.take_point(target, limit)).await;
         let mut switch = match self.prepare(target, options).await {
             Ok(switch) => switch,
             Err(error) => return Err(self.failure(error, Aftermath::Unchanged)),
@@ -217,6 +222,47 @@ impl Attempt {
             },
             Err(error) => Err(Box::pin(self.take_back(error, &switch, options)).await),
         }
+    }
+
+    /// Like [`Self::run`], but exchanges the data for that of a staged point, and takes nothing back.
+    pub(super) async fn run_with_data(
+        &mut self,
+        target: &Target,
+        options: Options,
+        point: Option<ReleaseId>,
+    ) -> Result<(), Box<Failure>> {
+        self.release.step = Step::Switch;
+        if let Err(error) = self.prepare(target, options).await {
+            return Err(self.failure(error, Aftermath::Unchanged));
+        }
+        let steps = async {
+            if let Some(point) = point {
+                self.exchange(target, point, options.timeout).await?;
+            }
+            self.refresh().await?;
+            let mut switch = Switch::prepare(self, target, options).await?;
+            let running = Box::pin(switch.run(self)).await?;
+            self.succeed(target).await?;
+            Ok(running)
+        };
+        match Box::pin(steps).await {
+            Ok(running) => {
+                let ready = running.into_iter().map(|one| one.workload);
+                ready.for_each(|key| self.project().tell(Progress::Ready(key)));
+                Ok(())
+            }
+            Err(error) => {
+                // Without the objects, the record would deny what the attempt has left.
+                drop(self.refresh().await);
+                Err(self.failure(error, Aftermath::Unfinished))
+            }
+        }
+    }
+
+    /// Reads the project's objects again.
+    pub(super) async fn refresh(&mut self) -> Result<(), Error> {
+        self.basis.live = self.project().objects().await?;
+        Ok(())
     }
 
     async fn prepare<'a>(
@@ -284,7 +330,7 @@ impl Attempt {
         Ok(after.record)
     }
 
-    async fn save(&self) -> Result<(), Error> {
+    pub(super) async fn save(&self) -> Result<(), Error> {
         let mut record = self.basis.record.clone();
         record.items.push(self.release.clone());
         self.project().save_record(&record).await

@@ -14,7 +14,7 @@ use skiff_client::{ClientError, ListOptions, Request};
 use skiff_diagnosis::Problem;
 use skiff_diagnosis::why::Explanation;
 use skiff_engine::policy::release::REVISION;
-use skiff_node_contract::answer::{Answer, Check, Grade, PORT};
+use skiff_node_contract::answer::{Answer, Check, Grade, PORT, VISITED_ORIGIN};
 use skiff_node_contract::compose::NO_HEALTH_CHECK;
 
 use super::judge::Seen;
@@ -271,13 +271,13 @@ impl Project {
         String::from_utf8_lossy(end.unwrap_or_default()).into_owned()
     }
 
-    /// Grades a pod's answer through the API's proxy. That sends the pod's address as the host name, so a program that
-    /// checks the name may be graded too low.
+    /// Grades a pod's answer through the API's proxy, with the visitors' host name.
     pub(super) async fn ask(&self, pod: &str, check: &Check) -> Grade {
         let key = self.key(Kind::Pod, &format!("{pod}:{PORT}"));
         let proxy = object_path(&key, Some(Subresource::Proxy));
         let path = check.path().split('?').next().unwrap_or_default();
         let request = Request::get(format!("{proxy}{path}")).accept("*/*");
+        let request = request.query(VISITED_ORIGIN, check.origin());
         match tokio::time::timeout(ANSWER_WAIT, self.client.stream(request)).await {
             Ok(Ok(_)) => Grade::Answered,
             // The client gives this reason to a response that is not the API's own.

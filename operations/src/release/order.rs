@@ -56,7 +56,7 @@ fn on(service: &Service, until: Until) -> Dependency {
 }
 
 /// The given services, and all that they depend on.
-fn needed_by<'a>(services: &'a [Service], given: &[&'a Service]) -> BTreeSet<&'a str> {
+pub(super) fn needed_by<'a>(services: &'a [Service], given: &[&'a Service]) -> BTreeSet<&'a str> {
     let mut needed = BTreeSet::from_iter(given.iter().map(|one| one.name.as_str()));
     for service in services.iter().rev() {
         if needed.contains(service.name.as_str()) {

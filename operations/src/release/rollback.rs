@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use skiff_api::Kind;
 use skiff_diagnosis::plan::Plan;
-use skiff_engine::policy::release::{Action, Release};
+use skiff_engine::policy::release::{Action, Outcome, Release};
 use tokio::time::Instant;
 
 use super::Stored;
@@ -51,9 +51,26 @@ impl Project {
     /// If there is nothing to return to, or a request fails.
     pub async fn plan_rollback(&self, goal: Goal) -> Result<Rollback, Error> {
         let basis = Box::pin(self.preview()).await?;
-        let to = back::choose(&basis, goal)?;
+        let mut rollback = Box::pin(self.plan_code(&basis, goal)).await?;
+        if let Return::To(number) = rollback.to {
+            rollback
+                .plan
+                .notes
+                .extend(lasting_migrations(&basis, number));
+            let is_later_with_data =
+                |one: &Release| one.number > number && one.data_before.is_some();
+            if basis.record.current().is_some_and(is_later_with_data) {
+                let note = "The data stays as the last rollback has restored it; --with-data returns it too.";
+                rollback.plan.notes.push(note.to_owned());
+            }
+        }
+        Ok(rollback)
+    }
+
+    pub(super) async fn plan_code(&self, basis: &Basis, goal: Goal) -> Result<Rollback, Error> {
+        let to = back::choose(basis, goal)?;
         let target = match to {
-            Return::To(number) => self.restoration(&basis, number).await?.1,
+            Return::To(number) => self.restoration(basis, number).await?.1,
             Return::Removal => {
                 let leaving = basis.live.iter().filter(|one| !is_data(one));
                 Target {
@@ -63,10 +80,7 @@ impl Project {
             }
             Return::Nothing => Target::default(),
         };
-        let mut plan = self.forecast(&basis, &target).await?;
-        if let Return::To(number) = to {
-            plan.notes.extend(lasting_migrations(&basis, number));
-        }
+        let plan = self.forecast(basis, &target).await?;
         Ok(Rollback { to, plan })
     }
 
@@ -135,6 +149,7 @@ impl Project {
             watch: Duration::ZERO,
             is_patient: true,
             checks_answers: !force,
+            takes_point: true,
         };
         let result = match Box::pin(prepare(&mut attempt, number, force)).await {
             Ok(target) => Box::pin(attempt.run(&target, options)).await,
@@ -178,7 +193,7 @@ impl Project {
     }
 }
 
-fn unchanged(error: Error) -> Box<Failure> {
+pub(super) fn unchanged(error: Error) -> Box<Failure> {
     Box::new(Failure {
         number: 0,
         error,
@@ -188,7 +203,11 @@ fn unchanged(error: Error) -> Box<Failure> {
     })
 }
 
-async fn prepare(attempt: &mut Attempt, number: u32, force: bool) -> Result<Target, Error> {
+pub(super) async fn prepare(
+    attempt: &mut Attempt,
+    number: u32,
+    force: bool,
+) -> Result<Target, Error> {
     attempt.release.returns_to = Some(number);
     let basis = attempt.basis();
     back::choose(basis, Goal::Number(number))?;
@@ -211,7 +230,13 @@ async fn prepare(attempt: &mut Attempt, number: u32, force: bool) -> Result<Targ
 
 /// A note about the one-time steps since a release.
 fn lasting_migrations(basis: &Basis, number: u32) -> Option<String> {
-    let later = basis.record.items.iter().filter(|one| one.number > number);
+    let mut newest_first = basis.record.items.iter().rev();
+    let is_restored = |one: &&Release| one.data_before.is_some() && one.returns_to <= Some(number);
+    let restored = newest_first
+        .find(is_restored)
+        .filter(|one| one.outcome == Outcome::Succeeded);
+    let since = restored.map_or(number, |one| one.number.max(number));
+    let later = basis.record.items.iter().filter(|one| one.number > since);
     let applied = later.flat_map(|release| {
         let all = release.migrations.iter();
         let applied = all.filter(|one| one.succeeded != Some(false));

@@ -161,6 +161,11 @@ impl<'a> Switch<'a> {
         }
     }
 
+    /// Gives a service's new pods this check.
+    pub(super) fn check_with(&mut self, service: &'a str, check: Check) {
+        self.checks.insert(service, check);
+    }
+
     /// Lets the pods that the checks hold back start again without one.
     pub(super) async fn free_held_pods(&self) -> Result<(), Error> {
         for service in self.checks.keys() {

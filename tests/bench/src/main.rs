@@ -27,6 +27,7 @@ mod report;
 mod restore;
 mod resync;
 mod roles;
+mod rollback;
 mod rollout;
 mod scale;
 mod schedule;
@@ -55,7 +56,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 32] = [
+const BENCHES: [Bench; 33] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("churn", |_| churn::rows()),
@@ -112,6 +113,7 @@ const BENCHES: [Bench; 32] = [
     },
     bench("gateway", |options| gateway::rows(options.rounds)),
     bench("restore", |options| restore::rows(options.rounds)),
+    bench("rollback", |options| rollback::rows(options.rounds)),
     bench("failover", |options| failover::rows(options.kills)),
     bench("slowdisk", |options| slowdisk::rows(options.minutes)),
     Bench {

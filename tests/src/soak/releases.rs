@@ -45,6 +45,8 @@ struct Campaign<'a> {
     started: BTreeSet<Process>,
     /// The machine with the project's volumes.
     primary: usize,
+    /// The orders from before the last destructive migration.
+    deleted_orders: BTreeSet<String>,
 }
 
 /// The names of the steps, one on each line.
@@ -62,6 +64,7 @@ pub(super) fn campaign(lab: &mut Lab, options: &Options) -> Result<usize, Violat
         model: Model::new(),
         started: BTreeSet::new(),
         primary: 0,
+        deleted_orders: BTreeSet::new(),
         lab,
     };
     campaign.lab.note("the images are loaded");
@@ -119,10 +122,18 @@ impl Campaign<'_> {
             self.take(step, None)?;
         }
         self.lab.note(&format!("step {number}: {turn}"));
-        self.take(turn.step, turn.disturbance.as_ref())
+        self.take(turn.step, turn.disturbance.as_ref())?;
+        if let Some(again @ Step::DataBack(_)) = self.model.preparation(Step::Up) {
+            self.lab.note(&format!("step {number} again"));
+            self.take(again, None)?;
+        }
+        Ok(())
     }
 
     fn take(&mut self, step: Step, disturbance: Option<&Disturbance>) -> Result<(), Violation> {
+        if step.change() == Change::DestructiveMigration {
+            self.deleted_orders = self.visitor.orders();
+        }
         let intent = self.model.begin(step);
         let commands = self.workstation.prepare(&intent);
         let finished = match disturbance {
@@ -228,6 +239,9 @@ impl Campaign<'_> {
         seen.answers
             .extend((0..ANSWERS).map(|_| visitor.ask(HOST_NAME)));
         seen.lost_orders = visitor.lost_orders();
+        if matches!(step, Step::DataBack(_)) {
+            seen.unrestored_orders = visitor.missing(&self.deleted_orders);
+        }
         seen.has_receipt = visitor.gets_receipt();
         if step == Step::IntoClone {
             seen.clone = Some(visitor.ask(&format!("staging.clone.{HOST_NAME}")));

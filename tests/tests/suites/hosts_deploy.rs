@@ -111,6 +111,7 @@ fn a_broken_version_does_not_serve(developer: &Developer) {
 
 mod full {
     mod applications;
+    mod data;
     mod keys;
     mod life;
     mod machines;

@@ -1,4 +1,4 @@
-//! Finds a repository and its secrets, and has a server operate on it. Never prints a password.
+//! Finds a repository and its secrets from the flags. Never prints a password.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -6,20 +6,17 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use skiff_api::json::at;
-use skiff_api::{Key, Kind, protocol};
-use skiff_backup::wire::{Access, Call, Operation};
-use skiff_client::{Client, ClientError, DeleteOptions, Request, WriteOptions};
+use skiff_api::{Key, Kind};
+use skiff_backup::wire::{Access, Operation};
+use skiff_client::{Client, DeleteOptions, WriteOptions};
 use skiff_engine::policy::backup as policy;
+use skiff_operations::data::{Repository, Session};
 
-use super::schedule;
 use crate::args::{KeyArgs, SourceArgs};
-use crate::client::connect::Cluster;
 use crate::output::error::CliError;
-use crate::output::progress;
 
 /// The variables that `--s3-from-env` stores. The first two are required.
 const S3_VARIABLES: [&str; 6] = [
@@ -31,108 +28,69 @@ const S3_VARIABLES: [&str; 6] = [
     "AWS_S3_ADDRESSING_STYLE",
 ];
 
-pub(super) struct Repository<'a> {
-    pub client: &'a Client,
-    pub access: Access,
-    /// The schedule through which it was found.
-    pub schedule: Option<String>,
+pub(super) async fn of(session: &Session, source: &SourceArgs) -> Result<Repository, CliError> {
+    let password = given_password(&source.keys)?;
+    let Some(from) = &source.from else {
+        return Ok(Repository::of(session, source.schedule.as_deref(), password).await?);
+    };
+    let access = Access {
+        repository: from.trim_end_matches('/').to_owned(),
+        password: password.unwrap_or_default(),
+    };
+    Ok(Repository {
+        session: session.clone(),
+        access,
+        schedule: None,
+    })
 }
 
-impl<'a> Repository<'a> {
-    pub(super) async fn of(cluster: &'a Cluster, source: &SourceArgs) -> Result<Self, CliError> {
-        let (repository, schedule) = match &source.from {
-            Some(from) => (from.trim_end_matches('/').to_owned(), None),
-            None => {
-                let view = schedule::find(cluster, source.schedule.as_deref()).await?;
-                (view.status.repository, Some(view.name))
-            }
-        };
-        let client = &cluster.client;
-        let password = password(
-            client,
-            &source.keys,
-            schedule.as_deref().unwrap_or_default(),
-        )
-        .await?;
-        Ok(Self {
-            client,
-            access: Access {
-                repository,
-                password,
-            },
-            schedule,
-        })
+/// Calls an operation, but first stores the S3 keys if that was asked for. They are removed if the call fails, so
+/// that the command can be repeated with others.
+pub(super) async fn first_call<T: DeserializeOwned>(
+    repository: &Repository,
+    keys: &KeyArgs,
+    operation: Operation,
+) -> Result<T, CliError> {
+    let key = Key::new(Kind::Secret, policy::NAMESPACE, "skiff-s3");
+    let client = &repository.session.client;
+    let is_new = keys.s3_from_env && store_s3_keys(client, &key).await?;
+    let result = repository.call(operation).await.map_err(CliError::from);
+    if !is_new || result.is_ok() {
+        return result;
     }
-
-    /// Like [`Self::call`], but first stores the S3 keys if that was asked for. They are removed if the call fails, so
-    /// that the command can be repeated with others.
-    pub(super) async fn first_call<T: DeserializeOwned>(
-        &self,
-        keys: &KeyArgs,
-        operation: Operation,
-    ) -> Result<T, CliError> {
-        let key = Key::new(Kind::Secret, policy::NAMESPACE, "skiff-s3");
-        let is_new = keys.s3_from_env && self.store_s3_keys(&key).await?;
-        let result = self.call(operation).await;
-        if !is_new || result.is_ok() {
-            return result;
-        }
-        let removed = self.client.delete(&key, &DeleteOptions::default()).await;
-        match result {
-            Err(CliError::Failed(why)) if removed.is_ok() => Err(CliError::Failed(format!(
-                "{why} (the AWS variables were not stored; pass --s3-from-env again)"
-            ))),
-            other => other,
-        }
+    let removed = client.delete(&key, &DeleteOptions::default()).await;
+    match result {
+        Err(CliError::Failed(why)) if removed.is_ok() => Err(CliError::Failed(format!(
+            "{why} (the AWS variables were not stored; pass --s3-from-env again)"
+        ))),
+        other => other,
     }
+}
 
-    /// Returns whether the Secret was created.
-    async fn store_s3_keys(&self, key: &Key) -> Result<bool, CliError> {
-        let mut data = s3_settings(|name| std::env::var(name).ok())?;
-        if let Some(path) = std::env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()) {
-            let bundle = std::fs::read(&path).map_err(CliError::file("read", path.as_ref()))?;
-            data.insert("ca.crt".into(), STANDARD.encode(bundle).into());
-        }
-        match self.client.get_opt::<Value>(key).await? {
-            Some(old) if at(&old, "/data").as_object() == Some(&data) => Ok(false),
-            Some(_) => Err(CliError::usage(
-                "the Secret kube-system/skiff-s3 exists with other settings; leave out --s3-from-env to use it, or delete it",
-            )),
-            None => {
-                let secret = json!({"metadata": {"name": key.name}, "data": data});
-                self.client
-                    .create::<Value>(
-                        key.kind,
-                        Some(&key.namespace),
-                        &secret,
-                        &WriteOptions::default(),
-                    )
-                    .await?;
-                Ok(true)
-            }
-        }
+/// Returns whether the Secret was created.
+async fn store_s3_keys(client: &Client, key: &Key) -> Result<bool, CliError> {
+    let mut data = s3_settings(|name| std::env::var(name).ok())?;
+    if let Some(path) = std::env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()) {
+        let bundle = std::fs::read(&path).map_err(CliError::file("read", path.as_ref()))?;
+        data.insert("ca.crt".into(), STANDARD.encode(bundle).into());
     }
-
-    /// Shows the progress of an operation, and returns its result.
-    pub(super) async fn call<T: DeserializeOwned>(
-        &self,
-        operation: Operation,
-    ) -> Result<T, CliError> {
-        let call = Call {
-            access: self.access.clone(),
-            operation,
-        };
-        let request = Request::new(Method::POST, protocol::BACKUP_REPOSITORY)
-            .json("application/json", &call)?;
-        let stream = self.client.stream(request).await?;
-        let mut line = match progress::follow(stream, "result").await {
-            Err(CliError::Client(ClientError::Status(status))) => {
-                Err(CliError::Failed(status.message))
-            }
-            line => line,
-        }?;
-        let result = line.get_mut("result").map(Value::take).unwrap_or_default();
-        Ok(serde_json::from_value(result).map_err(ClientError::Decode)?)
+    match client.get_opt::<Value>(key).await? {
+        Some(old) if at(&old, "/data").as_object() == Some(&data) => Ok(false),
+        Some(_) => Err(CliError::usage(
+            "the Secret kube-system/skiff-s3 exists with other settings; leave out --s3-from-env to use it, or delete it",
+        )),
+        None => {
+            let secret = json!({"metadata": {"name": key.name}, "data": data});
+            client
+                .create::<Value>(
+                    key.kind,
+                    Some(&key.namespace),
+                    &secret,
+                    &WriteOptions::default(),
+                )
+                .await?;
+            Ok(true)
+        }
     }
 }
 
@@ -157,21 +115,10 @@ fn s3_settings(variable: impl Fn(&str) -> Option<String>) -> Result<Map<String, 
     Ok(data)
 }
 
-/// The password from `--password-file`, or else that of the schedule.
-pub(super) async fn password(
-    client: &Client,
-    keys: &KeyArgs,
-    schedule: &str,
-) -> Result<String, CliError> {
-    if let Some(path) = &keys.password_file {
-        return read_password(path).map_err(CliError::file("read the password from", path));
-    }
-    let secret: Option<Value> = client.get_opt(&policy::password_key(schedule)).await?;
-    policy::password_in(&secret.unwrap_or_default()).map_err(|_| {
-        CliError::Usage(format!(
-            "no password is stored for the schedule {schedule}; pass --password-file"
-        ))
-    })
+/// The password from `--password-file`.
+pub(super) fn given_password(keys: &KeyArgs) -> Result<Option<String>, CliError> {
+    let read = |path| read_password(path).map_err(CliError::file("read the password from", path));
+    keys.password_file.as_deref().map(read).transpose()
 }
 
 fn read_password(path: &Path) -> io::Result<String> {

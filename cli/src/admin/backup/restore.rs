@@ -1,139 +1,80 @@
-//! `skiff backup restore`: creates a backup's objects through the API, and has servers fill the claims. It deletes no
-//! object and no claim's data, and repeating it continues where it stopped.
+//! `skiff backup restore` and `skiff clone`: reads the flags, asks before pods are replaced, and prints the report.
 
-mod choose;
-pub(super) mod clone;
-mod confine;
-mod execute;
-mod fill;
-mod host_names;
-mod images;
-mod isolate;
-mod plan;
-mod rewrite;
-mod rights;
+use std::io::IsTerminal as _;
 
-use std::collections::{BTreeMap, BTreeSet};
+use serde_json::json;
+use skiff_api::Millis;
+use skiff_backup::wire::{Catalog, Operation};
+use skiff_operations::Error;
+use skiff_operations::data::Failure;
+use skiff_operations::data::restore::clone::{Purpose, Request};
+use skiff_operations::data::restore::{Options, Report, Scope};
+use skiff_operations::release::restore;
 
-use ring::digest::{SHA256, digest};
-use serde::Serialize;
-use serde_json::{Value, json};
-use skiff_api::volume::replicated::PORT_ANNOTATION;
-use skiff_api::{Key, Kind, json, protocol};
-use skiff_backup::wire::{Catalog, Live, Operation};
-use skiff_client::{Client, ClientError, DeleteOptions, ListOptions, Request};
-use skiff_engine::policy::backup::{self as policy, RestoreRecord, catalog::Backup};
-
-use super::{Output, Repository, by_id, fail_on};
-use crate::args::BackupRestoreArgs;
-use crate::client::connect::Cluster;
+use super::{Output, fail_on, repository};
+use crate::args::{BackupRestoreArgs, CloneArgs, Connection, parse_duration};
+use crate::client::connect::{self, Cluster};
 use crate::output::error::CliError;
 use crate::output::{age, print};
-use choose::Scope;
-use confine::Confinement;
-use plan::{Inputs, Plan};
+use crate::verbs::operation;
 
-/// A restore in progress.
-struct Restore<'a> {
-    client: &'a Client,
-    /// `None` if the source is the running namespace.
-    repository: Option<&'a Repository<'a>>,
-    clone: Option<&'a Confinement<'a>>,
-    args: &'a BackupRestoreArgs,
-    scope: &'a Scope,
-    nodes: &'a Nodes,
-    record_key: Key,
-    record: RestoreRecord,
-    report: Report,
-}
-
-/// What is restored.
-struct Source {
-    backup: Backup,
-    /// All backups that may supply a claim, oldest first.
-    backups: Vec<Backup>,
-    /// The file of objects.
-    list: Value,
-}
-
-/// The result, as `-o json` prints it.
-#[derive(Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Report {
-    pub backup: String,
-    time: String,
-    dry_run: bool,
-    created: BTreeSet<String>,
-    replaced: BTreeSet<String>,
-    /// Objects that existed, and were left unchanged.
-    kept: BTreeSet<String>,
-    claims: Vec<Filled>,
-    /// The loaded images that the cluster lacked.
-    images: Vec<String>,
-    pub warnings: Vec<String>,
-    pub errors: Vec<String>,
-    /// What a drill waits for.
-    #[serde(skip)]
-    pub workloads: Vec<Key>,
-}
-
-/// A claim whose data was restored.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Filled {
-    claim: String,
-    backup: String,
-    bytes: u64,
-    /// The PersistentVolume with the data that the claim had before.
-    previous_data: Option<String>,
-}
-
-/// This cluster's nodes.
-#[derive(Default)]
-struct Nodes {
-    all: BTreeSet<String>,
-    ready: BTreeSet<String>,
-    /// Those that accept any pod.
-    open: BTreeSet<String>,
-    /// Those that can hold replicated volumes.
-    replicating: BTreeSet<String>,
-    /// `--map-node`.
-    map: BTreeMap<String, String>,
-}
-
-impl Nodes {
-    async fn read(client: &Client, mappings: &[String]) -> Result<Self, CliError> {
-        let mut nodes = Self::default();
-        for node in client
-            .list::<Value>(Kind::Node, None, &ListOptions::default())
-            .await?
-            .items
-        {
-            let name = || json::name(&node).to_owned();
-            let is_ready = json::condition(&node, "Ready")
-                .is_some_and(|one| json::text(one, "/status") == "True");
-            let is_open = is_ready
-                && !json::flag(&node, "/spec/unschedulable")
-                && json::len(&node, "/spec/taints") == 0;
-            let can_replicate = !json::annotation(&node, PORT_ANNOTATION).is_empty();
-            nodes.replicating.extend(can_replicate.then(name));
-            nodes.all.insert(name());
-            nodes.ready.extend(is_ready.then(name));
-            nodes.open.extend(is_open.then(name));
-        }
-        for mapping in mappings {
-            let pair = mapping
-                .split_once('=')
-                .filter(|(_, new)| nodes.ready.contains(*new));
-            let (old, new) = pair.ok_or_else(|| {
-                CliError::Usage(format!(
-                    "--map-node {mapping}: write OLD=NEW, where NEW is a ready node"
-                ))
-            })?;
-            nodes.map.insert(old.to_owned(), new.to_owned());
-        }
-        Ok(nodes)
+pub(super) async fn run(
+    cluster: &Cluster,
+    args: &BackupRestoreArgs,
+    output: Output,
+) -> Result<(), CliError> {
+    let namespace = cluster.scope(false).unwrap_or_default();
+    let scope = Scope::parse(args.what.as_deref(), args.new_name.as_deref(), namespace);
+    let scope = &scope.map_err(Error::from)?;
+    check_target(cluster, args, scope)?;
+    let mut options = Options {
+        at: parse_at(args.at.as_deref())?,
+        id: args.id.clone(),
+        overwrite: args.overwrite,
+        restarts_pods: args.restart_pods,
+        map_node: args.map_node.clone(),
+        dry_run: args.dry_run,
+        timeout: args.timeout,
+        ..Options::default()
+    };
+    let repository = &repository::of(&operation::session(cluster), &args.source).await?;
+    if args.source.keys.s3_from_env {
+        repository::first_call::<Catalog>(repository, &args.source.keys, Operation::List).await?;
     }
+    let report = match Box::pin(restore(repository, scope, &options)).await {
+        Err(Error::Data(Failure::InUse(claim, pod))) if std::io::stdin().is_terminal() => {
+            let question = format!(
+                "{claim} is used by pod {pod}. Replace the data, and restart the pods that use it?"
+            );
+            if !print::confirm(&question, "nothing was restored")? {
+                return Err(Error::Data(Failure::InUse(claim, pod)).into());
+            }
+            options.restarts_pods = true;
+            Box::pin(restore(repository, scope, &options)).await?
+        }
+        report => report?,
+    };
+    print_report(&report, output)
+}
+
+/// Prints the result of a restore, and fails if it has errors.
+pub(crate) fn print_report(report: &Report, output: Output) -> Result<(), CliError> {
+    let advice = "the restore is incomplete; repair the causes, and run the same command again";
+    print_with(report, output, advice)
+}
+
+fn print_with(report: &Report, output: Output, advice: &str) -> Result<(), CliError> {
+    match output {
+        Some(format) => print::document(format, &json!(report))?,
+        None => report
+            .lines()
+            .iter()
+            .try_for_each(|line| print::line(line))?,
+    }
+    for warning in &report.warnings {
+        print::warning(warning);
+    }
+    fail_on(&report.errors, advice)
 }
 
 /// Refuses to overwrite anything outside the namespace of `--namespace`, unless `--as` names the target.
@@ -152,275 +93,77 @@ fn check_target(
     Ok(())
 }
 
-/// The record of an earlier attempt at the same restore, or an empty one.
-async fn read_record(
-    client: &Client,
-    repository: Option<&Repository<'_>>,
-    scope: &Scope,
-) -> Result<(Key, RestoreRecord), CliError> {
-    let location = repository.map_or("", |one| &one.access.repository);
-    let identity = format!("{location} {scope:?}");
-    let hash = hex::encode(digest(&SHA256, identity.as_bytes()));
-    let name = format!("{}{hash:.12}", policy::RESTORE);
-    let key = Key::new(Kind::ConfigMap, policy::NAMESPACE, &name);
-    let stored = client.get_opt(&key).await?.unwrap_or_default();
-    let record = RestoreRecord::read(&stored, age::now()).map_err(|policy::Damaged| {
-CliError::Failed(format!("the record of an earlier attempt is damaged; delete the ConfigMap {}/{name}, and choose the backup with --id", policy::NAMESPACE))
-})?;
-    Ok((key, record.unwrap_or_default()))
-}
-
-pub(super) async fn run(
-    cluster: &Cluster,
-    args: &BackupRestoreArgs,
-    output: Output,
-) -> Result<(), CliError> {
-    let (client, namespace) = (&cluster.client, cluster.scope(false).unwrap_or_default());
-    let scope = &Scope::parse(args.what.as_deref(), args.new_name.as_deref(), namespace)
-        .map_err(CliError::Usage)?;
-    check_target(cluster, args, scope)?;
-    let repository = &Repository::of(cluster, &args.source).await?;
-    let report = Box::pin(restore(client, Some(repository), args, scope, None)).await?;
-    report.print(
-        output,
-        "the restore is incomplete; repair the causes, and run the same command again",
-    )
-}
-
-async fn restore(
-    client: &Client,
-    repository: Option<&Repository<'_>>,
-    args: &BackupRestoreArgs,
-    scope: &Scope,
-    clone: Option<&Confinement<'_>>,
-) -> Result<Report, CliError> {
-    let nodes = &Nodes::read(client, &args.map_node).await?;
-    let (record_key, mut record) = read_record(client, repository, scope).await?;
-    if args.takes_newest {
-        record.backup.clear();
-    }
-    let mut restore = Restore {
-        client,
-        repository,
-        clone,
-        args,
-        scope,
-        nodes,
-        record_key,
-        record,
-        report: Report::default(),
+/// Runs `skiff clone`.
+pub(crate) async fn clone(connection: &Connection, args: &CloneArgs) -> Result<(), CliError> {
+    let session = operation::session(&connect::connect(connection)?);
+    let new = &args.new;
+    let request = Request {
+        original: args.original.clone(),
+        new: new.clone(),
+        at: parse_at(args.at.as_deref())?,
+        schedule: args.schedule.clone(),
+        ttl: args.ttl,
+        allow_egress: args.allow_egress,
     };
-    let mut source = match repository {
-        Some(repository) => restore.read_backup(repository).await?,
-        None => restore.read_live().await?,
+    let remedy = format!("run `skiff delete namespace {new}`, and clone again");
+    // Before this check, the namespace may be somebody else's.
+    request.check(&session).await?;
+    let report = tokio::select! {
+        report = Box::pin(request.create(&session, Purpose::Use)) => report?,
+        Ok(()) = crate::process::until_stopped() => {
+            return Err(CliError::Failed(format!("the clone was interrupted; {remedy}")));
+        }
     };
-    if let Some(drill) = clone.filter(|clone| clone.purpose == clone::Purpose::Drill) {
-        clone::check_complete(&source.backup, &drill.args.original)?;
-    }
-    let mut warnings = Vec::new();
-    if let Some(Value::Array(objects)) = source.list.get_mut("items") {
-        restore.use_todays_rights(objects).await?;
-        restore.keep_owners_of_host_names(objects).await?;
-        warnings.extend(clone.iter().flat_map(|clone| clone.apply(objects)));
-    }
-    let mut plan = Inputs {
-        scope,
-        backup: &source.backup,
-        backups: &source.backups,
-        objects: json::items(&source.list, "/items"),
-        nodes: &nodes.all,
-        node_map: &nodes.map,
-        is_clone: clone.is_some(),
-    }
-    .plan();
-    plan.warnings.extend(warnings);
-    restore.begin(&source.backup, &plan).await?;
-    Box::pin(restore.perform(&source.backup, &source.list, &plan)).await?;
-    Ok(restore.report)
+    let advice = format!("the clone is incomplete; repair the causes, {remedy}");
+    print_with(&report, args.output, &advice)?;
+    print::note(&format!(
+        "Namespace {new} and its data will be deleted in {}",
+        age::human(args.ttl)
+    ));
+    Ok(())
 }
 
-impl Restore<'_> {
-    async fn read_backup(&self, repository: &Repository<'_>) -> Result<Source, CliError> {
-        let mut catalog: Catalog = repository
-            .first_call(&self.args.source.keys, Operation::List)
-            .await?;
-        let is_own = |one: &Backup| one.cluster == catalog.cluster && self.scope.is_in(one);
-        if self.args.takes_newest && catalog.items.iter().any(is_own) {
-            catalog.items.retain(is_own);
-        }
-        let backup = self
-            .choose(&catalog, repository.schedule.as_deref())?
-            .clone();
-        let snapshot = backup.objects.clone().unwrap_or_default().snapshot;
-        let list: String = repository.call(Operation::Objects(snapshot)).await?;
-        Ok(Source {
-            backup,
-            backups: catalog.items,
-            list: serde_json::from_str(&list).map_err(ClientError::Decode)?,
-        })
-    }
-
-    async fn read_live(&self) -> Result<Source, CliError> {
-        let original = self.clone.map_or("", |clone| &clone.args.original);
-        let request = Request::get(protocol::BACKUP_LIVE).query("namespace", original);
-        let Live { backup, items } = self.client.json(request).await?;
-        Ok(Source {
-            backups: vec![backup.clone()],
-            backup,
-            list: Value::from_iter([("items", items)]),
-        })
-    }
-
-    fn choose<'c>(
-        &self,
-        catalog: &'c Catalog,
-        schedule: Option<&str>,
-    ) -> Result<&'c Backup, CliError> {
-        let at = self.args.at.as_ref().map(|at| choose::time(at, age::now()));
-        let at = at.transpose().map_err(CliError::Usage)?;
-        let backup = match (&self.args.id, by_id(catalog, &self.record.backup)) {
-            (Some(id), _) => by_id(catalog, id)?,
-            (None, Ok(backup)) if at.is_none() => {
-                print::note(
-                    "Continuing an unfinished restore; --at or --id chooses another backup",
-                );
-                backup
-            }
-            (None, _) => {
-                choose::newest(catalog, self.scope, schedule, at).map_err(CliError::Failed)?
-            }
-        };
-        let (id, time) = (&backup.id, &backup.time);
-        if !self.scope.is_in(backup) {
-            return Err(CliError::Failed(format!(
-                "backup {id} does not have {}",
-                self.scope.describe()
-            )));
-        }
-        print::note(&format!(
-            "Using backup {id}, which is {} old ({time})",
-            age::since(time, age::now())
-        ));
-        Ok(backup)
-    }
-
-    /// Checks what can be checked before the first change, and records the choices.
-    async fn begin(&mut self, backup: &Backup, plan: &Plan<'_>) -> Result<(), CliError> {
-        let record = &mut self.record;
-        if std::mem::replace(&mut record.backup, backup.id.clone()) != backup.id {
-            record.filled.clear();
-        }
-        let fills = || plan.items.iter().filter_map(|item| item.fill.as_ref());
-        record.earlier = fills()
-            .filter_map(|fill| Some(fill.source?.0.to_owned()))
-            .collect();
-        let old: BTreeSet<&str> = fills().filter_map(|fill| fill.node.as_deref()).collect();
-        let Nodes {
-            ready, open, map, ..
-        } = self.nodes;
-        let mut usable = ready.clone();
-        usable.retain(|node| open.is_empty() || open.contains(node) || old.contains(node.as_str()));
-        record.nodes.retain(|_, node| ready.contains(node));
-        record.nodes.extend(map.clone());
-        choose::place(&old, &usable, &mut record.nodes);
-        self.report = Report {
-            backup: backup.id.clone(),
-            time: backup.time.clone(),
-            dry_run: self.args.dry_run,
-            warnings: plan.warnings.clone(),
-            errors: plan.errors.clone(),
-            workloads: plan.lasting_workloads(),
-            ..Report::default()
-        };
-        for item in &plan.items {
-            self.check(item).await?;
-        }
-        if self.clone.is_some() {
-            self.check_space(plan).await?;
-        }
-        self.save().await
-    }
-
-    async fn perform(
-        &mut self,
-        backup: &Backup,
-        list: &Value,
-        plan: &Plan<'_>,
-    ) -> Result<(), CliError> {
-        if let Err(error) = self.restore_images(backup, list, plan).await {
-            self.report.errors.push(format!("images: {error}"));
-        }
-        if let Err(error) = Box::pin(self.execute(&plan.items)).await {
-            self.report.errors.push(error.to_string());
-        }
-        // A clone is never continued, but the next one of its name discards an unfinished volume.
-        let is_over =
-            self.report.errors.is_empty() || (self.clone.is_some() && self.record.copy.is_none());
-        if is_over && !self.args.dry_run {
-            self.client
-                .delete(&self.record_key, &DeleteOptions::default())
-                .await?;
-        }
-        Ok(())
-    }
-
-    async fn save(&mut self) -> Result<(), CliError> {
-        self.record.updated = age::now().rfc3339();
-        let data = json!({"record": json!(self.record).to_string()});
-        super::schedule::merge(self.client, &self.record_key, data, self.args.dry_run)
-            .await
-            .map(drop)
-    }
+fn parse_at(text: Option<&str>) -> Result<Option<Millis>, CliError> {
+    let parsed = text.map(|text| time(text, age::now()));
+    parsed.transpose().map_err(CliError::Usage)
 }
 
-impl Report {
-    /// Fails with `advice` if there are errors.
-    fn print(&self, output: Output, advice: &str) -> Result<(), CliError> {
-        match output {
-            Some(format) => print::document(format, &json!(self))?,
-            None => self.print_text()?,
-        }
-        self.warnings
-            .iter()
-            .for_each(|warning| print::warning(warning));
-        fail_on(&self.errors, advice)
-    }
-
-    fn print_text(&self) -> Result<(), CliError> {
-        let dry = if self.dry_run { " (dry run)" } else { "" };
-        for image in &self.images {
-            print::line(&format!("image {image} restored{dry}"))?;
-        }
-        for (objects, verb) in [(&self.created, "created"), (&self.replaced, "replaced")] {
-            objects
-                .iter()
-                .try_for_each(|object| print::line(&format!("{object} {verb}{dry}")))?;
-        }
-        for Filled {
-            claim,
-            bytes,
-            previous_data,
-            ..
-        } in &self.claims
-        {
-            let previous = previous_data
-                .as_ref()
-                .map(|copy| format!("; its previous data is kept as pv/{copy}"));
-            print::line(&format!(
-                "Data of claim {claim} restored, {}{}{dry}",
-                super::size(*bytes),
-                previous.unwrap_or_default()
-            ))?;
-        }
-        print::line(&format!(
-            "Objects: {} created, {} replaced, {} existed and are unchanged. Claims filled: {}{dry}",
-            self.created.len(),
-            self.replaced.len(),
-            self.kept.len(),
-            self.claims.len()
-        ))
-    }
+/// Parses `--at`. A time needs an offset: a guessed time zone could select a backup from after the accident.
+fn time(text: &str, now: Millis) -> Result<Millis, String> {
+    let is_age = text.ends_with(char::is_alphabetic) && !text.starts_with('-');
+    let age = parse_duration(text)
+        .ok()
+        .filter(|_| is_age)
+        .map(|age| now.before(age));
+    Millis::parse(text).or(age).ok_or_else(|| {
+        format!("cannot read --at {text:?}; write 2026-03-01T14:00Z, 2026-03-01T15:00+01:00, or an age such as 2h")
+    })
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ambiguous_time_is_refused() {
+        let now = Millis::parse("2026-03-02T14:00:00Z").unwrap();
+        for text in [
+            "1d",
+            "24h",
+            "2026-03-01T14:00Z",
+            "2026-03-01 15:00:00+01:00",
+        ] {
+            assert_eq!(time(text, now).unwrap().rfc3339(), "2026-03-01T14:00:00Z");
+        }
+        for text in [
+            "",
+            "-1h",
+            "20260301",
+            "2026-03-01",
+            "2026-03-01 14:00",
+            "yesterday",
+        ] {
+            assert!(time(text, now).is_err(), "{text}");
+        }
+    }
+}

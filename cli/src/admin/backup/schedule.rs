@@ -4,15 +4,15 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
-use skiff_api::{Key, json, protocol};
+use skiff_api::{Key, json};
 use skiff_backup::wire::{Access, Operation, ScheduleView};
-use skiff_client::{Client, DeleteOptions, Patch, Request, WriteOptions};
+use skiff_client::DeleteOptions;
 use skiff_engine::policy::backup as policy;
+use skiff_operations::data::{Repository, Session};
 
 use super::Output;
-use super::repository::{self, Repository};
+use super::repository;
 use crate::args::{ScheduleArgs, parse_duration};
-use crate::client::connect::Cluster;
 use crate::output::error::CliError;
 use crate::output::table::{Table, non_empty_or};
 use crate::output::{age, print};
@@ -21,7 +21,7 @@ const CREATE: &str =
     "create one with `skiff backup schedule NAME --to LOCATION --password-file FILE`";
 
 pub(super) async fn run(
-    cluster: &Cluster,
+    session: &Session,
     args: &ScheduleArgs,
     output: Output,
 ) -> Result<(), CliError> {
@@ -29,19 +29,19 @@ pub(super) async fn run(
     let is_change =
         !settings.is_empty() || args.keys.password_file.is_some() || args.keys.s3_from_env;
     let views = match (args.name.as_deref(), is_change, args.remove) {
-        (None, false, false) => all(cluster).await?,
+        (None, false, false) => session.schedules().await?,
         (None, ..) => {
             return Err(CliError::usage(
                 "name the schedule, as in `skiff backup schedule daily …`",
             ));
         }
         (_, true, true) => return Err(CliError::usage("--remove takes no other settings")),
-        (Some(name), false, true) => return remove(cluster, name, output).await,
+        (Some(name), false, true) => return remove(session, name, output).await,
         (Some(name), ..) => {
             if is_change {
-                change(&cluster.client, name, args, settings.into()).await?;
+                change(session, name, args, settings.into()).await?;
             }
-            vec![find(cluster, Some(name)).await?]
+            vec![session.schedule(Some(name)).await?]
         }
     };
     match output {
@@ -51,30 +51,6 @@ pub(super) async fn run(
             &format!("No backup schedules found; {CREATE}"),
         ),
     }
-}
-
-async fn all(cluster: &Cluster) -> Result<Vec<ScheduleView>, CliError> {
-    Ok(cluster
-        .client
-        .json(Request::get(protocol::BACKUP_SCHEDULES))
-        .await?)
-}
-
-/// The schedule with this name, or the only one.
-pub(super) async fn find(cluster: &Cluster, name: Option<&str>) -> Result<ScheduleView, CliError> {
-    let mut views = all(cluster).await?;
-    views.retain(|view| name.is_none_or(|name| view.name == name));
-    let names = Vec::from_iter(views.iter().map(|view| view.name.as_str())).join(", ");
-    Err(CliError::Failed(match (views.pop(), name) {
-        (Some(view), _) if views.is_empty() => return Ok(view),
-        (Some(_), _) => format!("there are several backup schedules; name one of {names}"),
-        (None, Some(name)) => {
-            format!("backup schedule {name:?} not found; see `skiff backup schedule`")
-        }
-        (None, None) => {
-            format!("there is no backup schedule; {CREATE}, or read a repository with --from")
-        }
-    }))
 }
 
 /// The flags as a merge patch of the ConfigMap's data.
@@ -107,13 +83,15 @@ fn settings(args: &ScheduleArgs) -> Map<String, Value> {
         ("keep-weekly", count(args.keep_weekly)),
         ("keep-monthly", count(args.keep_monthly)),
         ("keep-yearly", count(args.keep_yearly)),
-        ("images", args.images.then(|| "true".to_owned())),
+        (
+            "images",
+            (args.images || args.no_images).then(|| args.images.to_string()),
+        ),
         ("suspend", args.suspend.then(|| "true".to_owned())),
     ];
     let removed = [
         ("every", args.cron.is_some()),
         ("cron", args.every.is_some()),
-        ("images", args.no_images),
         ("suspend", args.resume),
     ];
     let removed = removed
@@ -127,36 +105,12 @@ fn settings(args: &ScheduleArgs) -> Map<String, Value> {
         .collect()
 }
 
-/// Merges `data` into a ConfigMap or Secret, which is created if necessary.
-pub(super) async fn merge(
-    client: &Client,
-    key: &Key,
-    mut data: Value,
-    dry_run: bool,
-) -> Result<Value, CliError> {
-    let options = WriteOptions {
-        dry_run,
-        ..WriteOptions::default()
-    };
-    match client
-        .patch(key, None, &Patch::Merge(json!({"data": data})), &options)
-        .await
-    {
-        Err(error) if error.is_not_found() => {
-            if let Some(data) = data.as_object_mut() {
-                data.retain(|_, value| !value.is_null());
-            }
-            let object = json!({"metadata": {"name": key.name}, "data": data});
-            Ok(client
-                .create(key.kind, Some(&key.namespace), &object, &options)
-                .await?)
-        }
-        patched => Ok(patched?),
-    }
-}
-
 /// Adds the settings that keep a namespace's hooks from holding up or failing a run. An older server refuses them.
-async fn with_hook_limits(client: &Client, key: &Key, settings: Value) -> Result<Value, CliError> {
+async fn with_hook_limits(
+    session: &Session,
+    key: &Key,
+    settings: Value,
+) -> Result<Value, CliError> {
     let mut limited = settings.as_object().cloned().unwrap_or_default();
     limited
         .entry("max-hook-time")
@@ -164,57 +118,61 @@ async fn with_hook_limits(client: &Client, key: &Key, settings: Value) -> Result
     limited
         .entry("on-hook-failure")
         .or_insert_with(|| "pause".into());
-    match merge(client, key, limited.clone().into(), true).await {
-        Err(CliError::Client(error)) if error.is(skiff_api::Reason::Invalid) => Ok(settings),
-        checked => checked.map(|_| limited.into()),
+    match session.merge(key, limited.clone().into(), true).await {
+        Err(error) if error.is(skiff_api::Reason::Invalid) => Ok(settings),
+        checked => Ok(checked.map(|_| limited.into())?),
     }
 }
 
 async fn change(
-    client: &Client,
+    session: &Session,
     name: &str,
     args: &ScheduleArgs,
     mut settings: Value,
 ) -> Result<(), CliError> {
     let key = policy::schedule_key(name);
-    let is_new = client.get_opt::<Value>(&key).await?.is_none();
+    let is_new = session.client.get_opt::<Value>(&key).await?.is_none();
     if args.to.is_none() && is_new {
         return Err(CliError::Usage(format!(
             "backup schedule {name:?} not found; {CREATE}"
         )));
     }
     if is_new {
-        settings = with_hook_limits(client, &key, settings).await?;
+        settings = with_hook_limits(session, &key, settings).await?;
     }
-    let checked = merge(client, &key, settings.clone(), true).await?;
+    let checked = session.merge(&key, settings.clone(), true).await?;
     if args.to.is_some() || args.keys.password_file.is_some() || args.keys.s3_from_env {
         let access = Access {
             repository: json::text(&checked, "/data/to")
                 .trim()
                 .trim_end_matches('/')
                 .to_owned(),
-            password: repository::password(client, &args.keys, name).await?,
+            password: match repository::given_password(&args.keys)? {
+                Some(given) => given,
+                None => session.password(name).await?,
+            },
         };
         let secret = json!({"password": STANDARD.encode(&access.password)});
         let repository = Repository {
-            client,
+            session: session.clone(),
             access,
             schedule: None,
         };
-        repository
-            .first_call::<()>(&args.keys, Operation::Prepare)
+        repository::first_call::<()>(&repository, &args.keys, Operation::Prepare).await?;
+        session
+            .merge(&policy::password_key(name), secret, false)
             .await?;
-        merge(client, &policy::password_key(name), secret, false).await?;
         print::note(
             "Keep the password outside the cluster too. No backup can be restored without it.",
         );
     }
-    merge(client, &key, settings, false).await.map(drop)
+    session.merge(&key, settings, false).await?;
+    Ok(())
 }
 
-async fn remove(cluster: &Cluster, name: &str, output: Output) -> Result<(), CliError> {
-    let view = find(cluster, Some(name)).await?;
-    cluster
+async fn remove(session: &Session, name: &str, output: Output) -> Result<(), CliError> {
+    let view = session.schedule(Some(name)).await?;
+    session
         .client
         .delete(&policy::schedule_key(name), &DeleteOptions::default())
         .await?;

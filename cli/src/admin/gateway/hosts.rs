@@ -26,7 +26,7 @@ fn read(namespaces: &[Namespace]) -> Owners {
 }
 
 /// The owners of all host names.
-pub(in crate::admin) async fn owners(client: &Client) -> Result<Owners, ClientError> {
+pub(super) async fn owners(client: &Client) -> Result<Owners, ClientError> {
     Ok(read(&namespaces(client).await?))
 }
 

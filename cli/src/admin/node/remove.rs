@@ -6,10 +6,10 @@ use skiff_api::volume::replicated::Record;
 use skiff_api::{Key, Kind, fence, protocol, volume};
 use skiff_client::{DeleteOptions, ListOptions, Request};
 use skiff_engine::policy::backup::points::{self, Point};
+use skiff_operations::data::catalog;
 
 use super::remove_server;
 use crate::admin::cluster::post;
-use crate::admin::volume::catalog;
 use crate::args::RemoveNodeArgs;
 use crate::client::connect::Cluster;
 use crate::json;
@@ -118,7 +118,7 @@ async fn describe(cluster: &Cluster, node: &str) -> Result<String, CliError> {
     let (kind, all) = (Kind::PersistentVolume, ListOptions::default());
     let volumes = cluster.list(kind, None, &all).await.unwrap_or_default();
     let mut text = consequences(&pods) + &data_left(&volumes, node) + &copies_lost(&volumes, node);
-    if let Ok(catalog) = catalog::read(cluster, None).await {
+    if let Ok(catalog) = catalog::read(&cluster.client, None).await {
         text += &restores(&volumes, catalog.points, node);
     }
     Ok(text)

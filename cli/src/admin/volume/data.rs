@@ -3,22 +3,16 @@
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
-use std::time::Duration;
 
-use http::Method;
-use skiff_api::protocol;
 use skiff_api::volume::trailer::{self, Discarded, Trailer};
 use skiff_backup::claim::Written;
-use skiff_client::{Client, ClientError, Request};
+use skiff_client::{Client, ClientError};
+use skiff_operations::data::transfer::request;
 
 use crate::output::error::CliError;
 use crate::output::file::{persist, temporary};
 use crate::output::print;
 use crate::output::progress;
-
-/// Timeout for the start of a response. It is long because an older server responds only once the copy has finished or
-/// failed.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Says whether a new backup is from one point in time.
 pub(super) fn report(backup: &Written) {
@@ -36,27 +30,13 @@ pub(super) fn report(backup: &Written) {
     }
 }
 
-fn request() -> Request {
-    Request {
-        timeout: RESPONSE_TIMEOUT,
-        ..Request::new(Method::POST, protocol::VOLUME_DATA)
-    }
-}
-
-/// Copies from a local file, `pv/NAME` or `s3://…` to `pv/NAME` or `s3://…`.
-pub(super) async fn copy(client: &Client, from: &str, to: &str) -> Result<Written, CliError> {
-    let request = request().query("to", to);
-    let response = if from.starts_with("pv/") || from.starts_with("s3://") {
-        let request = request.query("from", from).query("progress", "true");
-        progress::follow(client.stream(request).await?, "taken").await?
-    } else {
-        let file = File::open(from).map_err(CliError::file("read", Path::new(from)))?;
-        let size = file.metadata().ok().map(|file| file.len());
-        let pieces = skiff_image::chunks(Box::new(file));
-        let response = progress::upload(client, request, pieces, size).await?;
-        serde_json::from_slice(&response).map_err(ClientError::Decode)?
-    };
-    Ok(serde_json::from_value(response).map_err(ClientError::Decode)?)
+/// Copies a local file to `pv/NAME`.
+pub(super) async fn upload(client: &Client, from: &str, to: &str) -> Result<Written, CliError> {
+    let file = File::open(from).map_err(CliError::file("read", Path::new(from)))?;
+    let size = file.metadata().ok().map(|file| file.len());
+    let pieces = skiff_image::chunks(Box::new(file));
+    let response = progress::upload(client, request().query("to", to), pieces, size).await?;
+    Ok(serde_json::from_slice(&response).map_err(ClientError::Decode)?)
 }
 
 /// Downloads an archive of about `size` bytes. The file is renamed to `path` only after

@@ -7,8 +7,9 @@ use skiff_api::volume::replicated::Record;
 use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, COPY_OF, TAKEN};
 use skiff_api::{Kind, Millis};
 use skiff_client::ListOptions;
+use skiff_engine::policy::backup::points::{Point, SCHEDULE, Standing};
+use skiff_operations::data::catalog::{self, Catalog};
 
-use super::catalog::{self, Catalog, Point, SCHEDULE, Standing};
 use crate::client::connect::Cluster;
 use crate::output::error::CliError;
 use crate::output::table::{Table, non_empty_or};
@@ -19,7 +20,7 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
     let claims = cluster
         .list(Kind::PersistentVolumeClaim, namespace, all)
         .await?;
-    let Catalog { volumes, points } = catalog::read(cluster, namespace).await?;
+    let Catalog { volumes, points } = catalog::read(&cluster.client, namespace).await?;
     let mut table = Table::new(&[
         "CLAIM",
         "STATUS",
@@ -138,7 +139,7 @@ fn row(claim: &Value, bound: &Value, points: &[Point]) -> Vec<String> {
             || phase.into(),
             |record| format!("{phase}, {}", record.summary()),
         ),
-        super::replicated::nodes(bound).unwrap_or_else(|| "-".into()),
+        skiff_operations::data::nodes_of(bound).unwrap_or_else(|| "-".into()),
         used(bound),
         non_empty_or(text(bound, "/spec/capacity/storage"), "-").into(),
         newest.map_or("-".into(), |point| age::since(&point.taken, age::now())),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::volume::replicated::{CopyState, Health, Operation, Record};
-use skiff_api::{Key, protocol, quantity, volume};
+use skiff_api::{Key, protocol, quantity};
 use tokio::time::{Instant, sleep};
 
 use super::{Claim, volume_key};
@@ -15,12 +15,6 @@ use crate::output::print;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A command stops waiting after this long without a running rebuild or scrub.
 const STALL_MAX: Duration = Duration::from_secs(90);
-
-/// The nodes that hold a volume of either class, the primary first.
-pub(super) fn nodes(volume: &Value) -> Option<String> {
-    let replicated = Record::of(volume).map(|record| record.nodes().collect::<Vec<_>>().join(","));
-    replicated.or_else(|| volume::node(volume).map(Into::into))
-}
 
 fn node_name(argument: &str) -> String {
     argument.strip_prefix("node/").unwrap_or(argument).into()
@@ -40,7 +34,7 @@ fn scrub_progress(record: &Record) -> Option<String> {
     can_run.then(|| format!("Checking the copies: {}%", record.scrub.percent))
 }
 
-impl Claim<'_> {
+impl Claim {
     pub(crate) async fn convert(&self, node: Option<&str>) -> Result<(), CliError> {
         let from = format!("pv/{}", self.volume_name()?);
         let node = node.map(node_name);
@@ -132,8 +126,9 @@ impl Claim<'_> {
     }
 
     async fn operate(&self, operation: Operation) -> Result<String, CliError> {
-        self.post(protocol::VOLUME_REPLICATION, json!(operation))
-            .await
+        Ok(self
+            .post(protocol::VOLUME_REPLICATION, json!(operation))
+            .await?)
     }
 
     fn record(&self, volume: &Value) -> Result<Record, CliError> {
@@ -153,7 +148,7 @@ impl Claim<'_> {
     ) -> Result<Record, CliError> {
         let (key, mut shown, mut active) = (volume_key(self.volume_name()?), None, Instant::now());
         loop {
-            let record = self.record(&self.client.get(&key).await?)?;
+            let record = self.record(&self.session.client.get(&key).await?)?;
             if is_done(&record) {
                 return Ok(record);
             }

@@ -1,8 +1,6 @@
 //! `skiff exec` and `skiff attach`: connects the local standard streams or terminal to a process in a container.
 
 use std::io::{self, IsTerminal as _};
-use std::os::fd::AsFd as _;
-use std::time::Duration;
 
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use serde_json::Value;
@@ -11,7 +9,7 @@ use skiff_streams::{Connection, Input, Sink, Size};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{Container, pick, relay_streams};
-use crate::args::{AttachArgs, PodArgs, StdioArgs};
+use crate::args::{AttachArgs, StdioArgs};
 use crate::client::connect::Cluster;
 use crate::json;
 use crate::output::error::CliError;
@@ -27,26 +25,6 @@ pub(crate) async fn run(
     let stdio = &args.stdio;
     let container = pick::container(cluster, &pod, stdio.container.as_deref(), stdio.quiet)?;
     join(&container, &pod, stdio, command).await
-}
-
-/// Runs a command in a pod or workload that is running now, and prints all its output to standard error.
-pub(crate) async fn to_stderr(
-    cluster: &Cluster,
-    target: &str,
-    command: &[String],
-) -> Result<(), CliError> {
-    let args = PodArgs {
-        pod: target.to_owned(),
-        pod_running_timeout: Duration::ZERO,
-    };
-    let pod = pick::pod(cluster, &args, &pick::named(cluster, &args).await?).await?;
-    let container = pick::container(cluster, &pod, None, true)?;
-    let server = container.open(command, false, false).await?;
-    let out = io::stderr()
-        .as_fd()
-        .try_clone_to_owned()
-        .map_err(CliError::Output)?;
-    relay_streams(server, None, [Some(out), None]).await
 }
 
 /// Connects the local streams to the remote process until it exits.

@@ -1,5 +1,6 @@
 //! Backup schedules with their backups, restore drills and clones. Administrators only.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use maud::{Markup, html};
@@ -8,9 +9,11 @@ use skiff_api::finding::{Cause, Report};
 use skiff_api::json::{self, annotation, at, entries, text, texts};
 use skiff_api::volume::inventory::parse_retention;
 use skiff_api::{Key, Kind, Millis, protocol};
+use skiff_backup::wire::{Catalog, Operation};
 use skiff_client::{ListOptions, Request};
 use skiff_engine::policy::backup::catalog::{Backup, Coverage};
 use skiff_engine::policy::backup::{self as policy, clones, drill};
+use skiff_operations::data::{Repository, Session};
 
 use crate::action::{Command, Write};
 use crate::api::{Fetched, Items, key_named, listing, now, status_of};
@@ -35,28 +38,24 @@ async fn schedules(view: View<'_>) -> Fetched<Vec<Value>> {
 
 /// The backups in a schedule's repository that this cluster has taken with it, newest first.
 async fn catalog(view: View<'_>, schedule: &Value) -> Slow<Vec<Backup>> {
-    #[derive(serde::Deserialize)]
-    struct Catalog {
-        cluster: String,
-        items: Vec<Backup>,
-    }
     let name = text(schedule, "/name");
     if at(schedule, "/status/lastRun").is_null() {
         return Slow::Ready(Vec::new());
     }
-    let words = [
-        "backup",
-        "list",
-        "--output=json",
-        &format!("--schedule={name}"),
-    ]
-    .map(str::to_owned);
-    let fetch = view.api.program.clone().json(words.into());
+    let session = Session {
+        client: view.api.client.clone(),
+        observer: Arc::new(drop),
+    };
+    let owned = name.to_owned();
+    let fetch = async move {
+        let repository = Repository::of(&session, Some(&owned), None).await?;
+        repository.call(Operation::List).await
+    };
     let identity = format!("backups {name} {}", text(schedule, "/status/lastRun/ended"));
     match view
         .api
         .memo
-        .get::<Catalog, _>(identity, CATALOG_LIFE, fetch)
+        .get::<Catalog, _>(identity, CATALOG_LIFE, Box::pin(fetch))
         .await
     {
         Slow::Ready(all) => Slow::Ready(
@@ -108,7 +107,10 @@ fn list(view: View<'_>, mut all: Vec<Backup>, namespace: Option<&str>) -> Markup
             [
                 html! { a href=(own) { (date(&one.ended)) } },
                 when(&one.ended),
-                widgets::badge(if one.complete { "Complete" } else { "Partial" }),
+                html! {
+                    (widgets::badge(if one.complete { "Complete" } else { "Partial" }))
+                    @for omission in one.omissions() { p.muted { (omission) } }
+                },
                 html! { (one.claims_that_are(Coverage::Saved).count()) " of " (one.claims.len()) },
                 html! { (size(bytes)) },
                 namespace.map_or_else(

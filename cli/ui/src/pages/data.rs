@@ -10,6 +10,7 @@ use skiff_api::{Key, Kind, protocol};
 use skiff_client::{ListOptions, Request};
 use skiff_diagnosis::status::Status;
 use skiff_engine::policy::backup::points::{Point, Standing, name_of};
+use skiff_engine::policy::backup::release_points;
 
 use crate::action::Command;
 use crate::api::{Api, Fetched, Items, key_named, listing, status_of};
@@ -85,12 +86,10 @@ impl Catalog {
         let Some(claim) = key_named(Kind::PersistentVolumeClaim, &point.claim) else {
             return html! {};
         };
-        let fields = [
-            ("from", point.location.as_str()),
-            ("trash", if point.role.is_trash() { "true" } else { "" }),
-        ];
+        let fields = [("from", point.location.as_str())];
+        let is_of_release = point.location.starts_with(release_points::LOCATION);
         html! { div.actions {
-            @if point.claim != NO_CLAIM && point.standing != Standing::Unreachable { (offer(view, Command::Recover, &claim, &fields)) }
+            @if point.claim != NO_CLAIM && !is_of_release && point.standing != Standing::Unreachable { (offer(view, Command::Recover, &claim, &fields)) }
             @if self.volume_of(point).is_some() { (offer(view, Command::Purge, &claim, &fields)) }
         } }
     }

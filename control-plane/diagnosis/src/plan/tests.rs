@@ -362,6 +362,40 @@ fn the_health_of_a_replicated_volume_is_a_finding() {
 }
 
 #[test]
+fn late_work_on_a_replicated_volume_is_a_warning() {
+    use skiff_api::finding::Severity::{Info, Warning};
+    const DAY: i64 = 86_400_000;
+    #[rustfmt::skip]
+    let rows = [
+        ("a new rebuild", Some(0), 0, false, Some((Cause::VolumeRebuilding, Info))),
+        ("a stuck one", Some(DAY), 0, false, Some((Cause::VolumeRebuilding, Warning))),
+        ("a recent scrub", None, DAY, false, None),
+        ("an old one", None, 90 * DAY, false, Some((Cause::ScrubOverdue, Warning))),
+        ("no checksums", None, DAY, true, Some((Cause::VolumeUnchecked, Info))),
+        ("none for long", None, 90 * DAY, true, Some((Cause::VolumeUnchecked, Warning))),
+    ];
+    for (name, rebuilding_for, scrub_age, is_unchecked, expected) in rows {
+        let mut world = World::new();
+        add_database(&mut world, "replicated");
+        let now = world.context().now.0;
+        change_record(&mut world, |record| {
+            record.health = rebuilding_for.map_or(Health::InSync, |_| Health::Rebuilding);
+            record.scrub.ended_millis = Some(now - scrub_age);
+            record.copies.clear();
+            let copy = record.copies.entry("n2".into()).or_default();
+            copy.state = rebuilding_for.map_or(CopyState::InSync, |_| CopyState::Rebuilding);
+            copy.since_millis = now - rebuilding_for.unwrap_or(0);
+            copy.is_unchecked = is_unchecked;
+        });
+        let found = crate::status::survey(world.context(), None).findings;
+        let first = found
+            .first()
+            .map(|one| (one.finding.cause, one.finding.severity));
+        assert_eq!(first, expected, "{name}");
+    }
+}
+
+#[test]
 fn a_plan_ends_at_its_limit_and_shows_a_stranger_nothing() {
     let mut world = site();
     let fork = world.with(

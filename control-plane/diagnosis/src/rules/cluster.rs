@@ -36,7 +36,7 @@ impl Classifier<'_> {
         self.findings.get_or_init(|| {
             let state = self.state;
             let mut all = addresses::find(state, &self.observed.address_problems, self.now);
-            all.extend(replication::find(state));
+            all.extend(replication::find(state, self.now));
             all.extend(storage::find(state, self.now));
             all.extend(extensions::find(state));
             all.extend(backups::find(state, self.now));

@@ -222,12 +222,13 @@ impl Pod<'_> {
 
     /// The problems of its claims that keep a pod from starting.
     fn blocking_claims(&self) -> Vec<Problem> {
-        const HARMLESS: [Cause; 7] = [
+        const HARMLESS: [Cause; 8] = [
             Cause::DataAmbiguous,
             Cause::VolumeFull,
             Cause::VolumeDegraded,
             Cause::VolumeRebuilding,
             Cause::VolumeUnchecked,
+            Cause::ScrubOverdue,
             Cause::BackupFailed,
             Cause::BackupOverdue,
         ];

@@ -10,6 +10,7 @@ use skiff_api::{Key, Kind, Millis, Reason, Revision, Status};
 use super::helm::{Operation, RecordWrite};
 use super::{Entry, Past};
 use crate::Author;
+use crate::policy::backup::clones::TEMPORARY_CLONE_PROGRAM;
 
 /// For a client that names no session, a longer pause between writes starts a new command.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -189,7 +190,9 @@ impl Past<'_> {
     /// 404 if there is none.
     pub fn last_command(&self, namespace: &str) -> Result<(Recorded, Vec<String>), Status> {
         let user = &*self.viewer.user;
-        let mut own = self.group(|_, author| author.user == user && author.undoes == 0);
+        let mut own = self.group(|_, author| {
+            author.user == user && author.undoes == 0 && author.program != TEMPORARY_CLONE_PROGRAM
+        });
         own.retain(|one| !one.is_undone && one.writes.values().any(|key| is_in(key, namespace)));
         let mut skipped = Vec::new();
         for command in own.into_iter().take(TRIED_MAX) {

@@ -8,8 +8,10 @@ pub mod drill;
 mod location;
 pub mod points;
 mod records;
+pub mod release_points;
 pub mod retention;
 mod schedule;
+pub mod unsaved;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,7 +28,7 @@ use crate::{Draft, Stamper, State, Write};
 use catalog::Backup;
 pub use location::{InvalidLocation, Location};
 pub use records::{Damaged, RestoreRecord, Run, Status};
-pub use schedule::Schedule;
+pub use schedule::{Images, Schedule};
 
 /// The namespace of all these objects.
 pub const NAMESPACE: &str = "kube-system";

@@ -53,6 +53,12 @@ pub struct Release {
     pub action: Action,
     /// For a rollback, the release that it has returned to.
     pub returns_to: Option<u32>,
+    /// For a rollback with data, the release whose restore point it has used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_before: Option<u32>,
+    /// Whether it gives a new image to a service that has files of its own, which that image may change.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub opens_data: bool,
     /// Who has made it; empty if it was adopted.
     pub user: String,
     /// When it began, in RFC 3339.
@@ -221,6 +227,14 @@ pub fn key(kind: Kind, namespace: &str, project: &str) -> Key {
     Key::new(kind, namespace, &name)
 }
 
+/// Whether a text can be the value of a project's label.
+#[must_use]
+pub fn is_project_name(name: &str) -> bool {
+    let is_allowed =
+        |one: char| one.is_ascii_lowercase() || one.is_ascii_digit() || "-_.".contains(one);
+    (1..=63).contains(&name.len()) && name.chars().all(is_allowed)
+}
+
 impl Record {
     /// Reads a ConfigMap.
     ///
@@ -295,6 +309,9 @@ impl Release {
             (Outcome::Interrupted, _) => format!("interrupted at {step:?}{rest}"),
         };
         match (self.action, self.returns_to) {
+            (Action::Rollback, Some(number)) if self.data_before.is_some() => {
+                format!("{outcome} (rollback to {number}, with data)")
+            }
             (Action::Rollback, Some(number)) => format!("{outcome} (rollback to {number})"),
             (Action::Adopted, _) => format!("{outcome} (adopted)"),
             (Action::Deploy | Action::Rollback, _) => outcome,

@@ -13,7 +13,7 @@ use skiff_api::volume::replicated::{
     self, DEFAULT_COPIES, DRIVER, PORT_ANNOTATION, RECORD, Record,
 };
 use skiff_api::volume::replication::Placement;
-use skiff_api::{Key, Kind, Object, Phase, duration, volume};
+use skiff_api::{Key, Kind, Millis, Object, Phase, duration, volume};
 
 use crate::object::edit::{child, entry};
 use crate::object::field::{At, Errors};
@@ -103,6 +103,37 @@ pub(crate) fn wanted_copies(state: &State, claim: &Value) -> usize {
 pub(crate) fn scrub_interval(state: &State, claim: &Value) -> Option<Duration> {
     let interval = setting(state, claim, SCRUB_EVERY, parse_interval).unwrap_or(SCRUB_INTERVAL);
     Some(interval).filter(|interval| !interval.is_zero())
+}
+
+/// How long a rebuild or a scrub of a volume may take before that is a problem.
+#[must_use]
+pub fn work_deadline(record: &Record) -> Duration {
+    /// A tenth of what a slow disk or link carries.
+    const BYTES_PER_SECOND: u64 = 5_000_000;
+    const START: Duration = Duration::from_secs(600);
+    START + Duration::from_secs(record.placement.size_bytes / BYTES_PER_SECOND)
+}
+
+/// For how long a volume has not been checked, if that is too long. Without periodic scrubs, only a volume without
+/// checksums has a deadline.
+#[must_use]
+pub fn unchecked_for(
+    state: &State,
+    claim: &Object,
+    record: &Record,
+    now: Millis,
+) -> Option<Duration> {
+    /// Periodic scrubs run one at a time, and wait for a volume that is unavailable.
+    const QUEUE_TIME: Duration = Duration::from_secs(2 * 24 * 3600);
+    let fallback = record.unchecked().next().map(|_| SCRUB_INTERVAL);
+    let interval = scrub_interval(state, &claim.to_value()).or(fallback)?;
+    let last = record.scrub.ended_millis.map(Millis);
+    let age = now.since(last.unwrap_or(claim.meta().created));
+    // A new image, as after a restore, has had no time for a scrub.
+    let oldest_copy = record.copies.values().map(|copy| copy.since_millis).min();
+    let is_new = last.is_none() && oldest_copy.is_some_and(|at| now.since(Millis(at)) < QUEUE_TIME);
+    let limit = interval.saturating_add(QUEUE_TIME + work_deadline(record));
+    (age > limit && !is_new).then_some(age)
 }
 
 /// Checks the annotations that both claims and classes may have.

@@ -1,15 +1,13 @@
-//! Runs a scheduled restore drill. A process runs `skiff backup drill` and records its own result, so the server has no
-//! restore code.
+//! Runs a scheduled restore drill, as an administrator would.
 
 use std::io;
-use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use skiff_engine::State;
-use tokio::process::Command;
+use skiff_operations::data::drill::{Runner, run};
 use tokio::time::timeout;
 
-use super::policy::drill::{self, Failure, Outcome};
+use super::policy::drill::{self, Failure, Outcome, Settings};
 use super::{Backups, UNRECORDED_DELAY};
 use crate::nodes::volumes::update;
 use crate::util::now;
@@ -22,17 +20,24 @@ impl Backups {
         let Some(drill) = due else {
             return Duration::ZERO;
         };
-        let end = match self.run_process(namespace).await {
-            Ok(status) => status.to_string(),
+        let end = match self.run_drill(namespace, &drill.settings).await {
+            Ok(outcome) => {
+                tracing::info!(
+                    namespace,
+                    result = outcome.verdict(),
+                    "a restore drill has ended"
+                );
+                return Duration::ZERO;
+            }
             Err(error) => error.to_string(),
         };
-        tracing::info!(namespace, end, "a restore drill has ended");
+        tracing::warn!(namespace, end, "a restore drill has ended without a result");
         let aborted = Outcome {
             ended: now().rfc3339(),
             backup: None,
             failure: Some(Failure::Aborted(end)),
+            untested: Vec::new(),
         };
-        // This writes nothing if the process has recorded a result.
         let record = |state: &State| drill.record(state, namespace, &aborted);
         if let Err(error) = update(&self.transfer.store, record).await {
             tracing::warn!(namespace, %error, "cannot record the result of a restore drill");
@@ -41,19 +46,11 @@ impl Backups {
         Duration::ZERO
     }
 
-    async fn run_process(&self, namespace: &str) -> io::Result<ExitStatus> {
-        let mut child = Command::new("/proc/self/exe")
-            .arg0("skiff")
-            .args(["backup", "drill", "--scheduled", "--", namespace])
-            .env_clear()
-            .env("SKIFF_KUBECONFIG", self.pki.admin_kubeconfig())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()?;
-        // The process exits when this pipe closes, so it does not outlive a server that crashes.
-        let _input = child.stdin.take();
-        timeout(drill::RUN_MAX, child.wait()).await?
+    async fn run_drill(&self, namespace: &str, settings: &Settings) -> io::Result<Outcome> {
+        let session = self.session()?;
+        let running = Box::pin(run(&session, namespace, settings.clone(), Runner::Leader));
+        timeout(drill::RUN_MAX, running)
+            .await?
+            .map_err(io::Error::other)
     }
 }

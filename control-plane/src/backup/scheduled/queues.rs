@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::mem::discriminant;
 
-use skiff_api::{Kind, Millis};
+use skiff_api::{Key, Kind, Millis};
 use skiff_engine::State;
 use skiff_engine::controllers::storage::tasks::{self, VolumeTask};
 use tokio::task::JoinError;
@@ -24,6 +24,8 @@ enum Job {
     Schedule(String),
     /// The restore drill of this namespace.
     Drill(String),
+    /// The removal of expired restore points of the project with this record.
+    Points(Key),
     Volume(VolumeJob),
 }
 
@@ -32,6 +34,7 @@ enum Job {
 enum Queue {
     Schedules,
     Drills,
+    Points,
     Remove(String),
     Measure(String),
     Backup(String),
@@ -73,6 +76,11 @@ fn due(state: &State, now: Millis) -> HashMap<Queue, Vec<Job>> {
     let mut queues = HashMap::from([(Queue::Schedules, Vec::from_iter(runs))]);
     let drills = policy::drill::due(state, now).map(|(namespace, _)| Job::Drill(namespace.into()));
     queues.insert(Queue::Drills, drills.collect());
+    let untidy = policy::release_points::all(state).filter(|one| one.needs_cleaning(state, now));
+    queues.insert(
+        Queue::Points,
+        untidy.map(|one| Job::Points(one.key())).collect(),
+    );
     for volume in state.list(Kind::PersistentVolume, None) {
         for task in tasks::due(state, volume, now) {
             let queue = match &task {
@@ -93,6 +101,7 @@ async fn work(backups: Backups, jobs: Vec<Job>) -> Delays {
         let delay = match &job {
             Job::Schedule(name) => Box::pin(backups.run_and_record(name)).await,
             Job::Drill(namespace) => Box::pin(backups.drill(namespace)).await,
+            Job::Points(key) => Box::pin(backups.clean_points(key)).await,
             Job::Volume(job) => Box::pin(volume::perform(&backups.transfer, job)).await,
         };
         delays.insert(job, Instant::now() + delay);

@@ -29,6 +29,7 @@ impl Backups {
             .route(protocol::BACKUP_NOW, post(request_run))
             .route(protocol::BACKUP_REPOSITORY, post(call))
             .route(protocol::BACKUP_LIVE, get(super::live::describe))
+            .route(protocol::RELEASE_DATA, post(super::releases::serve))
             .with_state(self.clone())
     }
 

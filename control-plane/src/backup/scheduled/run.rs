@@ -1,6 +1,6 @@
 //! One run of a schedule: the objects, each claim, then retention. A claim that fails does not stop the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use skiff_engine::{kinds::pod_template, policy::images};
 
 use super::policy::catalog::{Backup, CONTROL_PLANE_OF, Claim, Coverage, IMAGES_OF, Labels};
 use super::policy::points::name_of;
-use super::policy::{self, Run, Schedule, Stored, contents};
+use super::policy::{self, Images, Run, Schedule, Stored, contents, unsaved};
 use super::{
     Access, Backups, CONTROL_PLANE_FILE, OBJECTS_FILE, Running, cluster_name, describe, hook, list,
     shorten, when_unlocked,
@@ -75,17 +75,16 @@ pub(super) async fn perform(backups: &Backups, stored: &Stored) -> Run {
     run
 }
 
-/// The loaded images of these objects. A backup of the whole cluster also has all others that still exist.
+/// The loaded images of these objects. With [`Images::All`], the whole cluster also has all others that still exist.
 fn images_of(state: &State, objects: &[&Object], schedule: &Schedule) -> Vec<Record> {
-    if !schedule.has_images {
-        return Vec::new();
-    }
     let of =
         |one: &&Object| pod_template(one.kind()).map(|at| images::of_template(&one.to_value(), at));
     let used = Vec::from_iter(objects.iter().filter_map(of).flatten());
     let is_included = |record: &Record| {
         used.contains(&record.canonical())
-            || schedule.namespaces.is_empty() && images::holders(state, record).next().is_some()
+            || schedule.images == Images::All
+                && schedule.namespaces.is_empty()
+                && images::holders(state, record).next().is_some()
     };
     images::objects(state)
         .filter_map(images::parse)
@@ -260,6 +259,7 @@ impl Runner<'_> {
             self.run.errors.push(format!(
                 "the schedule names the namespace {name}, which does not exist"
             ));
+            backup.missing_namespaces.insert(name.clone());
         }
         let all: Vec<Object> = of(Kind::PersistentVolumeClaim)
             .map(|one| (*one).clone())
@@ -278,7 +278,7 @@ impl Runner<'_> {
                 .iter()
                 .any(contents::has_hook)
         });
-        backup.includes_images = self.choose_images(&state, &objects);
+        self.choose_images(&state, &objects, &mut backup);
         let list = as_list(&objects, &self.images);
         let labels = backup.labels_of_objects();
         let store = |new| repository.store_blob(new, OBJECTS_FILE, list.clone(), &progress);
@@ -286,18 +286,31 @@ impl Runner<'_> {
         Ok((backup, claims))
     }
 
-    /// Returns whether there are images to save. A lost one does not keep the others from being saved.
-    fn choose_images(&mut self, state: &State, objects: &[&Object]) -> bool {
+    /// Also notes what the backup will lack. A lost image does not keep the others from being saved.
+    fn choose_images(&mut self, state: &State, objects: &[&Object], backup: &mut Backup) {
+        let mut lacking = BTreeSet::new();
         for record in images_of(state, objects, self.schedule) {
-            match images::holders(state, &record).next() {
-                Some(_) => self.images.push(record),
-                None => self
-                    .run
-                    .errors
-                    .push(format!("image {}: no ready node has a copy", record.name)),
+            if self.schedule.images == Images::None {
+                lacking.insert(record.canonical());
+            } else if images::holders(state, &record).next().is_some() {
+                self.images.push(record);
+            } else {
+                lacking.insert(record.canonical());
+                let error = format!("image {}: no ready node has a copy", record.name);
+                self.run.errors.push(error);
             }
         }
-        !self.images.is_empty()
+        backup.includes_images = !self.images.is_empty();
+        let of = |one: &&Object| {
+            let template = pod_template(one.kind())?;
+            Some(unsaved::of(one.key(), &one.to_value(), template, &lacking))
+        };
+        backup.unsaved = objects
+            .iter()
+            .filter_map(of)
+            .flatten()
+            .take(MESSAGES_MAX)
+            .collect();
     }
 
     async fn save_images(&self, repository: &Repository, backup: &mut Backup) -> io::Result<()> {

@@ -134,9 +134,9 @@ async fn back_up(transfer: &Transfer, volume: &Key, claim: &Key, to: &str) -> io
     Ok(())
 }
 
-struct OnLeader<'a> {
-    transfer: &'a Transfer,
-    claim: &'a Key,
+pub(super) struct OnLeader<'a> {
+    pub transfer: &'a Transfer,
+    pub claim: &'a Key,
 }
 
 impl Copier for OnLeader<'_> {

@@ -142,6 +142,8 @@ pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
     ("POST", protocol::VOLUME_REPLICATION, Admins),
     ("POST", protocol::VOLUME_TRASH, Admins),
     ("POST", protocol::VOLUME_STEP, Admins),
+    ("POST", protocol::VOLUME_EXCHANGE, Admins),
+    ("POST", protocol::RELEASE_DATA, Users),
     ("POST", protocol::VOLUME_DATA, Admins),
     ("GET", protocol::IMAGES_NEEDED, Nodes),
     ("GET", protocol::NETWORK_GATEWAY, Servers),

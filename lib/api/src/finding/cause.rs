@@ -284,6 +284,8 @@ pub enum Cause {
     WaitingForPod,
     /// An object has too many parts to examine.
     Incomplete,
+    /// No scrub of a replicated volume has finished in time.
+    ScrubOverdue,
     /// A cause that a newer version of Skiff has added.
     #[serde(other)]
     Unknown,
@@ -321,6 +323,7 @@ impl Cause {
             Self::VolumeDamaged => "Volume damaged",
             Self::VolumeDiverged => "Volume diverged",
             Self::VolumeUnchecked => "Volume without checksums",
+            Self::ScrubOverdue => "Scrub overdue",
             Self::VolumeFilling => "Volume filling up",
             Self::VolumeReadOnly => "Volume read-only",
             Self::DataAmbiguous => "Two versions of the data",

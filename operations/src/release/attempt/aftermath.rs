@@ -49,6 +49,8 @@ pub enum Aftermath {
     },
     /// It serves visitors after a migration, with which the previous release may not work.
     Stays,
+    /// A rollback with data has begun to write. It is not taken back, because the data may have been exchanged.
+    Unfinished,
     /// Taking it back has failed too.
     NotTakenBack(Box<Error>),
     /// Someone else has changed the project, or the servers do not answer.
@@ -72,7 +74,7 @@ impl Failure {
                 broken: Some(service),
                 ..
             } => vec![format!(
-                "Release {number} was taken back, but {service} of release {to} FAILS since the migration. Deploy a fix, or restore the data."
+                "Release {number} was taken back, but {service} of release {to} FAILS since the migration. Deploy a fix, or restore the data: {rollback} --with-data"
             )],
             Aftermath::TakenBack {
                 to, kept, stopped, ..
@@ -94,6 +96,9 @@ impl Failure {
             }
             Aftermath::Stays => vec![format!(
                 "Release {number} stays, because it serves visitors after a migration. If the previous code works with the migrated data: {rollback}"
+            )],
+            Aftermath::Unfinished => vec![format!(
+                "The rollback is unfinished. Repeat it to finish it. If it has restored the data, this returns to before it: {rollback} --with-data"
             )],
             Aftermath::NotTakenBack(error) => vec![format!(
                 "Taking release {number} back has failed too: {}. To try again: {rollback}",
@@ -194,6 +199,7 @@ impl Attempt {
             watch: Duration::ZERO,
             is_patient: true,
             checks_answers: false,
+            takes_point: false,
         };
         let step = self.release.step;
         let mut switch = Switch::prepare(self, &target, options).await?;

@@ -200,6 +200,8 @@ pub(super) struct Observation {
     pub has_receipt: bool,
     /// The acknowledged orders that the site does not list; `None` if it gives no list.
     pub lost_orders: Option<BTreeSet<String>>,
+    /// Those of the orders from before the last destructive migration that are missing.
+    pub unrestored_orders: Option<BTreeSet<String>>,
     /// The workloads, claims and routes in the namespace `default`.
     pub strays: Vec<String>,
     /// `None` with a Skiff that has no releases.

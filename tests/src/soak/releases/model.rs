@@ -70,6 +70,12 @@ pub(super) struct Model {
     may_lose_orders: bool,
     /// Whether the pod of a failed migration may exist. It stays for its logs until the next deployment.
     may_have_failed_migration: bool,
+    /// The versions that open their port long before they answer.
+    slow: BTreeSet<Version>,
+    /// Whether the last change of data is the current release's deletion of the orders.
+    has_deleted_orders: bool,
+    /// Whether the last step was a release without a fault and without a change of behaviour.
+    follows_good_release: bool,
 }
 
 impl Release {
@@ -106,6 +112,7 @@ impl Step {
         match self {
             Self::Release(_)
             | Self::Killed(..)
+            | Self::Rehearsed(..)
             | Self::Up
             | Self::UpWith(_)
             | Self::Variable
@@ -116,6 +123,7 @@ impl Step {
             | Self::DryRun
             | Self::Undo
             | Self::Rollback
+            | Self::DataBack(_)
             | Self::Down
             | Self::OtherRepository
             | Self::Verbs(_)
@@ -141,6 +149,9 @@ impl Model {
             migrations: BTreeMap::new(),
             may_lose_orders: false,
             may_have_failed_migration: false,
+            slow: BTreeSet::new(),
+            has_deleted_orders: false,
+            follows_good_release: false,
         }
     }
 
@@ -162,6 +173,12 @@ impl Model {
             (Step::HandEdit | Step::IntoClone | Step::Verbs(_), Standing::Unfinished) => {
                 Some(Step::Up)
             }
+            (Step::DataBack(_), _) if self.has_deleted_orders => None,
+            // Without a good release before it, the migration of an earlier attempt would be taken back too.
+            (Step::DataBack(_), Standing::Current) if self.follows_good_release => {
+                Some(Step::Release(Change::DestructiveMigration))
+            }
+            (Step::DataBack(_), _) => Some(good),
             (Step::Rollback, Standing::Current | Standing::Edited) => {
                 (!has_previous).then_some(good)
             }
@@ -174,6 +191,7 @@ impl Model {
         let programs = match step {
             Step::Release(_)
             | Step::Killed(..)
+            | Step::Rehearsed(..)
             | Step::DryRun
             | Step::OtherRepository
             | Step::ForgottenNamespace
@@ -188,7 +206,9 @@ impl Model {
                 let setting = Setting(self.next_number());
                 vec![self.with_setting(setting)]
             }
-            Step::Undo | Step::Rollback | Step::Down | Step::Verbs(_) => Vec::new(),
+            Step::Undo | Step::Rollback | Step::DataBack(_) | Step::Down | Step::Verbs(_) => {
+                Vec::new()
+            }
         };
         if let Some(namespace) = step.namespace() {
             for program in &programs {
@@ -201,7 +221,11 @@ impl Model {
             let copied = self.current().web.version;
             self.released.insert((Namespace::Staging, copied));
         }
-        self.may_lose_orders |= step.change() == Change::DestructiveMigration;
+        if step.change() == Change::SlowBoot {
+            self.slow.extend(programs.iter().map(|one| one.version));
+        }
+        self.may_lose_orders |=
+            step.change() == Change::DestructiveMigration || matches!(step, Step::DataBack(_));
         Intent { step, programs }
     }
 
@@ -241,6 +265,11 @@ impl Model {
         };
         case.check()?;
         next.account(report, seen);
+        let is_clean = report.endings == [Ending::Succeeded] && !report.had_fault;
+        next.follows_good_release = is_clean && intent.step == Step::Release(Change::Good);
+        next.has_deleted_orders = is_clean
+            && self.follows_good_release
+            && intent.step == Step::Release(Change::DestructiveMigration);
         Ok(next)
     }
 
@@ -273,6 +302,7 @@ impl Model {
             }
             Step::Release(_)
             | Step::Killed(..)
+            | Step::Rehearsed(..)
             | Step::Up
             | Step::UpWith(_)
             | Step::Variable
@@ -282,6 +312,10 @@ impl Model {
                 for program in self.released_by(intent, report, record) {
                     next.release(program, intent.step);
                 }
+            }
+            Step::DataBack(_) => {
+                next.return_with_data(self.has_taken_effect(report.endings[0], record));
+                return next;
             }
             Step::HandEdit | Step::Undo | Step::Rollback | Step::Down => {
                 if self.has_taken_effect(report.endings[0], record) {
@@ -353,6 +387,27 @@ impl Model {
         self.settle(standing);
     }
 
+    /// Until a rollback with data has succeeded, either version may run, and the developer repeats it.
+    fn return_with_data(&mut self, has_succeeded: bool) {
+        self.undo = None;
+        if has_succeeded {
+            self.history.pop();
+            self.history = vec![self.current()];
+            return self.settle(Standing::Current);
+        }
+        let former = self.history.iter().rev().nth(1).copied();
+        self.leftovers
+            .extend(former.iter().flat_map(|one| [one.web, one.worker]));
+        self.standing = Standing::Unfinished;
+        self.may_fail = true;
+        self.repair = Some(Step::DataBack(None));
+    }
+
+    /// Whether a command may have ended at any point of its work.
+    const fn is_uncertain(&self) -> bool {
+        matches!(self.repair, Some(Step::Up | Step::DataBack(_)))
+    }
+
     fn edit(&mut self, web: Program) {
         let edited = Release {
             web,
@@ -378,7 +433,7 @@ impl Model {
         let step = intent.step;
         let was_down = self.standing == Standing::Down;
         let has_said = |ending| report.endings.contains(&ending);
-        self.may_have_failed_migration |= step.change() == Change::BadMigration;
+        self.may_have_failed_migration |= step == Step::Release(Change::BadMigration);
         if report.endings == [Ending::TakenBack] {
             self.leftovers.clear();
         }
@@ -421,7 +476,10 @@ impl Model {
             self.migrations.entry(key).and_modify(|left| *left -= 1);
         }
         // The migration of a command that has not seen its end may still start.
-        if !report.had_fault && !report.endings.contains(&Ending::Killed) {
+        if !report.had_fault
+            && !report.endings.contains(&Ending::Killed)
+            && self.repair != Some(Step::DataBack(None))
+        {
             self.migrations.clear();
             self.may_lose_orders = false;
         }

@@ -52,6 +52,10 @@ pub(super) enum Step {
     Verbs(&'static str),
     /// `compose up` without `--build`, with these further words.
     UpWith(&'static str),
+    /// `rollback --with-data` of a migration that has deleted the orders. With a text, it is first killed as soon as it has printed that.
+    DataBack(Option<&'static str>),
+    /// `compose up --build --rehearse` of a new version. With a text, it is killed as soon as it has printed that.
+    Rehearsed(Change, Option<&'static str>),
 }
 
 use Change::{Answers500, BadMigration, DestructiveMigration, Dies, Good, NoBoot, SlowBoot};
@@ -91,6 +95,12 @@ pub(super) const STEPS: &[(&str, Step)] = &[
     ("stop-and-start", Step::Verbs("compose stop worker cache; compose start")),
     ("pull", Step::UpWith("--pull always")),
     ("up-services", Step::UpWith("web worker report cache")),
+    ("data-back", Step::DataBack(None)),
+    ("data-back-killed-in-copy", Step::DataBack(Some("Copying the data"))),
+    ("data-back-killed-in-exchange", Step::DataBack(Some("The data is restored"))),
+    ("rehearsed", Step::Rehearsed(Change::Migration, None)),
+    ("rehearsed-bad-migration", Step::Rehearsed(BadMigration, None)),
+    ("killed-in-rehearsal", Step::Rehearsed(Good, Some("Rehearsal:"))),
 ];
 
 /// One of these follows each `down`, and a third of the other steps.
@@ -118,7 +128,7 @@ impl Change {
 
 impl Step {
     pub(super) const fn change(self) -> Change {
-        if let Release(change) | Killed(change, _) = self {
+        if let Release(change) | Killed(change, _) | Self::Rehearsed(change, _) = self {
             return change;
         }
         Good
@@ -132,6 +142,8 @@ impl Step {
                 | Killed(..)
                 | Self::Verbs(_)
                 | Self::UpWith(_)
+                | Self::DataBack(_)
+                | Self::Rehearsed(..)
                 | Self::Rollback
                 | Self::OtherRepository
                 | Self::TwoAtOnce

@@ -94,10 +94,19 @@ impl Visitor {
 
     /// The acknowledged orders that the site does not list; `None` if it gives no list.
     pub(super) fn lost_orders(&self) -> Option<BTreeSet<String>> {
-        let acknowledged = locked(&self.log).acknowledged.clone();
+        self.missing(&self.orders())
+    }
+
+    /// The orders that have been acknowledged so far.
+    pub(super) fn orders(&self) -> BTreeSet<String> {
+        locked(&self.log).acknowledged.clone()
+    }
+
+    /// Those of `expected` that the site does not list.
+    pub(super) fn missing(&self, expected: &BTreeSet<String>) -> Option<BTreeSet<String>> {
         let response = self.site.send(HOST_NAME, "GET /orders", "").ok()?;
         let listed: Orders = serde_json::from_str(&response.body).ok()?;
-        Some(&acknowledged - &listed.items)
+        Some(expected - &listed.items)
     }
 
     /// Stops expecting the orders so far, which a migration may have deleted.

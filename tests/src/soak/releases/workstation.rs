@@ -170,6 +170,8 @@ impl Workstation {
             Step::Release(Change::Dies) => format!("{BUILD} --watch 1m"),
             // The signal must reach the command, and not its shell.
             Step::Killed(..) => format!("exec {BUILD}"),
+            Step::Rehearsed(..) => format!("exec {BUILD} --rehearse"),
+            Step::DataBack(_) => "exec skiff rollback -n production --with-data --yes".into(),
             Step::Release(_) | Step::TwoAtOnce | Step::OtherRepository => BUILD.into(),
             Step::Up | Step::Variable | Step::SecondCheckout => UP.into(),
             Step::UpWith(words) => format!("{UP} {words}"),
@@ -235,7 +237,9 @@ impl Workstation {
 }
 
 fn finish(mut process: Process, step: Step) -> Finished {
-    if let Step::Killed(_, text) = step {
+    if let Step::Killed(_, text) | Step::DataBack(Some(text)) | Step::Rehearsed(_, Some(text)) =
+        step
+    {
         wait::until(&format!("the command prints {text}"), COMMAND_MAX, || {
             let log = process.log();
             let is_due = log.contains(text) || !process.runs();

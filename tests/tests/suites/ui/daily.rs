@@ -197,7 +197,7 @@ impl Scene {
             .ok();
         tab(browser, "Backups");
         browser.click("Back up now");
-        self.confirm("daily-backup", "skiff backup now", false);
+        self.confirm("daily-backup", "Runs the schedule now", false);
         browser.click("Close");
         self.in_database("shop", "busybox rm /data/yesterday");
         browser.sees("tr", "Complete");
@@ -208,7 +208,7 @@ impl Scene {
             "document.querySelector('dialog input[name=new]:not([type=hidden])').value = 'past'",
         );
         browser.press(&ENTER.to_string());
-        self.confirm("daily-clone", "--at=", false);
+        self.confirm("daily-clone", "isolated namespace", false);
         browser.click("Open past");
         browser.sees("#applications", "past.clone.shop.test");
         self.cluster.wait_for_pods("past", "app=db", 1);
@@ -233,7 +233,7 @@ impl Scene {
             "[...document.querySelectorAll('button[data-action^=\"/restore\"]')].pop().click()",
         );
         browser.click("Show plan");
-        self.confirm("daily-restore", "--as=data-db-0-restored", false);
+        self.confirm("daily-restore", "data-db-0-restored created", false);
         browser.click("Close");
     }
 
@@ -343,7 +343,7 @@ impl Scene {
         browser.click("Data");
         in_trash("recover");
         browser.click("Show plan");
-        self.confirm("daily-recover", "volume restore", true);
+        self.confirm("daily-recover", "Gives the claim this data", true);
         browser.click("Close");
         browser.sees("tr:has(a[href*=restored])", "Bound");
         delete();

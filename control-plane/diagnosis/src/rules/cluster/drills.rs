@@ -70,6 +70,7 @@ mod tests {
                     ended: Millis(0).rfc3339(),
                     backup: None,
                     failure,
+                    untested: Vec::new(),
                 }),
             })
         };

@@ -1,5 +1,7 @@
 //! Findings about replicated volumes, from what the replication controller has recorded.
 
+use std::time::Duration;
+
 use skiff_api::finding::{Cause, Finding, Severity};
 use skiff_api::volume::replicated::{CopyState, Health, Record};
 use skiff_api::{Key, Millis, quantity};
@@ -9,23 +11,48 @@ use skiff_engine::policy::replicated;
 use skiff_engine::policy::volume::bound_claim;
 
 use crate::problem::warning;
-use crate::text::{command, listed};
+use crate::text::{command, human, listed};
 
-pub(super) fn find(state: &State) -> Vec<Finding> {
+pub(super) fn find(state: &State, now: Millis) -> Vec<Finding> {
     let mut found = Vec::new();
     for (_, volume, record) in replicated::volumes(state) {
         if let Some(claim) = bound_claim(state, &volume) {
             found.extend(damage(state, claim.key(), &record));
             // A kept copy is also the cause of missing redundancy.
             let diverged = divergence(claim.key(), &record);
-            found.extend(diverged.or_else(|| redundancy(claim.key(), &record)));
-            found.extend(unchecked(claim.key(), &record));
+            found.extend(diverged.or_else(|| redundancy(claim.key(), &record, now)));
+            let late = replicated::unchecked_for(state, claim, &record, now);
+            let unchecked = unchecked(claim.key(), &record, late.is_some());
+            found.extend(unchecked.or_else(|| Some(scrub_overdue(claim.key(), late?))));
         }
     }
     found
 }
 
-fn redundancy(claim: &Key, record: &Record) -> Option<Finding> {
+/// Whether a copy has been out of sync for longer than its rebuild may take. A rebuild that starts again and again
+/// does not reset that time.
+fn is_rebuild_late(record: &Record, now: Millis) -> bool {
+    let copies = record.copies.values();
+    let mut rebuilt = copies.filter(|copy| copy.state != CopyState::InSync);
+    rebuilt.any(|copy| {
+        let stale = copy.stale_since.as_deref().and_then(Millis::parse);
+        now.since(stale.unwrap_or(Millis(copy.since_millis))) > replicated::work_deadline(record)
+    })
+}
+
+fn scrub_overdue(claim: &Key, age: Duration) -> Finding {
+    let evidence = format!(
+        "No check of the volume's copies has finished for {}, so damage may go unnoticed.",
+        human(age)
+    );
+    let remedy = format!(
+        "Run one, and see what it waits for: skiff volume scrub {} -n {}",
+        claim.name, claim.namespace
+    );
+    warning(Cause::ScrubOverdue, claim.into(), &evidence, remedy)
+}
+
+fn redundancy(claim: &Key, record: &Record, now: Millis) -> Option<Finding> {
     let (cause, severity, remedy) = match record.health {
         Health::Unavailable if record.placement.is_new() && !record.is_unconfirmed => (
             Cause::VolumeUnavailable,
@@ -41,6 +68,11 @@ fn redundancy(claim: &Key, record: &Record) -> Option<Finding> {
             Cause::VolumeDegraded,
             Severity::Warning,
             "Bring the node back, or free disk space or add a node for another copy",
+        ),
+        Health::Rebuilding if is_rebuild_late(record, now) => (
+            Cause::VolumeRebuilding,
+            Severity::Warning,
+            "The volume has lacked a copy for longer than a rebuild takes. Check the disk and the network of its nodes",
         ),
         Health::Rebuilding => (
             Cause::VolumeRebuilding,
@@ -108,7 +140,7 @@ fn damage(state: &State, claim: &Key, record: &Record) -> Option<Finding> {
     })
 }
 
-fn unchecked(claim: &Key, record: &Record) -> Option<Finding> {
+fn unchecked(claim: &Key, record: &Record, is_late: bool) -> Option<Finding> {
     record.unchecked().next()?;
     let evidence = format!(
         "The volume keeps no checksums on {}, so damage there is not noticed. Its process is from before an \
@@ -118,7 +150,11 @@ fn unchecked(claim: &Key, record: &Record) -> Option<Finding> {
     let remedy = "Upgrade those nodes, and stop the claim's pods for a few seconds. After a full disk, free space and \
                   reboot the node.";
     Some(Finding {
-        severity: Severity::Info,
+        severity: if is_late {
+            Severity::Warning
+        } else {
+            Severity::Info
+        },
         ..warning(
             Cause::VolumeUnchecked,
             claim.into(),

@@ -2,6 +2,8 @@
 //! its own PersistentVolume (the "copy"). One atomic group of writes then swaps the directories of the copy and of the
 //! claim's volume.
 
+pub mod exchange;
+
 use std::time::Duration;
 
 use serde_json::Value;
@@ -217,6 +219,15 @@ impl<'a> CopiedClaim<'a> {
         if purpose != Purpose::Backup {
             self.check_unused(purpose)?;
         }
+        self.reserve_unchecked(node, purpose, stamper)
+    }
+
+    fn reserve_unchecked(
+        &self,
+        node: Option<&str>,
+        purpose: Purpose,
+        stamper: &mut Stamper,
+    ) -> Result<Vec<Write>, String> {
         let volume = self.volume.map(Object::to_value).unwrap_or_default();
         let is_replicated = match self.volume {
             Some(_) => Record::of(&volume).is_some(),
@@ -338,7 +349,7 @@ impl<'a> CopiedClaim<'a> {
     }
 
     fn switch(&self, name: &str, stamper: &mut Stamper) -> Result<Vec<Write>, String> {
-        let (mut copy, mut claim) = (Draft::of(self.copy(name)?), Draft::of(self.claim));
+        let copy = Draft::of(self.copy(name)?);
         if !annotation(&copy.value, TAKEN).is_empty() {
             return Err(format!(
                 "the data has already been copied to PersistentVolume {name}"
@@ -350,23 +361,10 @@ impl<'a> CopiedClaim<'a> {
         } else {
             Purpose::Restore
         })?;
-        if is_move && annotation(&claim.value, MOVING) != name {
+        if is_move && annotation(&self.claim.to_value(), MOVING) != name {
             return Err("a pod used the claim during the copy, so the move was cancelled".into());
         }
-        claim.annotate(MOVING, None);
-        claim.annotate(SELECTED_NODE, volume::node(&copy.value));
-        let mut volume = self.volume.map(Draft::of);
-        if let Some(volume) = &mut volume {
-            if is_move && Record::of(&copy.value).is_some() {
-                claim.annotate(CONVERTED, Some("true"));
-            }
-            swap_data(volume, &mut copy);
-            mark_existing(volume);
-            copy.annotate(TAKEN, Some(&stamper.at().rfc3339()));
-        } else {
-            self.adopt(&mut claim.value, &mut copy);
-        }
-        let mut writes = writes([copy, claim].into_iter().chain(volume));
+        let mut writes = self.take_data(copy, stamper.at());
         let lost = active_users(self.state, self.claim.key());
         // Force-delete the pods that wait, or are on lost nodes, which cannot confirm termination. They would keep
         // their replacements from using the claim.
@@ -374,6 +372,27 @@ impl<'a> CopiedClaim<'a> {
             deletion::delete(self.state, pod, DeletionMode::Immediate, None, stamper)
         }));
         Ok(writes)
+    }
+
+    /// Gives the claim the data of a copy, and the copy the claim's.
+    fn take_data(&self, mut copy: Draft, now: Millis) -> Vec<Write> {
+        let is_move = annotation(&copy.value, PURPOSE) == "Move";
+        let mut claim = Draft::of(self.claim);
+        claim.annotate(MOVING, None);
+        claim.annotate(SELECTED_NODE, volume::node(&copy.value));
+        let mut volume = self.volume.map(Draft::of);
+        if let Some(volume) = &mut volume {
+            if is_move && Record::of(&copy.value).is_some() {
+                claim.annotate(CONVERTED, Some("true"));
+                volume.value["spec"]["capacity"] = copy.value["spec"]["capacity"].clone();
+            }
+            swap_data(volume, &mut copy);
+            mark_existing(volume);
+            copy.annotate(TAKEN, Some(&now.rfc3339()));
+        } else {
+            self.adopt(&mut claim.value, &mut copy);
+        }
+        writes([copy, claim].into_iter().chain(volume))
     }
 
     /// Makes a copy's PersistentVolume the volume of a claim that has none yet, and binds the two.

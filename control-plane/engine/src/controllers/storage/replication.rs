@@ -24,7 +24,7 @@ use skiff_api::{Millis, Object};
 use self::nodes::Nodes;
 use super::tasks;
 use crate::object::event::{self, Note, Severity};
-use crate::policy::replicated::{image_bytes, store, volumes};
+use crate::policy::replicated::{image_bytes, store, volumes, work_deadline};
 use crate::policy::volume::{active_users, bound_claim, find_node};
 use crate::{Draft, Stamper, State, Write};
 
@@ -105,7 +105,9 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
             plan.assignments.entry(node.into()).or_default();
         }
     }
-    let mut is_cluster_idle = !all.iter().any(|(.., record)| is_scrubbing(record));
+    let mut is_cluster_idle = !all
+        .iter()
+        .any(|(.., record)| is_scrubbing(record, stamper.at()));
     for (object, value, stored) in &all {
         let claim = bound_claim(state, value);
         let users = claim.iter().flat_map(|one| active_users(state, one.key()));
@@ -129,7 +131,7 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
         }
         volume.follow_scrub(is_cluster_idle);
         volume.reconcile(&nodes, &mut plan, stamper);
-        is_cluster_idle &= !is_scrubbing(&volume.record);
+        is_cluster_idle &= !is_scrubbing(&volume.record, volume.now);
         nodes.count(value, volume.placement());
         plan.writes.extend(volume.write(stored, stamper));
     }
@@ -141,9 +143,15 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
     plan
 }
 
-/// Whether a scrub is requested, and can run.
-fn is_scrubbing(record: &Record) -> bool {
-    record.scrub.request.is_some()
+/// Whether a scrub is requested, can run, and is not late. A late one must not hold back those of other volumes.
+fn is_scrubbing(record: &Record, now: Millis) -> bool {
+    // A request's ID is its time.
+    let requested = record
+        .scrub
+        .request
+        .as_ref()
+        .map(|one| one.id.cast_signed());
+    requested.is_some_and(|at| now.since(Millis(at)) < work_deadline(record))
         && record.health != Health::Unavailable
         && record.unchecked().next().is_none()
 }

@@ -1,4 +1,5 @@
 mod anonymous;
+mod exchange;
 mod holds;
 mod trash;
 

@@ -18,9 +18,11 @@ use skiff_api::{Key, Kind, Object};
 use self::rollout::Rollout;
 use super::workload::{adopters, reload, selector};
 use crate::controllers::{Controller, Reconciliation, all, controller_key, controllers_of};
+use crate::object::edit::entry;
 use crate::state::apply::Change;
 use crate::state::stamp::Stamper;
 use crate::state::{State, accepts_new_objects};
+use crate::{Draft, Write};
 
 /// The controller's name in events, as in Kubernetes.
 const SOURCE: &str = "deployment-controller";
@@ -82,6 +84,22 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     }
     rollout.write(stamper, &mut result);
     result
+}
+
+/// Scales down the ReplicaSets of a Deployment's earlier templates, so that only its present one gets new pods. Other
+/// workloads have none.
+pub(crate) fn stop_old_versions(state: &State, workload: &Object) -> Vec<Write> {
+    let mut unwritten = Reconciliation::default();
+    let rollout = Some(workload)
+        .filter(|one| one.kind() == Kind::Deployment)
+        .and_then(|one| Rollout::read(state, one, &mut unwritten))
+        .filter(|rollout| !rollout.is_paused());
+    let old = rollout.into_iter().flat_map(|rollout| rollout.old);
+    let stop = |mut draft: Draft| {
+        entry(&mut draft.value, "spec").insert("replicas".into(), 0.into());
+        draft.write()
+    };
+    old.filter_map(|set| stop(set.draft)).collect()
 }
 
 #[cfg(test)]

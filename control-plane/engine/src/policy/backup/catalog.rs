@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use skiff_api::Millis;
 
+use super::unsaved::Unsaved;
+
 /// The labels of a snapshot.
 pub type Labels = BTreeMap<String, String>;
 
@@ -31,7 +33,7 @@ pub struct Backup {
     pub schedule: String,
     /// The cluster's instance name.
     pub cluster: String,
-    /// Whether it has the objects and any images, and no claim is [`Coverage::Missing`].
+    /// Whether it has the objects, any images and all named namespaces, and no claim is [`Coverage::Missing`].
     pub complete: bool,
     /// The namespaces whose objects it has.
     pub namespaces: BTreeSet<String>,
@@ -45,6 +47,12 @@ pub struct Backup {
     pub images: Option<Data>,
     /// The snapshot with the file of `skiff cluster backup`.
     pub control_plane: Option<Data>,
+    /// The namespaces that the schedule names, and that did not exist.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub missing_namespaces: BTreeSet<String>,
+    /// What its workloads need besides claims, and it does not have.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unsaved: BTreeSet<Unsaved>,
 }
 
 /// A claim in a backup.
@@ -130,6 +138,32 @@ impl Backup {
         found.map(|(name, _)| name.as_str())
     }
 
+    /// A sentence for each part that it does not have by design, and that the user has not excluded.
+    #[must_use]
+    pub fn omissions(&self) -> Vec<String> {
+        let claims = self.claims_that_are(Coverage::Unsupported).map(|name| {
+            format!(
+                "the data of claim {name} is not backed up, because Skiff does not manage its volume; \
+                 back it up in another way, and annotate the claim with skiff.io/backup=false"
+            )
+        });
+        let others = self.unsaved.iter();
+        let others = others.map(|one| format!("{one} is not backed up; {}", one.remedy()));
+        claims.chain(others).collect()
+    }
+
+    /// `partial`, or `complete` with the number of parts that it leaves out.
+    #[must_use]
+    pub fn verdict(&self) -> String {
+        let excluded = self.claims_that_are(Coverage::Excluded).count();
+        match (self.complete, self.omissions().len() + excluded) {
+            (false, _) => "partial".to_owned(),
+            (true, 0) => "complete".to_owned(),
+            (true, 1) => "complete, without 1 part".to_owned(),
+            (true, count) => format!("complete, without {count} parts"),
+        }
+    }
+
     fn labels(&self) -> Labels {
         let all = [
             ("backup", &self.id),
@@ -154,6 +188,12 @@ impl Backup {
             self.includes_images
                 .then(|| ("images".into(), "included".into())),
         );
+        for name in &self.missing_namespaces {
+            labels.insert(format!("missing/{name}"), "namespace".into());
+        }
+        for (index, one) in self.unsaved.iter().enumerate() {
+            labels.insert(format!("unsaved/{index}"), one.label());
+        }
         for (name, claim) in &self.claims {
             let word = match claim.state {
                 Coverage::Saved | Coverage::Missing => "included",
@@ -203,6 +243,11 @@ impl Backup {
         for (key, value) in labels {
             self.namespaces
                 .extend(key.strip_prefix("namespace/").map(str::to_owned));
+            self.missing_namespaces
+                .extend(key.strip_prefix("missing/").map(str::to_owned));
+            if key.starts_with("unsaved/") {
+                self.unsaved.extend(Unsaved::from_label(value));
+            }
             if let Some(name) = key.strip_prefix("claim/") {
                 let state = serde_json::from_value(json!(value)).unwrap_or(Coverage::Missing);
                 self.claims
@@ -212,6 +257,7 @@ impl Backup {
         }
         self.includes_images |= labels.contains_key("images");
         self.complete = self.objects.is_some()
+            && self.missing_namespaces.is_empty()
             && self.includes_images == self.images.is_some()
             && self.claims_that_are(Coverage::Missing).next().is_none();
     }

@@ -9,16 +9,18 @@ use skiff_api::{Key, Kind, Millis, Object};
 
 pub use self::hosts::CloneHosts;
 pub(crate) use self::hosts::confine_ingress;
-pub use self::shared::{Shared, shared};
+pub use self::shared::{Shared, all_shared, shared};
 use crate::State;
 
 /// Namespace label: the name of the original. Without it, a namespace is no clone. On a RoleBinding of a clone, it means
 /// that users keep the binding only while they have it in the original.
 pub const CLONE_OF: &str = "skiff.io/clone-of";
-/// Namespace label: the same, on the clone of a drill.
+/// Namespace label: the same, on the clone of a drill or a rehearsal.
 pub const DRILL_OF: &str = "skiff.io/drill-of";
 /// Namespace annotation: how long after its creation a clone is deleted.
 pub const TTL: &str = "skiff.io/clone-ttl";
+/// The command in the journal that works on the clone of a scheduled drill or a rehearsal. It is nobody's last command.
+pub const TEMPORARY_CLONE_PROGRAM: &str = "skiff temporary clone";
 
 pub(crate) fn is_clone(namespace: &Object) -> bool {
     namespace.meta().labels.get(CLONE_OF).is_some()

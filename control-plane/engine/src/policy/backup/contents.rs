@@ -17,8 +17,8 @@ use crate::policy::volume::{active_users, bound_volume, is_ready, managed_locati
 
 /// The `spec.volumeName` of a restored claim until it has its data. No volume has this name, so no pod starts.
 pub const AWAITING_DATA: &str = "skiff-restore-pending";
-/// Claim annotation: `false` excludes its data.
-const INCLUDE: &str = "skiff.io/backup";
+/// Annotation: `false` excludes the data of a claim, or the host paths and shares of a workload.
+pub const INCLUDE: &str = "skiff.io/backup";
 /// Pod annotation: a shell command, or a JSON array of words, that runs instead of the pause.
 const HOOK: &str = "skiff.io/backup-hook";
 const HOOK_CONTAINER: &str = "skiff.io/backup-hook-container";

@@ -54,6 +54,21 @@ pub struct Outcome {
     pub backup: Option<String>,
     /// `None` if the drill passed.
     pub failure: Option<Failure>,
+    /// What it has not tested, although that does not fail it, as in `claim cache, which is excluded`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untested: Vec<String>,
+}
+
+impl Outcome {
+    /// Its result in a line.
+    #[must_use]
+    pub fn verdict(&self) -> String {
+        match &self.failure {
+            Some(failure) => format!("Failed: {failure}"),
+            None if self.untested.is_empty() => "Passed".to_owned(),
+            None => format!("Passed, without {}", self.untested.join("; ")),
+        }
+    }
 }
 
 /// Why a drill failed.
@@ -63,6 +78,12 @@ pub struct Outcome {
 pub enum Failure {
     #[error("the backup cannot be restored: {0}")]
     Restore(String),
+    #[error("the backup lacks {0}")]
+    Unsaved(String),
+    #[error(
+        "no workload that a drill can start opens claim {0}; if its data needs no backup, annotate it with skiff.io/backup=false"
+    )]
+    Unopened(String),
     #[error("a workload did not become ready")]
     NotReady,
     #[error("the check cannot run: {0}")]
@@ -183,6 +204,7 @@ mod tests {
                     ended: day(ended).rfc3339(),
                     backup: None,
                     failure,
+                    untested: Vec::new(),
                 }),
             };
             assert_eq!(drill.due(day(5)), day(expected), "{name}");

@@ -25,7 +25,7 @@ pub const SCHEDULE: &str = "schedule/";
 pub struct Point {
     /// `NAMESPACE/NAME`.
     pub claim: String,
-    /// `pv/NAME`, `s3://BUCKET/KEY` or `schedule/NAME`.
+    /// `pv/NAME`, `s3://BUCKET/KEY`, `schedule/NAME` or `release/PROJECT/NUMBER`.
     pub location: String,
     /// What the data is.
     pub role: Role,
@@ -176,6 +176,9 @@ fn collect(state: &State, is_relevant: impl Fn(&&Object) -> bool) -> Vec<Point> 
                 standing,
             });
         }
+    }
+    for record in super::release_points::all(state) {
+        points.extend(record.entries(state));
     }
     // The backups of a restored state are no newer than the data that it holds back.
     let superseded = volumes

@@ -154,6 +154,9 @@ pub struct RestoreRecord {
     pub filled: BTreeSet<String>,
     /// The PersistentVolume that is being filled.
     pub copy: Option<String>,
+    /// The filled PersistentVolumes that wait for the exchange, by the UID of their claim.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub staged: BTreeMap<String, String>,
 }
 
 impl RestoreRecord {

@@ -26,6 +26,17 @@ const KEYS: [&str; 10] = [
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 const DEFAULT_PAUSE: Duration = Duration::from_secs(10);
 
+/// The loaded images that a schedule saves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Images {
+    /// None.
+    None,
+    /// Those of its workloads.
+    Used,
+    /// Those of its workloads, and all others if it covers the whole cluster.
+    All,
+}
+
 /// The settings of a schedule.
 pub struct Schedule {
     /// The repository.
@@ -40,8 +51,8 @@ pub struct Schedule {
     pub hook_time_max: Duration,
     /// Whether a claim whose hook has failed is saved like one without a hook.
     pub ignores_failed_hooks: bool,
-    /// Whether backups include the loaded images.
-    pub has_images: bool,
+    /// The loaded images that backups include.
+    pub images: Images,
     /// Whether it runs only on request.
     pub suspend: bool,
     every: Duration,
@@ -92,7 +103,11 @@ impl Schedule {
             hook_time_max: parse(&data.key("max-hook-time"), errors, hook_time)
                 .unwrap_or(Duration::MAX),
             ignores_failed_hooks: data.key("on-hook-failure").text() == "pause",
-            has_images: data.key("images").text() == "true",
+            images: match data.key("images").text() {
+                "true" => Images::All,
+                "false" => Images::None,
+                _ => Images::Used,
+            },
             suspend: data.key("suspend").text() == "true",
             every: parse(&data.key("every"), errors, every).unwrap_or(DEFAULT_INTERVAL),
             cron: parse(&data.key("cron"), errors, |text| {

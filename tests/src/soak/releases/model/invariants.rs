@@ -76,6 +76,11 @@ impl Case<'_> {
     }
 
     fn no_order_is_lost(&self) -> Check {
+        let is_back = matches!(self.intent.step, Step::DataBack(_)) && self.after.repair.is_none();
+        let missing = self.seen.unrestored_orders.iter().flatten().count();
+        require(!is_back || missing == 0, || {
+            format!("{missing} orders from before the migration have not come back")
+        })?;
         let lost = Vec::from_iter(self.seen.lost_orders.iter().flatten());
         require(lost.is_empty() || self.before.may_lose_orders, || {
             format!("{} orders are lost, such as {}", lost.len(), lost[0])
@@ -88,10 +93,13 @@ impl Case<'_> {
         let is_refused = matches!(step, Step::OtherRepository | Step::ForgottenNamespace);
         let is_bad = step.change().error().is_some();
         let may_stay = step.change() == Change::Dies || !self.before.leftovers.is_empty();
+        let has_no_rival = self.before.standing == Standing::Down && self.boots_slowly();
         self.report.endings.iter().try_for_each(|ending| {
             let is_possible = match ending {
                 Ending::Succeeded => !is_refused && !is_bad,
-                Ending::AcceptedBadAnswer => !is_refused && (had_fault || self.before.may_fail),
+                Ending::AcceptedBadAnswer => {
+                    !is_refused && (had_fault || self.before.may_fail || has_no_rival)
+                }
                 Ending::Failed | Ending::TakenBack => is_refused || is_bad || had_fault,
                 Ending::Stays => (is_bad && may_stay) || had_fault,
                 Ending::FailedAfterRelease => !is_refused && had_fault,
@@ -99,6 +107,11 @@ impl Case<'_> {
             };
             require(is_possible, || format!("{step} has ended as {ending:?}"))
         })
+    }
+
+    fn boots_slowly(&self) -> bool {
+        let current = self.after.history.last();
+        current.is_some_and(|one| self.after.slow.contains(&one.web.version))
     }
 
     /// The current release's program for a service, and what commands may have left.
@@ -149,6 +162,9 @@ impl Case<'_> {
         let is_out = |model: &Model| model.may_fail || model.standing == Standing::Down;
         let is_excused = self.report.had_fault
             || self.intent.step.change() == Change::Dies
+            || matches!(self.intent.step, Step::DataBack(_))
+            // Only a release holds a pod back until it answers.
+            || matches!(self.intent.step, Step::HandEdit | Step::Undo) && self.boots_slowly()
             || is_out(self.before)
             || is_out(self.after);
         let visits = &self.seen.visits;
@@ -187,7 +203,7 @@ impl Case<'_> {
 
     fn the_record_says_what_runs(&self, record: &Record) -> Check {
         // After a fault, a failed command may or may not have adopted an edit or created a pod.
-        if self.after.repair == Some(Step::Up) {
+        if self.after.is_uncertain() {
             return Ok(());
         }
         let state = match self.after.standing {
@@ -222,7 +238,9 @@ impl Case<'_> {
         let is_settled = !is_unfinished && self.after.repair.is_none();
         let is_expected = |one: &Finding| {
             let is_migration = one.object.name == MIGRATION && self.after.may_have_failed_migration;
+            // The lab has no upstream name server. Pods ask it for the name of a service that has no pod.
             one.severity == "info"
+                || one.evidence.starts_with("UpstreamDNSDown")
                 || one.cause == UNFINISHED
                 || (is_production(one) && (is_migration || !is_settled))
         };
@@ -233,8 +251,8 @@ impl Case<'_> {
         let mut own = findings.iter().filter(|one| is_production(one));
         let is_reported = own.any(|one| one.cause == UNFINISHED);
         let last = record.items.last().map(|one| one.outcome);
-        let is_optional = self.after.repair == Some(Step::Up)
-            || (!is_unfinished && last == Some(Outcome::Interrupted));
+        let is_optional =
+            self.after.is_uncertain() || (!is_unfinished && last == Some(Outcome::Interrupted));
         require(is_reported == is_unfinished || is_optional, || {
             let verb = if is_reported { "has" } else { "lacks" };
             format!(

@@ -35,13 +35,16 @@ pub enum Shared<'a> {
 /// The first thing that a pod spec would share with the original.
 #[must_use]
 pub fn shared(spec: &Value) -> Option<Shared<'_>> {
-    let volume = items(spec, "/volumes")
-        .iter()
-        .find_map(|volume| shared_volume(spec, volume));
-    let namespace = HOST_NAMESPACES
-        .into_iter()
-        .find(|field| spec[*field] == true);
-    volume.or(namespace.map(Shared::HostNamespace))
+    all_shared(spec).next()
+}
+
+/// All that a pod spec would share with the original.
+pub fn all_shared(spec: &Value) -> impl Iterator<Item = Shared<'_>> {
+    let volumes = items(spec, "/volumes").iter();
+    let volumes = volumes.filter_map(|volume| shared_volume(spec, volume));
+    let namespaces = HOST_NAMESPACES.into_iter();
+    let namespaces = namespaces.filter(|field| spec[*field] == true);
+    volumes.chain(namespaces.map(Shared::HostNamespace))
 }
 
 fn shared_volume<'a>(spec: &Value, volume: &'a Value) -> Option<Shared<'a>> {

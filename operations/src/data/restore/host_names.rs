@@ -10,19 +10,24 @@ use skiff_api::k8s_openapi::api::networking::v1::Ingress;
 use skiff_api::{Kind, WireType, json};
 
 use super::{Restore, plan};
-use crate::admin::gateway::hosts;
-use crate::output::error::CliError;
+use crate::Error;
 
 impl Restore<'_> {
     /// Changes the records in the Namespaces of a backup.
     pub(super) async fn keep_owners_of_host_names(
         &self,
         objects: &mut [Value],
-    ) -> Result<(), CliError> {
+    ) -> Result<(), Error> {
         let mut all = Record::new();
         if !self.scope.is_renamed() {
             all = at_the_time(objects);
-            all.extend(hosts::owners(self.client).await?.all().clone());
+            let everything = skiff_client::ListOptions::default();
+            let today = self
+                .client
+                .list::<Namespace>(Kind::Namespace, None, &everything)
+                .await?;
+            let owners = Owners::read(today.items.iter().map(|one| &one.metadata));
+            all.extend(owners.all().clone());
         }
         for namespace in objects.iter_mut().filter(|one| is(one, Kind::Namespace)) {
             let mut own = all.clone();

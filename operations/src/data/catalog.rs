@@ -3,25 +3,24 @@
 use serde_json::Value;
 use skiff_api::volume::inventory::Role;
 use skiff_api::{Kind, Reason, json, protocol};
-use skiff_client::{ClientError, ListOptions, Request};
-pub(super) use skiff_engine::policy::backup::points::{Point, SCHEDULE, Standing, name_of};
+use skiff_client::{Client, ClientError, ListOptions, Request};
+use skiff_engine::policy::backup::points::{Point, Standing};
 
-use crate::client::connect::Cluster;
-use crate::output::age;
-
-pub(crate) struct Catalog {
-    pub(super) volumes: Vec<Value>,
+/// The volumes and restore points of some claims.
+pub struct Catalog {
+    /// The PersistentVolumes.
+    pub volumes: Vec<Value>,
     /// Newest first.
-    pub(crate) points: Vec<Point>,
+    pub points: Vec<Point>,
 }
 
 /// A user who may list PersistentVolumes needs no other permission, and an older server offers nothing else.
-pub(crate) async fn read(
-    cluster: &Cluster,
-    namespace: Option<&str>,
-) -> Result<Catalog, ClientError> {
+///
+/// # Errors
+/// If the requests fail.
+pub async fn read(client: &Client, namespace: Option<&str>) -> Result<Catalog, ClientError> {
     let request = Request::get(protocol::VOLUMES).query_opt("namespace", namespace);
-    let answer = match cluster.client.json::<Value>(request).await {
+    let answer = match client.json::<Value>(request).await {
         Err(error) if !error.is(Reason::Forbidden) && !error.is_not_found() => return Err(error),
         answer => answer,
     };
@@ -33,25 +32,17 @@ pub(crate) async fn read(
             points: serde_json::from_value(points.clone()).map_err(ClientError::Decode)?,
         });
     }
-    let listed = cluster
-        .list(Kind::PersistentVolume, None, &ListOptions::default())
-        .await;
+    let all = ListOptions::default();
+    let listed = client.list(Kind::PersistentVolume, None, &all).await;
+    let listed = listed.map(|list| list.items);
     let volumes = listed.or_else(|_| answer.map(|list| json::items(&list, "/items").to_vec()))?;
     let points = skiff_engine::policy::backup::points::in_volumes(&volumes);
     Ok(Catalog { volumes, points })
 }
 
-/// The restore points of one claim.
-pub(super) async fn points(cluster: &Cluster, claim: &str) -> Result<Vec<Point>, ClientError> {
-    let key = cluster.key(Kind::PersistentVolumeClaim, claim);
-    let mut points = read(cluster, Some(&key.namespace)).await?.points;
-    points.retain(|point| point.claim == name_of(&key));
-    Ok(points)
-}
-
 pub(super) fn describe(point: &Point) -> String {
     let role = format!("{:?}", point.role).to_lowercase();
-    let age = age::since(&point.taken, age::now());
+    let age = super::age_of(&point.taken);
     let detail = match point.standing {
         Standing::Unreachable => format!("{age} ago, on a lost node"),
         Standing::Outdated => "may lack the last writes".into(),

@@ -8,13 +8,13 @@ use skiff_client::ListOptions;
 
 use super::clone::Purpose;
 use super::{Restore, Scope, plan};
-use crate::output::error::CliError;
+use crate::Error;
 
 const KINDS: [Kind; 2] = [Kind::Role, Kind::RoleBinding];
 
 impl Restore<'_> {
     /// Changes the objects of a backup, if they are restored under another name.
-    pub(super) async fn use_todays_rights(&self, objects: &mut Vec<Value>) -> Result<(), CliError> {
+    pub(super) async fn use_todays_rights(&self, objects: &mut Vec<Value>) -> Result<(), Error> {
         let Scope::Namespace { from, to } = self.scope else {
             return Ok(());
         };

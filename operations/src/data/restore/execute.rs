@@ -11,9 +11,8 @@ use skiff_client::{Patch, WriteOptions};
 
 use super::plan::{self, Item, Stage, label};
 use super::{Restore, fill, host_names, rewrite, rights};
-use crate::admin::backup::is_temporary;
-use crate::output::error::CliError;
-use crate::output::print;
+use crate::Error;
+use crate::data::{Failure, is_temporary};
 
 /// Interval between attempts at the objects that failed.
 const RETRY: Duration = Duration::from_secs(1);
@@ -29,17 +28,29 @@ struct Written {
     blockers: BTreeSet<Key>,
 }
 
+/// Objects that are written in the same rounds.
+struct Group<'i, 'p> {
+    items: Vec<&'i Item<'p>>,
+    /// Whether a failure ends the restore.
+    is_data: bool,
+    is_last: bool,
+}
+
 fn uid(object: &Value) -> &str {
     text(object, "/metadata/uid")
 }
 
 impl Restore<'_> {
-    pub(super) async fn execute(&mut self, all: &[Item<'_>]) -> Result<(), CliError> {
-        let (last, first): (Vec<_>, Vec<_>) =
-            all.iter().partition(|item| item.stage == Stage::Admission);
+    pub(super) async fn execute(&mut self, all: &[Item<'_>]) -> Result<(), Error> {
         let mut written = Written::default();
-        for group in [first, last] {
-            self.write_all(group, &mut written).await?;
+        for group in self.groups(all) {
+            if group.is_last {
+                Box::pin(self.exchange(all, &mut written)).await?;
+            }
+            self.write_all(group.items, &mut written).await?;
+            if group.is_data && !self.report.errors.is_empty() {
+                return self.abandon_staged().await;
+            }
             let planned = all.iter().map(|item| uid(item.original));
             let absent: BTreeSet<&str> = planned
                 .filter(|old| !written.uids.contains_key(*old))
@@ -59,12 +70,45 @@ impl Restore<'_> {
         Ok(())
     }
 
+    /// Before an exchange, no running workload changes unless all data has been copied.
+    fn groups<'i, 'p>(&self, all: &'i [Item<'p>]) -> [Group<'i, 'p>; 3] {
+        let place = |item: &Item<'_>| {
+            let is_data = item.stage <= Stage::Claim && self.exchanges();
+            match item.stage == Stage::Admission {
+                true => 2,
+                false => u8::from(!is_data),
+            }
+        };
+        [0, 1, 2].map(|index| Group {
+            items: all.iter().filter(|item| place(item) == index).collect(),
+            is_data: index == 0 && self.exchanges(),
+            is_last: index == 2,
+        })
+    }
+
+    /// Exchanges the staged data, and creates the pods again that have no controller.
+    async fn exchange(&mut self, all: &[Item<'_>], written: &mut Written) -> Result<(), Error> {
+        if self.staged.is_empty() {
+            return Ok(());
+        }
+        self.switch_staged().await?;
+        let mut pods = Vec::new();
+        for item in all.iter().filter(|item| item.key.kind == Kind::Pod) {
+            if self.client.get_opt::<Value>(&item.key).await?.is_none() {
+                self.report.kept.remove(&label(&item.key));
+                self.report.awaited.insert(item.key.clone());
+                pods.push(item);
+            }
+        }
+        self.write_all(pods, written).await
+    }
+
     /// Writes objects in rounds, for as long as a later round may succeed: a webhook's pod may be among them.
     async fn write_all(
         &mut self,
         mut pending: Vec<&Item<'_>>,
         written: &mut Written,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), Error> {
         let mut waiting_since = None;
         loop {
             let (before, mut errors, mut awaited) = (pending.len(), Vec::new(), None);
@@ -73,15 +117,17 @@ impl Restore<'_> {
                     continue;
                 };
                 // Without a server, every further object would only wait for its own timeout.
-                if matches!(&error, CliError::Client(error) if error.status().is_none()) {
+                if matches!(&error, Error::Request(error) if error.status().is_none()) {
                     return Err(error);
                 }
                 let message = format!("{}: {error}", label(&item.key));
                 let is_new_kind = |error: &skiff_client::ClientError| {
                     item.key.kind.is_custom() && error.is_not_found()
                 };
-                if matches!(&error, CliError::Timeout { .. })
-                    || matches!(&error, CliError::Client(error) if is_temporary(error) || is_new_kind(error))
+                if matches!(
+                    &error,
+                    Error::Data(Failure::NoBackend(_) | Failure::StillDeleted)
+                ) || matches!(&error, Error::Request(error) if is_temporary(error) || is_new_kind(error))
                 {
                     awaited = Some(message.clone());
                 }
@@ -92,7 +138,7 @@ impl Restore<'_> {
                 continue;
             }
             if let (Some(message), None) = (&awaited, waiting_since) {
-                print::note(&format!("Waiting to restore {message}"));
+                self.session.note(format!("Waiting to restore {message}"));
             }
             if awaited.is_none()
                 || waiting_since.get_or_insert_with(Instant::now).elapsed() >= self.args.timeout
@@ -104,7 +150,7 @@ impl Restore<'_> {
         }
     }
 
-    async fn write(&mut self, item: &Item<'_>, written: &mut Written) -> Result<(), CliError> {
+    async fn write(&mut self, item: &Item<'_>, written: &mut Written) -> Result<(), Error> {
         let key = &item.key;
         if matches!(item.stage, Stage::Custom | Stage::Workload)
             && let Some(blocker) = written
@@ -112,10 +158,7 @@ impl Restore<'_> {
                 .iter()
                 .find(|one| one.namespace == key.namespace)
         {
-            return Err(CliError::Failed(format!(
-                "left out, because {} is not restored",
-                label(blocker)
-            )));
+            return Err(Failure::Blocked(label(blocker)).into());
         }
         if matches!(key.kind, Kind::PersistentVolumeClaim | Kind::NetworkPolicy) {
             written.blockers.insert(key.clone());
@@ -140,7 +183,7 @@ impl Restore<'_> {
         Ok(())
     }
 
-    async fn create(&mut self, item: &Item<'_>) -> Result<Value, CliError> {
+    async fn create(&mut self, item: &Item<'_>) -> Result<Value, Error> {
         let (key, mut object) = (&item.key, item.object.clone());
         if !self.args.dry_run {
             self.check_backends(item).await?;
@@ -198,7 +241,7 @@ impl Restore<'_> {
     }
 
     /// A webhook without a backend would reject writes, including those of its own pods.
-    async fn check_backends(&self, item: &Item<'_>) -> Result<(), CliError> {
+    async fn check_backends(&self, item: &Item<'_>) -> Result<(), Error> {
         for key in plan::backends(item) {
             let endpoints: Value = self.client.get_opt(&key).await?.unwrap_or_default();
             let service = Key {
@@ -210,23 +253,17 @@ impl Restore<'_> {
                 .iter()
                 .any(|one| json::len(one, "/addresses") > 0);
             if !is_ready && text(&found, "/spec/type") != "ExternalName" {
-                return Err(CliError::Timeout {
-                    message: format!("its {} has no ready pod", label(&service)),
-                    code: 1,
-                });
+                return Err(Failure::NoBackend(label(&service)).into());
             }
         }
         Ok(())
     }
 
-    async fn update(&mut self, item: &Item<'_>, live: Value) -> Result<Value, CliError> {
+    async fn update(&mut self, item: &Item<'_>, live: Value) -> Result<Value, Error> {
         if !text(&live, "/metadata/deletionTimestamp").is_empty() {
-            return Err(CliError::Timeout {
-                message: "it is still being deleted".into(),
-                code: 1,
-            });
+            return Err(Failure::StillDeleted.into());
         }
-        let overwrite = self.args.overwrite
+        let overwrite = self.overwrites()
             && !item.is_dependency
             && annotation(&live, rewrite::UNFINISHED).is_empty();
         let mut is_changed = false;
@@ -257,7 +294,7 @@ impl Restore<'_> {
         &self,
         item: &Item<'_>,
         uids: &BTreeMap<String, String>,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), Error> {
         let (key, options) = (&item.key, WriteOptions::default());
         if rewrite::is_finished_job(key.kind, item.original) {
             let status = Patch::Merge(json!({"status": json::at(item.original, "/status")}));

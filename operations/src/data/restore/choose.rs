@@ -7,22 +7,32 @@ use skiff_backup::wire::Catalog;
 use skiff_engine::policy::backup::catalog::Backup;
 pub(super) use skiff_engine::policy::backup::points::name_of as claim_name;
 
-use crate::args::parse_duration;
+use crate::data::{Failure, Invalid};
 
 /// What is restored, and under which name.
 #[derive(Debug)]
-pub(super) enum Scope {
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Scope {
+    /// Everything in the backup.
     All,
+    /// A namespace, under its own name or another.
     Namespace { from: String, to: String },
+    /// A claim, under its own name or another.
     Claim { from: Key, to: Key },
+    /// The objects and the data of a project. They replace those that exist.
+    Project { namespace: String, name: String },
 }
 
 impl Scope {
-    pub(super) fn parse(
+    /// Reads `KIND/NAME`; `None` means everything.
+    ///
+    /// # Errors
+    /// If it names nothing that can be restored.
+    pub fn parse(
         what: Option<&str>,
         new_name: Option<&str>,
         namespace: &str,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Invalid> {
         let Some(what) = what else {
             return Ok(Self::All);
         };
@@ -33,7 +43,14 @@ impl Scope {
         };
         let to = new_name.unwrap_or(name);
         if new_name.is_some() && to.split('/').any(str::is_empty) {
-            return Err("--as needs a name".into());
+            return Err(Invalid::NoName);
+        }
+        if kind == "project" && !name.is_empty() {
+            let project = Self::Project {
+                namespace: namespace.into(),
+                name: name.into(),
+            };
+            return new_name.map_or(Ok(project), |_| Err(Invalid::RenamedProject));
         }
         match Kind::by_alias(if kind == "claim" { "pvc" } else { kind })
             .filter(|_| !name.is_empty())
@@ -49,25 +66,24 @@ impl Scope {
                     from,
                 })
             }
-            _ => Err(format!(
-                "cannot restore {what:?}; write namespace/NAME, pvc/NAME or --all"
-            )),
+            _ => Err(Invalid::Scope(what.to_owned())),
         }
     }
 
     pub(super) fn is_renamed(&self) -> bool {
         match self {
-            Self::All => false,
+            Self::All | Self::Project { .. } => false,
             Self::Namespace { from, to } => from != to,
             Self::Claim { from, to } => from != to,
         }
     }
 
     /// Whether the restore writes to no namespace but this one.
-    pub(super) fn stays_in(&self, namespace: &str) -> bool {
+    #[must_use]
+    pub fn stays_in(&self, namespace: &str) -> bool {
         match self {
             Self::All => false,
-            Self::Namespace { to, .. } => to == namespace,
+            Self::Namespace { to, .. } | Self::Project { namespace: to, .. } => to == namespace,
             Self::Claim { to, .. } => *to.namespace == *namespace,
         }
     }
@@ -76,7 +92,10 @@ impl Scope {
         backup.objects.is_some()
             && match self {
                 Self::All => !backup.namespaces.is_empty(),
-                Self::Namespace { from, .. } => backup.namespaces.contains(from),
+                Self::Namespace { from, .. }
+                | Self::Project {
+                    namespace: from, ..
+                } => backup.namespaces.contains(from),
                 Self::Claim { from, .. } => backup.data_of(&claim_name(from)).is_some(),
             }
     }
@@ -85,21 +104,10 @@ impl Scope {
         match self {
             Self::All => "the cluster's objects".into(),
             Self::Namespace { from, .. } => format!("namespace {from}"),
+            Self::Project { namespace, name } => format!("project {name} in namespace {namespace}"),
             Self::Claim { from, .. } => format!("the data of claim {}", claim_name(from)),
         }
     }
-}
-
-/// Parses `--at`. A time needs an offset: a guessed time zone could select a backup from after the accident.
-pub(super) fn time(text: &str, now: Millis) -> Result<Millis, String> {
-    let is_age = text.ends_with(char::is_alphabetic) && !text.starts_with('-');
-    let age = parse_duration(text)
-        .ok()
-        .filter(|_| is_age)
-        .map(|age| now.before(age));
-    Millis::parse(text).or(age).ok_or_else(|| {
-        format!("cannot read --at {text:?}; write 2026-03-01T14:00Z, 2026-03-01T15:00+01:00, or an age such as 2h")
-    })
 }
 
 /// The newest backup that has the scope. Refuses to guess between clusters, and between schedules for `--all`: the
@@ -109,7 +117,7 @@ pub(super) fn newest<'a>(
     scope: &Scope,
     schedule: Option<&str>,
     at: Option<Millis>,
-) -> Result<&'a Backup, String> {
+) -> Result<&'a Backup, Failure> {
     let is_all = matches!(scope, Scope::All);
     let fits = |one: &&Backup| {
         scope.is_in(one)
@@ -132,10 +140,7 @@ pub(super) fn newest<'a>(
             let whose = schedule
                 .map(|name| format!(" of the schedule {name}"))
                 .unwrap_or_default();
-            Err(format!(
-                "no backup{whose}{when} has {}; see `skiff backup list`",
-                scope.describe()
-            ))
+            Err(Failure::NoBackup(whose + &when, scope.describe()))
         }
         several => {
             let describe = |one: &&Backup| {
@@ -147,9 +152,7 @@ pub(super) fn newest<'a>(
                 format!("{} (schedule {} of {cluster})", one.id, one.schedule)
             };
             let choices = Vec::from_iter(several.iter().map(describe)).join(", ");
-            Err(format!(
-                "the repository has backups from several sources; choose one with --id: {choices}"
-            ))
+            Err(Failure::SeveralSources(choices))
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Tests of the decisions of a restore. The suite `hosts_backups` restores objects of many kinds.
 
-use skiff_api::Millis;
-use skiff_engine::policy::backup::catalog::Data;
+use std::collections::BTreeMap;
+
+use skiff_engine::policy::backup::catalog::{Claim, Coverage, Data};
 
 use super::*;
 
@@ -45,7 +46,7 @@ fn the_newest_backup_with_the_scope_is_chosen() {
         match choose::newest(&catalog, &scope, None, Some(Millis(second * 1000))) {
             Ok(found) => assert_eq!(Ok(&*found.id), expected, "{name}"),
             Err(why) => assert!(
-                expected.is_err_and(|words| why.contains(words)),
+                expected.is_err_and(|words| why.to_string().contains(words)),
                 "{name}: {why}"
             ),
         }
@@ -54,32 +55,6 @@ fn the_newest_backup_with_the_scope_is_chosen() {
         choose::source_of(&catalog.items, &catalog.items[index], "shop/db").map(|one| &*one.id)
     };
     assert_eq!([1, 3].map(source), [Some("1"), None]);
-}
-
-#[test]
-fn an_ambiguous_time_is_refused() {
-    let now = Millis::parse("2026-03-02T14:00:00Z").unwrap();
-    for text in [
-        "1d",
-        "24h",
-        "2026-03-01T14:00Z",
-        "2026-03-01 15:00:00+01:00",
-    ] {
-        assert_eq!(
-            choose::time(text, now).unwrap().rfc3339(),
-            "2026-03-01T14:00:00Z"
-        );
-    }
-    for text in [
-        "",
-        "-1h",
-        "20260301",
-        "2026-03-01",
-        "2026-03-01 14:00",
-        "yesterday",
-    ] {
-        assert!(choose::time(text, now).is_err(), "{text}");
-    }
 }
 
 #[test]
@@ -133,4 +108,80 @@ fn a_plan_orders_objects_and_reports_what_it_cannot_restore() {
     assert_eq!(plan.items[2].object["spec"], pinned("new"));
     assert!(matches!(&*plan.warnings, [only] if only.contains("--map-node gone=NODE")));
     assert_eq!(plan.errors.len(), 3);
+}
+
+#[test]
+fn a_drill_needs_an_opener_for_each_claim_with_data() {
+    let claim = json!({"name": "d", "persistentVolumeClaim": {"claimName": "db"}});
+    let pod = |fields: Value| {
+        let mut spec = json!({"containers": [], "volumes": [claim]});
+        spec.as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().cloned().unwrap());
+        json!({"template": {"spec": spec}})
+    };
+    let with = |mut spec: Value, field: &str, value: Value| {
+        spec[field] = value;
+        spec
+    };
+    let own_claims =
+        json!({"template": {}, "volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
+    #[rustfmt::skip]
+    let cases = [
+        ("Deployment", pod(json!({})), "db", Coverage::Saved, "1 opened, 1 awaited"),
+        ("Deployment", pod(json!({"hostNetwork": true})), "db", Coverage::Saved, "opens claim db"),
+        ("Deployment", with(pod(json!({})), "replicas", json!(0)), "db", Coverage::Saved, "opens claim db"),
+        ("Deployment", pod(json!({})), "other", Coverage::Saved, "opens claim other"),
+        ("Deployment", pod(json!({})), "db", Coverage::Excluded, "0 awaited, without claim db, which is excluded"),
+        ("Deployment", pod(json!({})), "db", Coverage::Unsupported, "lacks the data of claim db"),
+        ("Deployment", pod(json!({"hostNetwork": true})), "db", Coverage::Empty, "because it has hostNetwork"),
+        ("CronJob", json!({"jobTemplate": {"spec": pod(json!({}))}}), "db", Coverage::Saved, "only a job uses"),
+        ("StatefulSet", own_claims.clone(), "data-app-0", Coverage::Saved, "1 opened"),
+        ("StatefulSet", own_claims, "data-app-1", Coverage::Saved, "opens claim data-app-1"),
+    ];
+    for (kind, spec, name, state, expected) in cases {
+        let verdict = verdict_of(kind, &spec, name, state);
+        assert!(verdict.contains(expected), "{kind} {name}: {verdict}");
+    }
+}
+
+/// What a drill expects of one workload and one claim.
+fn verdict_of(kind: &str, spec: &Value, name: &str, state: Coverage) -> String {
+    let nodes = &BTreeSet::new();
+    let node_map = &BTreeMap::new();
+    let version = if kind == "CronJob" {
+        "batch/v1"
+    } else {
+        "apps/v1"
+    };
+    let objects = &[
+        json!({"apiVersion": version, "kind": kind, "metadata": {"name": "app", "namespace": "shop"}, "spec": spec}),
+    ];
+    let mut backup = backup(1, "a", "shop", false);
+    let data = Some(Data {
+        bytes: 1,
+        ..Data::default()
+    });
+    backup
+        .claims
+        .insert(format!("shop/{name}"), Claim { state, data });
+    let plan = Inputs {
+        scope: &Scope::All,
+        backup: &backup,
+        backups: &[],
+        objects,
+        nodes,
+        node_map,
+        is_clone: true,
+    }
+    .plan();
+    match expect::of(&backup, "shop", &plan.items, &[]) {
+        Ok(found) => format!(
+            "{} opened, {} awaited, without {}",
+            found.openers.len(),
+            found.workloads.len(),
+            found.untested.concat()
+        ),
+        Err(failure) => failure.to_string(),
+    }
 }

@@ -5,14 +5,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use skiff_api::json::{self, text};
-use skiff_api::{Kind, volume::inventory::RETENTION};
+use skiff_api::{Key, Kind, volume::inventory::RETENTION};
 use skiff_engine::policy::backup::clones::{CLONE_OF, CloneHosts, DRILL_OF, TTL};
-use skiff_engine::policy::{network::Range, replicated::CONVERTED};
+use skiff_engine::policy::network::{Range, Settings};
+use skiff_engine::policy::replicated::CONVERTED;
 
-use super::clone::Purpose;
+use super::clone::{Purpose, Request};
 use super::rewrite::{self, each, remove};
 use super::{isolate, plan};
-use crate::args::CloneArgs;
 
 /// The name of the PriorityClass of all clones, and of the NetworkPolicy in each.
 const NAME: &str = "skiff-clone";
@@ -23,7 +23,7 @@ const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
 
 /// How a clone is kept apart.
 pub(super) struct Confinement<'a> {
-    pub args: &'a CloneArgs,
+    pub args: &'a Request,
     pub purpose: Purpose,
     pub pod_range: Range,
 }
@@ -37,6 +37,26 @@ fn set(object: &mut Value, parent: &str, field: &str, value: impl Into<Value>) {
     if let Some(Value::Object(map)) = parent {
         map.insert(field.to_owned(), value.into());
     }
+}
+
+/// Changes an object of a namespace into that of its existing clone, as the clone itself was changed. Returns its key.
+pub(crate) fn adapt(key: &Key, object: &mut Value, clone: &str) -> Key {
+    let args = &Request {
+        original: key.namespace.to_string(),
+        new: clone.to_owned(),
+        ..Request::default()
+    };
+    let confinement = Confinement {
+        args,
+        purpose: Purpose::Rehearsal,
+        // Only the clone's own NetworkPolicy uses it.
+        pod_range: Settings::of(&Value::Null).pods,
+    };
+    let new = Key::new(key.kind, clone, &key.name);
+    confinement.change(key.kind, object);
+    set(object, "/metadata", "namespace", clone);
+    isolate::separate(key, &new, &object.clone(), object);
+    new
 }
 
 impl Confinement<'_> {
@@ -73,7 +93,7 @@ impl Confinement<'_> {
         remove(namespace, "/metadata", &["finalizers"]);
         remove(namespace, "/metadata/labels", &[DRILL_OF]);
         set(namespace, "/metadata/labels", CLONE_OF, original);
-        if self.purpose == Purpose::Drill {
+        if self.purpose != Purpose::Use {
             set(namespace, "/metadata/labels", DRILL_OF, original);
         }
         set(
@@ -96,6 +116,7 @@ impl Confinement<'_> {
                 "it leads out of the clone"
             }
             Kind::Ingress if self.purpose == Purpose::Drill => "a drill is not published",
+            Kind::Ingress if self.purpose == Purpose::Rehearsal => "a rehearsal is not published",
             Kind::Ingress if json::len(object, "/spec/rules") == 0 => "it would serve all hosts",
             Kind::Pod if matches!(text(object, "/spec/restartPolicy"), "Never" | "OnFailure") => {
                 "it would repeat its task"
@@ -169,7 +190,7 @@ impl Confinement<'_> {
     }
 
     fn redirect_value(&self, kind: Kind, value: &mut Value) {
-        let CloneArgs { original, new, .. } = self.args;
+        let Request { original, new, .. } = self.args;
         let renamed =
             |text: &str| text.replace(&format!(".{original}.svc"), &format!(".{new}.svc"));
         match value {
@@ -258,14 +279,13 @@ mod tests {
 
     #[test]
     fn each_kind_is_confined() {
-        let args = &CloneArgs {
+        let args = &Request {
             original: "shop".into(),
             new: "pr".into(),
             at: None,
             schedule: None,
             ttl: std::time::Duration::from_secs(1),
             allow_egress: false,
-            output: None,
         };
         let confinement = Confinement {
             args,

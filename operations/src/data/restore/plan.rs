@@ -13,6 +13,7 @@ use skiff_api::volume::replicated::Record;
 use skiff_api::{CustomKind, Key, Kind, volume};
 use skiff_engine::policy::backup::catalog::{Backup, Coverage, Data};
 use skiff_engine::policy::backup::contents::{AWAITING_DATA, is_managed};
+use skiff_engine::policy::release;
 
 use super::choose::{self, Scope, claim_name};
 use super::isolate;
@@ -172,14 +173,13 @@ impl<'a> Inputs<'a> {
     pub(super) fn plan(&self) -> Plan<'a> {
         let mut plan = Plan::default();
         let all = self.index(&mut plan);
-        let selected = all.iter().filter(|(key, _)| self.covers(key));
+        let selected = all.iter().filter(|(key, object)| self.covers(key, object));
         let needed: BTreeSet<Key> = selected
             .flat_map(|(key, object)| needs(key, object))
             .collect();
-        for (old, &original) in all
-            .iter()
-            .filter(|(key, _)| self.covers(key) || needed.contains(key))
-        {
+        for (old, &original) in all.iter().filter(|(key, one)| {
+            self.covers(key, one) || needed.contains(key) || self.is_record(key, one)
+        }) {
             if old.kind == Kind::PersistentVolume
                 && (is_managed(original) || self.scope.is_renamed())
             {
@@ -195,7 +195,7 @@ impl<'a> Inputs<'a> {
                 key,
                 original,
                 object,
-                is_dependency: !self.covers(old),
+                is_dependency: !self.covers(old, original),
                 fill: None,
             };
             if old.kind == Kind::PersistentVolumeClaim {
@@ -254,7 +254,7 @@ impl<'a> Inputs<'a> {
         for object in self.objects {
             match kind_of(object, &definitions).filter(|kind| rewrite::is_well_formed(*kind, object)) {
                 Some(kind) => drop(all.insert(json::key(kind, object), object)),
-                None if self.covers(&json::key(Kind::ConfigMap, object)) => plan.errors.push(format!(
+                None if self.covers(&json::key(Kind::ConfigMap, object), object) => plan.errors.push(format!(
                     "{} {:?} is malformed, or of a kind that this version of Skiff does not know",
                     text(object, "/kind"), json::name(object)
                 )),
@@ -264,8 +264,23 @@ impl<'a> Inputs<'a> {
         all
     }
 
-    fn covers(&self, key: &Key) -> bool {
+    /// Whether an object is of the restored project, by this label.
+    fn is_labelled(&self, key: &Key, object: &Value, label: &str) -> bool {
+        let Scope::Project { namespace, name } = self.scope else {
+            return false;
+        };
+        let mut labels = json::entries(object, "/metadata/labels");
+        *key.namespace == **namespace && labels.any(|(key, value)| key == label && value == name)
+    }
+
+    /// Whether an object holds the project's releases. A record that exists stays, so that no number is used twice.
+    fn is_record(&self, key: &Key, object: &Value) -> bool {
+        self.is_labelled(key, object, release::LABEL)
+    }
+
+    fn covers(&self, key: &Key, object: &Value) -> bool {
         match self.scope {
+            Scope::Project { .. } => self.is_labelled(key, object, release::COMPOSE_PROJECT),
             Scope::All => true,
             Scope::Namespace { from, .. } => {
                 *key.namespace == **from || *key == Key::cluster(Kind::Namespace, from)
@@ -276,7 +291,7 @@ impl<'a> Inputs<'a> {
 
     fn rename(&self, key: &Key) -> Key {
         let namespace = match self.scope {
-            Scope::All => return key.clone(),
+            Scope::All | Scope::Project { .. } => return key.clone(),
             Scope::Claim { from, to } if from == key => return to.clone(),
             Scope::Claim { to, .. } => &*to.namespace,
             Scope::Namespace { to, .. } => to,

@@ -1,0 +1,323 @@
+//! The restore points of a project's releases. Only servers write their record, a Secret with a reserved name, so a user
+//! can restore nothing but the data of the own namespace.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use skiff_api::volume::inventory::{Role, data_name};
+use skiff_api::{Key, Kind, Millis, Object};
+
+use super::points::{Point, Standing};
+use super::{Damaged, Location, NAMESPACE};
+use crate::policy::release;
+use crate::{Draft, Stamper, State, Write};
+
+/// The start of a point's location in the catalogue. The project and the release's number follow.
+pub const LOCATION: &str = "release/";
+/// The start of the name of a project's record.
+const PREFIX: &str = "skiff-backup-points-";
+/// How many points of a project are kept.
+pub const KEPT: usize = 3;
+/// How long a point is kept.
+pub const LIFE: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// A project's points.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Points {
+    /// The project's namespace.
+    pub namespace: String,
+    /// Its UID. A later namespace of the same name gets none of the points.
+    pub namespace_uid: String,
+    /// The project's name.
+    pub project: String,
+    /// The name of its repository on each node.
+    pub repository_name: String,
+    /// The password of those repositories.
+    pub password: String,
+    /// The points, oldest first.
+    pub items: Vec<ReleasePoint>,
+    /// The copies that a rollback has reserved and not yet used, by claim, and whether each is filled.
+    pub staged: BTreeMap<String, (Held, bool)>,
+    /// The repositories that may have snapshots which belong to no point.
+    pub untidy: BTreeSet<String>,
+}
+
+/// A release or an attempt. Its number alone may be used again after a restore of the namespace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseId {
+    /// Its number.
+    pub number: u32,
+    /// The cluster's revision when it began.
+    pub revision: u64,
+}
+
+/// The data of a project just before one release changed it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ReleasePoint {
+    /// That release.
+    pub before: ReleaseId,
+    /// When it was taken, in RFC 3339.
+    pub time: String,
+    /// The data of each claim.
+    pub claims: BTreeMap<String, Source>,
+}
+
+/// Where the data of one claim is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Source {
+    /// In a repository.
+    Snapshot {
+        /// The repository's location.
+        repository: String,
+        /// restic's ID.
+        id: String,
+        /// The size of its files.
+        bytes: u64,
+    },
+    /// In the volume that a rollback has replaced.
+    Replaced(Held),
+}
+
+/// Data that a copy holds. Naming the data makes an exchange safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Held {
+    /// The copy's PersistentVolume.
+    pub volume: String,
+    /// The name of its directory or image.
+    pub data: String,
+}
+
+#[derive(Deserialize)]
+struct Stored {
+    data: StoredData,
+}
+
+#[derive(Deserialize)]
+struct StoredData {
+    points: String,
+}
+
+impl From<&release::Release> for ReleaseId {
+    fn from(release: &release::Release) -> Self {
+        Self {
+            number: release.number,
+            revision: release.revision,
+        }
+    }
+}
+
+impl Held {
+    /// What a PersistentVolume holds now.
+    #[must_use]
+    pub fn of(volume: &serde_json::Value) -> Self {
+        Self {
+            volume: skiff_api::json::name(volume).to_owned(),
+            data: data_name(volume).unwrap_or_default().to_owned(),
+        }
+    }
+}
+
+impl Source {
+    /// The repository, if the data is in one.
+    #[must_use]
+    pub fn repository(&self) -> Option<&str> {
+        match self {
+            Self::Snapshot { repository, .. } => Some(repository),
+            Self::Replaced(_) => None,
+        }
+    }
+}
+
+/// The node of a repository.
+#[must_use]
+pub fn node_of(repository: &str) -> Option<String> {
+    match repository.parse().ok()? {
+        Location::Node { node, .. } => Some(node),
+        Location::S3(_) => None,
+    }
+}
+
+impl Points {
+    /// The stored record of a project, or an empty one. `None` if the namespace does not exist.
+    ///
+    /// # Errors
+    /// The stored record cannot be parsed.
+    pub fn of(state: &State, namespace: &str, project: &str) -> Result<Option<Self>, Damaged> {
+        let Some(found) = state.get(&Key::cluster(Kind::Namespace, namespace)) else {
+            return Ok(None);
+        };
+        let empty = Self {
+            namespace: namespace.to_owned(),
+            namespace_uid: found.meta().uid.as_str().to_owned(),
+            project: project.to_owned(),
+            ..Self::default()
+        };
+        let stored = state.get(&empty.key()).map(Self::read).transpose()?;
+        Ok(Some(stored.unwrap_or(empty)))
+    }
+
+    /// Parses a Secret.
+    ///
+    /// # Errors
+    /// It holds no record.
+    pub fn read(secret: &Object) -> Result<Self, Damaged> {
+        let stored: Stored = serde_json::from_value(secret.to_value()).map_err(|_| Damaged)?;
+        let bytes = STANDARD.decode(stored.data.points).map_err(|_| Damaged)?;
+        serde_json::from_slice(&bytes).map_err(|_| Damaged)
+    }
+
+    /// The key of its Secret.
+    #[must_use]
+    pub fn key(&self) -> Key {
+        let record = release::key(Kind::Secret, NAMESPACE, &self.project);
+        let name = format!("{PREFIX}{}.{}", self.namespace_uid, record.name);
+        Key::new(Kind::Secret, NAMESPACE, &name)
+    }
+
+    /// The write that stores it. The record of a deleted namespace is removed once it is empty.
+    pub fn save(&self, state: &State, stamper: &mut Stamper) -> Option<Write> {
+        let key = self.key();
+        let is_empty = self.items.is_empty() && self.staged.is_empty() && self.untidy.is_empty();
+        if is_empty && self.is_orphaned(state) {
+            return state.get(&key).map(Write::remove);
+        }
+        let new = || Draft::new(key.kind, NAMESPACE, &key.name, stamper);
+        let encoded = STANDARD.encode(json!(self).to_string());
+        let draft = state.get(&key).map_or_else(new, Draft::of);
+        draft.with("data", json!({"points": encoded})).write()
+    }
+
+    fn is_orphaned(&self, state: &State) -> bool {
+        let namespace = state.get(&Key::cluster(Kind::Namespace, &self.namespace));
+        namespace.is_none_or(|one| one.meta().uid.as_str() != self.namespace_uid)
+    }
+
+    /// The point of a release.
+    #[must_use]
+    pub fn before(&self, release: ReleaseId) -> Option<&ReleasePoint> {
+        self.items.iter().find(|one| one.before == release)
+    }
+
+    /// The data of all points.
+    pub fn sources(&self) -> impl Iterator<Item = &Source> {
+        self.items.iter().flat_map(|one| one.claims.values())
+    }
+
+    /// Removes the points that `is_dropped`, and the staged copies. Returns the copies that are no longer needed.
+    pub fn drop_points(&mut self, is_dropped: impl Fn(usize, &ReleasePoint) -> bool) -> Vec<Held> {
+        let staged = std::mem::take(&mut self.staged).into_values();
+        let mut unneeded = Vec::from_iter(staged.map(|(held, _)| held));
+        for (index, point) in std::mem::take(&mut self.items).into_iter().enumerate() {
+            if !is_dropped(index, &point) {
+                self.items.push(point);
+                continue;
+            }
+            for source in point.claims.into_values() {
+                match source {
+                    Source::Snapshot { repository, .. } => drop(self.untidy.insert(repository)),
+                    Source::Replaced(held) => unneeded.push(held),
+                }
+            }
+        }
+        unneeded
+    }
+
+    /// Removes the points that have expired, as [`Self::drop_points`] does.
+    pub fn expire(&mut self, state: &State, now: Millis) -> Vec<Held> {
+        let surplus = self.items.len().saturating_sub(KEPT);
+        let is_orphaned = self.is_orphaned(state);
+        self.drop_points(|index, point| {
+            let taken = Millis::parse(&point.time).unwrap_or_default();
+            is_orphaned || index < surplus || now.since(taken) > LIFE
+        })
+    }
+
+    /// Whether there is something to remove, and no command at work that may need it.
+    #[must_use]
+    pub fn needs_cleaning(&self, state: &State, now: Millis) -> bool {
+        let mut cleaned = self.clone();
+        cleaned.expire(state, now);
+        let record = release::key(Kind::ConfigMap, &self.namespace, &self.project);
+        let has_waste = cleaned != *self || !self.untidy.is_empty();
+        self.is_orphaned(state) || has_waste && !release::is_held(state, &record, now)
+    }
+
+    /// Its entries in the catalogue. Replaced volumes are there in their own right.
+    pub(super) fn entries(&self, state: &State) -> Vec<Point> {
+        let mut entries = Vec::new();
+        for point in self.items.iter().filter(|_| !self.is_orphaned(state)) {
+            for (claim, source) in &point.claims {
+                entries.extend(source.repository().map(|repository| Point {
+                    claim: format!("{}/{claim}", self.namespace),
+                    location: format!("{LOCATION}{}/{}", self.project, point.before.number),
+                    role: Role::Copy,
+                    taken: point.time.clone(),
+                    node: node_of(repository),
+                    standing: Standing::OnRequest,
+                }));
+            }
+        }
+        entries
+    }
+}
+
+/// The readable records of all projects.
+pub fn all(state: &State) -> impl Iterator<Item = Points> {
+    let secrets = state.list(Kind::Secret, Some(NAMESPACE));
+    let records = secrets.filter(|one| one.key().name.starts_with(PREFIX));
+    records.filter_map(|one| Points::read(one).ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controllers::world::World;
+
+    #[test]
+    fn points_expire_by_number_by_age_and_with_their_namespace() {
+        let day = |number: i64| Millis(number * 86_400_000);
+        let mut world = World::new(1);
+        world.put(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}));
+        let held = Held {
+            volume: "copy".into(),
+            data: "data".into(),
+        };
+        let mut points = Points::of(&world.state, "shop", "app").unwrap().unwrap();
+        for number in 1..=4 {
+            let source = match number {
+                2 => Source::Replaced(held.clone()),
+                _ => Source::Snapshot {
+                    repository: format!("node/n{number}/points"),
+                    id: number.to_string(),
+                    bytes: 1,
+                },
+            };
+            points.items.push(ReleasePoint {
+                time: day(number).rfc3339(),
+                claims: [("db".to_owned(), source)].into(),
+                ..ReleasePoint::default()
+            });
+        }
+        assert!(points.needs_cleaning(&world.state, day(5)));
+        assert_eq!(points.expire(&world.state, day(5)), []);
+        assert_eq!(json!(points.untidy), json!(["node/n1/points"]));
+        points.untidy.clear();
+        assert!(!points.needs_cleaning(&world.state, day(5)));
+        assert_eq!(points.entries(&world.state).len(), 2);
+
+        assert_eq!(points.expire(&world.state, day(10)), [held]);
+        assert_eq!(points.items.len(), 2);
+
+        points.namespace_uid = "of a former namespace".into();
+        assert_eq!(points.entries(&world.state), []);
+        points.expire(&world.state, day(5));
+        assert_eq!(points.items, []);
+    }
+}

@@ -1,0 +1,464 @@
+//! Takes, restores and removes the restore points of releases. Each project has a repository of its own on each node
+//! with its data, so a point stores only what has changed, and no schedule's retention knows of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::Duration;
+
+use skiff_api::{Key, Kind, Object, volume};
+use skiff_backup::claim;
+use skiff_engine::controllers::storage::copies::{self, exchange};
+use skiff_engine::controllers::storage::tasks::DataLocation;
+use skiff_engine::policy::volume::{bound_volume, find_node};
+use skiff_engine::{State, Write};
+use skiff_operations::data::space;
+
+use super::policy::catalog::Coverage;
+use super::policy::release_points::{self, Held, Points, ReleaseId, ReleasePoint, Source};
+use super::policy::{clones, contents};
+use super::volume::OnLeader;
+use super::{Access, Backups, UNRECORDED_DELAY, run, when_unlocked};
+use crate::http::progress::Progress;
+use crate::nodes::repository::{NewSnapshot, Repository};
+use crate::nodes::volumes::{self, update};
+use crate::util::{now, stamper};
+
+/// The longest pause of the containers that write to a `local` claim.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A later point is expected to add at most this part of its data, besides the growth.
+const CHANGED_SHARE: u64 = 10;
+
+/// The project that a step is about.
+pub(super) struct Project {
+    pub backups: Backups,
+    pub namespace: String,
+    pub name: String,
+    pub progress: Progress,
+}
+
+/// A claim that gets into a point.
+struct Subject {
+    claim: Object,
+    volume: String,
+    node: String,
+    used: u64,
+}
+
+/// The write that stores a record, and deletes the copies that it no longer needs. It keeps one that holds other data by now.
+fn save_without(points: &Points, unneeded: &[Held], state: &State) -> Option<Write> {
+    let stored = unneeded.iter().filter_map(|held| {
+        let copy = state.get(&Key::cluster(Kind::PersistentVolume, &held.volume))?;
+        let value = copy.to_value();
+        (Held::of(&value) == *held && volume::claim_ref(&value).is_none()).then_some(copy)
+    });
+    let deletions = stored.filter_map(|copy| copies::delete(state, copy, &mut stamper()));
+    let all = points
+        .save(state, &mut stamper())
+        .into_iter()
+        .chain(deletions);
+    all.reduce(Write::and)
+}
+
+impl Backups {
+    /// Changes a stored record. `change` returns the copies that are no longer needed.
+    async fn change_points(
+        &self,
+        empty: &Points,
+        change: impl Fn(&mut Points, &State) -> Vec<Held>,
+    ) -> io::Result<Points> {
+        let read = |state: &State| {
+            let stored = state
+                .get(&empty.key())
+                .and_then(|one| Points::read(one).ok());
+            stored.unwrap_or_else(|| empty.clone())
+        };
+        let write = |state: &State| {
+            let mut points = read(state);
+            let unneeded = change(&mut points, state);
+            save_without(&points, &unneeded, state)
+        };
+        update(&self.transfer.store, write).await?;
+        Ok(read(&self.transfer.store.state()))
+    }
+
+    async fn open_points(
+        &self,
+        points: &Points,
+        repository: &str,
+        may_create: bool,
+    ) -> io::Result<Repository> {
+        let access = Access {
+            repository: repository.to_owned(),
+            password: points.password.clone(),
+        };
+        self.open(&access, may_create).await
+    }
+
+    /// Removes what has expired, and returns the delay after which it may run again.
+    pub(super) async fn clean_points(&self, key: &Key) -> Duration {
+        let store = &self.transfer.store;
+        let Some(Ok(points)) = store.state().get(key).map(Points::read) else {
+            return Duration::ZERO;
+        };
+        let _turn = self.turns.take(&points.namespace).await;
+        if !points.needs_cleaning(&store.state(), now()) {
+            return Duration::ZERO;
+        }
+        let cleaned = async {
+            let points = self
+                .change_points(&points, |points, state| points.expire(state, now()))
+                .await?;
+            self.tidy(&points).await
+        };
+        let Err(error) = Box::pin(cleaned).await else {
+            return Duration::ZERO;
+        };
+        tracing::warn!(namespace = points.namespace, %error, "cannot remove expired restore points");
+        UNRECORDED_DELAY
+    }
+
+    /// Frees the space of the snapshots that belong to no point.
+    async fn tidy(&self, points: &Points) -> io::Result<()> {
+        let needed = BTreeSet::from_iter(points.sources().filter_map(|source| match source {
+            Source::Snapshot { id, .. } => Some(id.clone()),
+            Source::Replaced(_) => None,
+        }));
+        for location in &points.untidy {
+            let node = release_points::node_of(location).unwrap_or_default();
+            if find_node(&self.transfer.store.state(), &node).is_some() {
+                match self.open_points(points, location, false).await {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    opened => prune(&opened?, &needed).await?,
+                }
+            }
+            let done = |points: &mut Points, _: &State| {
+                points.untidy.remove(location);
+                Vec::new()
+            };
+            self.change_points(points, done).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn prune(repository: &Repository, needed: &BTreeSet<String>) -> io::Result<()> {
+    let all = repository.snapshots().await?;
+    let is_emptied = all.iter().all(|one| !needed.contains(&one.id));
+    let ids = all.into_iter().map(|one| one.id);
+    let unneeded = Vec::from_iter(ids.filter(|id| !needed.contains(id)));
+    if !unneeded.is_empty() {
+        repository.forget(&unneeded).await?;
+    }
+    let progress = Progress::new();
+    if is_emptied {
+        // A repository without any snapshot is taken for a damaged one, and is not pruned.
+        let new = NewSnapshot {
+            time: now(),
+            path: "/empty".into(),
+            labels: BTreeMap::new(),
+        };
+        repository
+            .store_blob(new, "empty", "\n".into(), &progress)
+            .await?;
+    }
+    repository.prune(&progress).await.map(drop)
+}
+
+impl Project {
+    pub(super) fn state(&self) -> State {
+        self.backups.transfer.store.state()
+    }
+
+    pub(super) fn read(&self, state: &State) -> io::Result<Points> {
+        let points = Points::of(state, &self.namespace, &self.name);
+        let points =
+            points.map_err(|_| io::Error::other("the record of the restore points is damaged"))?;
+        points.ok_or_else(|| io::Error::other("the namespace does not exist"))
+    }
+
+    async fn change(&self, change: impl Fn(&mut Points) -> Vec<Held>) -> io::Result<Points> {
+        let points = self.read(&self.state())?;
+        self.backups
+            .change_points(&points, |points, _| change(points))
+            .await
+    }
+
+    fn claim_key(&self, name: &str) -> Key {
+        Key::new(Kind::PersistentVolumeClaim, &self.namespace, name)
+    }
+
+    fn subject(&self, state: &State, name: &str) -> Option<Subject> {
+        let claim = state.get(&self.claim_key(name))?;
+        let bound = bound_volume(state, &claim.to_value())?;
+        let value = bound.to_value();
+        Some(Subject {
+            claim: claim.clone(),
+            volume: bound.key().name.to_string(),
+            node: DataLocation::of(&value)?.node,
+            used: volume::used(&value).map_or(0, i64::unsigned_abs),
+        })
+    }
+
+    async fn check_space(
+        &self,
+        needed: BTreeMap<String, u64>,
+        purpose: &'static str,
+    ) -> io::Result<()> {
+        let session = self.backups.session()?;
+        for (node, bytes) in needed {
+            space::check(&session.client, &node, bytes, purpose)
+                .await
+                .map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    /// Saves the claims that have data and are not excluded. The clone of a rehearsal gets no point.
+    pub(super) async fn take(
+        &self,
+        before: ReleaseId,
+        claims: &[String],
+    ) -> io::Result<Option<ReleasePoint>> {
+        let state = self.state();
+        let mut subjects = Vec::new();
+        for subject in BTreeSet::from_iter(claims)
+            .into_iter()
+            .filter_map(|name| self.subject(&state, name))
+        {
+            let coverage = run::coverage(&self.backups, &state, &subject.claim).await;
+            subjects.extend((coverage == Coverage::Missing).then_some(subject));
+        }
+        if subjects.is_empty() || clones::is_drill(&state, &self.namespace) {
+            return Ok(None);
+        }
+        self.check_space(growth(&self.read(&state)?, &subjects), "the restore point")
+            .await?;
+        let location =
+            |points: &Points, node: &str| format!("node/{node}/{}", points.repository_name);
+        let intent = |points: &mut Points| {
+            if points.password.is_empty() {
+                points.password = hex::encode(rand::random::<[u8; 24]>());
+                points.repository_name = format!("points-{:016x}", rand::random::<u64>());
+            }
+            let used = Vec::from_iter(subjects.iter().map(|one| location(points, &one.node)));
+            points.untidy.extend(used);
+            Vec::new()
+        };
+        let untidy = self.read(&state)?.untidy;
+        let points = self.change(intent).await?;
+        let mut point = ReleasePoint {
+            before,
+            time: now().rfc3339(),
+            claims: BTreeMap::new(),
+        };
+        for node in BTreeSet::from_iter(subjects.iter().map(|one| one.node.clone())) {
+            let location = location(&points, &node);
+            let repository = self.backups.open_points(&points, &location, true).await?;
+            for subject in subjects.iter().filter(|one| one.node == node) {
+                let name = subject.claim.key().name.to_string();
+                let saved = self.save(&repository, &location, subject).await;
+                let source =
+                    saved.map_err(|error| io::Error::other(format!("claim {name}: {error}")))?;
+                point.claims.insert(name, source);
+            }
+        }
+        let record = |points: &mut Points| {
+            points.untidy.clone_from(&untidy);
+            let unneeded = points.drop_points(|_, one| one.before == before);
+            points.items.push(point.clone());
+            unneeded
+        };
+        self.change(record).await?;
+        Ok(Some(point))
+    }
+
+    async fn save(
+        &self,
+        repository: &Repository,
+        location: &str,
+        subject: &Subject,
+    ) -> io::Result<Source> {
+        let pause_max = Some(contents::pause_max(&subject.claim, PAUSE_MAX));
+        let new = || NewSnapshot {
+            time: now(),
+            path: format!("/volumes/{}/{}", self.namespace, subject.claim.key().name),
+            labels: BTreeMap::new(),
+        };
+        let store = || repository.back_up_volume(&subject.volume, new(), pause_max, &self.progress);
+        let snapshot = when_unlocked(&self.progress, store).await?;
+        match snapshot.warnings.first() {
+            Some(warning) => Err(io::Error::other(super::shorten(warning))),
+            None => Ok(Source::Snapshot {
+                repository: location.to_owned(),
+                id: snapshot.id,
+                bytes: snapshot.bytes,
+            }),
+        }
+    }
+
+    fn point(&self, points: &Points, release: ReleaseId) -> io::Result<ReleasePoint> {
+        let found = points.before(release).cloned();
+        found.ok_or_else(|| {
+            io::Error::other(format!(
+                "{} has no restore point before release {}",
+                self.name, release.number
+            ))
+        })
+    }
+
+    /// Copies a point's snapshots into new volumes beside their claims.
+    pub(super) async fn stage(&self, release: ReleaseId) -> io::Result<()> {
+        let points = self
+            .change(|points| points.drop_points(|_, _| false))
+            .await?;
+        let point = self.point(&points, release)?;
+        let mut needed = BTreeMap::new();
+        let state = self.state();
+        for (name, source) in &point.claims {
+            let missing = || io::Error::other(format!("claim {name} no longer has a volume"));
+            let subject = self.subject(&state, name).ok_or_else(missing)?;
+            let is_ready = skiff_engine::policy::volume::is_ready(&state, &subject.node);
+            if let (Source::Snapshot { bytes, .. }, true) = (source, is_ready) {
+                let sum: &mut u64 = needed.entry(subject.node).or_default();
+                *sum = sum.saturating_add(*bytes);
+            }
+        }
+        self.check_space(needed, "the rollback").await?;
+        let mut opened = BTreeMap::new();
+        for (name, source) in &point.claims {
+            let Source::Snapshot { repository, id, .. } = source else {
+                continue;
+            };
+            if !opened.contains_key(repository) {
+                opened.insert(
+                    repository,
+                    self.backups.open_points(&points, repository, false).await?,
+                );
+            }
+            if let Some(repository) = opened.get(repository) {
+                self.stage_claim(name, repository, id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn stage_claim(
+        &self,
+        name: &str,
+        repository: &Repository,
+        snapshot: &str,
+    ) -> io::Result<()> {
+        let transfer = &self.backups.transfer;
+        let claim = &self.claim_key(name);
+        let held = volumes::exchange::stage(&transfer.store, claim, None).await?;
+        let note = |is_filled| {
+            let held = &held;
+            move |points: &mut Points| {
+                points
+                    .staged
+                    .insert(name.to_owned(), (held.clone(), is_filled));
+                Vec::new()
+            }
+        };
+        self.change(note(false)).await?;
+        let restore = || repository.restore_volume(snapshot, &held.volume, &self.progress);
+        let writing = when_unlocked(&self.progress, restore);
+        claim::fill(&OnLeader { transfer, claim }, &held.volume, writing).await?;
+        self.change(note(true)).await.map(drop)
+    }
+
+    /// Exchanges the claims' data for that of a point. The same write records the replaced data as the point of `by`.
+    pub(super) async fn switch(
+        &self,
+        release: ReleaseId,
+        by: ReleaseId,
+    ) -> io::Result<exchange::Replaced> {
+        let points = self.read(&self.state())?;
+        let mut exchange = exchange::Exchange {
+            namespace: self.namespace.clone(),
+            copies: BTreeMap::new(),
+            project: Some(self.name.clone()),
+        };
+        for (name, source) in self.point(&points, release)?.claims {
+            let held = match (source, points.staged.get(&name)) {
+                (Source::Replaced(held), _) => held,
+                (Source::Snapshot { .. }, Some((held, true))) => held.clone(),
+                (Source::Snapshot { .. }, _) => {
+                    return Err(io::Error::other(
+                        "the copied data has expired; run the command again",
+                    ));
+                }
+            };
+            exchange.copies.insert(name, held);
+        }
+        let record = |state: &State| {
+            let mut points = self.read(state)?;
+            points.staged.clear();
+            // Volumes that return to their claims are no longer a point.
+            let is_used_up = |one: &ReleasePoint| {
+                one.before == release
+                    && one
+                        .claims
+                        .values()
+                        .any(|source| source.repository().is_none())
+            };
+            points.items.retain(|one| !is_used_up(one));
+            points.items.push(ReleasePoint {
+                before: by,
+                time: now().rfc3339(),
+                claims: self.replaced_by(state, &exchange),
+            });
+            Ok(points.save(state, &mut stamper()))
+        };
+        volumes::exchange::switch(&self.backups.transfer.store, &exchange, record).await
+    }
+
+    /// Where the present data of the claims is after an exchange.
+    fn replaced_by(
+        &self,
+        state: &State,
+        exchange: &exchange::Exchange,
+    ) -> BTreeMap<String, Source> {
+        let replaced = exchange.copies.iter().filter_map(|(name, copy)| {
+            let claim = state.get(&self.claim_key(name))?.to_value();
+            let held = Held {
+                volume: copy.volume.clone(),
+                ..Held::of(&bound_volume(state, &claim)?.to_value())
+            };
+            Some((name.clone(), Source::Replaced(held)))
+        });
+        replaced.collect()
+    }
+
+    /// Deletes all points, and frees their space.
+    pub(super) async fn purge(&self) -> io::Result<()> {
+        if self.read(&self.state())?.password.is_empty() {
+            return Ok(());
+        }
+        let points = self
+            .change(|points| points.drop_points(|_, _| true))
+            .await?;
+        self.backups.tidy(&points).await
+    }
+}
+
+/// The bytes that a point is expected to add on each node.
+fn growth(points: &Points, subjects: &[Subject]) -> BTreeMap<String, u64> {
+    let mut needed = BTreeMap::<String, u64>::new();
+    for subject in subjects {
+        let earlier = points
+            .items
+            .iter()
+            .filter_map(|one| one.claims.get(&*subject.claim.key().name));
+        let sizes = earlier.filter_map(|source| match source {
+            Source::Snapshot {
+                repository, bytes, ..
+            } => (release_points::node_of(repository)? == subject.node).then_some(*bytes),
+            Source::Replaced(_) => None,
+        });
+        let stored = sizes.max().unwrap_or(0).min(subject.used);
+        let sum = needed.entry(subject.node.clone()).or_default();
+        *sum = sum.saturating_add(subject.used - stored + stored / CHANGED_SHARE);
+    }
+    needed
+}

@@ -1,0 +1,138 @@
+//! The steps of a release that need an administrator: its restore point, and the clone for its rehearsal. Whoever may
+//! create and delete pods in a namespace can already read and change its data, and may ask for them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::{RawQuery, State as Shared};
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use serde_json::{Value, json};
+use skiff_api::{Key, Kind, Reason};
+use skiff_backup::wire::{Rehearsal, ReleaseData};
+use skiff_engine::policy::release::{LEASE_PARAMETER, holds_lease, is_project_name};
+use skiff_engine::rbac::Action;
+use skiff_operations::data::restore::clone::{self, Purpose};
+use tokio::sync::OwnedMutexGuard;
+
+use super::points::Project;
+use super::{Backups, policy};
+use crate::http::failure::{Failure, read};
+use crate::http::response::{bad_request, refuse};
+use crate::http::{progress::Progress, query::Query};
+use crate::identity::auth::{Identity, demand};
+use crate::nodes::volumes::with_progress;
+use crate::util::lock;
+
+/// When the clone of a rehearsal is deleted, if its command never ends it.
+const REHEARSAL_LIFE: Duration = Duration::from_secs(6 * 3600);
+
+/// Lets one step at a time work for each namespace.
+#[derive(Default)]
+pub(super) struct Turns(Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>);
+
+impl Turns {
+    pub(super) async fn take(&self, namespace: &str) -> OwnedMutexGuard<()> {
+        let turn = {
+            let mut all = lock(&self.0);
+            all.retain(|_, turn| turn.strong_count() > 0);
+            let turn = all
+                .get(namespace)
+                .and_then(Weak::upgrade)
+                .unwrap_or_default();
+            all.insert(namespace.to_owned(), Arc::downgrade(&turn));
+            turn
+        };
+        turn.lock_owned().await
+    }
+}
+
+pub(super) async fn serve(
+    Shared(backups): Shared<Backups>,
+    Extension(who): Extension<Identity>,
+    RawQuery(query): RawQuery,
+    body: Bytes,
+) -> Result<Response, Failure> {
+    let query = Query::parse(query.as_deref())?;
+    let [namespace, name] = ["namespace", "project"].map(|key| query.get(key).unwrap_or_default());
+    if namespace.is_empty() || namespace == policy::NAMESPACE {
+        return Err(bad_request("name a namespace other than kube-system").into());
+    }
+    if !is_project_name(name) {
+        return Err(bad_request("the project's name is invalid").into());
+    }
+    let store = &backups.transfer.store;
+    for verb in ["create", "delete"] {
+        demand(store, &who, namespace, Action::new(verb, "", "pods", None)).await?;
+    }
+    let step: ReleaseData = read(&body)?;
+    let lease = query.get(LEASE_PARAMETER);
+    if lease.is_some_and(|lease| !holds_lease(&store.state(), namespace, lease)) {
+        return Err(refuse(
+            Reason::Expired,
+            "another command has taken over the project",
+        )
+        .into());
+    }
+    let progress = Progress::new();
+    let project = Project {
+        backups,
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+        progress: progress.clone(),
+    };
+    let work = async move {
+        let result = Box::pin(project.perform(step)).await;
+        let result = result.map_err(|error| bad_request(error.to_string()))?;
+        Ok(Value::from_iter([("result", result)]))
+    };
+    Ok(with_progress(work.boxed(), progress))
+}
+
+impl Project {
+    async fn perform(&self, step: ReleaseData) -> io::Result<Value> {
+        let _turn = match matches!(step, ReleaseData::List) {
+            true => None,
+            false => Some(self.backups.turns.take(&self.namespace).await),
+        };
+        let clone = clone::Request::temporary("rehearsal", &self.namespace, REHEARSAL_LIFE);
+        Ok(match step {
+            ReleaseData::List => json!(self.read(&self.state())?.items),
+            ReleaseData::Take { before, claims } => json!(self.take(before, &claims).await?),
+            ReleaseData::Stage(point) => self.stage(point).await?.into(),
+            ReleaseData::Switch { point, by } => json!(self.switch(point, by).await?),
+            ReleaseData::Purge => self.purge().await?.into(),
+            ReleaseData::BeginRehearsal => json!(self.begin_rehearsal(clone).await?),
+            ReleaseData::EndRehearsal => {
+                let session = self.backups.session()?;
+                clone.remove(&session).await.map_err(io::Error::other)?;
+                Value::Null
+            }
+        })
+    }
+
+    async fn begin_rehearsal(&self, clone: clone::Request) -> io::Result<Rehearsal> {
+        // Otherwise a user could fill the cluster with the clones of clones.
+        let state = self.state();
+        let own = state.get(&Key::cluster(Kind::Namespace, &self.namespace));
+        if own.is_some_and(|one| one.meta().labels.get(policy::clones::DRILL_OF).is_some()) {
+            return Err(io::Error::other(
+                "the namespace is itself a temporary clone",
+            ));
+        }
+        let session = self.backups.session()?;
+        let created = Box::pin(clone.create(&session, Purpose::Rehearsal)).await;
+        let report = created.map_err(io::Error::other)?;
+        match report.errors.into_iter().next() {
+            Some(error) => Err(io::Error::other(error)),
+            None => Ok(Rehearsal {
+                namespace: clone.new,
+                claims: report.claims.len(),
+            }),
+        }
+    }
+}

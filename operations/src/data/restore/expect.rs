@@ -1,0 +1,142 @@
+//! Decides what a drill must see: each claim with data is opened by a workload that becomes ready, with nothing but what
+//! the backup and registries hold. No I/O.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+use skiff_api::json::at;
+use skiff_api::k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec};
+use skiff_api::{Key, Kind};
+use skiff_engine::policy::backup::catalog::{Backup, Coverage};
+use skiff_engine::policy::backup::clones::shared;
+use skiff_engine::policy::backup::drill::Failure;
+use skiff_engine::policy::backup::unsaved::Unsaved;
+
+use super::plan::Item;
+use super::rewrite;
+
+/// What a drill waits for.
+#[derive(Debug, Default)]
+pub(in crate::data) struct Expectation {
+    /// The workloads that must become ready, unless there is a check.
+    pub workloads: Vec<Key>,
+    /// For each claim, the workloads that open it. One of them must become ready.
+    pub openers: Vec<Vec<Key>>,
+    /// What is not tested, and does not fail the drill.
+    pub untested: Vec<String>,
+}
+
+/// A workload of the clone.
+struct Workload<'a> {
+    key: &'a Key,
+    claims: BTreeSet<String>,
+    role: Role,
+}
+
+#[derive(PartialEq, Eq)]
+enum Role {
+    Runs,
+    Job,
+    /// It has no replicas in the original.
+    Idle,
+    /// The clone stops it, for this reason.
+    Stopped(String),
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Spec {
+    replicas: Option<u16>,
+    volume_claim_templates: Vec<PersistentVolumeClaim>,
+}
+
+impl<'a> Workload<'a> {
+    fn of(item: &'a Item<'_>) -> Option<Self> {
+        let key = &item.key;
+        let pod = at(item.original, rewrite::pod_spec(key.kind)?);
+        let volumes = PodSpec::deserialize(pod).unwrap_or_default().volumes;
+        let mounted = volumes.into_iter().flatten();
+        let mounted = mounted.filter_map(|one| Some(one.persistent_volume_claim?.claim_name));
+        let mut claims = BTreeSet::from_iter(mounted);
+        let spec = Spec::deserialize(at(item.original, "/spec")).unwrap_or_default();
+        let replicas = spec.replicas.unwrap_or(1);
+        for template in &spec.volume_claim_templates {
+            let name = template.metadata.name.as_deref().unwrap_or_default();
+            claims.extend((0..replicas).map(|number| format!("{name}-{}-{number}", key.name)));
+        }
+        let role = match shared(pod) {
+            _ if matches!(key.kind, Kind::Job | Kind::CronJob) => Role::Job,
+            _ if replicas == 0 => Role::Idle,
+            Some(cause) => Role::Stopped(cause.to_string()),
+            None => Role::Runs,
+        };
+        Some(Self { key, claims, role })
+    }
+}
+
+/// `items` are those of the clone of `namespace`.
+pub(super) fn of(
+    backup: &Backup,
+    namespace: &str,
+    items: &[Item<'_>],
+    unsaved: &[Unsaved],
+) -> Result<Expectation, Failure> {
+    if let Some(first) = unsaved.first() {
+        return Err(Failure::Unsaved(format!("{first}; {}", first.remedy())));
+    }
+    let workloads = Vec::from_iter(items.iter().filter_map(Workload::of));
+    let mut expected = Expectation::default();
+    let mut excluded = BTreeSet::new();
+    for (name, claim) in &backup.claims {
+        let Some((_, name)) = name.split_once('/').filter(|(own, _)| *own == namespace) else {
+            continue;
+        };
+        match claim.state {
+            Coverage::Unsupported => {
+                let what = format!("the data of claim {name}, whose volume Skiff does not manage");
+                return Err(Failure::Unsaved(what));
+            }
+            Coverage::Excluded => {
+                excluded.insert(name.to_owned());
+                expected
+                    .untested
+                    .push(format!("claim {name}, which is excluded"));
+            }
+            Coverage::Saved if claim.data.as_ref().is_some_and(|data| data.bytes > 0) => {
+                expected.add_claim(name, &workloads)?;
+            }
+            Coverage::Saved | Coverage::Empty | Coverage::Missing => {}
+        }
+    }
+    for Workload { key, claims, role } in &workloads {
+        let name = format!("{} {}", key.kind, key.name);
+        match role {
+            Role::Stopped(cause) => expected.untested.push(format!("{name}, because {cause}")),
+            Role::Runs if claims.is_disjoint(&excluded) => expected.workloads.push((*key).clone()),
+            Role::Runs | Role::Job | Role::Idle => {}
+        }
+    }
+    if expected.workloads.is_empty() && expected.openers.is_empty() && expected.untested.is_empty()
+    {
+        let nothing = "any workload, because the backup has none that keeps running";
+        expected.untested.push(nothing.to_owned());
+    }
+    Ok(expected)
+}
+
+impl Expectation {
+    fn add_claim(&mut self, name: &str, workloads: &[Workload<'_>]) -> Result<(), Failure> {
+        let users = Vec::from_iter(workloads.iter().filter(|one| one.claims.contains(name)));
+        let running = users.iter().filter(|one| one.role == Role::Runs);
+        let openers = Vec::from_iter(running.map(|one| one.key.clone()));
+        if !openers.is_empty() {
+            self.openers.push(openers);
+        } else if !users.is_empty() && users.iter().all(|one| one.role == Role::Job) {
+            self.untested
+                .push(format!("claim {name}, which only a job uses"));
+        } else {
+            return Err(Failure::Unopened(name.to_owned()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,164 @@
+//! Restores the loaded images of a backup, and names what it lacks. It never changes an image that the cluster has, because all namespaces share
+//! their names.
+
+use std::collections::BTreeSet;
+
+use http::Method;
+use serde::Deserialize as _;
+use serde_json::Value;
+use skiff_api::image::ImageName;
+use skiff_api::image::record::{Catalog, Record};
+use skiff_api::k8s_openapi::api::core::v1::PodSpec;
+use skiff_api::{json, protocol};
+use skiff_client::{ClientError, Request};
+use skiff_engine::policy::backup::unsaved::{self, Unsaved, What};
+use skiff_engine::{kinds::pod_template, policy::images::of_template};
+
+use super::clone::{self, Purpose};
+use super::plan::Item;
+use super::{Backup, Operation, Plan, Restore, Scope, Source, expect, rewrite};
+use crate::Error;
+use crate::data::Failure;
+
+/// The images of a workload that no node pulls.
+fn never_pulled(item: &Item<'_>) -> Vec<String> {
+    let pod = rewrite::pod_spec(item.key.kind).map(|at| json::at(item.original, at));
+    let pod = pod.and_then(|pod| PodSpec::deserialize(pod).ok());
+    let pod = pod.unwrap_or_default();
+    let mut containers = pod.containers;
+    containers.extend(pod.init_containers.into_iter().flatten());
+    containers.retain(|one| one.image_pull_policy.as_deref() == Some("Never"));
+    let images = containers.into_iter().filter_map(|one| one.image);
+    images
+        .map(|name| ImageName::parse(&name).canonical())
+        .collect()
+}
+
+/// What the planned workloads need, and the backup lacks. `loaded` are the images that this cluster has.
+fn unsaved_of(source: &Source, plan: &Plan<'_>, loaded: &BTreeSet<String>) -> Vec<Unsaved> {
+    let mut images = loaded.clone();
+    images.extend(plan.items.iter().flat_map(never_pulled));
+    let named = source
+        .backup
+        .unsaved
+        .iter()
+        .filter(|one| one.what == What::Image);
+    images.extend(named.map(|one| one.name.clone()));
+    let listed = source
+        .list
+        .get("images")
+        .filter(|_| source.backup.images.is_some());
+    let saved = listed.and_then(|listed| Vec::<Record>::deserialize(listed).ok());
+    for record in saved.unwrap_or_default() {
+        images.remove(&record.canonical());
+    }
+    let of = |item: &Item<'_>| {
+        let key = json::key(item.key.kind, item.original);
+        Some(unsaved::of(
+            &key,
+            item.original,
+            pod_template(key.kind)?,
+            &images,
+        ))
+    };
+    plan.items.iter().filter_map(of).flatten().collect()
+}
+
+impl Restore<'_> {
+    async fn image_catalog(&self) -> Result<Catalog, ClientError> {
+        let request = Request::get(protocol::IMAGE_RECORDS);
+        self.client.json(request).await
+    }
+
+    /// Says what could not start or has no data. For a drill, that is a failure.
+    pub(super) async fn name_unsaved(
+        &mut self,
+        source: &Source,
+        plan: &Plan<'_>,
+    ) -> Result<(), Error> {
+        let catalog = match self.image_catalog().await {
+            Err(error) if error.is_not_found() => Vec::new(),
+            catalog => catalog?.items,
+        };
+        let held = catalog.iter().filter(|entry| !entry.nodes.is_empty());
+        let loaded = BTreeSet::from_iter(held.map(|entry| entry.record.canonical()));
+        let unsaved = unsaved_of(source, plan, &loaded);
+        if let Some(drill) = self.clone.filter(|one| one.purpose == Purpose::Drill) {
+            let namespace = &drill.args.original;
+            clone::check_complete(&source.backup, namespace)?;
+            let expected = expect::of(&source.backup, namespace, &plan.items, &unsaved);
+            self.report.expectation = expected.map_err(Failure::Drill)?;
+            return Ok(());
+        }
+        for one in unsaved {
+            let effect = match one.what {
+                What::Image if loaded.contains(&one.name) => continue,
+                What::Image => "its pods CANNOT START until you load or deploy that image",
+                What::HostPath | What::Nfs => "its pods get what is there now",
+            };
+            let warning = format!("the backup lacks {one}, so {effect}");
+            self.session.warn(&warning);
+            self.report.unsaved.push(warning);
+        }
+        Ok(())
+    }
+
+    /// `list` is the backup's file of objects.
+    pub(super) async fn restore_images(
+        &mut self,
+        backup: &Backup,
+        list: &Value,
+        plan: &Plan<'_>,
+    ) -> Result<(), Error> {
+        let Some((listed, repository)) = list.get("images").zip(self.repository) else {
+            return Ok(());
+        };
+        let mut records: Vec<Record> =
+            serde_json::from_value(listed.clone()).map_err(ClientError::Decode)?;
+        let of =
+            |item: &Item<'_>| pod_template(item.key.kind).map(|at| of_template(&item.object, at));
+        let used = Vec::from_iter(plan.items.iter().filter_map(of).flatten());
+        records.retain(|record| {
+            matches!(self.scope, Scope::All) || used.contains(&record.canonical())
+        });
+        self.omit_present(&mut records).await?;
+        if records.is_empty() {
+            return Ok(());
+        }
+        let snapshot = backup.images.clone().ok_or(Failure::NoImages)?.snapshot;
+        if !self.args.dry_run {
+            let operation = Operation::Images {
+                snapshot,
+                records: records.clone(),
+            };
+            repository.call::<()>(operation).await?;
+            for record in &records {
+                let request = Request::new(Method::POST, protocol::IMAGE_RECORDS);
+                self.client
+                    .bytes(request.json("application/json", record)?)
+                    .await?;
+            }
+        }
+        self.report.images = records.into_iter().map(|record| record.name).collect();
+        Ok(())
+    }
+
+    async fn omit_present(&mut self, records: &mut Vec<Record>) -> Result<(), Error> {
+        for entry in self.image_catalog().await?.items {
+            let own = &entry.record;
+            let is_namesake = |record: &Record| {
+                record.platform == own.platform && record.canonical() == own.canonical()
+            };
+            let differs = records
+                .iter()
+                .any(|record| is_namesake(record) && record.config != own.config);
+            if differs {
+                self.report.warnings.push(format!("the cluster has another image named {}, which stays; `skiff image rm` removes it", own.name));
+            }
+            if differs || !entry.nodes.is_empty() {
+                records.retain(|record| !is_namesake(record));
+            }
+        }
+        Ok(())
+    }
+}

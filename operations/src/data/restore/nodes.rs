@@ -1,0 +1,55 @@
+//! Reads the nodes that can take the data of a restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use skiff_api::volume::replicated::PORT_ANNOTATION;
+use skiff_api::{Kind, json};
+use skiff_client::{Client, ListOptions};
+
+use crate::Error;
+use crate::data::Invalid;
+
+/// This cluster's nodes.
+#[derive(Default)]
+pub(super) struct Nodes {
+    pub all: BTreeSet<String>,
+    pub ready: BTreeSet<String>,
+    /// Those that accept any pod.
+    pub open: BTreeSet<String>,
+    /// Those that can hold replicated volumes.
+    pub replicating: BTreeSet<String>,
+    /// `--map-node`.
+    pub map: BTreeMap<String, String>,
+}
+
+impl Nodes {
+    pub(super) async fn read(client: &Client, mappings: &[String]) -> Result<Self, Error> {
+        let mut nodes = Self::default();
+        for node in client
+            .list::<Value>(Kind::Node, None, &ListOptions::default())
+            .await?
+            .items
+        {
+            let name = || json::name(&node).to_owned();
+            let is_ready = json::condition(&node, "Ready")
+                .is_some_and(|one| json::text(one, "/status") == "True");
+            let is_open = is_ready
+                && !json::flag(&node, "/spec/unschedulable")
+                && json::len(&node, "/spec/taints") == 0;
+            let can_replicate = !json::annotation(&node, PORT_ANNOTATION).is_empty();
+            nodes.replicating.extend(can_replicate.then(name));
+            nodes.all.insert(name());
+            nodes.ready.extend(is_ready.then(name));
+            nodes.open.extend(is_open.then(name));
+        }
+        for mapping in mappings {
+            let pair = mapping
+                .split_once('=')
+                .filter(|(_, new)| nodes.ready.contains(*new));
+            let (old, new) = pair.ok_or_else(|| Invalid::NodeMapping(mapping.clone()))?;
+            nodes.map.insert(old.to_owned(), new.to_owned());
+        }
+        Ok(nodes)
+    }
+}
