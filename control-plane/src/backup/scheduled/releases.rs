@@ -59,15 +59,15 @@ pub(super) async fn serve(
 ) -> Result<Response, Failure> {
     let query = Query::parse(query.as_deref())?;
     let [namespace, name] = ["namespace", "project"].map(|key| query.get(key).unwrap_or_default());
+    let store = &backups.transfer.store;
+    for verb in ["create", "delete"] {
+        demand(store, &who, namespace, Action::new(verb, "", "pods", None)).await?;
+    }
     if namespace.is_empty() || namespace == policy::NAMESPACE {
         return Err(bad_request("name a namespace other than kube-system").into());
     }
     if !is_project_name(name) {
         return Err(bad_request("the project's name is invalid").into());
-    }
-    let store = &backups.transfer.store;
-    for verb in ["create", "delete"] {
-        demand(store, &who, namespace, Action::new(verb, "", "pods", None)).await?;
     }
     let step: ReleaseData = read(&body)?;
     let lease = query.get(LEASE_PARAMETER);
