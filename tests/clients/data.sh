@@ -6,7 +6,6 @@ order() { curl -fsSm 20 --connect-to "::$GATEWAY:" store.test/orders -d "item=$1
 
 # has ITEM...: the store lists exactly these orders.
 has() {
-  local listed
   listed=$(get store.test/orders | grep -o '"[a-z]*"' | tr -d '"' | grep -vx items | sort | xargs)
   [ "$listed" = "$*" ] || { echo "the orders are '$listed', not '$*'"; exit 1; }
 }
@@ -14,7 +13,7 @@ has() {
 # migration SQL: the next version has this migration, and no other.
 migration() {
   rm -f store/migrations/0002_*
-  cat >"store/migrations/0002_m$RANDOM.py" <<END
+  cat >"store/migrations/0002_m$(date +%s%N).py" <<END
 from django.db import migrations
 
 
