@@ -47,13 +47,15 @@ fn the_example_gains_copies_and_survives_its_database_s_host() {
         &developer,
         &format!(
             "skiff image load {}
-            volumes 'size: 200m'; skiff compose up --build --node n1
+            skiff compose up --build --node n1
             sql 'create table kept as select 42 as n'
+            volumes 'size: 11g'; says 'grows to 11Gi' skiff compose up
             volumes 'size: 256m, copies: 2'
             says 'stop while its data is copied' skiff compose up --dry-run
             says 'store-database is converted' skiff compose up
             says 'deployment.apps/db unchanged' skiff compose up
             [[ $(<~/output) != *copies* ]]
+            says 256Mi skiff get pvc store-database
             sql 'insert into kept values (43)'",
             stand_ins::SERVERS
         ),
