@@ -57,18 +57,22 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     if let Some(life) = args.node_certificate_life {
         config.node_life = life;
     }
-    let server = Server::start(config)
-        .await
-        .map_err(|source| CliError::process("cannot start the server", source))?;
+    let mut stopped = std::pin::pin!(process::until_stopped());
+    let started = tokio::select! {
+        // The signal handlers are installed first, because the API answers before the start is over.
+        biased;
+        stopped = &mut stopped => return stopped,
+        started = Box::pin(Server::start(config)) => started,
+    };
+    let server = started.map_err(|source| CliError::process("cannot start the server", source))?;
     tokio::spawn(ballast);
     print::text(&banner(&server))?;
     let gateway = match gateway {
         None => None,
         Some(gateway) => Some(gateway::start(gateway, &server).await?),
     };
-    // Polled in this order, so that the signal handlers are installed before systemd may send a signal.
-    let (stopped, ()) = tokio::join!(process::until_stopped(), async { systemd::ready() });
-    stopped?;
+    systemd::ready();
+    stopped.await?;
     if let Some(gateway) = gateway {
         gateway.stop().await;
     }

@@ -102,11 +102,6 @@ fn a_server_whose_standard_error_is_blocked_works_and_stops() {
     cluster.wait_until_up();
     let api = cluster.api();
     api.create(CONFIG_MAPS, &given::config_map("first", "key", "value"));
-    // The API answers before the start is over, and until then a signal ends the process at once.
-    wait::until("the server prints its banner", UP_MAX, || {
-        let log = cluster.server.log();
-        (!log.is_empty()).then_some(()).ok_or(log)
-    });
     assert!(cluster.server.terminate(UP_MAX).success());
 }
 
