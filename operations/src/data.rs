@@ -5,12 +5,14 @@
 //! | `transfer`, `space`, `claim`, `repository`, `catalog` | single requests: follow a copy, replace a claim's data, read what can be restored |
 //! | `restore` | restores objects and claims from a backup, and clones a namespace |
 //! | `recover` | restores one claim from any entry of the catalogue |
+//! | `migrations` | has a project run its migrations again after a restore |
 //! | `drill` | tests the newest backup in a clone |
 
 pub mod catalog;
 mod claim;
 pub mod drill;
 mod error;
+mod migrations;
 pub mod recover;
 mod repository;
 pub mod restore;

@@ -55,6 +55,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_backups", &[Nodes, Mounts, Shop, Curl, S3, Restic, Postgres, Clients]),
     ("hosts_deploy", &[Nodes, DockerNewest, Buildx, Pebble, Registry]),
     ("hosts_deploy::full::applications", &[StandIns, PythonServers]),
+    ("hosts_deploy::full::data", &[StandIns]),
     ("hosts_deploy::full::keys", &[StandIns, PowerCuts]),
     ("hosts_deploy::full::life", &[StandIns, DockerCompose]),
     ("hosts_deploy::full::machines", &[StandIns, Machines]),

@@ -54,7 +54,10 @@ pub(super) async fn run(
         for backup in Box::pin(project.purge(&claims, args.timeout)).await? {
             print::note(&format!("The backups of {backup} still have its data."));
         }
-        print::note(&format!("Project {} is removed for good.", id.name));
+        print::note(&format!(
+            "Project {} is removed for good. Its namespace stays.",
+            id.name
+        ));
     }
     for name in data.directories {
         print::note(&format!(

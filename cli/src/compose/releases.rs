@@ -29,11 +29,18 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
         }
     }
     // Only who may release the project can ask, and an older server has none.
-    let points = project.restore_points().await.unwrap_or_default();
-    let has_point = |release: &Release| points.iter().any(|one| one.before == release.into());
+    let points = project.restore_points().await.ok();
+    let has_point = |release: &Release| {
+        points
+            .iter()
+            .flatten()
+            .any(|one| one.before == release.into())
+    };
     if let Some(format) = args.output {
         let with_points = record.items.iter().filter(|one| has_point(one));
-        let with_points = Vec::from_iter(with_points.map(|one| one.number));
+        let with_points = points
+            .is_some()
+            .then(|| Vec::from_iter(with_points.map(|one| one.number)));
         let document = json!({"project": project.name, "current": current, "state": state, "items": record.items, "restorePoints": with_points});
         return print::document(format, &document);
     }

@@ -44,7 +44,7 @@ impl Recovery {
         own.retain(|point| point.claim == name_of(claim));
         let from = match from {
             Some(from) => from,
-            None => default_source(&claim.name, &own, self.restarts_pods)?,
+            None => default_source(&name_of(claim), &own, self.restarts_pods)?,
         };
         if from.starts_with(release_points::LOCATION) {
             return Err(Invalid::ReleasePoint(from).into());
@@ -90,6 +90,7 @@ impl Recovery {
             restart_pods: self.restarts_pods,
         };
         let answer = send(session, &operation).await?;
+        session.forget_migrations(claim).await?;
         session.done(format!(
             "{} is restored from {}",
             claim.name,
@@ -150,6 +151,7 @@ impl Recovery {
             }
             None => claim.switch(&copy).await?,
         }
+        session.forget_migrations(&self.claim).await?;
         claim.settle_ambiguity(&source).await?;
         claim.report_restore(from, &source, &copied, &node);
         claim.name_previous_data(&copy);

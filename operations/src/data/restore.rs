@@ -270,6 +270,7 @@ impl Restore<'_> {
 
     fn record_choices(&mut self, backup: &Backup, plan: &Plan<'_>) {
         let record = &mut self.record;
+        record.subject = self.scope.describe();
         if std::mem::replace(&mut record.backup, backup.id.clone()) != backup.id {
             record.filled.clear();
         }
@@ -299,6 +300,11 @@ impl Restore<'_> {
         }
         if let Err(error) = Box::pin(self.execute(&plan.items)).await {
             self.report.errors.push(error.to_string());
+        }
+        if self.clone.is_none() && !self.record.filled.is_empty() && !self.args.dry_run {
+            for item in plan.items.iter().filter(|item| item.fill.is_some()) {
+                self.session.forget_migrations(&item.key).await?;
+            }
         }
         // A clone is never continued, but the next one of its name discards an unfinished volume.
         let is_over =

@@ -211,10 +211,6 @@ impl Observed {
             (State::Done(_), _) if service.role != Role::Lasting && !view.has_ended() => {
                 State::Waiting(format!("Waiting for {name} to complete..."))
             }
-            (State::Failed(why), _) if kind == Kind::Pod => {
-                let namespace = skiff_api::json::namespace(object);
-                State::Failed(format!("{why}; see `skiff logs {name} -n {namespace}`"))
-            }
             (State::Waiting(_), _) if closed_port.is_some() => State::Waiting(format!(
                 "Waiting for {name} to listen on 0.0.0.0:{}...",
                 closed_port.unwrap_or_default()

@@ -58,6 +58,9 @@ fn field(form: &Link, label: &str, name: &str, [pattern, hint]: [&str; 2]) -> Ma
 pub(super) fn inputs(command: Command, form: &Link) -> Markup {
     html! { @match command {
         Command::Clone => { (field(form, "New namespace", "new", NAME)) (field(form, "Delete it after", "ttl", PERIOD)) }
+        Command::Restore if given(form, "project").is_some() => {
+            (choice(form, [("project", "Return this project's code and data to this backup"), ("replace", "Return the whole namespace to it")]))
+        }
         Command::Restore if form.kind() == Some(Kind::Namespace) => {
             (choice(form, [("replace", "Return the objects and the data to this backup, and restart the pods"), ("missing", "Restore only what is missing")]))
         }
@@ -77,8 +80,12 @@ fn given(form: &Link, name: &str) -> Option<String> {
 }
 
 fn restore(key: Key, form: &Link) -> Result<Task, Invalid> {
-    let replaces = form.get("mode") == "replace";
-    let scope = if key.kind == Kind::Namespace {
+    let project = given(form, "project").filter(|_| form.get("mode") == "project");
+    let replaces = form.get("mode") == "replace" || project.is_some();
+    let scope = if let Some(name) = project {
+        let namespace = key.name.to_string();
+        Scope::Project { namespace, name }
+    } else if key.kind == Kind::Namespace {
         let from = key.name.to_string();
         Scope::Namespace {
             to: from.clone(),
@@ -355,5 +362,15 @@ mod tests {
         assert!(task("mode=copy&new=c").is_err());
         assert!(!task("mode=copy&new=d").unwrap().is_dangerous());
         assert!(task("mode=replace&new=d").unwrap().is_dangerous());
+    }
+
+    #[test]
+    fn a_project_is_restored_without_the_rest_of_its_namespace() {
+        let form = Link::parse("?kind=namespaces&name=a&project=shop&mode=project");
+        let task = Task::of(Command::Restore, &form).unwrap();
+        let is_own = |scope: &Scope| matches!(scope, Scope::Project { namespace, name } if namespace == "a" && name == "shop");
+        assert!(
+            matches!(&task, Task::Restore(_, scope, options) if is_own(scope) && options.restarts_pods)
+        );
     }
 }

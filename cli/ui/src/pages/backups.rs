@@ -84,9 +84,18 @@ fn namespace_actions(view: View<'_>, backup: &Backup, namespace: &str) -> Markup
     let day = backup.ended.get(5..10).unwrap_or("copy").replace('-', "");
     let new = format!("{namespace:.55}-{day}");
     let schedule = ("schedule", backup.schedule.as_str());
+    let is_project = view.link.get("of") == skiff_diagnosis::applications::COMPOSE;
+    let project = (
+        "project",
+        if is_project {
+            view.link.get("name")
+        } else {
+            ""
+        },
+    );
     html! { div.actions {
         @if namespace != policy::NAMESPACE { (offer(view, Command::Clone, &key, &[schedule, ("at", &backup.ended), ("new", &new), ("ttl", "3d")])) }
-        (offer(view, Command::Restore, &key, &[schedule, ("id", &backup.id)]))
+        (offer(view, Command::Restore, &key, &[schedule, ("id", &backup.id), project]))
     } }
 }
 
@@ -163,7 +172,7 @@ pub(super) async fn of_namespace(view: View<'_>, namespace: &str) -> Fetched<Mar
     let cards = schedule_cards(view, &all, Some(namespace)).await;
     let new = format!("{namespace:.55}-copy");
     Ok(html! {
-        p.muted { "A clone or a restore covers the whole namespace " (namespace) ". To restore one claim, open a backup." }
+        p.muted { "A clone covers the whole namespace " (namespace) ", and so does a restore, except that of a project. To restore one claim, open a backup." }
         (cards)
         @if namespace != policy::NAMESPACE { section.card { div.row {
             span { "Copy the namespace as it is now, without a backup." } (offer(view, Command::Clone, &key, &[("new", &new), ("ttl", "3d")]))

@@ -282,14 +282,25 @@ pub fn expired<'a>(
 /// The key of a damaged record. It may name any backup.
 pub fn being_restored(state: &State, now: Millis) -> Result<BTreeSet<String>, Key> {
     let mut needed = BTreeSet::new();
-    for (_, config) in named(state, RESTORE) {
-        let record = RestoreRecord::read(&config.to_value(), now);
-        if let Some(record) = record.map_err(|Damaged| config.key().clone())? {
-            needed.extend(record.earlier);
-            needed.insert(record.backup);
-        }
+    for (key, record) in restores(state, now) {
+        let record = record.map_err(|Damaged| key.clone())?;
+        needed.extend(record.earlier);
+        needed.insert(record.backup);
     }
     Ok(needed)
+}
+
+/// The records of unfinished restores.
+pub fn restores(
+    state: &State,
+    now: Millis,
+) -> impl Iterator<Item = (&Key, Result<RestoreRecord, Damaged>)> {
+    named(state, RESTORE)
+        .into_iter()
+        .filter_map(move |(_, config)| {
+            let record = RestoreRecord::read(&config.to_value(), now);
+            Some((config.key(), record.transpose()?))
+        })
 }
 
 #[cfg(test)]

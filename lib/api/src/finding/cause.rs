@@ -286,6 +286,8 @@ pub enum Cause {
     Incomplete,
     /// No scrub of a replicated volume has finished in time.
     ScrubOverdue,
+    /// A restore has stopped between copying the data and switching to it.
+    RestoreUnfinished,
     /// A cause that a newer version of Skiff has added.
     #[serde(other)]
     Unknown,
@@ -334,6 +336,7 @@ impl Cause {
             Self::PodNotReady => "Pod not ready",
             Self::RolloutStuck => "Rollout stuck",
             Self::ReleaseUnfinished => "Release unfinished",
+            Self::RestoreUnfinished => "Restore unfinished",
             Self::WorkloadMissing => "Workload missing",
             Self::JobFailed => "Job failed",
             Self::ServiceWithoutEndpoints => "Service without endpoints",

@@ -144,7 +144,7 @@ fn how_to_stop(state: &State, pod: &Object) -> &'static str {
     if set.is_some_and(|set| text(&set.to_value(), policy) == "Delete") {
         "scaling its StatefulSet down DELETES the claim, so set `whenScaled: Retain` before you stop it"
     } else {
-        "stop it first, for example with `skiff scale KIND/NAME --replicas 0`, or wait if it is already terminating"
+        "stop it first, for example with `skiff scale KIND/NAME --replicas 0`, or wait if it is already terminating; a restore can also replace it, with --restart-pods"
     }
 }
 

@@ -144,6 +144,8 @@ impl Status {
 pub struct RestoreRecord {
     /// The time of the last step.
     pub updated: String,
+    /// What is restored, for people.
+    pub subject: String,
     /// The ID of the backup.
     pub backup: String,
     /// The IDs of earlier backups that supply claims which failed in that one.

@@ -79,7 +79,7 @@ impl Unsaved {
     pub fn remedy(&self) -> String {
         match self.what {
             What::HostPath | What::Nfs => format!(
-                "use a named volume or a read-only mount, or annotate the workload with {INCLUDE}=false"
+                "use a named volume or a read-only mount; in a manifest, the annotation {INCLUDE}=false on the workload excludes it"
             ),
             What::Image => "save it with `skiff backup schedule NAME --images`".to_owned(),
         }

@@ -115,6 +115,8 @@ fn a_running_project_is_restored_previewed_and_removed_in_one_command_each() {
         skiff compose up --build; in_web 'echo second >/uploads/note'
         skiff backup restore project/store --restart-pods
         has bread bread; says first in_web 'cat /uploads/note'; [[ $(get store.test) != *Second* ]]
+        says 'web-pre-start-1 created' skiff compose up --build; has
+        skiff backup restore project/store --restart-pods; has bread bread
         order soup; skiff backup now",
         root().join("manifests/ci/preview.sh").display()
     ));
