@@ -1,19 +1,24 @@
 //! Sums the disk usage of a directory incrementally. Containers may modify it concurrently, so symlinks are not
 //! followed and nested mounts are not counted.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, openat2, statat};
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, openat2, statat, statfs};
 
 /// Maximum number of directories queued for scanning. The contents of further ones are not counted.
 const DIRECTORIES_MAX: usize = 100_000;
 
 /// The unit of `st_blocks`, in bytes.
 const BLOCK: i64 = 512;
+
+/// The type of the file system of a writable layer.
+const OVERLAY: rustix::fs::FsWord = 0x794c_7630;
 
 /// What some files take of their file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,6 +44,42 @@ impl DiskUsage {
         tokio::task::spawn_blocking(scan_all)
             .await
             .unwrap_or_default()
+    }
+
+    /// The deleted files that a container holds open, in its writable layer or on the file system of `disk`.
+    pub(crate) async fn deleted_by(container: String, disk: Option<PathBuf>) -> Self {
+        let measure = move || {
+            let processes = super::process::of_containers([&*container].into_iter());
+            let device = disk.and_then(|path| Some(path.metadata().ok()?.dev()));
+            Self::deleted(processes.map(|(_, pid)| pid), device)
+        };
+        tokio::task::spawn_blocking(measure)
+            .await
+            .unwrap_or_default()
+    }
+
+    fn deleted(pids: impl Iterator<Item = i32>, device: Option<u64>) -> Self {
+        let descriptors = pids.flat_map(|pid| std::fs::read_dir(format!("/proc/{pid}/fd")));
+        let mut files = BTreeMap::new();
+        for path in descriptors.flatten().flatten().map(|entry| entry.path()) {
+            // The link is read first, because a file on a hung mount would block `stat`.
+            let is_deleted = path
+                .read_link()
+                .is_ok_and(|name| name.as_os_str().as_bytes().ends_with(b" (deleted)"));
+            let is_layer = || statfs(&path).is_ok_and(|found| found.f_type == OVERLAY);
+            if is_deleted
+                && let Ok(file) = path.metadata()
+                && file.nlink() == 0
+                && (Some(file.dev()) == device || is_layer())
+            {
+                files.insert((file.dev(), file.ino()), file.blocks());
+            }
+        }
+        let blocks = i64::try_from(files.values().sum::<u64>()).unwrap_or(i64::MAX);
+        Self {
+            bytes: blocks.saturating_mul(BLOCK),
+            inodes: files.len().try_into().unwrap_or(u64::MAX),
+        }
     }
 }
 
@@ -135,6 +176,28 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn a_deleted_file_counts_once_while_it_is_open() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("file");
+        fs::write(&path, vec![1; 1 << 20]).expect("written");
+        let open = || fs::File::open(&path).expect("opened");
+        let mut holder = std::process::Command::new("sleep");
+        let mut holder = holder
+            .arg("60")
+            .stdin(open())
+            .stdout(open())
+            .spawn()
+            .expect("started");
+        let device = dir.path().metadata().expect("a device").dev();
+        let measure = || DiskUsage::deleted([holder.id().cast_signed()].into_iter(), Some(device));
+        let before = measure();
+        fs::remove_file(&path).expect("removed");
+        let after = measure();
+        holder.kill().and_then(|()| holder.wait()).expect("ended");
+        assert_eq!(after.bytes - before.bytes, 1 << 20);
+    }
 
     #[test]
     fn only_the_folders_own_files_count() {

@@ -14,8 +14,8 @@ use crate::runtime::{ContainerId, RuntimeError, Step};
 /// Timeout for the size query. Docker visits every file that the container has written.
 const TIME_MAX: Duration = Duration::from_secs(120);
 
-/// A container's disk usage: its writable layer, the volumes that its image declares, its logs, and the files
-/// that Docker keeps for it (such as `/etc/hosts`).
+/// A container's disk usage: its writable layer, the volumes that its image declares, its logs, the files
+/// that Docker keeps for it (such as `/etc/hosts`), and the deleted files that it holds open.
 pub(super) async fn used(docker: &Docker, id: &ContainerId) -> Result<DiskUsage, RuntimeError> {
     let inspect = |size: bool| {
         let call = docker.inspect_container(&id.0, Some(InspectContainerOptions { size }));
@@ -32,8 +32,13 @@ pub(super) async fn used(docker: &Docker, id: &ContainerId) -> Result<DiskUsage,
     let mounts = found.mounts.into_iter().flatten();
     let volumes = mounts.filter(|mount| mount.typ.as_deref() == Some("volume"));
     let volumes = volumes.filter_map(|volume| Some(PathBuf::from(volume.source?)));
+    let deleted = DiskUsage::deleted_by(id.0.to_string(), home.clone()).await;
     let mut used = DiskUsage::of(home.into_iter().chain(upper).chain(volumes).collect()).await;
-    used.bytes = used.bytes.saturating_add(unscanned);
+    used.bytes = used
+        .bytes
+        .saturating_add(unscanned)
+        .saturating_add(deleted.bytes);
+    used.inodes += deleted.inodes;
     Ok(used)
 }
 

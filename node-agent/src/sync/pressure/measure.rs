@@ -182,7 +182,7 @@ impl HostMonitor {
         }
         let mut rest = "processes outside pods";
         if let Some(disk) = resource.disk() {
-            rest = "images and the host's files";
+            rest = "what was not measured, such as images and the host's files";
             for (consumer, usage) in disk.stored(&self.tools.volumes, view).await {
                 *users.entry(consumer).or_default() += resource.amount(usage);
             }
