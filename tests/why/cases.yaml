@@ -103,14 +103,14 @@ variable:
   script: '[ $MODE = fast ] && sleep 999'
   container: {env: [{name: MODE, value: fast}]}
   then: ['patch deploy app -p {"spec":{"template":{"spec":{"containers":[{"name":"main","env":[{"name":"MODE","value":"fats"}]}]}}}}']
-  expect: BrokenByChange Deployment/app POD.containers[main].env[MODE].value
+  expect: perhaps BrokenByChange Deployment/app POD.containers[main].env[MODE].value
   says: '"fast" -> "fats"'
 changed-config:
   objects: [*config]
   script: '[ $mode = fast ] && sleep 999'
   container: {envFrom: [{configMapRef: {name: settings}}]}
   then: ['patch cm settings -p {"data":{"mode":"fats"}}', rollout restart deploy/app]
-  expect: BrokenByChange ConfigMap/settings data.mode
+  expect: perhaps BrokenByChange ConfigMap/settings data.mode
 denied:
   steps: [{asPod: get pods, code: <<0|1>>}]
   objects:

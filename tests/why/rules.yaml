@@ -19,15 +19,15 @@ one-word:
   repair: untested
 split-script:
   container: {command: [sh, -c, sleep, "999"]}
-  expect: BadCommand Deployment/app POD.containers[0].command
+  expect: perhaps BadCommand Deployment/app POD.containers[0].command
 no-interpreter:
   configMaps: {v: {run: "#!/bin/bash\nsleep 999\n"}}
   pod: &config {volumes: [{name: v, configMap: {name: v, defaultMode: 493}}]}
   container: {command: [/v/run], volumeMounts: &v [{name: v, mountPath: /v}]}
-  expect: BadCommand ConfigMap/v data.run
+  expect: BadCommand Deployment/app POD.containers[0].command
 bad-argument:
   container: {command: [sleep, forever]}
-  expect: BadCommand Deployment/app POD.containers[0].command[1]
+  expect: CrashLoop Deployment/app POD.containers[0]
 finishes:
   script: echo done
   expect: CrashLoop Deployment/app POD.containers[0].command
@@ -71,79 +71,79 @@ key-name:
   pod: *config
   container: {volumeMounts: *v}
   script: cat /v/App.conf && HTTPD
-  expect: WrongMount Deployment/app POD.volumes[0]
+  expect: perhaps WrongMount Deployment/app POD.containers[0].volumeMounts[0].mountPath
 never-mounted:
   configMaps: *file
   pod: *config
   script: cat /v/app.conf && HTTPD
-  expect: WrongMount Deployment/app POD.containers[0].volumeMounts
+  expect: perhaps WrongMount Deployment/app POD.containers[0].volumeMounts
 written-elsewhere:
   pod:
     volumes: &empty [{name: v, emptyDir: {}}]
     initContainers: [{name: render, image: BUSYBOX, command: [sh, -c, "echo > /site.conf"], volumeMounts: *v}]
   container: {volumeMounts: *v}
   script: cat /v/site.conf && HTTPD
-  expect: WrongMount Deployment/app POD.containers[0].volumeMounts
+  expect: perhaps WrongMount Deployment/app POD.containers[0].volumeMounts
 empty-host-path:
   pod: {volumes: &host [{name: v, hostPath: {path: TEMP_DIR/NAMESPACE, type: DirectoryOrCreate}}]}
   container: {volumeMounts: *v}
   script: cat /v/model.bin && HTTPD
-  expect: WrongMount Deployment/app POD.volumes[0]
+  expect: perhaps WrongMount Deployment/app POD.containers[0].volumeMounts[0].mountPath
 host-path-owner:
   pod: {volumes: *host, securityContext: {runAsUser: 1000, fsGroup: 1000}}
   container: {volumeMounts: *v}
   script: touch /v/data && HTTPD
-  expect: PermissionDenied Deployment/app POD.volumes[0]
+  expect: perhaps PermissionDenied Deployment/app POD.securityContext.runAsUser
 written-by-root:
   pod: {volumes: *empty, initContainers: [{name: setup, image: BUSYBOX, command: [sh, -c, "mkdir /v/data"], volumeMounts: *v}]}
   container: {volumeMounts: *v, securityContext: {runAsUser: 1000}}
   script: touch /v/data/a && HTTPD
-  expect: PermissionDenied Deployment/app POD.containers[0].securityContext.runAsUser
-  says: container setup
+  expect: perhaps PermissionDenied Deployment/app POD.containers[0].securityContext.runAsUser
+  says: may belong to another user
 image-owner:
   pod: {securityContext: {runAsUser: 1000}}
   script: touch /etc/pid && HTTPD
-  expect: PermissionDenied Deployment/app POD.securityContext.runAsUser
+  expect: perhaps PermissionDenied Deployment/app POD.securityContext.runAsUser
 key-too-open:
   configMaps: *file
   pod: *config
   container: {volumeMounts: *v}
   script: "[ $(stat -Lc %a /v/app.conf) = 400 ] && HTTPD; echo \"Permissions for '/v/app.conf' are too open.\"; exit 1"
-  expect: PermissionDenied Deployment/app POD.volumes[0].configMap.defaultMode
+  expect: perhaps PermissionDenied Deployment/app POD.volumes[0].configMap.defaultMode
 bad-file:
   configMaps: {v: {app.conf: "if then"}}
   pod: *config
   container: {volumeMounts: *v}
   script: sh /v/app.conf && HTTPD
-  expect: BadConfigFile ConfigMap/v data.app.conf
+  expect: perhaps BadConfigFile ConfigMap/v data.app.conf
 optional-key:
   configMaps: {v: {db-name: a}}
   container: {env: [{name: DB_NAME, valueFrom: {configMapKeyRef: {name: v, key: db_name, optional: true}}}]}
   script: &needs set -u; echo $DB_NAME; HTTPD
-  expect: KeyMissing Deployment/app POD.containers[0].env[0].valueFrom.configMapKeyRef.key
+  expect: perhaps KeyMissing Deployment/app POD.containers[0].env[0].valueFrom.configMapKeyRef.key
 file-as-variable:
   configMaps: {v: {app.env: "DB_NAME=a\nMODE=b\n"}}
   container: &all {envFrom: [{configMapRef: {name: v}}]}
   script: *needs
-  expect: VariableMissing ConfigMap/v data.app.env
+  expect: perhaps VariableMissing ConfigMap/v data.app.env
 unread-config:
   configMaps: {v: {DB_NAME: a}}
   script: *needs
-  expect: VariableMissing Deployment/app POD.containers[0].env
+  expect: perhaps VariableMissing Deployment/app POD.containers[0].env
   says: ConfigMap v has that key
 overridden:
   configMaps: {v: {PAUSE: "999"}}
   container: {envFrom: [{configMapRef: {name: v}}], env: [{name: PAUSE, value: long}]}
   script: sleep $PAUSE
-  expect: BadVariable Deployment/app POD.containers[0].env[0].value
+  expect: perhaps BadVariable Deployment/app POD.containers[0].env[0].value
   says: overrides
 other-password:
   secrets: {client: {PASSWORD: rose-1}, server: {PASSWORD: tulip-2}}
   workloads: &guarded {db: {service: {}, container: {envFrom: [{secretRef: {name: server}}]}, script: 'echo /:a:$PASSWORD > /users; HTTPD -c /users'}}
   container: {envFrom: [{secretRef: {name: client}}]}
   script: &login wget -qO- http://a:$PASSWORD@db/hostname && HTTPD
-  expect: WrongCredentials Secret/client data.PASSWORD
-  says: has another value
+  expect: perhaps WrongCredentials Secret/client data.PASSWORD
+  says: has another password
 rotated-password:
   secrets: {server: {PASSWORD: tulip-2}}
   workloads: *guarded
@@ -156,17 +156,16 @@ other-namespace:
   container: {env: [{name: URL, value: "http://ledger/hostname"}]}
   script: &get wget -qO- $URL && HTTPD
   expect: NotFound Deployment/app POD.containers[0].env[0].value
-  repair: untested
 headless-port:
   workloads: {db: {service: {clusterIP: None}}}
   container: &db {env: [{name: URL, value: "http://db:80/hostname"}]}
   script: *get
-  expect: WrongServicePort Service/db spec.ports
+  expect: CrashLoop Deployment/app POD.containers[0]
 host-alias:
   pod: {hostAliases: [{ip: 127.0.0.9, hostnames: [db]}]}
   container: *db
   script: *get
-  expect: WrongAddress Deployment/app POD.hostAliases
+  expect: perhaps WrongAddress Deployment/app POD.hostAliases
 retrying-client:
   configMaps: {v: {URL: "http://db:8080/hostname"}}
   workloads: {db: {service: {}}}

@@ -1,6 +1,8 @@
 //! `skiff status`: prints the leader's findings on one screen. It diagnoses only what the leader cannot: that there is
 //! no leader, or that no server answers.
 
+mod risks;
+
 use serde_json::json;
 use skiff_api::finding::{Cause, Count, Finding, Reference, Severity};
 use skiff_api::{Millis, Reason, protocol};
@@ -23,6 +25,9 @@ pub(crate) async fn run(connection: &Connection, args: &FindingsArgs) -> Result<
     let cluster = connect::connect(connection)?;
     let namespace = cluster.namespace_named.then(|| cluster.namespace.clone());
     let request = Request::get(protocol::STATUS).query_opt("namespace", namespace);
+    if args.risks {
+        return risks::run(&cluster, request, args).await;
+    }
     let report = match cluster.client.json::<Status>(request).await {
         Ok(report) => report,
         Err(error) => {
@@ -33,6 +38,7 @@ pub(crate) async fn run(connection: &Connection, args: &FindingsArgs) -> Result<
                 findings: vec![Entry {
                     finding,
                     root_cause,
+                    effects: Vec::new(),
                 }],
                 ..Status::default()
             }
@@ -152,6 +158,10 @@ fn overview(report: &Status) -> String {
         part(report.nodes, "nodes ready"),
         part(report.pods, "pods ready"),
         alerts,
+        report
+            .missing_precautions
+            .filter(|count| *count > 0)
+            .map(|count| format!("{count} precaution(s) missing (skiff status --risks)")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

@@ -16,6 +16,9 @@ pub(crate) struct FindingsArgs {
     /// Show the details of every finding, even if they do not fit on one screen
     #[arg(long)]
     pub all: bool,
+    /// Show what the loss of each machine would cost, and which precautions are missing
+    #[arg(long, conflicts_with = "all")]
+    pub risks: bool,
 }
 
 /// Subcommands of `skiff alert`.

@@ -62,6 +62,7 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
     let request = up::Request {
         id: &id,
         dir: &dir,
+        files: Vec::new(),
         args: &up,
         project: &project,
     };

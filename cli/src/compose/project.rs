@@ -92,6 +92,15 @@ pub(super) struct Project {
 }
 
 impl Project {
+    /// The names of its Compose files, without their directories.
+    pub(super) fn file_names(&self) -> Vec<String> {
+        let names = self
+            .texts
+            .iter()
+            .filter_map(|(name, _)| name.rsplit('/').next());
+        names.map(str::to_owned).collect()
+    }
+
     /// Reads the project given on the command line, or the nearest one in the current directory or its parents.
     pub(super) fn read(args: &ProjectArgs) -> Result<Self, CliError> {
         let here = env::current_dir().map_err(CliError::file("find", Path::new(".")))?;

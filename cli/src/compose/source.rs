@@ -6,13 +6,17 @@ use std::process::Stdio;
 use skiff_engine::policy::release::Source;
 use tokio::process::Command;
 
-pub(super) async fn of(dir: &Path) -> Source {
+pub(super) async fn of(dir: &Path, files: Vec<String>) -> Source {
     let Some(commit) = git(dir, &["rev-parse", "HEAD"]).await else {
-        return Source::default();
+        return Source {
+            files,
+            ..Source::default()
+        };
     };
     let changes = git(dir, &["--no-optional-locks", "status", "--porcelain", "."]).await;
     let remote = git(dir, &["remote", "get-url", "origin"]).await;
     Source {
+        files,
         commit,
         has_changes: changes.is_none_or(|list| !list.is_empty()),
         repository: remote.and_then(|url| repository(&url)).unwrap_or_default(),

@@ -44,6 +44,8 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Request<'a> {
     pub id: &'a ProjectName,
     pub dir: &'a Path,
+    /// The names of its Compose files.
+    pub files: Vec<String>,
     pub args: &'a UpArgs,
     /// Gives the project, which may keep settings of the current release.
     pub project: &'a dyn Fn(&Basis) -> Result<Project, CliError>,
@@ -77,6 +79,7 @@ pub(super) async fn run(connection: &Connection, args: &UpArgs) -> Result<(), Cl
     let request = Request {
         id: &project.id,
         dir: &project.dir,
+        files: project.file_names(),
         args,
         project: &|_| Ok(project.clone()),
     };
@@ -117,7 +120,7 @@ async fn note_refusal(connection: &Connection) -> Option<()> {
 impl Request<'_> {
     pub(super) async fn run(&self, connection: &Connection) -> Result<(), CliError> {
         let cluster = connect::connect(connection)?;
-        let source = source::of(self.dir).await;
+        let source = source::of(self.dir, self.files.clone()).await;
         if self.args.release.dry_run {
             return Box::pin(self.forecast(&cluster, &source)).await;
         }

@@ -1,9 +1,10 @@
 //! `skiff why`: prints the leader's explanation of an object on one screen, and applies its fix on request.
 
-use skiff_api::protocol;
+use skiff_api::{Kind, protocol};
 use skiff_client::{Request, request::about};
 use skiff_diagnosis::why::Explanation;
 use skiff_diagnosis::{Problem, Repair, plan::Question};
+use skiff_engine::policy::release;
 
 use super::history::needs_upgrade;
 use crate::args::WhyArgs;
@@ -19,9 +20,24 @@ const FIELDS_SHOWN: usize = 3;
 
 pub(crate) async fn run(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliError> {
     let object = args.object.join("/");
-    let request = match object.strip_prefix("server/") {
-        Some(name) => Request::get(protocol::WHY).query("server", name),
-        None => {
+    let request = match object.split_once('/') {
+        Some(("server", name)) => Request::get(protocol::WHY).query("server", name),
+        Some(("project", name)) => {
+            let record = release::key(Kind::ConfigMap, &cluster.namespace, name);
+            if let Err(error) = cluster.client.get::<serde_json::Value>(&record).await {
+                let unknown = format!(
+                    "namespace {} has no release of a project {name:?}",
+                    cluster.namespace
+                );
+                return Err(if error.is_not_found() {
+                    CliError::Usage(unknown)
+                } else {
+                    error.into()
+                });
+            }
+            about(protocol::WHY, &record)
+        }
+        Some(_) | None => {
             let target = resource::parse_slashed(&object)?;
             about(
                 protocol::WHY,
@@ -84,7 +100,7 @@ fn labelled(label: &str, lines: impl IntoIterator<Item = String>) -> String {
     Vec::from_iter(
         labels
             .zip(lines)
-            .map(|(label, line)| format!("  {label:<13}{line}\n")),
+            .map(|(label, line)| format!("  {label:<12} {line}\n")),
     )
     .concat()
 }
@@ -138,7 +154,14 @@ fn detailed(problem: &Problem) -> String {
         )
     });
     [
-        format!("{:?}: {}{remark}\n", problem.cause, problem.summary),
+        problem
+            .lead()
+            .into_iter()
+            .map(|(label, line)| match label {
+                "" => format!("{:?}: {line}{remark}\n", problem.cause),
+                _ => labelled(&format!("{label}:"), [line.to_owned()]),
+            })
+            .collect(),
         labelled("Chain:", [chain.join(" -> ")]),
         labelled(
             "Field:",
@@ -154,6 +177,14 @@ fn detailed(problem: &Problem) -> String {
         ),
         labelled("Last change:", change),
         labelled("Fix:", [problem.fix.clone()]),
+        labelled(
+            "If so:",
+            problem
+                .guess
+                .iter()
+                .map(|one| one.fix.clone())
+                .filter(|fix| !fix.is_empty()),
+        ),
         labelled("With --fix:", problem.repair.iter().map(Repair::headline)),
     ]
     .concat()

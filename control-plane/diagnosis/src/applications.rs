@@ -17,7 +17,7 @@ use skiff_engine::object::owners::{self, WORKLOADS};
 use skiff_engine::object::references::{config_references, mentions};
 use skiff_engine::policy::release::{self, COMPOSE_PROJECT, Release};
 
-use crate::rules::helm::RELEASE as HELM_RELEASE;
+use crate::rules::advice::RELEASE as HELM_RELEASE;
 
 pub use self::urls::{Route, routes};
 

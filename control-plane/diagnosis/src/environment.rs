@@ -17,7 +17,8 @@ use skiff_api::{Key, Kind};
 use skiff_engine::{State, Viewer};
 
 pub(crate) use self::addresses::Address;
-pub(crate) use self::mounts::{Backing, File, Mount, is_below};
+pub(crate) use self::mounts::{Backing, Mount};
+use self::mounts::{File, is_below};
 pub use self::variables::names_a_credential;
 pub(crate) use self::variables::{Defect, Variable};
 
@@ -105,7 +106,6 @@ pub(crate) struct User {
     pub(crate) name: Option<String>,
     /// The pod's field that sets it; `None` if the image does.
     pub(crate) pointer: Option<String>,
-    pub(crate) fs_group: Option<i64>,
 }
 
 /// What one container gets at its next start.
@@ -242,7 +242,6 @@ fn user(pod: &Value, container: &str, facts: Option<&ContainerFacts>) -> User {
     User {
         name: name.filter(|name| !["", "0", "root"].contains(&name.as_str())),
         pointer,
-        fs_group: at(pod, "/spec/securityContext/fsGroup").as_i64(),
     }
 }
 

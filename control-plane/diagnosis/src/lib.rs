@@ -7,11 +7,13 @@ pub mod alerts;
 pub mod applications;
 mod edit;
 mod environment;
+mod last_error;
 pub mod observe;
 mod output;
 pub mod plan;
 mod problem;
 mod request;
+pub mod risks;
 mod rules;
 pub mod status;
 #[cfg(test)]
@@ -21,4 +23,4 @@ pub mod why;
 
 pub use self::environment::names_a_credential;
 pub use self::observe::{Context, Observations, Observer};
-pub use self::problem::{Problem, Repair};
+pub use self::problem::{Grade, Problem, Repair};

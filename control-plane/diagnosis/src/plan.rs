@@ -19,6 +19,7 @@ use skiff_engine::object::diff::FieldChange;
 use skiff_engine::{Fork, Stamper, State};
 
 pub use self::lines::Section;
+pub(crate) use self::outages::remaining;
 use self::simulation::Simulation;
 use crate::observe::Context;
 pub use crate::request::Request;
@@ -154,6 +155,9 @@ pub struct Availability {
     pub lowest: i64,
     /// When the change has settled.
     pub after: i64,
+    /// If `lowest` is zero and `after` is not: about when a pod is back, not counting its start.
+    #[serde(default, rename = "downSeconds")]
+    pub down_seconds: u64,
 }
 
 impl Plan {

@@ -8,6 +8,19 @@ use skiff_engine::journal::EditView;
 use crate::request::Request;
 use crate::text::{LINE_MAX, one_line};
 
+/// What a problem's headline rests on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Grade {
+    /// The state, the kernel or a test has shown it. Also the default, for older servers.
+    #[default]
+    Observed,
+    /// Only a symptom was observed, and the program's last error says more.
+    Quoted,
+    /// A pattern in the output or a similar name suggests it. It appears only as the guess of another problem.
+    Guessed,
+}
+
 /// One cause.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -17,6 +30,15 @@ pub struct Problem {
     /// How urgent it is. `info` marks a state that is intended, or that passes by itself.
     #[serde(default = "default_severity")]
     pub severity: Severity,
+    /// What its headline rests on.
+    #[serde(default)]
+    pub grade: Grade,
+    /// The program's last error and perhaps a related one, or else its last line.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub quote: Vec<String>,
+    /// What may lie behind it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guess: Option<Box<Self>>,
     /// What is wrong, in a sentence. It is sent in alerts, so it never quotes a line of output, and of a Secret's value
     /// at most an address.
     pub summary: String,
@@ -34,6 +56,9 @@ pub struct Problem {
     pub last_change: Option<EditView>,
     /// The smallest fix, as advice.
     pub fix: String,
+    /// The object that the advice changes, until its place has been added to `fix`.
+    #[serde(skip)]
+    pub(crate) place: Option<Key>,
     /// The fix as data: the first of the `candidates` whose forecast has neither this problem nor a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repair: Option<Repair>,
@@ -46,6 +71,29 @@ pub struct Problem {
     /// The objects in whose history the last change is sought.
     #[serde(skip)]
     pub(crate) sources: Vec<Key>,
+}
+
+/// What to do about a problem.
+pub(crate) struct Advice {
+    text: String,
+    place: Option<Key>,
+}
+
+impl<T: Into<String>> From<T> for Advice {
+    fn from(text: T) -> Self {
+        Self {
+            text: text.into(),
+            place: None,
+        }
+    }
+}
+
+/// Advice to change an object. The classifier adds where the user does that.
+pub(crate) fn edit(text: impl Into<String>, object: &Key) -> Advice {
+    Advice {
+        text: text.into(),
+        place: Some(object.clone()),
+    }
 }
 
 /// An older server sends none.
@@ -81,6 +129,9 @@ impl Problem {
         Self {
             cause,
             severity: Severity::Warning,
+            grade: Grade::Observed,
+            quote: Vec::new(),
+            guess: None,
             summary,
             chain: Vec::new(),
             object,
@@ -89,6 +140,7 @@ impl Problem {
             log: Vec::new(),
             last_change: None,
             fix: String::new(),
+            place: None,
             repair: None,
             candidates: Vec::new(),
             symptoms: Vec::new(),
@@ -101,6 +153,48 @@ impl Problem {
         let mut problem = Self::about(cause, object.into(), summary.into());
         problem.field = Some(field.to_owned()).filter(|field| !field.is_empty());
         problem.involving(object)
+    }
+
+    /// The lines that come first in every view, each with its label. The headline has none.
+    #[must_use]
+    pub fn lead(&self) -> Vec<(&'static str, &str)> {
+        let mut quote = self.quote.iter().map(String::as_str);
+        let mut lines = Vec::new();
+        if self.grade == Grade::Quoted {
+            lines.extend(quote.next().map(|line| ("", line)));
+            lines.extend(quote.map(|line| ("And", line)));
+            lines.push(("Symptom", &self.summary));
+        } else {
+            lines.push(("", self.summary.as_str()));
+            lines.extend(["It says", "And"].into_iter().zip(quote));
+        }
+        lines.extend(self.guess.iter().map(|one| ("Perhaps", &*one.summary)));
+        lines
+    }
+
+    pub(crate) const fn guessed(mut self) -> Self {
+        self.grade = Grade::Guessed;
+        self
+    }
+
+    /// Adds a guess. Its fixes become untested ones of this problem.
+    pub(crate) fn or_perhaps(mut self, guess: Option<Self>) -> Self {
+        if let Some(mut guess) = guess.map(|one| one.guessed().untested()) {
+            self.candidates.append(&mut guess.candidates);
+            self.sources.append(&mut guess.sources);
+            self.last_change = guess.last_change.take().or(self.last_change);
+            self.guess = Some(Box::new(guess));
+        }
+        self
+    }
+
+    /// Adds a guess about the same field.
+    pub(crate) fn perhaps(self, sentence: Option<String>) -> Self {
+        let guess = sentence.map(|summary| Self {
+            field: self.field.clone(),
+            ..Self::about(self.cause, self.object.clone(), summary)
+        });
+        self.or_perhaps(guess)
     }
 
     /// Whether it needs attention.
@@ -140,8 +234,10 @@ impl Problem {
         self
     }
 
-    pub(crate) fn fix(mut self, advice: impl Into<String>) -> Self {
-        self.fix = advice.into();
+    pub(crate) fn fix(mut self, advice: impl Into<Advice>) -> Self {
+        let advice = advice.into();
+        self.fix = advice.text;
+        self.place = advice.place;
         self
     }
 
@@ -191,6 +287,7 @@ impl Problem {
         if !self.chain.contains(&self.object) {
             self.chain.push(self.object.clone());
         }
+        self.guess.iter_mut().for_each(|guess| guess.finish());
         let lines = self
             .evidence
             .iter_mut()

@@ -7,11 +7,11 @@
     reason = "JSON indexing: a missing field reads as null"
 )]
 
+pub(crate) mod advice;
 mod claims;
 mod cluster;
 mod containers;
 mod deletion;
-pub(crate) mod helm;
 mod inquiries;
 mod network;
 mod objects;
@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::finding::Cause;
+use skiff_api::finding::{Cause, Reference};
 use skiff_api::json::{self, text};
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_engine::object::{event, owners};
@@ -84,6 +84,8 @@ pub(crate) struct Outcome {
     pub(crate) checked: Vec<String>,
     /// What could not be checked, and why.
     pub(crate) unchecked: BTreeSet<String>,
+    /// Notes like those of `unchecked` about programs that keep printing an error, each with that error.
+    pub(crate) repeated_errors: BTreeMap<String, String>,
     /// Whether a Secret's values were read. A problem's text may then quote a part of one, such as a host name.
     pub(crate) has_read_secret: bool,
 }
@@ -166,7 +168,7 @@ impl<'a> Classifier<'a> {
             }
             (Some(object), None) => self.follow(object),
         };
-        found.iter_mut().for_each(|one| self.leave_to_helm(one));
+        found.iter_mut().for_each(|one| self.complete_advice(one));
         if self.progress.borrow().visits > VISITS_MAX {
             let problem = Problem::new(
                 Cause::Incomplete,
@@ -178,6 +180,21 @@ impl<'a> Classifier<'a> {
             self.unchecked(format!("parts of {key}, which has too many"));
         }
         found
+    }
+
+    /// The problems that clients have on their way to a workload, a pod or a Service.
+    pub(crate) fn examine_fronts(&self, key: &Key) -> Vec<Problem> {
+        let fronts = self.state.get(key).map(|object| self.fronts(object));
+        let all = fronts
+            .into_iter()
+            .flatten()
+            .flat_map(|one| self.examine(one.key(), None));
+        let is_on_the_way = |one: &Problem| {
+            let mut pods = one.chain.iter().filter(|step| step.kind == "Pod");
+            key.kind != Kind::Pod || pods.all(|pod| *pod == key.into())
+        };
+        all.filter(|one| one.is_alarming() && is_on_the_way(one))
+            .collect()
     }
 
     /// The problems of an object and of what it depends on.
@@ -251,6 +268,22 @@ impl<'a> Classifier<'a> {
     /// Records what could not be checked, and why.
     fn unchecked(&self, what: String) {
         self.progress.borrow_mut().outcome.unchecked.insert(what);
+    }
+
+    /// Records an error that a running program keeps printing, unless the gateways can tell whether that program works.
+    fn note_repeated_error(&self, workload: &Object, error: &str) {
+        if self
+            .fronts(workload)
+            .iter()
+            .all(|one| one.kind() != Kind::Ingress)
+        {
+            let what = format!(
+                "whether {} does its work, since it keeps printing an error",
+                Reference::from(workload.key())
+            );
+            let outcome = &mut self.progress.borrow_mut().outcome;
+            outcome.repeated_errors.insert(what, error.to_owned());
+        }
     }
 
     /// Records that the text of the problems may quote a part of a Secret's value.

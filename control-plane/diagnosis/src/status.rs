@@ -30,6 +30,9 @@ pub struct Entry {
     /// The cause behind the symptom. An older server sends none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root_cause: Option<Cause>,
+    /// The further symptoms of a pod's failure, such as its Service without endpoints.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<Finding>,
 }
 
 /// The response to `skiff status`. It extends [`skiff_api::finding::Report`], whose fields are fixed and documented.
@@ -53,6 +56,12 @@ pub struct Status {
     pub pods: Option<Count>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alert_targets: Option<Count>,
+    /// How many precautions are missing. Only administrators of a small cluster get it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_precautions: Option<usize>,
+    /// Only on request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub risks: Option<crate::risks::Risks>,
 }
 
 impl Status {
@@ -142,8 +151,14 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
         .iter()
         .zip(&outcomes)
         .flat_map(|(root, outcome)| outcome.problems.iter().map(move |one| (*root, one)));
-    let findings = entries(problems.filter(|(_, one)| !one.is_passing()));
-    let unchecked = BTreeSet::from_iter(outcomes.into_iter().flat_map(|one| one.unchecked));
+    let problems = problems.filter(|(_, one)| !one.is_passing());
+    let findings = fold(entries(problems.clone()), problems.map(|(_, one)| one));
+    let notes_of = |one: Outcome| {
+        one.unchecked
+            .into_iter()
+            .chain(one.repeated_errors.into_keys())
+    };
+    let unchecked = BTreeSet::from_iter(outcomes.into_iter().flat_map(notes_of));
     let unchecked = notes(scope.unchecked().chain(unchecked));
     let healthy = !findings.iter().any(|one| one.finding.is_problem());
     let nodes = state.list(Kind::Node, None).filter_map(|node| node.node());
@@ -152,7 +167,6 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
         verdict: Verdict::of(healthy, &unchecked),
         partial: !is_whole,
         findings,
-        omitted: 0,
         unchecked,
         servers: is_whole.then(|| count(context.observed.voters.values().copied())),
         nodes: (only.is_none() && viewer.may_list(Kind::Node, ""))
@@ -165,6 +179,7 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
                     .map(|one| one.ledger.error.is_none()),
             )
         }),
+        ..Status::default()
     }
 }
 
@@ -213,6 +228,44 @@ pub(crate) fn entries<'a>(
     all
 }
 
+/// Makes one finding of a pod's failure and the symptoms that follow from it.
+fn fold<'a>(mut all: Vec<Entry>, problems: impl Iterator<Item = &'a Problem>) -> Vec<Entry> {
+    let identity = |one: &Finding| (one.cause, one.subject().clone());
+    let mut origins = BTreeMap::new();
+    let mut roots = BTreeSet::new();
+    for problem in problems {
+        // A symptom that also has another cause stays a finding.
+        match problem
+            .symptoms
+            .split_first()
+            .filter(|(first, _)| first.object.kind == "Pod")
+        {
+            Some((first, rest)) => {
+                roots.insert(identity(first));
+                origins.extend(rest.iter().map(|one| (identity(one), identity(first))));
+            }
+            None => roots.extend(problem.symptoms.iter().map(identity)),
+        }
+    }
+    origins.retain(|own, _| !roots.contains(own));
+    let is_effect = |one: &mut Entry| origins.contains_key(&identity(&one.finding));
+    for Entry { finding, .. } in Vec::from_iter(all.extract_if(.., is_effect)) {
+        let origin = origins.get(&identity(&finding));
+        if let Some(entry) = all
+            .iter_mut()
+            .find(|one| Some(&identity(&one.finding)) == origin)
+        {
+            entry.finding.severity = entry.finding.severity.min(finding.severity);
+            if finding.cause == Cause::RouteFailing {
+                entry.finding.evidence += &format!(" Requests to {} fail.", finding.object);
+            }
+            entry.effects.push(finding);
+        }
+    }
+    all.sort_by_key(|one| one.finding.severity);
+    all
+}
+
 fn entry(root: Option<&Key>, problem: &Problem, symptom: &Finding) -> Entry {
     let mut finding = symptom.clone();
     if finding.remedy.is_empty() {
@@ -230,5 +283,6 @@ fn entry(root: Option<&Key>, problem: &Problem, symptom: &Finding) -> Entry {
     Entry {
         finding,
         root_cause: Some(problem.cause),
+        effects: Vec::new(),
     }
 }

@@ -1,5 +1,6 @@
 //! A cluster for tests: a state with fixed observations, whose controllers and agents are those of a forecast.
 
+mod advice;
 mod applications;
 mod findings;
 mod recorded;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use skiff_api::finding::Reference;
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::journal::EditView;
+use skiff_engine::policy::release;
 use skiff_engine::{Fork, State};
 
 use crate::observe::{Answer, Context, Inquiry};
@@ -50,6 +51,8 @@ pub struct Question {
     pub object: Key,
     /// For a Service, a pod that must be able to reach it.
     pub client: Option<Object>,
+    /// Whether an object without a problem of its own gets those of the Services and routes in front of it.
+    pub includes_routes: bool,
 }
 
 /// The condition of one object.
@@ -86,7 +89,12 @@ impl Explanation {
         problems.retain(|one| seen.insert(one.identity()));
         problems.truncate(PROBLEMS_MAX);
         problems.iter_mut().for_each(Problem::finish);
-        let unchecked = notes(outcome.unchecked);
+        let errors = outcome
+            .repeated_errors
+            .into_iter()
+            .filter(|_| problems.is_empty());
+        let errors = errors.map(|(what, error)| format!("{what}: {error}"));
+        let unchecked = notes(errors.chain(outcome.unchecked));
         Self {
             object,
             healthy: problems.is_empty(),
@@ -113,27 +121,54 @@ impl Explanation {
 
 fn answer(context: Context<'_>, state: &State, question: &Question, purpose: Purpose) -> Outcome {
     let key = &question.object;
-    if key.kind == Kind::Namespace
+    let is_namespace = key.kind == Kind::Namespace
         && state
             .get(key)
-            .is_some_and(|one| one.meta().deletion.is_none())
-    {
-        return namespace(context, state, key, purpose);
+            .is_some_and(|one| one.meta().deletion.is_none());
+    if is_namespace || project_of(state, key).is_some() {
+        return survey(context, state, key, purpose);
     }
     let classifier = Classifier::new(context, state, purpose);
     classifier
         .classify(&[key], |key| {
-            classifier.examine(key, question.client.as_ref())
+            let own = classifier.examine(key, question.client.as_ref());
+            match own.is_empty() && question.includes_routes && question.client.is_none() {
+                true => classifier.examine_fronts(key),
+                false => own,
+            }
         })
         .pop()
         .unwrap_or_default()
 }
 
-/// The same survey as that of `skiff status`. What is unused on purpose is only mentioned.
-fn namespace(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> Outcome {
+/// The project whose record of releases has this key.
+fn project_of<'a>(state: &'a State, key: &Key) -> Option<&'a str> {
+    let labels = &state.get(key)?.meta().labels;
+    labels
+        .get(release::LABEL)
+        .filter(|_| key.kind == Kind::ConfigMap)
+}
+
+/// The same survey as that of `skiff status`, of a namespace or a project. What is unused on purpose is only mentioned.
+fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> Outcome {
+    let project = project_of(state, key);
+    let namespace = if project.is_some() {
+        &key.namespace
+    } else {
+        &key.name
+    };
     let mut scope = Scope::default();
-    scope.add(state, context.viewer, Some(&key.name), context.now);
-    let roots = scope.roots(scope.purpose());
+    scope.add(state, context.viewer, Some(namespace), context.now);
+    let mut roots = scope.roots(scope.purpose());
+    let label = |root: &Key| state.get(root)?.meta().labels.get(release::COMPOSE_PROJECT);
+    roots.retain(|root| project.is_none() || label(root) == project);
+    let records =
+        Vec::from_iter(release::records(state, Some(namespace)).map(|(one, _)| one.key().clone()));
+    roots.extend(
+        records
+            .iter()
+            .filter(|one| (project.is_none() || *one == key) && context.viewer.may_get(one)),
+    );
     let classifier = Classifier::new(
         context,
         state,
@@ -150,10 +185,15 @@ fn namespace(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -
             .problems
             .into_iter()
             .partition(|one| one.is_alarming() || one.is_passing());
-        whole
-            .problems
-            .extend(found.into_iter().map(|one| one.below(key)));
+        whole.problems.extend(found.into_iter().map(|one| {
+            if project.is_none() {
+                one.below(key)
+            } else {
+                one
+            }
+        }));
         whole.unchecked.extend(outcome.unchecked);
+        whole.repeated_errors.extend(outcome.repeated_errors);
         mentioned.extend(
             intended
                 .iter()
@@ -173,10 +213,12 @@ fn namespace(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -
 #[must_use]
 pub fn explain(context: Context<'_>, question: &Question) -> Explanation {
     let state = &context.viewer.state;
-    Explanation::new(
-        (&question.object).into(),
-        answer(context, state, question, Purpose::Question),
-    )
+    let mut object = Reference::from(&question.object);
+    if let Some(project) = project_of(state, &question.object) {
+        "Project".clone_into(&mut object.kind);
+        project.clone_into(&mut object.name);
+    }
+    Explanation::new(object, answer(context, state, question, Purpose::Question))
 }
 
 /// Explains a server, for an administrator.

@@ -21,10 +21,12 @@ use crate::http::response::ok;
 use crate::nodes::Caller;
 use crate::util::now;
 
-/// The most bytes that are read of a log, and of any other answer.
-const BYTES_MAX: (usize, usize) = (32 << 10, 256 << 10);
-/// How many log lines are searched for errors.
-const LOG_LINES: usize = 30;
+/// The most bytes that are read of an answer.
+const BYTES_MAX: usize = 256 << 10;
+/// How many log lines are searched for errors. The stack traces of frameworks have over a hundred.
+const LOG_LINES: usize = 250;
+/// How many bytes at the end of those lines are kept.
+const LOG_BYTES_MAX: usize = 48 << 10;
 /// Timeout for another server's denials. Those of the remaining servers still count.
 const DENIALS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for a node's answer about its disks.
@@ -111,7 +113,7 @@ impl Scanner {
         })
     }
 
-    async fn bytes(&self, node: &str, path: &str, most: usize) -> Option<Vec<u8>> {
+    async fn bytes(&self, node: &str, path: &str) -> Option<Vec<u8>> {
         let response = self
             .reports
             .nodes
@@ -123,7 +125,7 @@ impl Scanner {
             .into_body()
             .into_data_stream();
         let mut bytes = Vec::new();
-        while bytes.len() < most
+        while bytes.len() < BYTES_MAX
             && let Some(Ok(piece)) = body.next().await
         {
             bytes.extend(piece);
@@ -132,7 +134,7 @@ impl Scanner {
     }
 
     async fn json<T: DeserializeOwned>(&self, node: &str, path: &str) -> Option<T> {
-        serde_json::from_slice(&self.bytes(node, path, BYTES_MAX.1).await?).ok()
+        serde_json::from_slice(&self.bytes(node, path).await?).ok()
     }
 
     pub(super) async fn log(&self, pod: &Object, container: &str, run: Run) -> Option<String> {
@@ -151,11 +153,9 @@ impl Scanner {
             Run::LastMinute => &["&sinceSeconds=60"],
         };
         for choice in choices {
-            if let Some(bytes) = self
-                .bytes(node, &format!("{path}{choice}"), BYTES_MAX.0)
-                .await
-            {
-                return Some(String::from_utf8_lossy(&bytes).into_owned());
+            if let Some(bytes) = self.bytes(node, &format!("{path}{choice}")).await {
+                let end = bytes.get(bytes.len().saturating_sub(LOG_BYTES_MAX)..)?;
+                return Some(String::from_utf8_lossy(end).into_owned());
             }
         }
         None

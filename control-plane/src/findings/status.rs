@@ -3,13 +3,14 @@
 //! findings, without the text that may quote a Secret.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Extension;
 use axum::extract::{RawQuery, State as Shared};
 use axum::response::Response;
 use skiff_api::{Kind, Reason, Status};
-use skiff_diagnosis::status;
+use skiff_diagnosis::plan::Limits;
+use skiff_diagnosis::{Context, risks, status};
 use skiff_engine::Viewer;
 use skiff_engine::rbac::Action;
 use tokio::task::spawn_blocking;
@@ -24,6 +25,10 @@ use crate::identity::auth::Identity;
 
 /// Maximum number of findings in a report.
 const FINDINGS_MAX: usize = 500;
+/// With more pods, missing precautions are counted only on request, because that parses every workload.
+const COUNTED_PODS_MAX: usize = 500;
+/// The time for the forecasts of all machines.
+const FORECASTS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for earlier ones before it gets 429.
 pub(super) const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -44,6 +49,11 @@ pub(super) async fn report(
         viewer = Viewer::admin(viewer.state);
     }
     require_namespace(&viewer, only.as_deref())?;
+    let wants_risks = query.flag("risks");
+    if wants_risks && !viewer.is_admin() {
+        let why = "forbidden: the risks are for administrators, because they name machines, backups and alert targets";
+        return Err(Status::failure(Reason::Forbidden, why).into());
+    }
     let inquirer = scanner.inquirer(viewer, Cache::default());
     let report = spawn_blocking(move || {
         let _turn = turn;
@@ -52,6 +62,12 @@ pub(super) async fn report(
         } else {
             status::survey(inquirer.context(), only.as_deref())
         };
+        add_risks(
+            &mut report,
+            inquirer.context(),
+            only.as_deref(),
+            wants_risks,
+        );
         report.omitted = report.findings.len().saturating_sub(FINDINGS_MAX);
         report.findings.truncate(FINDINGS_MAX);
         report
@@ -59,6 +75,30 @@ pub(super) async fn report(
     let failed =
         |error: tokio::task::JoinError| Status::failure(Reason::InternalError, error.to_string());
     Ok(ok(&report.await.map_err(failed)?))
+}
+
+fn add_risks(
+    report: &mut status::Status,
+    context: Context<'_>,
+    only: Option<&str>,
+    is_wanted: bool,
+) {
+    let deadline = Instant::now() + FORECASTS_TIMEOUT;
+    let limits = Limits {
+        stamper: crate::util::stamper(),
+        is_overdue: &|| Instant::now() > deadline,
+    };
+    if is_wanted {
+        let found = risks::assess(context, only, &limits);
+        report.missing_precautions = Some(found.precautions.len());
+        report.risks = Some(found);
+    } else if !report.partial
+        && report
+            .pods
+            .is_some_and(|pods| pods.total <= COUNTED_PODS_MAX)
+    {
+        report.missing_precautions = Some(risks::missing(context, only).len());
+    }
 }
 
 fn may_get_all_findings(viewer: &Viewer) -> bool {

@@ -51,7 +51,7 @@ struct Explainer {
     outer: Parts,
 }
 
-/// The parameter `brief` leaves out last changes and fixes, for clients that poll. `observations` adds the recording.
+/// The parameter `brief` leaves out last changes, fixes and routes, for clients that poll. `observations` adds the recording.
 async fn handle(
     Shared((api, scanner)): Shared<(Arc<Api>, Scanner)>,
     Extension(who): Extension<Identity>,
@@ -114,6 +114,7 @@ impl Explainer {
             return Ok(Question {
                 object,
                 client: None,
+                includes_routes: !query.flag("brief"),
             });
         };
         if object.kind != Kind::Service {
@@ -128,6 +129,7 @@ impl Explainer {
         Ok(Question {
             object,
             client: Some(client.clone()),
+            includes_routes: false,
         })
     }
 

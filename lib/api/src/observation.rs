@@ -33,6 +33,9 @@ pub struct NodeHealth {
     /// Whether it has a newly installed package of Skiff, whose binary the service does not run.
     #[serde(default, rename = "packageUnused")]
     pub is_package_unused: bool,
+    /// Whether a restart of its Docker is known to stop all containers.
+    #[serde(default, rename = "noLiveRestore")]
+    pub lacks_live_restore: bool,
 }
 
 /// What fills one file system. An agent's response to `GET /consumers` lists these, or is `null` while it measures.
@@ -221,7 +224,8 @@ pub enum RouteFault {
     Protocol,
     /// The gateway cannot use the route's configuration, such as its password file or authentication service.
     Configuration,
-    /// The application answered with this status, of 500 or more.
+    /// The application answered with this status: 500 or more, or for nearly all requests 400 or a redirect to the
+    /// request's own address.
     Status(u16),
 }
 

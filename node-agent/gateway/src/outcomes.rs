@@ -1,5 +1,5 @@
 //! The outcomes of the latest requests of one Ingress to one Service, for the diagnosis. A successful request never
-//! takes a lock, and on a route without recent failures it only reads one atomic.
+//! takes a lock, and on a route without recent failures it only reads two atomics.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -17,8 +17,58 @@ const WINDOW: usize = 32;
 /// Failures are forgotten this long after the last one, since a route without traffic cannot show that it works again.
 const EXPIRY: Duration = Duration::from_secs(600);
 
+/// The share of rejected requests from which the route is at fault, and not its clients.
+const REJECTED_TENTHS: u32 = 9;
+
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes {
+    failures: Window,
+    /// Here a failure is a response of 400, or a redirect to the request's own address.
+    rejections: Window,
+}
+
+impl Outcomes {
+    pub(crate) fn succeeded(&self) {
+        self.failures.succeeded();
+        self.rejections.succeeded();
+    }
+
+    /// Records a failure, unless the request began before the last reset.
+    pub(crate) fn failed(&self, began: Instant, request: FailedRequest) {
+        let (own, other) = match request.fault {
+            RouteFault::Status(..500) => (&self.rejections, &self.failures),
+            RouteFault::Status(_)
+            | RouteFault::NoEndpoint
+            | RouteFault::Connect
+            | RouteFault::Timeout
+            | RouteFault::Protocol
+            | RouteFault::Configuration => (&self.failures, &self.rejections),
+        };
+        own.failed(began, request);
+        other.succeeded();
+    }
+
+    /// Forgets all requests, because they say nothing about the route as it is now.
+    pub(crate) fn reset(&self, now: Instant) {
+        self.failures.reset(now);
+        self.rejections.reset(now);
+    }
+
+    /// The record for the servers; `None` if none of the latest requests has failed.
+    pub(crate) fn report(
+        &self,
+        ingress: &IngressRef,
+        service: &str,
+        now: Instant,
+    ) -> Option<RouteFailures> {
+        let rejected = self.rejections.report(ingress, service, now);
+        let rejected = rejected.filter(|one| 10 * one.failures >= REJECTED_TENTHS * one.requests);
+        rejected.or_else(|| self.failures.report(ingress, service, now))
+    }
+}
+
+#[derive(Debug, Default)]
+struct Window {
     /// The successes since the last failure. Counting stops at [`WINDOW`].
     successes: AtomicUsize,
     earlier: Mutex<Earlier>,
@@ -39,15 +89,14 @@ pub(crate) struct FailedRequest {
     pub(crate) at: Instant,
 }
 
-impl Outcomes {
-    pub(crate) fn succeeded(&self) {
+impl Window {
+    fn succeeded(&self) {
         if self.successes.load(Ordering::Relaxed) < WINDOW {
             self.successes.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Records a failure, unless the request began before the last reset.
-    pub(crate) fn failed(&self, began: Instant, request: FailedRequest) {
+    fn failed(&self, began: Instant, request: FailedRequest) {
         let mut earlier = lock(&self.earlier);
         if earlier.reset_at.is_some_and(|at| began < at) {
             return;
@@ -59,21 +108,15 @@ impl Outcomes {
         earlier.requests.truncate(WINDOW);
     }
 
-    /// Forgets all requests, because they say nothing about the route as it is now.
-    pub(crate) fn reset(&self, now: Instant) {
+    fn reset(&self, now: Instant) {
         let mut earlier = lock(&self.earlier);
         earlier.requests = VecDeque::new();
         earlier.reset_at = Some(now);
         self.successes.store(0, Ordering::Relaxed);
     }
 
-    /// The record for the servers; `None` if none of the latest requests has failed. Drops expired failures.
-    pub(crate) fn report(
-        &self,
-        ingress: &IngressRef,
-        service: &str,
-        now: Instant,
-    ) -> Option<RouteFailures> {
+    /// Drops expired failures.
+    fn report(&self, ingress: &IngressRef, service: &str, now: Instant) -> Option<RouteFailures> {
         let mut earlier = lock(&self.earlier);
         let last = (*earlier.requests.front()?)?;
         let age = now.saturating_duration_since(last.at);
@@ -111,7 +154,8 @@ mod tests {
             name: "i".into(),
             uid: "u".into(),
         };
-        // A dot is a success, a letter a failure at that endpoint, and `|` a reset after all requests have begun.
+        // A dot is a success, `4` a 400, a letter a failure at that endpoint,
+        // and `|` a reset after all requests have begun.
         // Expected are the requests, the failures, the successes since, and whether the endpoint is the same.
         let cases = [
             ("healthy", "...".to_owned(), None),
@@ -125,6 +169,13 @@ mod tests {
                 Some((32, 1, 31, true)),
             ),
             ("recovered", format!("a{}", ".".repeat(32)), None),
+            ("all rejected", "4".repeat(9), Some((9, 9, 0, true))),
+            ("a scanner", format!("....{}", "4".repeat(28)), None),
+            (
+                "a failure among rejections",
+                ".44a".to_owned(),
+                Some((4, 1, 0, true)),
+            ),
             ("changed", "a|a".to_owned(), None),
         ];
         for (name, steps, expected) in cases {
@@ -133,7 +184,11 @@ mod tests {
             let at = began + Duration::from_secs(1);
             for step in steps.bytes() {
                 let request = FailedRequest {
-                    fault: RouteFault::Connect,
+                    fault: if step == b'4' {
+                        RouteFault::Status(400)
+                    } else {
+                        RouteFault::Connect
+                    },
                     endpoint: Some([127, 0, 0, step].into()),
                     at,
                 };

@@ -113,6 +113,8 @@ pub struct RuntimeInfo {
     pub cgroup_version: u8,
     /// The enabled security features, such as `seccomp`, `apparmor` and `userns`.
     pub security: Vec<String>,
+    /// Whether containers keep running while the runtime restarts.
+    pub has_live_restore: bool,
 }
 
 /// The network that this node's pods are on.

@@ -62,6 +62,7 @@ impl SimRuntime {
     #[must_use]
     pub fn machine(cpus: u32, memory_bytes: u64) -> RuntimeInfo {
         RuntimeInfo {
+            has_live_restore: true,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             runtime_name: "simulated".to_owned(),
             handlers: ["runc".to_owned()].into(),

@@ -28,11 +28,16 @@ const OOM_WINDOW: Duration = Duration::from_secs(300);
 /// If measuring Docker's disk takes longer, the previous result is used.
 const DISK_TIMEOUT: Duration = Duration::from_millis(300);
 
+/// How long Docker's settings are reused. It starts several processes to report them.
+const SETTINGS_FRESH_FOR: Duration = Duration::from_secs(300);
+
 /// The earlier measurements.
 #[derive(Debug, Default)]
 pub(super) struct Samples {
     containers: Mutex<BTreeMap<ContainerId, History>>,
     docker_disk: Mutex<Option<Disk>>,
+    /// Whether Docker lacks live restore, and when it said so.
+    live_restore: Mutex<Option<(bool, Instant)>>,
 }
 
 impl Tunnel {
@@ -60,9 +65,22 @@ impl Tunnel {
             clock_millis: Some(wall_clock().0),
             is_reboot_required: skiff_util::layout::is_reboot_required(),
             is_package_unused: skiff_upgrade::build::is_package_unused(skiff_upgrade::Role::Agent),
+            lacks_live_restore: self.lacks_live_restore().await,
             ..NodeHealth::default()
         };
         json_response(serde_json::to_vec(&health).unwrap_or_default())
+    }
+
+    async fn lacks_live_restore(&self) -> bool {
+        let last = || {
+            let last = self.meter.health.live_restore.lock();
+            last.unwrap_or_else(PoisonError::into_inner)
+        };
+        let is_fresh = last().is_some_and(|(_, at)| at.elapsed() < SETTINGS_FRESH_FOR);
+        if !is_fresh && let Ok(Ok(info)) = timeout(DISK_TIMEOUT, self.runtime.info()).await {
+            *last() = Some((!info.has_live_restore, Instant::now()));
+        }
+        last().is_some_and(|(lacks_it, _)| lacks_it)
     }
 
     async fn docker_disk(&self) -> Option<Disk> {

@@ -31,7 +31,8 @@ pub fn line(problem: &Problem) -> String {
     parts.push(format!("{:?}: {}", problem.cause, problem.summary));
     parts.extend(problem.evidence.first().cloned());
     let last = problem.log.iter().rfind(|line| !line.trim().is_empty());
-    parts.extend(last.map(|line| format!("Its last output: {line}")));
+    let quoted = problem.quote.first().or(last);
+    parts.extend(quoted.map(|line| format!("It says: {line}")));
     parts.join(" ")
 }
 

@@ -6,6 +6,7 @@ use skiff_api::finding::Finding;
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::{Request, request::about};
 use skiff_diagnosis::applications::{Application, Applications, TRAFFIC_WINDOW};
+use skiff_diagnosis::risks::Loss;
 use skiff_diagnosis::status::{Entry, Status};
 use skiff_diagnosis::why::Explanation;
 
@@ -41,6 +42,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
         .iter()
         .take(if is_small { EXPLAINED_MAX } else { 0 });
     let fixes = join_all(Vec::from_iter(explained.map(|entry| fix(view, entry)))).await;
+    let risks = Box::pin(risks(view, &report)).await;
     let nothing = html! {};
     let mut found = report
         .findings
@@ -69,8 +71,31 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
             }
         }
         (others.card("Other findings"))
+        (risks)
         (charts)
     })
+}
+
+/// What the loss of each machine would cost, and the missing precautions.
+async fn risks(view: View<'_>, report: &Status) -> Markup {
+    let request = status_of(None).query("risks", "true");
+    let found = match report.missing_precautions {
+        Some(_) => view.api.slow::<Status>(request).await.ready(),
+        None => None,
+    };
+    let Some(risks) = found.and_then(|one| one.risks) else {
+        return html! {};
+    };
+    let mut losses = Table::new(&["Application", "Without", "Downtime", "Data"]);
+    for cells in risks.losses.iter().map(Loss::cells) {
+        losses.row(cells.join(" "), cells.map(|cell| wrap(&html! { (cell) })));
+    }
+    html! { section.card #risks {
+        header { h2 { "Risks" } }
+        (losses.or("No application runs yet."))
+        ul { @for one in &risks.precautions { li { (one.summary) " " code { (one.remedy) } } } }
+        @for what in &risks.unchecked { p.muted { "Not checked: " (what) "." } }
+    } }
 }
 
 /// The whole cluster's traffic, or one namespace's usage.

@@ -33,14 +33,17 @@ pub(crate) fn explanation(view: View<'_>, asked: &Key, found: &Explanation) -> M
 /// A problem in the explanation of `asked`. Its only action is its fix.
 pub(crate) fn problem(view: View<'_>, asked: &Key, problem: &Problem) -> Markup {
     html! { section.notice.(if problem.is_alarming() { "bad" } else { "warn" }) {
-        h2 { (problem.summary) }
+        @let lead = problem.lead();
+        @for (_, line) in lead.iter().take(1) { h2 { (line) } }
         dl {
+            @for (label, line) in lead.iter().skip(1) { dt { (label) } dd { (line) } }
             dt { "Chain" } dd.chain { @for object in &problem.chain { (reference(view, object)) } }
             @if let Some(field) = &problem.field { dt { "Field" } dd { code { (field) } " of " (reference(view, &problem.object)) } }
             @if !problem.evidence.is_empty() { dt { "Evidence" } dd { @for line in &problem.evidence { div { (line) } } } }
             @if !problem.log.is_empty() { dt { "Output" } dd { pre { (problem.log.join("\n")) } } }
             @if let Some(change) = &problem.last_change { dt { "Last change" } dd { (edit(view, change, &html! {})) } }
             dt { "Fix" } dd { (problem.fix) @if let Some(found) = &problem.repair { (repair(view, asked, found)) } }
+            @if let Some(guess) = problem.guess.as_ref().filter(|one| !one.fix.is_empty()) { dt { "If so" } dd { (guess.fix) } }
         }
     } }
 }

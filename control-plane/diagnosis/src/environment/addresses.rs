@@ -18,8 +18,6 @@ pub(crate) struct Address {
     pub(crate) port: Option<u16>,
     /// `None` if it is only known from the container's output.
     pub(crate) origin: Option<Origin>,
-    /// Where the port is written, if that is a variable of its own.
-    pub(crate) port_origin: Option<Origin>,
     /// The variable or file that has it, such as `DB_URL`.
     pub(crate) holder: String,
     /// Whether it is set for this container alone, which then surely uses it.
@@ -61,7 +59,6 @@ impl Address {
             host: host.to_owned(),
             port,
             origin: None,
-            port_origin: None,
             holder: "The program".to_owned(),
             is_own: false,
         }
@@ -123,37 +120,16 @@ impl Environment {
         let stem = HOST_WORDS.iter().find_map(|word| name.strip_suffix(word));
         if let Some(stem) = stem.filter(|_| is_host(value)) {
             let port = self.variables.get(&format!("{stem}PORT"));
-            let mut address =
-                Address::logged(value, port.and_then(|one| one.value.as_ref()?.parse().ok()));
-            address.port_origin = port.map(|one| one.origin.clone());
-            found = vec![address];
+            found = vec![Address::logged(
+                value,
+                port.and_then(|one| one.value.as_ref()?.parse().ok()),
+            )];
         }
         let held = found.into_iter().map(|one| Address {
             is_own: !variable.is_bulk,
             ..one.held_by(format!("The variable {}", variable.name), &variable.origin)
         });
         held.collect()
-    }
-
-    /// A host that the output names, with the variable or argument that has it as a word of its own.
-    pub(crate) fn locate(&self, logged: Address) -> Address {
-        let has_it = |text: &str| {
-            text.split(|one| !is_host_character(one) && one != '_')
-                .any(|word| word == logged.host)
-        };
-        if let Some(variable) = self
-            .variables
-            .values()
-            .find(|one| one.value.as_deref().is_some_and(has_it))
-        {
-            return logged.held_by(format!("The variable {}", variable.name), &variable.origin);
-        }
-        match self.arguments.iter().find(|(word, _)| has_it(word)) {
-            Some((_, pointer)) => {
-                logged.held_by("The command".to_owned(), &Origin::Pod(pointer.clone()))
-            }
-            None => logged,
-        }
     }
 }
 

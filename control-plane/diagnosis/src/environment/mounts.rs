@@ -3,7 +3,7 @@
 use skiff_api::json::{self, at, items, text};
 use skiff_api::{Key, Kind, volume};
 
-use super::{Content, Gap, Reader, each, named};
+use super::{Content, Reader, each, named};
 
 /// The most mounts, and sources of one volume, that are read.
 const MOUNTS_MAX: usize = 64;
@@ -33,7 +33,6 @@ pub(crate) struct Mount {
     pub(crate) files: Vec<File>,
     /// The keys of its sources that `items` or `subPath` leave out.
     pub(crate) omitted: Vec<String>,
-    pub(crate) gap: Option<Gap>,
     /// Whether it has files that are not in `files`.
     pub(crate) is_partial: bool,
 }
@@ -43,12 +42,11 @@ pub(crate) struct File {
     pub(crate) object: Key,
     pub(crate) entry: String,
     pub(crate) content: Vec<u8>,
-    /// The JSON pointer of its own mode, if it has one.
-    pub(crate) mode: Option<String>,
+    pub(crate) has_own_mode: bool,
 }
 
 /// Whether a path is a directory or lies in it.
-pub(crate) fn is_below(path: &str, directory: &str) -> bool {
+pub(super) fn is_below(path: &str, directory: &str) -> bool {
     path.strip_prefix(directory)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
@@ -108,7 +106,7 @@ impl Mount {
     }
 
     /// The pod's volume at a JSON pointer, as if it were mounted at the root.
-    pub(crate) fn unmounted(reader: Reader<'_>, volume: &str) -> Self {
+    fn unmounted(reader: Reader<'_>, volume: &str) -> Self {
         let mut mount = Self {
             path: String::new(),
             pointer: String::new(),
@@ -119,7 +117,6 @@ impl Mount {
             sources: Vec::new(),
             files: Vec::new(),
             omitted: Vec::new(),
-            gap: None,
             is_partial: false,
         };
         let projected = each(reader.pod, &format!("{volume}/projected/sources")).take(MOUNTS_MAX);
@@ -137,39 +134,25 @@ impl Mount {
 
     fn add(&mut self, reader: Reader<'_>, kind: Kind, source: &str) {
         let names = ["name", "secretName"].map(|field| format!("{source}/{field}"));
-        let Some((object, pointer)) = names
-            .into_iter()
-            .find_map(|name| Some((reader.key(kind, &name)?, name)))
-        else {
+        let Some(object) = names.iter().find_map(|name| reader.key(kind, name)) else {
             return;
         };
         self.sources.push(object.clone());
         let all = match reader.content(&object) {
             Content::Entries(all) => all,
             Content::Hidden => return self.is_partial = true,
-            Content::Absent => {
-                return self.gap = Some(Gap {
-                    object,
-                    entry: None,
-                    pointer,
-                    variable: None,
-                });
-            }
+            Content::Absent => return,
         };
         let chosen = items(reader.pod, &format!("{source}/items"));
         for (entry, content) in all {
-            let item = chosen
-                .iter()
-                .enumerate()
-                .find(|(_, item)| item["key"] == *entry);
+            let item = chosen.iter().find(|item| item["key"] == *entry);
             if item.is_none() && !chosen.is_empty() {
                 self.omitted.push(entry);
                 continue;
             }
-            let with_mode = item.filter(|(_, item)| item["mode"].is_number());
             self.files.push(File {
-                path: format!("/{}", item.map_or(&*entry, |(_, item)| text(item, "/path"))),
-                mode: with_mode.map(|(index, _)| format!("{source}/items/{index}/mode")),
+                path: format!("/{}", item.map_or(&*entry, |item| text(item, "/path"))),
+                has_own_mode: item.is_some_and(|item| item["mode"].is_number()),
                 object: object.clone(),
                 entry,
                 content,

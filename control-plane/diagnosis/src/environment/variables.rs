@@ -27,10 +27,8 @@ pub(crate) struct Variable {
 /// A sign that a value is not what its author meant.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Defect {
-    /// It has `$(NAME)`, and no such variable is defined before it.
+    /// It has `$NAME`, `${NAME}`, or `$(NAME)` of a variable that is not defined before it.
     Unexpanded(String),
-    /// It has `$NAME` or `${NAME}`, which only a shell expands.
-    ShellSyntax(String),
     /// It begins or ends with white space, such as the line break that `echo` adds.
     Padded,
     Quoted,
@@ -58,10 +56,8 @@ impl Defect {
             Some(Self::Empty)
         } else if value.trim().contains('\n') {
             None
-        } else if let Some(name) = name_after("$(") {
+        } else if let Some(name) = ["$(", "${", "$"].into_iter().find_map(name_after) {
             Some(Self::Unexpanded(name))
-        } else if let Some(name) = name_after("${").or_else(|| name_after("$")) {
-            Some(Self::ShellSyntax(name))
         } else if value != value.trim() {
             Some(Self::Padded)
         } else if is_quoted('"') || is_quoted('\'') {
@@ -227,7 +223,7 @@ mod tests {
                 "http://$(DB_HOST)/",
                 Some(Defect::Unexpanded("DB_HOST".into())),
             ),
-            ("${DB_HOST}:80", Some(Defect::ShellSyntax("DB_HOST".into()))),
+            ("${DB_HOST}:80", Some(Defect::Unexpanded("DB_HOST".into()))),
             ("hunter2\n", Some(Defect::Padded)),
             ("\"8080\"", Some(Defect::Quoted)),
             ("aHVudGVyMg==", Some(Defect::Encoded)),

@@ -1,10 +1,12 @@
 //! Follows the changes of a forecast, and sums them up for one user.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use skiff_api::json::{self, annotation, int, text};
 use skiff_api::volume::{self, inventory::PURGE_AFTER};
 use skiff_api::{Key, Kind, Object, Uid};
+use skiff_engine::controllers::UNREACHABLE_AFTER;
 use skiff_engine::controllers::storage::trash::CLAIM_UID;
 use skiff_engine::journal::Verb;
 use skiff_engine::object::references::mentions;
@@ -22,6 +24,8 @@ pub(super) struct Tally {
     pods: BTreeMap<Uid, Touched>,
     /// For each workload, the change in its ready pods: now, and at its lowest.
     ready: BTreeMap<Key, (i64, i64)>,
+    /// For each workload, the time at which its ready pods rose from their lowest number.
+    recovered: BTreeMap<Key, Duration>,
     others: BTreeSet<Key>,
 }
 
@@ -49,7 +53,12 @@ impl Tally {
         self.pods.values().map(|pod| &pod.workload)
     }
 
-    pub(super) fn observe(&mut self, [state, base]: [&State; 2], change: &Change) {
+    pub(super) fn observe(
+        &mut self,
+        [state, base]: [&State; 2],
+        change: &Change,
+        elapsed: Duration,
+    ) {
         let object = change.object();
         if object.kind() != Kind::Pod {
             self.others.insert(object.key().clone());
@@ -76,6 +85,9 @@ impl Tally {
             [&change.was, &change.now].map(|side| i64::from(side.as_ref().is_some_and(is_ready)));
         if was != now {
             let (change, lowest) = self.ready.entry(pod.workload.clone()).or_default();
+            if *change == *lowest && now > was {
+                self.recovered.insert(pod.workload.clone(), elapsed);
+            }
             *change += now - was;
             *lowest = (*lowest).min(*change);
         }
@@ -326,6 +338,12 @@ impl Report<'_> {
         let Simulation {
             base, state, tally, ..
         } = self.run;
+        let is_loss = !self.run.scenario.without_nodes.is_empty();
+        let detection = if is_loss {
+            UNREACHABLE_AFTER
+        } else {
+            Duration::ZERO
+        };
         for (key, (change, lowest)) in &tally.ready {
             let Some((was, now)) = base
                 .get(key)
@@ -342,6 +360,11 @@ impl Report<'_> {
                 before,
                 lowest: before + lowest,
                 after: before + change,
+                down_seconds: tally
+                    .recovered
+                    .get(key)
+                    .filter(|_| before + lowest == 0)
+                    .map_or(0, |time| (detection + *time).as_secs()),
             };
             let wanted = int(&now.to_value(), "/spec/replicas");
             let mut explained = self

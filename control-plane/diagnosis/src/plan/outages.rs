@@ -29,7 +29,7 @@ const SERVING: [Kind; 6] = [
 ];
 
 /// What the leader would observe without the machines of the lost nodes.
-pub(super) fn remaining(context: Context<'_>, scenario: &Scenario) -> Observations {
+pub(crate) fn remaining(context: Context<'_>, scenario: &Scenario) -> Observations {
     let mut observed = context.observed.clone();
     let lost = Vec::from_iter(
         scenario
@@ -38,8 +38,10 @@ pub(super) fn remaining(context: Context<'_>, scenario: &Scenario) -> Observatio
             .filter_map(|name| find_node(&context.viewer.state, name)),
     );
     let is_lost = |server: &str| {
-        lost.iter()
-            .any(|node| context.observed.shares_machine(server, node))
+        scenario.without_nodes.iter().any(|name| name == server)
+            || lost
+                .iter()
+                .any(|node| context.observed.shares_machine(server, node))
     };
     for (name, is_up) in &mut observed.voters {
         *is_up &= !is_lost(name);

@@ -232,6 +232,8 @@ impl<'a> Simulation<'a> {
             self.last_pod_change = self.stamper.at();
             self.for_agents.insert(key.clone());
         }
-        self.tally.observe([&self.state, self.base], change);
+        let elapsed = self.stamper.at().since(self.began);
+        self.tally
+            .observe([&self.state, self.base], change, elapsed);
     }
 }

@@ -416,3 +416,52 @@ fn a_plan_ends_at_its_limit_and_shows_a_stranger_nothing() {
         "{plan:?}"
     );
 }
+
+#[test]
+fn the_risks_of_each_machine_follow_from_its_forecast() {
+    use crate::risks::{self, Data, Downtime, Lack};
+    let short = |downtime| match downtime {
+        Downtime::None => "up",
+        Downtime::Failover { .. } => "failover",
+        Downtime::Unknown => "unknown",
+        Downtime::UntilRepaired => "down",
+    };
+    for (class, expected) in [
+        ("local", ("down", Data::Lost)),
+        ("replicated", ("failover", Data::Kept)),
+    ] {
+        let mut world = site();
+        add_database(&mut world, class);
+        let state = &world.viewer.state;
+        let mut pods = state.list(Kind::Pod, None);
+        let database = pods.find(|one| one.key().name.starts_with("db-")).unwrap();
+        let node = database.pod().unwrap().node.as_deref();
+        let found = risks::assess(world.context(), None, &world.limits());
+        let of = |application: &str, machine: Option<&str>| {
+            let mut all = found.losses.iter();
+            let loss =
+                all.find(|one| one.application == application && one.machine.as_deref() == machine);
+            loss.map(|one| (short(one.downtime), one.data)).unwrap()
+        };
+        assert_eq!(of("d/db", node), expected, "{class}");
+        assert_eq!(of("d/db", None), ("down", Data::Lost), "{class}");
+        // The only gateway is on n1.
+        assert_eq!(of("d/web", Some("n1")), ("down", Data::None));
+        assert_eq!(of("d/web", Some("n3")), ("up", Data::None));
+        let mut lacks = Vec::from_iter(found.precautions.iter().map(|one| one.kind));
+        assert_eq!(
+            lacks.extract_if(.., |one| *one == Lack::OneCopy).count(),
+            usize::from(class == "local")
+        );
+        assert_eq!(
+            lacks,
+            [
+                Lack::NoBackupElsewhere,
+                Lack::NoDrill,
+                Lack::NoAlertTarget,
+                Lack::NoHeartbeat,
+                Lack::OneGateway
+            ]
+        );
+    }
+}

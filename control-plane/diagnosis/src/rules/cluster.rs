@@ -28,6 +28,9 @@ use crate::edit::Edit;
 use crate::observe::{Answer, Inquiry};
 use crate::problem::{Problem, warning};
 
+/// How many nodes are asked for the time, beside the servers.
+const CLOCKS_MAX: usize = 8;
+
 /// The findings that are derived for all objects at once, by object.
 pub(super) type Findings = OnceCell<BTreeMap<Reference, Vec<Finding>>>;
 
@@ -127,16 +130,36 @@ impl Classifier<'_> {
         found.into_iter().map(Problem::from).collect()
     }
 
-    /// The findings about a machine's clock and updates. The right time is that of the median server.
-    fn system(&self, machine: &Reference, health: &NodeHealth) -> Vec<Finding> {
-        let clock = health.skew_millis.and_then(|skew| {
-            let servers = self.observed.server_addresses.keys();
-            let mut skews =
-                Vec::from_iter(servers.filter_map(|name| self.server_health(name)?.skew_millis));
-            skews.sort_unstable();
-            let median = skews.get(skews.len() / 2).copied().unwrap_or(0);
-            machines::clock(machine, skew.saturating_sub(median))
+    /// How far the clocks of the servers and of some nodes are ahead of the leader's, once for each machine.
+    fn skews(&self) -> Vec<(&str, i64)> {
+        let servers = self.observed.server_addresses.keys();
+        let is_server = |node: &&Object| {
+            servers
+                .clone()
+                .any(|name| self.observed.shares_machine(name, node))
+        };
+        let nodes = self
+            .state
+            .list(Kind::Node, None)
+            .filter(|node| !is_server(node));
+        let of_nodes = nodes.take(CLOCKS_MAX).filter_map(|node| {
+            let name = &node.key().name;
+            let Answer::Node(health) = self.ask(Inquiry::Node(name.clone()))? else {
+                return None;
+            };
+            Some((&**name, health.skew_millis?))
         });
+        let of_servers = servers
+            .clone()
+            .filter_map(|name| Some((&**name, self.server_health(name)?.skew_millis?)));
+        of_servers.chain(of_nodes).collect()
+    }
+
+    /// The findings about a machine's clock and updates.
+    fn system(&self, machine: &Reference, health: &NodeHealth) -> Vec<Finding> {
+        let clock = health
+            .skew_millis
+            .and_then(|skew| machines::clock(machine, skew, &self.skews()));
         let reboot = health.is_reboot_required.then(|| machines::reboot(machine));
         let package = health.is_package_unused.then(|| machines::package(machine));
         clock.into_iter().chain(reboot).chain(package).collect()

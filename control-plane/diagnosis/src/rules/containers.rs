@@ -3,16 +3,13 @@
 
 mod changes;
 mod connections;
-mod credentials;
 mod exits;
-mod files;
 mod limits;
-mod mounts;
 mod names;
+mod paths;
 mod probes;
 mod resolver;
 mod start;
-mod values;
 mod variables;
 
 use std::cell::OnceCell;
@@ -23,14 +20,15 @@ use skiff_api::fault::Fault;
 use skiff_api::finding::{Cause, Finding};
 use skiff_api::json::{at, items, text};
 
-use super::pods::{PATIENCE, Pod};
+use super::pods::{PATIENCE, Pod, are_siblings};
 use super::time;
 use crate::edit::Edit;
 use crate::environment::{self, Environment};
 use crate::observe::Run;
 use crate::output::{Complaint, Output};
-use crate::problem::Problem;
+use crate::problem::{Grade, Problem};
 use crate::text::{command, human, one_line};
+use skiff_engine::object::owners;
 
 pub(super) struct Container<'a> {
     pod: &'a Pod<'a>,
@@ -41,15 +39,6 @@ pub(super) struct Container<'a> {
     /// An init container that must finish, unlike a sidecar.
     is_init: bool,
     environment: OnceCell<Environment>,
-}
-
-/// How much a complaint in the output proves.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Condition {
-    /// The container fails, so a likely explanation is worth giving.
-    Failing,
-    /// It seems to work, so only a definite mistake is a problem.
-    Working,
 }
 
 impl Pod<'_> {
@@ -114,18 +103,16 @@ impl Pod<'_> {
 
     /// Explains `symptom`, a failure that clients see although the pod is ready.
     pub(super) fn misbehaving(&self, symptom: Problem) -> Problem {
-        let running = Vec::from_iter(
-            self.containers()
-                .filter(|one| one.running_since().is_some()),
-        );
-        let outputs = Vec::from_iter(running.iter().map(|one| one.output(Run::LastMinute)));
-        let cause = running.iter().zip(&outputs).find_map(|(one, output)| {
-            let found = one
-                .explain(output, Condition::Failing)
-                .or_else(|| one.limited());
-            Some(with_output(found.or_else(|| one.changed())?, output))
-        });
-        outputs.iter().fold(deepen(symptom, cause), with_output)
+        let running = self
+            .containers()
+            .filter(|one| one.running_since().is_some());
+        let all = running.map(|one| (one.output(Run::LastMinute), one));
+        // The first container is usually the application.
+        let Some((output, container)) = all.min_by_key(|(output, _)| !output.has_error()) else {
+            return symptom;
+        };
+        let cause = container.explain(&output).or_else(|| container.limited());
+        conclude(symptom, cause.or_else(|| container.changed()), &output)
     }
 
     /// A pod that is meant to end, in which a helper outlives the first container.
@@ -155,17 +142,31 @@ impl Pod<'_> {
     }
 }
 
-/// Replaces a symptom by its cause, if there is one, and keeps the symptom as evidence.
-fn deepen(symptom: Problem, cause: Option<Problem>) -> Problem {
-    match cause {
-        Some(cause) => cause.seen(symptom.summary).seen_all(symptom.evidence),
-        None => symptom,
-    }
+/// Replaces a symptom by its cause, if one was observed. Otherwise the program's last error becomes the headline.
+fn conclude(mut symptom: Problem, cause: Option<Problem>, output: &Output) -> Problem {
+    let problem = match cause {
+        Some(cause) if cause.grade != Grade::Guessed => {
+            cause.seen(symptom.summary).seen_all(symptom.evidence)
+        }
+        guess => {
+            if output.has_error() {
+                symptom.grade = Grade::Quoted;
+            }
+            let guess = guess.or(symptom.guess.take().map(|own| *own));
+            symptom.or_perhaps(guess)
+        }
+    };
+    with_output(problem, output)
 }
 
+/// A problem of a dependency keeps the output of its own container.
 fn with_output(mut problem: Problem, output: &Output) -> Problem {
     if problem.log.is_empty() {
-        problem.log = output.tail();
+        problem.log.clone_from(&output.tail);
+        problem.quote.clone_from(&output.quote);
+        if problem.quote.is_empty() {
+            problem.quote.extend(output.last_message());
+        }
     }
     problem
 }
@@ -210,8 +211,37 @@ impl Container<'_> {
         self.pod.containers().filter(|one| one.name != self.name)
     }
 
+    /// Its output, without the errors that a ready pod of another version prints too.
     fn output(&self, run: Run) -> Output {
-        self.pod.rules.output(self.pod.object, self.name, run)
+        let Pod {
+            rules,
+            object,
+            source,
+            ..
+        } = self.pod;
+        let Some(output) = rules.output(object, self.name, run) else {
+            if run != Run::LastMinute {
+                rules.unchecked(format!(
+                    "the output of pod {}, which did not arrive or which you may not read",
+                    self.pod.name()
+                ));
+            }
+            return Output::default();
+        };
+        let works = |other: &&skiff_api::Object| {
+            other.key() != object.key()
+                && other.pod().is_some_and(|view| view.ready)
+                && !are_siblings(other, object)
+        };
+        let is_compared = output.has_error() && run != Run::LastMinute;
+        let former = is_compared.then(|| owners::pods(rules.state, source).into_iter().find(works));
+        match former
+            .flatten()
+            .and_then(|pod| rules.output(pod, self.name, Run::Newest))
+        {
+            Some(working) => output.without(&working),
+            None => output,
+        }
     }
 
     fn running_since(&self) -> Option<Millis> {
@@ -257,43 +287,60 @@ impl Container<'_> {
         )
     }
 
-    /// The fact that explains a complaint in the output. Later complaints are tried first, because a program may have
-    /// got past earlier ones.
-    fn explain(&self, output: &Output, condition: Condition) -> Option<Problem> {
+    /// What explains the last error: a fact, or else a guess.
+    fn explain(&self, output: &Output) -> Option<Problem> {
         // Asks for the container's facts in the same round as for its output.
         self.environment();
-        let definite = |output: &Output| {
-            self.malformed_value(output)
-                .or_else(|| self.full_volume(output))
-                .or_else(|| self.read_only(output))
-                .or_else(|| self.forbidden(output, condition))
-                .or_else(|| self.port_conflict(output))
-                .or_else(|| self.locked(output))
-                .or_else(|| self.unset_variable(output, condition))
-                .or_else(|| self.missing_file(output, condition))
-                .or_else(|| self.failed_connection(output, condition))
-        };
-        let found = definite(&output.last_complaint()).or_else(|| definite(output));
-        let proxied = || output.has(Complaint::Any).then(|| self.proxied(output))?;
+        let is_unrelated = output.has_error() && !output.has(Complaint::Forbidden);
+        let denied = self
+            .pod
+            .denied()
+            .map(|one| if is_unrelated { one.guessed() } else { one });
+        // A value with a defect also explains the missing file or host that it names.
+        let found = self.malformed_value(output).into_iter();
+        let rules = [
+            Self::full_volume,
+            Self::read_only,
+            Self::port_conflict,
+            Self::locked,
+            Self::failed_connection,
+            Self::rejected_login,
+            Self::proxied,
+            Self::forbidden,
+            Self::unset_variable,
+            Self::missing_file,
+            Self::rejected_file,
+            Self::rejected_value,
+        ];
+        let found = found.chain(rules.into_iter().filter_map(|rule| rule(self, output)));
         found
-            .or_else(proxied)
-            .or_else(|| self.pod.denied())
-            .or_else(|| self.rejected_login(output, condition))
+            .chain(denied)
+            .min_by_key(|one| one.grade == Grade::Guessed)
     }
 
+    fn observed_cause(&self, output: &Output) -> Option<Problem> {
+        self.explain(output)
+            .filter(|one| one.grade != Grade::Guessed && !one.is_passing())
+    }
+
+    /// The problems of a container that is ready. Its errors are one only with an observed cause.
     fn impaired(&self) -> Vec<Problem> {
         let output = self.output(Run::LastMinute).persistent();
-        let complaint = self
-            .explain(&output, Condition::Working)
-            .filter(|one| !one.is_passing())
-            .map(|mut problem| {
-                problem.severity = problem.severity.min(skiff_api::finding::Severity::Warning);
-                with_output(problem, &output)
-            });
+        let cause = self.observed_cause(&output);
+        let cause = cause.map(|mut problem| {
+            problem.severity = problem.severity.min(skiff_api::finding::Severity::Warning);
+            with_output(problem, &output)
+        });
+        let is_stuck = output.has_error()
+            || output.has(Complaint::NoConnection)
+            || output.has(Complaint::Login);
+        if let Some(error) = output.quote.first().filter(|_| is_stuck && cause.is_none()) {
+            self.pod.rules.note_repeated_error(self.pod.source, error);
+        }
         let found = [
             self.limited(),
             self.stale(),
-            complaint.or_else(|| self.broken_address()),
+            cause.or_else(|| self.broken_address()),
         ];
         found.into_iter().flatten().collect()
     }

@@ -49,7 +49,7 @@ impl<'a> Classifier<'a> {
                 "",
                 format!("{object} does not exist."),
             )
-            .seen_all(self.namesakes(key))
+            .perhaps(self.namesakes(key))
             .fix("Check its name and namespace, or create it."),
         }
     }
@@ -60,30 +60,25 @@ impl<'a> Classifier<'a> {
         last.filter(|change| change.action == Verb::Delete)
     }
 
-    /// The existing object that a missing one's name was probably meant to be.
-    pub(super) fn intended_name(&self, missing: &Key) -> Option<&'a str> {
-        intended(&missing.name, self.names(missing.kind, &missing.namespace))
-    }
-
-    /// The other namespaces that have an object of this kind and name.
-    pub(super) fn elsewhere(&self, key: &Key) -> Vec<&'a str> {
-        let mut all = self.names(Kind::Namespace, "");
-        all.retain(|other| {
-            !key.namespace.is_empty() && self.get(&Key::new(key.kind, other, &key.name)).is_some()
-        });
-        all.retain(|other| **other != *key.namespace);
-        all
-    }
-
-    /// A sentence about what exists in place of a missing object.
+    /// A guess at what was meant in place of a missing object. It never becomes a fix: the other object may be another
+    /// application's Secret, data or private Service.
     pub(super) fn namesakes(&self, missing: &Key) -> Option<String> {
-        let kind = missing.kind.info().name;
-        if let Some(name) = self.intended_name(missing) {
-            return Some(format!("There is a {kind} {name}."));
+        let Key {
+            kind,
+            namespace,
+            name,
+        } = missing;
+        let title = kind.info().name;
+        if let Some(name) = intended(name, self.names(*kind, namespace)) {
+            return Some(format!("The {title} {name} is meant."));
         }
-        let others = Some(self.elsewhere(missing)).filter(|all| !all.is_empty())?;
+        let mut others = self.names(Kind::Namespace, "");
+        others.retain(|other| {
+            !namespace.is_empty() && self.get(&Key::new(*kind, other, name)).is_some()
+        });
+        others.first()?;
         Some(format!(
-            "A {kind} of that name is only in another namespace: {}.",
+            "A {title} of that name in another namespace is meant: {}.",
             listed(others)
         ))
     }

@@ -97,22 +97,17 @@ impl Classifier<'_> {
         }
     }
 
-    pub(super) fn output(&self, pod: &Object, container: &str, run: Run) -> Output {
+    pub(super) fn output(&self, pod: &Object, container: &str, run: Run) -> Option<Output> {
         let is_wanted = self.purpose != Purpose::Forecast || run != Run::LastMinute;
-        if is_wanted
-            && self.viewer.may("get", pod.key(), "log")
-            && let Some(Answer::Log(log)) =
-                self.ask_about(pod, Inquiry::Log(pod.clone(), container.into(), run))
-        {
-            return Output::read(&log);
+        if !is_wanted || !self.viewer.may("get", pod.key(), "log") {
+            return None;
         }
-        if run != Run::LastMinute {
-            self.unchecked(format!(
-                "the output of pod {}, which did not arrive or which you may not read",
-                pod.key().name
-            ));
-        }
-        Output::MISSING
+        let Answer::Log(log) =
+            self.ask_about(pod, Inquiry::Log(pod.clone(), container.into(), run))?
+        else {
+            return None;
+        };
+        Some(Output::read(&log))
     }
 
     pub(super) fn container_facts(

@@ -12,7 +12,7 @@ use skiff_engine::policy::volume::find_node;
 
 use super::network::Client;
 use super::{Classifier, Purpose, time};
-use crate::problem::Problem;
+use crate::problem::{Problem, edit};
 use crate::text::{command, field_of};
 
 /// Conditions that are false when something is wrong.
@@ -52,6 +52,12 @@ impl Classifier<'_> {
                 found.extend(self.idle_selector(key, &value, "/spec/podSelector"));
                 found.extend(self.effects_of(key));
             }
+            Kind::ConfigMap
+                if object
+                    .meta()
+                    .labels
+                    .get(skiff_engine::policy::release::LABEL)
+                    .is_some() => {}
             Kind::Secret
             | Kind::ConfigMap
             | Kind::ServiceAccount
@@ -204,9 +210,9 @@ impl Classifier<'_> {
         );
         let problem = Problem::new(Cause::EvictionBlocked, key, field, summary)
             .info_if(needed == expected && !nodes.any(|node| node.unschedulable));
-        Some(problem.fix(format!(
-            "Add a replica, or allow one pod to be unavailable: {}",
-            command("edit", key)
+        Some(problem.fix(edit(
+            "Add a replica, or allow one pod to be unavailable",
+            key,
         )))
     }
 

@@ -343,7 +343,7 @@ impl Pod<'_> {
             )
             .fix(self.advise("Stop that program, or use another hostPort"))
         } else if latest["type"] == "Warning"
-            && latest["reason"] != "FailedScheduling"
+            && !["FailedScheduling", "WaitingForPredecessor"].contains(&text(latest, "/reason"))
             && is_pending
         {
             self.at(Cause::CannotStart, "", "The node cannot start the pod.")

@@ -197,7 +197,7 @@ impl Classifier<'_> {
                     .fix(pod.advise("Add a toleration"))
             });
             // It may be meant for nodes that will be added, unless its selector is misspelt.
-            let is_intended = problem.candidates.is_empty();
+            let is_intended = problem.guess.is_none();
             return Some(problem.info_if(is_intended));
         }
         let autoscaler = autoscaler_of(self.state, key);

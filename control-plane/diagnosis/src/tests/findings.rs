@@ -143,7 +143,7 @@ fn objects_have_the_expected_findings() {
         ("a slow pull", vec![service(), waiting(200, "ContainerCreating", "")], &[]),
         ("an endless pull", vec![waiting(400, "ContainerCreating", "")], &[PodPending]),
         ("a missing Secret", vec![waiting(1, "CreateContainerConfigError", "x")], &[PodPending]),
-        ("a failing pull", vec![service(), waiting(1, "ErrImagePull", "x")], &[ServiceWithoutEndpoints, ImagePullFailing]),
+        ("a failing pull", vec![service(), waiting(1, "ErrImagePull", "x")], &[ImagePullFailing]),
         ("briefly unready", vec![unready(100)], &[]),
         ("long unready", vec![unready(400)], &[PodNotReady]),
         ("unready on a dead node", vec![node("Unknown", ""), unready(400)], &[NodeUnreachable]),
@@ -626,14 +626,16 @@ fn untrusted_text_stays_text_and_messages_stay_small() {
 }
 
 #[test]
-fn a_clock_is_wrong_if_it_differs_from_most_servers() {
+fn a_clock_is_wrong_if_it_differs_from_most_machines() {
     const HOUR: i64 = 3_600_000;
     let health = |skew: i64| serde_json::from_value(json!({"skewMillis": skew})).unwrap();
     for (name, servers, node, expected) in [
-        ("slow answers", [0, -1500, -200], -2000, vec![]),
-        ("the node", [0, 0, 0], HOUR, vec!["n"]),
-        ("a follower", [0, -HOUR, 0], 0, vec!["b"]),
-        ("the leader", [0, -HOUR, -HOUR], -HOUR, vec!["a"]),
+        ("slow answers", vec![0, -1500, -200], -2000, vec![]),
+        ("the node", vec![0, 0, 0], HOUR, vec!["n"]),
+        ("a follower", vec![0, -HOUR, 0], 0, vec!["b"]),
+        ("the leader", vec![0, -HOUR, -HOUR], -HOUR, vec!["a"]),
+        ("one of two servers is ahead", vec![0, HOUR], 0, vec!["b"]),
+        ("no majority", vec![0], HOUR, vec!["n", "a"]),
     ] {
         let mut recording = disk(50);
         recording

@@ -11,6 +11,7 @@ use skiff_engine::policy::network::Settings;
 use super::World;
 use crate::status::{self, Status};
 use crate::why::Question;
+use crate::{Grade, Problem};
 
 /// Admission checks a Service's address against the cluster's range, which a recording lacks.
 fn allow_cluster_ips(world: &mut World) {
@@ -77,15 +78,20 @@ fn replay(path: &Path) -> Result<(), String> {
             &object.namespace,
             &object.name,
         ),
+        includes_routes: true,
         client: client.and_then(|key| world.viewer.state.get(&key).cloned()),
     })?;
     let answer = found.as_ref().map_or(String::new(), |one| {
+        assert_ne!(one.grade, Grade::Guessed, "{path:?}");
+        let (mark, one) = one
+            .guess
+            .as_deref()
+            .filter(|guess| guess.cause != one.cause)
+            .map_or(("", one), |guess| ("perhaps ", guess));
+        let field = one.field.as_deref().unwrap_or("");
         format!(
-            "{:?} {}/{} {}",
-            one.cause,
-            one.object.kind,
-            one.object.name,
-            one.field.as_deref().unwrap_or("")
+            "{mark}{:?} {}/{} {field}",
+            one.cause, one.object.kind, one.object.name
         )
     });
     let repair = found
@@ -94,8 +100,10 @@ fn replay(path: &Path) -> Result<(), String> {
         .map(|one| if one.tested { "tested" } else { "untested" });
     if answer.trim() != head["expect"] || repair != head["repair"].as_str() {
         return Err(format!(
-            "expected {} with the fix {}, found {answer:?} with {repair:?}",
-            head["expect"], head["repair"]
+            "expected {} with the fix {}, found {answer:?} with {repair:?}: {:?}",
+            head["expect"],
+            head["repair"],
+            found.as_ref().map(Problem::lead)
         ));
     }
     Ok(())

@@ -17,6 +17,7 @@ fn question(kind: Kind, name: &str) -> Question {
     Question {
         object: key(kind, name),
         client: None,
+        includes_routes: true,
     }
 }
 
@@ -71,7 +72,7 @@ fn pods_that_are_not_placed_or_created_are_explained() {
     #[rustfmt::skip]
     check(vec![
         ("nothing", vec![web(json!({}))], ""),
-        ("a misspelt label", vec![web(json!({"nodeSelector": {"nmae": "n1"}}))], "NoMatchingNode fix"),
+        ("a misspelt label", vec![web(json!({"nodeSelector": {"nmae": "n1"}}))], "NoMatchingNode"),
         ("the same in a Helm release", vec![(Kind::Deployment, "web", merged(web(json!({"nodeSelector": {"nmae": "n1"}})).2, json!({"metadata": {"annotations": {"meta.helm.sh/release-name": "a", "meta.helm.sh/release-namespace": "d"}}})))], "NoMatchingNode"),
         ("a taint", vec![(Kind::Node, "n1", json!({"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}})), web(on_first())], "NodeTainted"),
         ("a full node", vec![(Kind::Deployment, "web", workload("web", 21, on_first()))], "NodesFull"),
@@ -177,8 +178,8 @@ fn objects_beside_the_pods_are_explained() {
         ("a budget with room", vec![app(), budget("web", 0)], ""),
         ("a budget without", vec![app(), budget("web", 1)], "EvictionBlocked info"),
         ("a blocked drain", vec![app(), cordon, budget("web", 1)], "EvictionBlocked"),
-        ("a misspelt budget", vec![app(), budget("wbe", 0)], "SelectorMatchesNothing fix"),
-        ("a misspelt policy", vec![app(), policy("wbe")], "SelectorMatchesNothing fix"),
+        ("a misspelt budget", vec![app(), budget("wbe", 0)], "SelectorMatchesNothing"),
+        ("a misspelt policy", vec![app(), policy("wbe")], "SelectorMatchesNothing"),
         ("a policy for later", vec![app(), policy("other")], "SelectorMatchesNothing info"),
         ("a date that never comes", vec![cron("0 0 30 2 *")], "ScheduleMissed"),
         ("a run that hangs", vec![cron("@hourly"), (Kind::CronJob, "c", json!({"status": {"active": [{"name": "j"}]}}))], "ScheduleMissed"),

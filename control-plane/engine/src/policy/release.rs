@@ -18,6 +18,10 @@ use crate::object::references::mentions;
 pub const COMPOSE_PROJECT: &str = "compose.skiff.io/project";
 /// The label of the objects that hold a project's releases. Its value is that of the project's label.
 pub const LABEL: &str = "compose.skiff.io/releases-of";
+/// The label of the pod of a `pre_start` step. Its value is the service's name.
+pub const PRE_START_OF: &str = "compose.skiff.io/pre-start-of";
+/// The label of a Secret with a service's variables. Its value is the service's name.
+pub const VARIABLES_OF: &str = "compose.skiff.io/variables-of";
 /// What the names of the record and the lease begin with.
 pub const PREFIX: &str = "releases.";
 /// The annotation of a stopped Deployment with its former number of pods, and of a stopped pod's Services with
@@ -157,6 +161,9 @@ pub struct Source {
     pub has_changes: bool,
     /// The host and path of the remote, such as `example.com/team/shop`.
     pub repository: String,
+    /// The names of its Compose files.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<String>,
 }
 
 /// The image of a service.

@@ -91,7 +91,7 @@ pub(crate) async fn serve(
     };
     let mut response = match answer {
         Ok(proxied) => {
-            record.responded(proxied.response.status());
+            record.responded(proxied.response.status(), proxied.response.headers());
             proxied.finish(record)
         }
         Err(local) => {
@@ -143,7 +143,7 @@ fn route(
     let live = seen.live.find(name, head.uri.path());
     let live = live.map_err(|Ambiguous| LocalResponse::Path)?;
     let live = live.ok_or(LocalResponse::NoRoute)?;
-    record.routed(live);
+    record.routed(live, &host, head);
     let settings = &live.route.settings;
     if settings.redirect_https && !connection.via.tls {
         return Err(LocalResponse::Redirect(https(name, &head.uri)));

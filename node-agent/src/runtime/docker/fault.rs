@@ -160,6 +160,8 @@ fn pull(image: &str, message: &str) -> PullFault {
 fn start(message: &str) -> StartFault {
     let of_program = message
         .split_once("exec: ")
+        // This is a program of the node, for `init: true`.
+        .filter(|(_, why)| !why.starts_with("\"docker-init\""))
         .and_then(|(_, why)| find(PROGRAM, why));
     of_program
         .or_else(|| find(START, message))
@@ -228,6 +230,10 @@ mod tests {
                 "error mounting \"/a\" to rootfs at \"/b\": not a directory",
             ),
             (MemoryTooLow, "Minimum memory limit allowed is 6MB"),
+            (
+                Other,
+                "exec: \"docker-init\": executable file not found in $PATH",
+            ),
             (Other, "Address already in use"),
             (Other, "chdir to cwd (\"/a\") failed: permission denied"),
         ] {

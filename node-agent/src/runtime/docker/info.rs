@@ -13,6 +13,7 @@ pub(super) fn runtime_info(info: SystemInfo) -> RuntimeInfo {
     });
     RuntimeInfo {
         security: security.collect(),
+        has_live_restore: info.live_restore_enabled == Some(true),
         version: info.server_version.unwrap_or_default(),
         runtime_name: "docker".to_owned(),
         handlers: info.runtimes.unwrap_or_default().into_keys().collect(),

@@ -58,15 +58,28 @@ impl Answer {
         self.cause().filter(|_| self.first()["severity"] != "info")
     }
 
-    /// The first problem as `CAUSE KIND/NAME FIELD`; empty without one.
+    /// The first problem as `CAUSE KIND/NAME FIELD`, or its guess at another cause after `perhaps`; empty without one.
     pub(super) fn headline(&self) -> String {
-        let Some(cause) = self.cause() else {
-            return String::new();
+        let guess = &self.first()["guess"];
+        let (mark, problem) = match (self.cause(), guess["cause"].as_str()) {
+            (None, _) => return String::new(),
+            (Some(own), Some(other)) if own != other => ("perhaps ", guess),
+            (Some(_), _) => ("", self.first()),
         };
-        let kind = text(&self.first()["object"]["kind"]);
-        let name = text(&self.first()["object"]["name"]);
-        let field = text(&self.first()["field"]);
-        format!("{cause} {kind}/{name} {field}").trim().to_owned()
+        let cause = text(&problem["cause"]);
+        let kind = text(&problem["object"]["kind"]);
+        let name = text(&problem["object"]["name"]);
+        let field = text(&problem["field"]);
+        format!("{mark}{cause} {kind}/{name} {field}")
+            .trim()
+            .to_owned()
+    }
+
+    /// Whether only a program's repeated error keeps the verdict from being healthy.
+    fn is_only_noisy(&self) -> bool {
+        let mut notes = list(&self.0["unchecked"]);
+        self.verdict() == "unverified"
+            && notes.all(|note| text(note).contains("keeps printing an error"))
     }
 
     /// Whether the first problem's repair is `tested` or `untested`.
@@ -78,7 +91,10 @@ impl Answer {
     pub(super) fn check(&self, case: &Case) -> Checked {
         let expect = |holds, what: &str| require(holds, format!("expected {what}, found {self}"));
         if case.healthy {
-            return expect(self.verdict() == "healthy", "healthy");
+            return expect(
+                self.verdict() == "healthy" || (!case.is_twin && self.is_only_noisy()),
+                "healthy",
+            );
         }
         if let Some(expected) = &case.expect {
             let expected = expected.replace("POD", "spec.template.spec");

@@ -283,17 +283,35 @@ fn memory_pressure(node: &Object, value: &Value) -> Option<Finding> {
     ))
 }
 
-pub(super) fn clock(machine: &Reference, skew_millis: i64) -> Option<Finding> {
-    let skew =
-        Some(Duration::from_millis(skew_millis.unsigned_abs())).filter(|skew| *skew > SKEW_MAX)?;
-    let direction = if skew_millis > 0 {
+/// A clock that differs from those of most machines or, if no majority agrees, from any other.
+pub(super) fn clock(machine: &Reference, skew_millis: i64, all: &[(&str, i64)]) -> Option<Finding> {
+    let differs = |one: i64, other: i64| Duration::from_millis(one.abs_diff(other)) > SKEW_MAX;
+    let has_majority = |(_, one): &&(&str, i64)| {
+        2 * all
+            .iter()
+            .filter(|(_, other)| !differs(*one, *other))
+            .count()
+            > all.len()
+    };
+    let (whose, other) = match all.iter().find(has_majority) {
+        Some((_, other)) => ("those of most machines".to_owned(), *other),
+        None => {
+            let (name, other) = all.iter().find(|(_, other)| differs(skew_millis, *other))?;
+            (
+                format!("that of {name}, and either may be the wrong one"),
+                *other,
+            )
+        }
+    };
+    let direction = if skew_millis > other {
         "ahead of"
     } else {
         "behind"
     };
+    let seconds = differs(skew_millis, other)
+        .then(|| skew_millis.abs_diff(other).saturating_add(500) / 1000)?;
     let evidence = format!(
-        "Its clock is {:.0} s {direction} the servers'. Schedules, certificates and tokens depend on the time.",
-        skew.as_secs_f64()
+        "Its clock is {seconds} s {direction} {whose}. Schedules, certificates and tokens depend on the time."
     );
     let remedy = "Synchronize the clocks of all machines: timedatectl set-ntp true";
     Some(warning(

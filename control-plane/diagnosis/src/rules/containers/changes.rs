@@ -128,7 +128,7 @@ impl Container<'_> {
             .fix(advice)
             .or_try(self.reversal(&key, &field));
         problem.last_change = Some(change);
-        Some(problem)
+        Some(problem.guessed())
     }
 
     /// The fix that returns to the image from before the last change.

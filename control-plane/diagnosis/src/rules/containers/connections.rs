@@ -1,24 +1,25 @@
 //! Rules about a container's connections: relates a network error to the address in its environment, and follows that
 //! address to the Service behind it.
 
-use serde_json::Value;
+use std::net::Ipv4Addr;
+
 use skiff_api::finding::Cause;
 use skiff_api::json::{items, text};
-use skiff_api::{Key, Kind, Object};
+use skiff_api::{Kind, Object};
 
+use super::Container;
 use super::names::Destination;
-use super::{Condition, Container};
 use crate::edit::Edit;
 use crate::environment::Address;
-use crate::output::{Complaint, Output};
-use crate::problem::Problem;
+use crate::output::{Complaint, Output, is_host_character};
+use crate::problem::{Problem, edit};
 use crate::rules::Purpose;
 use crate::rules::network::Client;
 use crate::text::{listed, only};
 
 impl<'a> Container<'a> {
     pub(super) fn port_conflict(&self, output: &Output) -> Option<Problem> {
-        output.about(Complaint::AddressInUse).next()?;
+        output.about(Complaint::AddressInUse)?;
         let pod = self.pod;
         let others = Vec::from_iter(self.others().filter(|one| !one.is_init));
         if pod.value["spec"]["hostNetwork"] == true {
@@ -34,7 +35,8 @@ impl<'a> Container<'a> {
                 )
                 .fix(pod.advise(
                     "Use another port, or declare it so that the scheduler avoids such nodes",
-                )),
+                ))
+                .guessed(),
             );
         }
         let shares_port = |other: &&Container<'_>| {
@@ -49,93 +51,84 @@ impl<'a> Container<'a> {
         let port = only(holder.declared_ports())
             .map_or("its port".to_owned(), |port| format!("port {port}"));
         let what = format!(
-            "cannot listen on {port}, because container {} does; the containers of a pod share one address",
+            "shares its address with container {}, which may listen on {port}",
             holder.name
         );
         Some(
             self.at(Cause::PortConflict, "", &what)
-                .fix(pod.advise("Make one of them listen on another port")),
+                .fix(pod.advise("Make one of them listen on another port"))
+                .guessed(),
         )
     }
 
-    /// The problem behind an address that the output complains about.
-    pub(super) fn failed_connection(
-        &self,
-        output: &Output,
-        condition: Condition,
-    ) -> Option<Problem> {
-        if !output.has(Complaint::NoConnection) && !output.has(Complaint::Unresolved) {
-            return None;
+    /// The problem behind the address that a network error is about.
+    pub(super) fn failed_connection(&self, output: &Output) -> Option<Problem> {
+        let line = output
+            .about(Complaint::Unresolved)
+            .or(output.about(Complaint::NoConnection))?;
+        let named = self.named_in(output, line);
+        // A timeout often names no address.
+        if named.is_empty() {
+            return self
+                .unavailable_service()
+                .filter(|_| !output.has(Complaint::Unresolved));
         }
-        let configured = self.environment().addresses();
-        let named = self.named_in(output, &configured);
-        let of_named = named.iter().find_map(|address| {
-            self.wrong_resolver(address, output)
-                .or_else(|| self.unreachable(address, output, condition))
-        });
-        if of_named.is_some() || !named.is_empty() {
-            return of_named;
-        }
-        // The error names no address, as a timeout often does not.
-        let single = only(&configured).filter(|_| condition == Condition::Failing);
-        single
-            .and_then(|address| self.unreachable(address, output, condition))
-            .or_else(|| self.unavailable_service())
+        named.iter().find_map(|address| {
+            let found = self
+                .wrong_resolver(address, output)
+                .or_else(|| self.unreachable(address));
+            Some(
+                found?.seen_all(
+                    address
+                        .origin
+                        .as_ref()
+                        .and_then(|origin| self.overridden(origin)),
+                ),
+            )
+        })
     }
 
-    /// The configured addresses that the network errors name, or else those that only the errors show.
-    fn named_in(&self, output: &Output, configured: &[Address]) -> Vec<Address> {
-        let mut logged = output.hosts(Complaint::NoConnection);
-        logged.extend(output.hosts(Complaint::Unresolved));
-        let environment = self.environment();
-        let quoted = Vec::from_iter(
-            output
-                .about(Complaint::NoConnection)
-                .filter(|_| !output.has(Complaint::Unresolved))
-                .take(4)
-                .flat_map(Address::all_in),
-        );
-        let is_logged = |one: &&Address| {
-            logged.contains(&*one.host)
-                || match self.destination(&one.host) {
-                    Destination::Service(service) => service.service().is_some_and(|view| {
-                        view.cluster_ips
-                            .iter()
-                            .any(|ip| logged.contains(&*ip.to_string()))
-                    }),
-                    Destination::Loopback => logged.contains("127.0.0.1"),
-                    Destination::Missing(_)
-                    | Destination::Peer(..)
-                    | Destination::Outside
-                    | Destination::Unknown => false,
-                }
+    /// The configured addresses that an error names, or else those of the cluster that only the error shows.
+    fn named_in(&self, output: &Output, line: &str) -> Vec<Address> {
+        let ips = line
+            .split(|one| !is_host_character(one))
+            .filter(|word| word.parse::<Ipv4Addr>().is_ok());
+        let bare = ips
+            .filter(|ip| !line.contains(&format!("{ip}:")))
+            .map(|ip| Address::logged(ip, None));
+        let quoted = Vec::from_iter(Address::all_in(line).chain(bare));
+        let has_ip = |service: &Object| {
+            let mut ips = service
+                .service()
+                .into_iter()
+                .flat_map(|view| &view.cluster_ips);
+            ips.any(|ip| output.names(&ip.to_string()))
         };
-        let mut named = Vec::from_iter(configured.iter().filter(is_logged).cloned());
+        let mut named = self.environment().addresses();
+        named.retain(|one| match self.destination(&one.host) {
+            _ if output.names(&one.host) => true,
+            Destination::Service(service) => has_ip(service),
+            Destination::Loopback => output.names("127.0.0.1"),
+            Destination::Missing(_) | Destination::Peer(..) | Destination::Outside => false,
+        });
         for address in named.iter_mut().filter(|one| one.port.is_none()) {
             address.port = quoted
                 .iter()
-                .find(|one| one.host == address.host || quoted.len() == 1)
+                .find(|one| one.host == address.host)
                 .and_then(|one| one.port);
         }
         if named.is_empty() {
-            let unresolved = output
-                .unresolved()
-                .take(4)
-                .map(|host| Address::logged(host, None));
-            let ips = logged.iter().filter(|word| {
-                word.parse::<std::net::Ipv4Addr>().is_ok() && !output.has(Complaint::Unresolved)
-            });
-            let is_known = |one: &Address| {
-                !matches!(
-                    self.destination(&one.host),
-                    Destination::Missing(_) | Destination::Outside
-                ) || one.host.parse::<std::net::Ipv4Addr>().is_ok()
-            };
-            let others = quoted
-                .into_iter()
-                .chain(ips.take(4).map(|ip| Address::logged(ip, None)))
-                .filter(is_known);
-            named.extend(unresolved.chain(others).map(|one| environment.locate(one)));
+            named.extend(
+                quoted
+                    .into_iter()
+                    .filter(|one| match self.destination(&one.host) {
+                        Destination::Service(_) | Destination::Peer(..) | Destination::Loopback => {
+                            true
+                        }
+                        Destination::Missing(_) => one.host.contains(".svc"),
+                        Destination::Outside => one.host.parse::<Ipv4Addr>().is_ok(),
+                    }),
+            );
         }
         named
     }
@@ -161,7 +154,7 @@ impl<'a> Container<'a> {
         let pairs = words
             .windows(2)
             .filter_map(|pair| Some(Address::logged(pair[0], Some(pair[1].parse().ok()?))));
-        all.extend(pairs.map(|one| environment.locate(one)));
+        all.extend(pairs);
         let found = all.into_iter().filter_map(|address| {
             let Destination::Service(service) = self.destination(&address.host) else {
                 return None;
@@ -213,35 +206,18 @@ impl<'a> Container<'a> {
                 Destination::Missing(key) => (is_forecast
                     && rules.viewer.state.get(&key).is_some())
                 .then(|| self.missing_service(address, &key)),
-                Destination::Peer(..)
-                | Destination::Loopback
-                | Destination::Outside
-                | Destination::Unknown => None,
+                Destination::Peer(..) | Destination::Loopback | Destination::Outside => None,
             })
     }
 
-    fn unreachable(
-        &self,
-        address: &Address,
-        output: &Output,
-        condition: Condition,
-    ) -> Option<Problem> {
-        let problem = match self.destination(&address.host) {
+    fn unreachable(&self, address: &Address) -> Option<Problem> {
+        match self.destination(&address.host) {
             Destination::Service(service) => self.through(address, service),
             Destination::Missing(key) => Some(self.missing_service(address, &key)),
             Destination::Peer(name, service) => self.peer(address, &name, service),
-            Destination::Loopback => self.loopback(address, condition),
-            Destination::Outside => self.outside(address, output, condition),
-            Destination::Unknown => None,
-        };
-        Some(
-            problem?.seen_all(
-                address
-                    .origin
-                    .as_ref()
-                    .and_then(|origin| self.overridden(origin)),
-            ),
-        )
+            Destination::Loopback => self.loopback(address),
+            Destination::Outside => self.outside(address),
+        }
     }
 
     /// Follows a connection through a Service.
@@ -300,71 +276,37 @@ impl<'a> Container<'a> {
             return Ok(None);
         };
         let by = |field: &str| ports.iter().position(|one| one[field] == port);
-        let (summary, right) = match (value["spec"]["clusterIP"] == "None", by("port")) {
+        let summary = match (value["spec"]["clusterIP"] == "None", by("port")) {
             (false, Some(index)) => return Ok(Some(index)),
             (false, None) => {
-                let other = ["targetPort", "nodePort"]
-                    .into_iter()
-                    .find_map(|field| Some((field, &ports[by(field)?])));
-                let note = other
-                    .map(|(field, _)| format!(" That is its {field}."))
-                    .unwrap_or_default();
                 let known = listed(ports.iter().map(|one| &one["port"]));
-                (
-                    format!(
-                        "Service {} has no port {port}, only {known}.{note}",
-                        key.name
-                    ),
-                    other
-                        .map(|(_, one)| one)
-                        .or(only(ports))
-                        .map(|one| &one["port"]),
+                let note = by("targetPort").map_or("", |_| " That is its targetPort.");
+                format!(
+                    "Service {} has no port {port}, only {known}.{note}",
+                    key.name
                 )
             }
             (true, Some(index))
                 if by("targetPort").is_none() && ports[index]["targetPort"].is_number() =>
             {
                 let target = &ports[index]["targetPort"];
-                (
-                    format!(
-                        "Service {} is headless, so nothing maps its port {port} to the pods' port {target}.",
-                        key.name
-                    ),
-                    Some(target),
+                format!(
+                    "Service {} is headless, so nothing maps its port {port} to the pods' port {target}.",
+                    key.name
                 )
             }
             (true, _) => return Ok(by("targetPort")),
         };
-        Err(Box::new(self.wrong_port(address, key, summary, right)))
-    }
-
-    /// `right` is the port that was probably meant.
-    fn wrong_port(
-        &self,
-        address: &Address,
-        key: &Key,
-        summary: String,
-        right: Option<&Value>,
-    ) -> Problem {
-        let port = address.port.unwrap_or_default();
-        let problem =
-            Problem::new(Cause::WrongServicePort, key, "spec.ports", summary).seen(format!(
+        let problem = Problem::new(Cause::WrongServicePort, key, "spec.ports", summary)
+            .seen(format!(
                 "{} of container {} uses that port.",
                 address.holder, self.name
-            ));
-        let repair = right.and_then(|right| match &address.port_origin {
-            Some(origin) => self.pod.rewrite(origin, |_| right.to_string()),
-            None => self.pod.rewrite(address.origin.as_ref()?, |old| {
-                old.replace(
-                    &format!("{}:{port}", address.host),
-                    &format!("{}:{right}", address.host),
-                )
-            }),
-        });
-        problem.or_try(repair).fix(
-            self.pod
-                .advise("Correct the address, or add that port to the Service"),
-        )
+            ))
+            .fix(
+                self.pod
+                    .advise("Correct the address, or add that port to the Service"),
+            );
+        Err(Box::new(problem))
     }
 
     /// A pod that needs its own Service in order to become ready.
@@ -395,67 +337,37 @@ impl<'a> Container<'a> {
             summary,
         )
         .or_try([repair]);
-        Some(problem.fix(format!(
-            "Set publishNotReadyAddresses: {}",
-            crate::text::command("edit", key)
-        )))
+        Some(problem.fix(edit("Set publishNotReadyAddresses", key)))
     }
 
-    fn loopback(&self, address: &Address, condition: Condition) -> Option<Problem> {
+    fn loopback(&self, address: &Address) -> Option<Problem> {
         let pod = self.pod;
-        let in_command = || {
-            self.environment()
-                .arguments
-                .iter()
-                .flat_map(|(line, _)| line.split([':', '/', ' ']))
-                .any(|word| word.parse() == Ok(address.port.unwrap_or(0)))
-        };
         let has_port = |other: &Container<'_>| {
             address
                 .port
                 .is_none_or(|port| other.declared_ports().any(|own| own == port))
         };
-        if let Some(server) = self
+        let server = self
             .others()
-            .find(|other| !other.is_init && has_port(other))
-            .filter(|one| self.is_init && one.running_since().is_none())
-        {
+            .find(|other| !other.is_init && has_port(other));
+        if let Some(server) = server.filter(|one| self.is_init && one.running_since().is_none()) {
             let what = format!(
                 "waits for container {} of its own pod, which starts only after it",
                 server.name
             );
-            return Some(self.at(Cause::InitContainerRunning, "", &what).fix(
-                pod.advise("Make that one an earlier init container with restartPolicy Always"),
-            ));
+            let advice =
+                pod.advise("Make that one an earlier init container with restartPolicy Always");
+            return Some(self.at(Cause::InitContainerRunning, "", &what).fix(advice));
         }
-        let service = self.service_with_port(address);
-        let is_local = address.port.is_some() && pod.containers().any(|one| has_port(&one));
-        if is_local
-            || (service.is_none()
-                && (condition == Condition::Working || (address.origin.is_none() && !in_command())))
-        {
-            return None;
-        }
-        let port = address
-            .port
-            .map_or("that port".to_owned(), |port| format!("port {port}"));
-        let hint = match service {
-            Some(one) => format!("Service {} has that port", one.key().name),
-            None => format!(
-                "Its containers declare: {}",
-                listed(
-                    pod.containers()
-                        .flat_map(|one| Vec::from_iter(one.declared_ports()))
-                )
-            ),
-        };
-        let what = format!("which is the pod itself, where nothing listens on {port}. {hint}");
-        Some(self.wrong_address(
-            Cause::WrongAddress,
-            address,
-            &what,
-            service.map(|one| &*one.key().name),
-        ))
+        let service = self.service_with_port(address)?;
+        let what = format!(
+            "which is the pod itself. Service {} has that port",
+            service.key().name
+        );
+        Some(
+            self.wrong_address(Cause::WrongAddress, address, &what)
+                .guessed(),
+        )
     }
 
     /// The only other Service of the namespace that has an address's port.

@@ -9,9 +9,9 @@ use skiff_api::finding::{Cause, Finding};
 use skiff_api::json::{int, text};
 use skiff_engine::object::timestamp;
 
-use super::{Condition, Container, deepen, with_output};
+use super::{Container, conclude, with_output};
 use crate::observe::Run;
-use crate::output::{Complaint, Output};
+use crate::output::Output;
 use crate::problem::Problem;
 use crate::rules::scope::RECOVERED_AFTER;
 use crate::rules::time;
@@ -161,9 +161,12 @@ impl Container<'_> {
             self.out_of_memory("was killed, because it needs more than")
         } else if exit["reason"] == "ContainerCannotRun" {
             self.cannot_run(text(exit, "/message"))
-        } else if output.has(Complaint::WrongFormat) {
+        } else if output
+            .exec_failure()
+            .is_some_and(|why| why.ends_with("exec format error"))
+        {
             self.wrong_architecture()
-        } else if output.is_exec_failure() {
+        } else if output.exec_failure().is_some() {
             self.bad_command()
         } else if let Some(kind) = self.killing_probe(exit) {
             self.failed_probe(kind, output)
@@ -173,25 +176,24 @@ impl Container<'_> {
         {
             self.failed_hook().seen(text(event, "/message"))
         } else {
-            let cause = self
-                .bad_script()
-                .or_else(|| self.shell_mistake())
-                .or_else(|| self.explain(output, Condition::Failing));
-            let cause = cause.or_else(|| matches!(code, 126 | 127).then(|| self.bad_command()));
+            let cause = self.bad_script().or_else(|| self.explain(output));
             let cause = cause
-                .or_else(|| self.changed())
-                .or_else(|| self.rejected_value(output))
-                .or_else(|| self.silent_mistake(output));
-            deepen(self.crash(code), cause)
+                .or_else(|| self.shell_mistake())
+                .or_else(|| self.silent_mistake(output))
+                .or_else(|| self.changed());
+            let mut problem = conclude(self.crash(code), cause, output);
+            // These codes say more than an earlier error.
+            if problem.cause == Cause::CrashLoop && [0, 132, 139].contains(&code) {
+                problem.grade = crate::Grade::Observed;
+            }
+            problem
         }
     }
 
-    /// A mistake in the environment of a container that fails without saying why.
+    /// A dependency that does not work, of a container that fails without saying why.
     pub(super) fn silent_mistake(&self, output: &Output) -> Option<Problem> {
-        let is_silent = !output.is_missing && !output.has(Complaint::Any);
-        self.broken_address()
-            .or_else(|| self.suspect_value())
-            .or_else(|| is_silent.then(|| self.unavailable_service()).flatten())
+        let is_silent = !output.has_error();
+        is_silent.then(|| self.broken_address().or_else(|| self.unavailable_service()))?
     }
 
     fn crash(&self, code: i64) -> Problem {

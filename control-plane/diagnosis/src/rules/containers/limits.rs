@@ -1,16 +1,15 @@
 //! Rules about a container's limits on memory, CPU and disk space.
 
-use serde_json::json;
 use skiff_api::finding::Cause;
 use skiff_api::json::{at, text};
 use skiff_api::quantity;
 
 use super::Container;
-use crate::environment::{Backing, Mount, is_below};
+use crate::environment::{Backing, Mount};
 use crate::output::{Complaint, Output, paths};
-use crate::problem::Problem;
+use crate::problem::{Problem, edit};
 use crate::rules::claims::enlargement;
-use crate::text::{command, size};
+use crate::text::size;
 
 const MEMORY: &str = "/resources/limits/memory";
 const CPU: &str = "/resources/limits/cpu";
@@ -123,42 +122,28 @@ impl Container<'_> {
 
     /// Blames a volume only if the path lies in it, or if it is measured as full.
     pub(super) fn full_volume(&self, output: &Output) -> Option<Problem> {
-        let line = output.about(Complaint::NoSpace).next()?;
+        let line = output.about(Complaint::NoSpace)?;
         let environment = self.environment();
-        let named = Vec::from_iter(paths(line).map(|path| environment.absolute(path)));
-        let is_shared = named.iter().any(|path| is_below(path, SHARED_MEMORY))
-            || output.has(Complaint::SharedMemory);
-        let by_path = match is_shared {
-            true => environment.mount_of(SHARED_MEMORY),
-            false => named
-                .iter()
-                .filter_map(|path| environment.mount_of(path))
-                .find(|one| !matches!(one.backing, Backing::Config(_))),
-        };
-        let by_usage = || {
-            environment
-                .mounts
-                .iter()
-                .find(|one| !is_shared && self.shortage(one).is_some())
-        };
-        let uses_shared = || {
-            named.is_empty()
-                && environment
-                    .arguments
-                    .iter()
-                    .any(|(word, _)| word.contains(SHARED_MEMORY))
-        };
-        Some(match by_path.or_else(by_usage) {
-            Some(mount) => self.filled(mount).seen_all(self.shortage(mount)),
-            None if is_shared || uses_shared() => self.full_shared_memory(),
-            None => self
-                .at(
-                    Cause::VolumeFull,
-                    "",
-                    "has run out of space, and none of its volumes is known to be the place",
-                )
-                .fix("Check the disk of its node, and the 64 MiB of /dev/shm."),
-        })
+        let mut mounts = environment.mounts.iter();
+        let named = paths(line).find_map(|path| environment.mount_of(path));
+        if let Some(mount) = named.or_else(|| mounts.find(|one| self.shortage(one).is_some())) {
+            return Some(self.filled(mount).seen_all(self.shortage(mount)));
+        }
+        let mut words = environment
+            .arguments
+            .iter()
+            .map(|(word, _)| word.as_str())
+            .chain([line]);
+        words.find(|one| one.contains(SHARED_MEMORY) || one.contains("shared memory"))?;
+        let problem = self.at(
+            Cause::SharedMemoryFull,
+            "/volumeMounts",
+            "has filled /dev/shm, which has only 64 MiB",
+        );
+        let advice = self
+            .pod
+            .advise("Mount an emptyDir with the medium Memory at /dev/shm");
+        Some(problem.fix(advice).guessed())
     }
 
     /// What a volume's file system has run out of.
@@ -191,9 +176,9 @@ impl Container<'_> {
         let limit = format!("{}/emptyDir/sizeLimit", mount.volume);
         match &mount.backing {
             Backing::Claim(key) => {
-                let advice = format!(
-                    "Enlarge the claim with `{}`. A local volume needs space on its node instead.",
-                    command("edit", key)
+                let advice = edit(
+                    "Enlarge the claim, or free space on the node of a local volume",
+                    key,
                 );
                 let repair = pod
                     .rules
@@ -219,20 +204,5 @@ impl Container<'_> {
                 .at(Cause::VolumeFull, &mount.volume, summary)
                 .fix("Enlarge the disk that holds it."),
         }
-    }
-
-    fn full_shared_memory(&self) -> Problem {
-        let volume = json!({"medium": "Memory", "sizeLimit": "256Mi"});
-        let problem = self.at(
-            Cause::SharedMemoryFull,
-            "/volumeMounts",
-            "has filled /dev/shm, which has only 64 MiB",
-        );
-        problem
-            .fix(
-                self.pod
-                    .advise("Mount an emptyDir with the medium Memory at /dev/shm"),
-            )
-            .or_try(self.add_empty_dir(SHARED_MEMORY, &volume))
     }
 }

@@ -8,7 +8,7 @@ use skiff_api::finding::Cause;
 use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::json::{at, condition, int, text};
 
-use super::{Condition, Container, deepen, with_output};
+use super::{Container, conclude, with_output};
 use crate::observe::Run;
 use crate::output::Output;
 use crate::problem::Problem;
@@ -110,12 +110,8 @@ impl Container<'_> {
             return Some(starting);
         }
         let output = self.output(Run::Newest);
-        let problem = with_output(self.failed_probe(kind, &output), &output);
-        let is_unexplained = problem
-            .field
-            .as_ref()
-            .is_some_and(|field| field.ends_with("Probe"))
-            || problem.cause == Cause::BrokenByChange;
+        let problem = self.failed_probe(kind, &output);
+        let is_unexplained = problem.cause == probe.cause && probe.mistake().is_none();
         // A startup probe states how long the start may take.
         Some(
             if kind == ProbeKind::Startup && is_unexplained && ran < probe.patience() {
@@ -145,7 +141,8 @@ impl Container<'_> {
         let problem = problem
             .seen(answer)
             .fix("Deploy a fix, or run `skiff rollback`.");
-        Some(with_output(problem, &self.output(Run::Newest)))
+        let output = self.output(Run::Newest);
+        Some(conclude(problem, self.explain(&output), &output))
     }
 
     fn hanging_hook(&self) -> Option<Problem> {
@@ -190,52 +187,46 @@ impl Container<'_> {
                 .map(|words| format!("Its command: {words}")),
         );
         let cause = self
-            .explain(&output.clone().persistent(), Condition::Failing)
-            .or_else(|| self.failed_connection(&output, Condition::Failing));
-        let cause = cause
-            .or_else(|| self.unavailable_service())
-            .filter(|_| ran > PATIENCE / 3);
-        with_output(deepen(symptom, cause), &output)
+            .explain(&output)
+            .or_else(|| self.silent_mistake(&output));
+        conclude(symptom, cause.filter(|_| ran > PATIENCE / 3), &output)
     }
 
     pub(super) fn failed_probe(&self, kind: ProbeKind, output: &Output) -> Problem {
         let probe = self.probe(kind);
-        let is_alone = !self.pod.working_siblings().is_empty();
-        let (symptom, is_definite) = match probe.mistake() {
-            _ if is_alone => (probe.on_one_pod(), false),
-            Some(mistake) => (mistake, true),
-            None => (probe.unexplained(), false),
+        let message = probe.failure.map(|(_, message)| message);
+        let with_probe = |problem: Problem| {
+            let problem = problem.seen(format!(
+                "The probe: {} {}",
+                probe.handler, probe.spec[probe.handler]
+            ));
+            problem.seen_all(message.map(str::to_owned))
         };
-        let symptom = symptom.seen(format!(
-            "The probe: {} {}",
-            probe.handler, probe.spec[probe.handler]
-        ));
-        let symptom = symptom.seen_all(probe.failure.map(|(_, message)| message.to_owned()));
-        let condition = if is_definite {
-            Condition::Working
-        } else {
-            Condition::Failing
+        let working = self.pod.working_siblings().len();
+        let symptom = match probe.mistake() {
+            _ if working > 0 => probe.beside_working(working),
+            Some(mistake) => {
+                // A program that waits for a dependency has not opened its port yet.
+                let cause = self
+                    .observed_cause(&output.persistent())
+                    .or_else(|| self.limited());
+                return match cause {
+                    Some(_) => conclude(with_probe(mistake), cause, output),
+                    None => with_output(with_probe(mistake), output),
+                };
+            }
+            None => probe.unexplained(),
         };
-        let mut cause = self
-            .explain(&output.clone().persistent(), condition)
+        // A health check's own output says more than a program without an error.
+        let own = message.filter(|_| probe.handler == "exec" && !output.has_error());
+        let own = own.map(Output::read);
+        let quoted = own.as_ref().unwrap_or(output);
+        let cause = self
+            .explain(quoted)
             .or_else(|| self.limited())
-            .or_else(|| self.stale());
-        if !is_definite {
-            let own = Output::read(
-                probe
-                    .failure
-                    .filter(|_| probe.handler == "exec")
-                    .map_or("", |(_, message)| message),
-            );
-            cause = cause
-                .or_else(|| self.explain(&own, Condition::Working))
-                .or_else(|| self.explain(&output.last_complaint(), Condition::Working));
-            cause = cause
-                .or_else(|| self.broken_address())
-                .or_else(|| self.unavailable_service())
-                .or_else(|| self.changed());
-        }
-        deepen(symptom, cause)
+            .or_else(|| self.silent_mistake(output))
+            .or_else(|| self.changed());
+        conclude(with_probe(symptom), cause, quoted)
     }
 }
 
@@ -286,7 +277,7 @@ impl Probe<'_> {
         Some(match fault {
             ProbeFault::Status(404) => self.at(
                 "/httpGet/path",
-                &format!("asks for {path}, which the program does not have"),
+                &format!("asks for {path}, to which the program answers 404"),
                 "Correct the path",
             ),
             ProbeFault::Status(code @ (401 | 403)) => {
@@ -300,9 +291,7 @@ impl Probe<'_> {
                 )
             }
             ProbeFault::Status(code @ 400..500) => {
-                let what = format!(
-                    "is rejected with {code}; it sends the pod's address as Host, and may have the wrong scheme"
-                );
+                let what = format!("is rejected with {code}; it sends the pod's address as Host");
                 self.at(
                     "/httpGet",
                     &what,
@@ -463,10 +452,10 @@ impl Probe<'_> {
         }
     }
 
-    fn on_one_pod(&self) -> Problem {
+    fn beside_working(&self, working: usize) -> Problem {
         let pod = self.container.pod;
         let summary = format!(
-            "Only pod {} fails its {} probe. The same probe passes in other pods, so the cause is in this pod's own state, data or node.",
+            "Pod {} fails its {} probe, which passes in {working} other pod(s) of the same template.",
             pod.name(),
             self.word
         );

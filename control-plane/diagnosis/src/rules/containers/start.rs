@@ -141,10 +141,7 @@ impl Container<'_> {
             let pointer = item + "/name";
             let key = pod.key_of(Kind::Secret, text(&pod.value, &pointer));
             if pod.rules.is_missing(&key) {
-                return Some(
-                    pod.dangling(Cause::ImagePullFailing, &key, &pointer)
-                        .untested(),
-                );
+                return Some(pod.dangling(Cause::ImagePullFailing, &key, &pointer));
             }
             let secret = Some(pod.rules.get(&key)?.to_value())
                 .filter(|one| one["type"] != "kubernetes.io/dockercfg")?;
@@ -242,7 +239,7 @@ impl Container<'_> {
     }
 
     pub(super) fn bad_command(&self) -> Problem {
-        if let Some(problem) = self.bad_script().or_else(|| self.hidden_program()) {
+        if let Some(problem) = self.bad_script() {
             return problem;
         }
         let field = ["/command", "/args"]
@@ -282,6 +279,7 @@ impl Container<'_> {
         self.at(Cause::BadCommand, field, &what)
             .fix(self.pod.advise(advice))
             .or_try(self.set(field, words).untestable().filter(|_| is_plain))
+            .or_perhaps(self.hidden_program())
     }
 
     /// A script from a ConfigMap or Secret that the kernel or the shell cannot run.
@@ -315,12 +313,19 @@ impl Container<'_> {
                         .or_try(repair),
                 );
             }
-            self.bad_mode(mount, file)
-                .filter(|_| is_program)
-                .or_else(|| {
-                    (is_program && !script.starts_with("#!"))
-                        .then(|| own("does not begin with a #! line", "Add one"))
-                })
+            let (pointer, mode) = self.mode_of(mount).filter(|_| is_program)?;
+            if mode & 0o111 != 0 || file.has_own_mode {
+                return (!script.starts_with("#!"))
+                    .then(|| own("does not begin with a #! line", "Add one"));
+            }
+            let summary = format!(
+                "The file {} from {} has the mode {mode:04o}, so the container cannot execute it.",
+                file.path,
+                mount.title()
+            );
+            let problem = self.pod.at(Cause::BadCommand, pointer, summary);
+            let problem = problem.fix(self.pod.advise("Set defaultMode to 0755"));
+            Some(problem.or_try(self.pod.set(pointer, 0o755).untestable()))
         })
     }
 
@@ -343,7 +348,7 @@ impl Container<'_> {
             ));
         }
         if program.contains('/') {
-            return self.misplaced(&path, super::Condition::Failing);
+            return self.misplaced(&path);
         }
         let is_searched =
             |path: &str| path.ends_with("bin") || ["/usr", "/usr/local", "/lib"].contains(&path);
@@ -351,7 +356,7 @@ impl Container<'_> {
             .mounts
             .iter()
             .find(|one| is_searched(&one.path) && one.backing != Backing::Other)?;
-        Some(self.hiding(mount))
+        Some(self.covering(mount))
     }
 
     /// A command that needs a shell and has none, or gives its shell only the first word.
@@ -380,7 +385,8 @@ impl Container<'_> {
         };
         Some(
             self.at(Cause::BadCommand, "/command", what)
-                .fix(self.pod.advise(advice)),
+                .fix(self.pod.advise(advice))
+                .guessed(),
         )
     }
 }

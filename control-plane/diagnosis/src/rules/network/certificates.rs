@@ -8,9 +8,8 @@ use skiff_api::json::{annotation, at, entries, items, text, texts};
 use skiff_api::{Key, Kind, Millis, Object, gateway};
 
 use super::Client;
-use crate::edit::Edit;
 use crate::environment::each;
-use crate::problem::Problem;
+use crate::problem::{Problem, edit};
 use crate::rules::{Classifier, Purpose};
 use crate::text::{command, field_of, listed};
 
@@ -97,12 +96,8 @@ impl Classifier<'_> {
         problem.severity = Severity::Critical;
         let problem = problem.seen_all(warning.map(|event| text(event, "/message").to_owned()));
         if !is_issued(value) {
-            let rename = self
-                .intended_name(secret)
-                .and_then(|name| Edit::of(ingress).set(pointer, name).testable());
             return problem
-                .seen_all(self.namesakes(secret))
-                .or_try(rename)
+                .perhaps(self.namesakes(secret))
                 .fix("Create the Secret, or correct its name.");
         }
         if annotation(value, gateway::ACME) != "true"
@@ -202,10 +197,7 @@ impl Classifier<'_> {
         Some(
             problem
                 .info_if(served.iter().any(|host| has(value, host)))
-                .fix(format!(
-                    "Add the host there: {}",
-                    command("edit", ingress.key())
-                )),
+                .fix(edit("Add the host there", ingress.key())),
         )
     }
 }

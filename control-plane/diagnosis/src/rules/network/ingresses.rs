@@ -15,10 +15,10 @@ use super::Client;
 use crate::edit::Edit;
 use crate::environment::each;
 use crate::observe::{Answer, Inquiry};
-use crate::problem::{Problem, outage};
+use crate::problem::{Problem, edit, outage};
 use crate::rules::cluster::unapproved_gateway;
 use crate::rules::{Classifier, Purpose};
-use crate::text::{command, escaped, field_of, listed, only};
+use crate::text::{escaped, field_of, listed, only};
 
 const NGINX_CANARY: &str = "nginx.ingress.kubernetes.io/canary";
 
@@ -128,11 +128,7 @@ impl Classifier<'_> {
                     .then(|| why.to_string()),
             )
             .or_try(Edit::of(ingress).set(&pointer, gateway::CLASS).testable())
-            .fix(format!(
-                "Set the class to {}: {}",
-                gateway::CLASS,
-                command("edit", key)
-            ))
+            .fix(edit(format!("Set the class to {}", gateway::CLASS), key))
     }
 
     fn gateways(&self, ingress: &Key, has_address: bool) -> Option<Problem> {
@@ -254,7 +250,7 @@ impl Classifier<'_> {
         );
         Some(
             problem
-                .seen_all(self.namesakes(&secret).filter(|_| self.is_missing(&secret)))
+                .perhaps(self.namesakes(&secret).filter(|_| self.is_missing(&secret)))
                 .involving(&secret)
                 .fix("Create it with an htpasswd file under the key auth."),
         )
@@ -278,10 +274,11 @@ impl Classifier<'_> {
             summary,
         )
         .info_if(!review.is_refused);
-        Some(problem.seen_all(review.warnings).fix(format!(
-            "Correct or remove it: {}",
-            command("edit", ingress.key())
-        )))
+        Some(
+            problem
+                .seen_all(review.warnings)
+                .fix(edit("Correct or remove it", ingress.key())),
+        )
     }
 
     fn backend(
@@ -297,9 +294,9 @@ impl Classifier<'_> {
             let problem = Problem::new(cause, ingress.key(), &field_of(&pointer), summary)
                 .involving(key)
                 .below(key);
-            let problem = problem.fix(format!(
-                "Provide it, or correct the {field}: {}",
-                command("edit", ingress.key())
+            let problem = problem.fix(edit(
+                format!("Provide it, or correct the {field}"),
+                ingress.key(),
             ));
             problem
                 .or_try(right.and_then(|right| Edit::of(ingress).set(&pointer, right).testable()))
@@ -315,13 +312,9 @@ impl Classifier<'_> {
             return vec![match self.deletion_of(key) {
                 Some(change) => own(Cause::ServiceMissing, "name", summary, None)
                     .fix(format!("Bring it back: {}", self.way_back(&change))),
-                None => own(
-                    Cause::ServiceMissing,
-                    "name",
-                    summary,
-                    self.intended_name(key).map(Value::from),
-                )
-                .seen_all(self.namesakes(key)),
+                None => {
+                    own(Cause::ServiceMissing, "name", summary, None).perhaps(self.namesakes(key))
+                }
             }];
         };
         let spec = service.to_value()["spec"].take();
@@ -391,6 +384,11 @@ fn backends(value: &Value) -> impl Iterator<Item = String> {
     all.filter(move |pointer| {
         at(value, pointer).is_object() && seen.insert(at(value, pointer).to_string())
     })
+}
+
+pub(super) fn leads_to(ingress: &Object, service: &Object) -> bool {
+    let value = ingress.to_value();
+    backends(&value).any(|pointer| at(&value, &pointer)["name"] == *service.key().name)
 }
 
 fn port_list(ports: &[Value]) -> String {

@@ -15,10 +15,10 @@ use super::routes::is_tunnelled;
 use super::selectors::as_json;
 use super::{Client, container_port};
 use crate::edit::creation;
-use crate::problem::{Problem, Repair};
+use crate::problem::{Problem, Repair, edit};
 use crate::rules::Classifier;
 use crate::rules::workloads::template_pointer;
-use crate::text::{command, listed, pairs};
+use crate::text::{listed, pairs};
 
 /// A direction's policy type, list of rules, and list of peers in a rule.
 type Direction = [&'static str; 3];
@@ -373,7 +373,7 @@ impl Classifier<'_> {
         )
         .seen(why)
         .or_try(repair);
-        Some(problem.fix(format!("{advice}: {}", command("edit", key))))
+        Some(problem.fix(edit(advice, key)))
     }
 
     /// The policies of one type that select a pod, with their specs.

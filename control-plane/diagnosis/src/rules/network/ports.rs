@@ -15,7 +15,7 @@ use super::selectors::as_json;
 use super::services::not_local;
 use crate::edit::Edit;
 use crate::environment::each;
-use crate::problem::{Problem, outage};
+use crate::problem::{Problem, edit, outage};
 use crate::rules::Classifier;
 use crate::rules::pods::Pod;
 use crate::text::{command, field_of, intended, listed, only};
@@ -140,7 +140,7 @@ impl Port<'_> {
         let pointer = format!("{}/{field}", self.pointer);
         let repair = right.and_then(|right| Edit::of(self.service).set(&pointer, right).testable());
         Problem::new(cause, key, &field_of(&pointer), summary)
-            .fix(format!("Correct {field}: {}", command("edit", key)))
+            .fix(edit(format!("Correct {field}"), key))
             .or_try(repair)
     }
 
@@ -197,7 +197,8 @@ impl Port<'_> {
         let named = &pod.pod()?.named_ports;
         let target = text(self.spec(), "/targetPort");
         let names = named.iter().map(|(name, ..)| &**name);
-        let right = intended(target, names.clone()).or(only(names).filter(|_| self.is_needed));
+        let right = only(names.clone()).filter(|_| self.is_needed);
+        let meant = intended(target, names).map(|name| format!("The port {name} is meant."));
         let summary = format!("The pods are ready, but have no port named {target:?}.");
         let problem = self
             .at(
@@ -206,7 +207,8 @@ impl Port<'_> {
                 summary,
                 right.map(Value::from),
             )
-            .info_if(right.is_none() && !self.is_needed);
+            .info_if(meant.is_none() && !self.is_needed)
+            .perhaps(meant);
         let problem = problem.seen(format!(
             "Their named ports: {}.",
             listed(
@@ -388,7 +390,7 @@ impl Port<'_> {
             theirs.name
         );
         let problem = Problem::new(Cause::SelectorMatchesOthers, key, "spec.selector", summary)
-            .fix(format!("Narrow the selector: {}", command("edit", key)));
+            .fix(edit("Narrow the selector", key));
         Some(
             problem.or_try(
                 Edit::of(self.service)

@@ -9,11 +9,11 @@ use skiff_api::json::at;
 use skiff_api::{Key, Kind, Labels, Object};
 use skiff_engine::object::owners::{self, WORKLOADS};
 
-use crate::edit::Edit;
-use crate::problem::Problem;
+use super::ingresses::leads_to;
+use crate::problem::{Problem, edit};
 use crate::rules::Classifier;
 use crate::rules::workloads::template_pointer;
-use crate::text::{command, intended, only, pairs, resembles};
+use crate::text::{intended, only, pairs};
 
 /// Built for each namespace when it is first needed.
 #[derive(Default)]
@@ -48,25 +48,14 @@ pub(super) fn as_json(labels: &Labels) -> Value {
     labels.iter().collect()
 }
 
-/// The selector with its slips corrected to fit some labels; `None` if the labels are not close to it.
-fn corrected(selector: &Labels, labels: &Labels) -> Option<Value> {
-    let mut kept = Vec::new();
-    for (key, value) in selector.iter() {
-        let near = labels.iter().find(|(own, text)| {
-            *own == key && (*text == value || intended(value, [*text]).is_some())
-        });
-        match near.or_else(|| {
-            labels.iter().find(|(own, text)| {
-                *text == value && (resembles(own, key) || labels.get(key).is_none())
-            })
-        }) {
-            Some(pair) => kept.push(pair),
-            // Another value, such as `version=blue`, is a choice and not a slip.
-            None if labels.get(key).is_some() => return None,
-            None => {}
-        }
-    }
-    (2 * kept.len() >= selector.iter().count().max(1)).then(|| kept.into_iter().collect())
+/// Whether a selector differs from some labels as by a typing error. Another value, such as `version=blue`, is a choice.
+fn is_slip(selector: &Labels, labels: &Labels) -> bool {
+    let is_near = |(key, value): &(&str, &str)| match labels.get(key) {
+        Some(own) => own == *value || intended(value, [own]).is_some(),
+        None => labels.iter().any(|(_, own)| own == *value),
+    };
+    let (near, far): (Vec<_>, Vec<_>) = selector.iter().partition(is_near);
+    near.len() >= far.len().max(1) && far.iter().all(|(key, _)| labels.get(key).is_none())
 }
 
 impl<'a> Classifier<'a> {
@@ -146,6 +135,28 @@ impl<'a> Classifier<'a> {
         pods
     }
 
+    /// The Services that select the pods of a workload or a pod, and the Ingresses that lead to those or to a Service.
+    pub(in crate::rules) fn fronts(&self, object: &Object) -> Vec<&'a Object> {
+        let key = object.key();
+        let templates = self.templates(&key.namespace);
+        let template = templates.iter().find(|one| one.workload.key() == key);
+        let labels = template
+            .map(|one| &one.labels)
+            .or(object.pod().map(|_| &object.meta().labels));
+        let mut found = self.list(Kind::Service, &key.namespace);
+        found.retain(|one| {
+            one.key() == key
+                || one
+                    .service()
+                    .zip(labels)
+                    .is_some_and(|(view, labels)| view.selects(labels))
+        });
+        let mut ingresses = self.list(Kind::Ingress, &key.namespace);
+        ingresses.retain(|one| found.iter().any(|service| leads_to(one, service)));
+        found.retain(|one| one.key() != key);
+        [ingresses, found].concat()
+    }
+
     /// Whether a pod has matching labels, or a workload's next pod will.
     pub(in crate::rules) fn has_labels(
         &self,
@@ -184,25 +195,19 @@ impl<'a> Classifier<'a> {
                 .map(|one| (&one.workload, &one.labels))
                 .chain(bare.map(|pod| (pod, &pod.meta().labels))),
         );
-        let near = only(
-            all.iter()
-                .filter_map(|one| Some((one, corrected(&selector, one.1)?))),
-        );
+        let near = only(all.iter().filter(|(_, labels)| is_slip(&selector, labels)));
         let shared = |labels: &Labels| {
             selector
                 .iter()
                 .filter(|(name, value)| labels.get(name) == Some(value))
                 .count()
         };
-        let closest =
-            near.as_ref()
-                .map(|(one, _)| *one)
-                .or(all.iter().max_by_key(|(owner, labels)| {
-                    (
-                        shared(labels) + shared(&owner.meta().labels),
-                        owner.key().name == key.name,
-                    )
-                }));
+        let closest = near.or(all.iter().max_by_key(|(owner, labels)| {
+            (
+                shared(labels) + shared(&owner.meta().labels),
+                owner.key().name == key.name,
+            )
+        }));
         let hint = closest.map(|(owner, labels)| {
             let own = if owner.meta().labels.contains(&selector) {
                 " The selector matches its own labels, but not its template's."
@@ -216,11 +221,9 @@ impl<'a> Classifier<'a> {
                 pairs(labels)
             )
         });
-        let repair = near.and_then(|(_, right)| Edit::of(object).set(pointer, right).testable());
         problem
-            .info_if(repair.is_none())
+            .info_if(near.is_none())
             .seen_all(hint)
-            .or_try(repair)
-            .fix(format!("Correct the selector: {}", command("edit", key)))
+            .fix(edit("Correct the selector", key))
     }
 }

@@ -10,10 +10,10 @@ use skiff_engine::object::references::mentions;
 
 use super::{Client, container_port};
 use crate::edit::Edit;
-use crate::problem::{Problem, outage};
+use crate::problem::{Problem, edit, outage};
 use crate::rules::pods::PATIENCE;
 use crate::rules::{Classifier, Purpose};
-use crate::text::{command, listed, pairs};
+use crate::text::{listed, pairs};
 
 /// How many other namespaces are searched for the pods that a Service lacks.
 const NAMESPACES_MAX: usize = 200;
@@ -223,7 +223,7 @@ impl Classifier<'_> {
                 key.name
             );
             let problem = Problem::new(Cause::NoEndpoints, key, "spec.selector", summary)
-                .fix(format!("Set a selector: {}", command("edit", key)));
+                .fix(edit("Set a selector", key));
             // Programs use a headless one to hold settings, and an operator needs a moment to fill in the endpoints.
             return Some(problem.info_if(
                 value["spec"]["clusterIP"] == "None"
@@ -270,10 +270,8 @@ impl Classifier<'_> {
             key.name
         );
         Some(
-            Problem::new(Cause::UnknownPortName, source.key(), "ports", summary).fix(format!(
-                "Give them the same names: {}",
-                command("edit", source.key())
-            )),
+            Problem::new(Cause::UnknownPortName, source.key(), "ports", summary)
+                .fix(edit("Give them the same names", source.key())),
         )
     }
 
@@ -303,9 +301,9 @@ impl Classifier<'_> {
             "spec.externalName",
             format!("The externalName {target} of Service {} {why}.", key.name),
         );
-        Some(problem.fix(format!(
-            "Use a full DNS name, or an EndpointSlice for an address: {}",
-            command("edit", key)
+        Some(problem.fix(edit(
+            "Use a full DNS name, or an EndpointSlice for an address",
+            key,
         )))
     }
 
@@ -332,6 +330,10 @@ impl Classifier<'_> {
         if let Some(stopping) = self.selected(&key.namespace, &matches).first() {
             return self.follow(stopping);
         }
+        // What is left are pods that have ended, such as a migration.
+        if self.has_labels(&key.namespace, &matches) {
+            return Vec::new();
+        }
         let summary = format!(
             "No pod in its namespace has the labels {}.",
             pairs(selector)
@@ -348,8 +350,7 @@ impl Classifier<'_> {
         {
             problem.severity = skiff_api::finding::Severity::Warning;
         }
-        let is_searched = problem.candidates.is_empty()
-            && matches!(self.purpose, Purpose::Question | Purpose::Survey);
+        let is_searched = matches!(self.purpose, Purpose::Question | Purpose::Survey);
         let others = self
             .names(Kind::Namespace, "")
             .into_iter()
@@ -365,7 +366,7 @@ impl Classifier<'_> {
             problem.summary += &format!(
                 " Such pods are in the namespace {other}, but a Service selects only in its own."
             );
-            problem.fix = "Put the Service and the workload into one namespace.".to_owned();
+            problem = problem.fix("Put the Service and the workload into one namespace.");
         }
         vec![problem]
     }
@@ -395,7 +396,7 @@ pub(super) fn not_local(
         "spec.internalTrafficPolicy",
         summary,
     )
-    .fix(format!("Set it to Cluster: {}", command("edit", key)));
+    .fix(edit("Set it to Cluster", key));
     let is_absent = pods
         .iter()
         .filter_map(|pod| pod.pod()?.node.as_ref())

@@ -18,6 +18,8 @@ const fn is_failing(record: &RouteFailures) -> bool {
     let (least, one_in) = match record.last {
         // These blame the request.
         RouteFault::Status(501 | 505) => return false,
+        // Clients cause such responses too, so the gateway reports them only if nearly all requests get them.
+        RouteFault::Status(..=499) => (8, 2),
         RouteFault::Status(_) => (5, 2),
         RouteFault::NoEndpoint
         | RouteFault::Connect
@@ -89,6 +91,10 @@ impl Classifier<'_> {
             format!("Read its output: {}", command("logs", pod.key()))
         });
         let (summary, advice) = match record.last {
+            RouteFault::Status(300..400) => (
+                format!("The route is intact, but {who} redirects nearly every request to its own address."),
+                "Have it trust the header X-Forwarded-Proto, or turn off its own redirect to HTTPS.".to_owned(),
+            ),
             RouteFault::Status(code) => (
                 format!("The route is intact, but {who} itself answers with {code}."),
                 logs,
@@ -100,9 +106,9 @@ impl Classifier<'_> {
                 format!("If it needs that long, raise gateway.skiff.io/response-timeout. {logs}"),
             ),
             RouteFault::Protocol => (
-                format!("The gateway connects, but {who} does not answer in the route's protocol."),
+                format!("The gateway connects, but {who} closes the connection without a valid response."),
                 format!(
-                    "Route to a port with plain HTTP, and check appProtocol and backend-protocol. {logs}"
+                    "If it does not crash or time out, check that the port speaks plain HTTP. {logs}"
                 ),
             ),
             RouteFault::Connect => (
@@ -119,10 +125,16 @@ impl Classifier<'_> {
             ),
         };
         let symptom = Problem::new(Cause::RouteFailing, ingress, "", summary).fix(advice);
+        let guess = "It sees plain HTTP from the gateway, and redirects to the HTTPS that the client has used.";
+        let is_loop = matches!(record.last, RouteFault::Status(300..400));
+        let symptom = symptom.perhaps(is_loop.then(|| guess.to_owned()));
+        let symptom = pod.iter().fold(symptom, |all, pod| {
+            all.involving(self.open(pod).source.key())
+        });
         match pod.filter(|_| {
             matches!(
                 record.last,
-                RouteFault::Status(_) | RouteFault::Timeout | RouteFault::Protocol
+                RouteFault::Status(400..) | RouteFault::Timeout | RouteFault::Protocol
             )
         }) {
             Some(pod) => self

@@ -9,8 +9,8 @@ use skiff_engine::object::references::{mentions, missing_config};
 
 use super::Pod;
 use crate::environment::each;
-use crate::problem::Problem;
-use crate::text::{command, intended, listed, only};
+use crate::problem::{Problem, edit};
+use crate::text::{intended, listed, only};
 
 impl Pod<'_> {
     pub(super) fn waits_for_config(&self) -> bool {
@@ -67,13 +67,10 @@ impl Pod<'_> {
                     .is_some()
                     .then(|| format!("Its keys: {}.", listed(&keys))),
             )
-            .or_try(intended(entry, keys).and_then(|key| self.set(pointer, key).testable()))
+            .perhaps(intended(entry, keys).map(|key| format!("The key {key} is meant.")))
             .involving(object)
             .below(object)
-            .fix(format!(
-                "Correct the reference, or add the key: {}",
-                command("edit", object)
-            ))
+            .fix(edit("Correct the reference, or add the key", object))
     }
 
     /// A reference to an object that does not exist.
@@ -87,18 +84,8 @@ impl Pod<'_> {
         if let Some(change) = rules.deletion_of(object) {
             return problem.fix(format!("Bring it back: {}", rules.way_back(&change)));
         }
-        // A claim with a similar name may hold the data of another application.
-        let is_free = |name: &&str| {
-            object.kind != Kind::PersistentVolumeClaim
-                || rules.users_of(&self.key_of(object.kind, name)).is_empty()
-        };
-        let rename = rules
-            .intended_name(object)
-            .filter(is_free)
-            .and_then(|name| self.set(pointer, name).testable());
         problem
-            .seen_all(rules.namesakes(object))
-            .or_try(rename)
+            .perhaps(rules.namesakes(object))
             .fix(self.advise(&format!("Create the {title}, or correct the name")))
     }
 

@@ -3,14 +3,14 @@
 use serde_json::Value;
 use skiff_api::finding::Cause;
 use skiff_api::json::{at, items, text};
-use skiff_api::{Kind, quantity};
+use skiff_api::quantity;
 
 use super::Pod;
 use crate::edit::Edit;
 use crate::environment::Origin;
-use crate::problem::{Problem, Repair};
+use crate::problem::{Advice, Problem, Repair, edit};
 use crate::rules::workloads::template_pointer;
-use crate::text::{command, escaped, field_of};
+use crate::text::{escaped, field_of};
 
 impl Pod<'_> {
     fn source_value(&self) -> &Value {
@@ -73,23 +73,15 @@ impl Pod<'_> {
         match origin {
             Origin::Pod(pointer) => self.at(cause, pointer, summary).fix(self.advise(advice)),
             Origin::Entry(key, entry) => {
-                let advice = format!(
-                    "{advice} with `{}`, and restart the pods.",
-                    command("edit", key)
-                );
+                let advice = edit(format!("{advice}, and have the pods restarted"), key);
                 Problem::new(cause, key, &format!("data.{entry}"), summary).fix(advice)
             }
         }
     }
 
-    /// Advice that ends with the command to edit the pod's spec.
-    pub(in crate::rules) fn advise(&self, advice: &str) -> String {
-        match self.source.kind() {
-            kind @ (Kind::Pod | Kind::Job) => {
-                format!("{advice}, and create the {} again.", kind.info().name)
-            }
-            _ => format!("{advice}: {}", command("edit", self.source.key())),
-        }
+    /// Advice to change the pod's spec.
+    pub(in crate::rules) fn advise(&self, advice: &str) -> Advice {
+        edit(advice, self.source.key())
     }
 
     /// The edit that sets a field of the pod in its source.

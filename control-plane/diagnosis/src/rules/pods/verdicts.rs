@@ -255,15 +255,13 @@ impl Pod<'_> {
             );
         };
         let near = Vec::from_iter(labels.iter().filter(|(other, _)| resembles(key, other)));
-        let field = |key: &str| format!("{SELECTOR}/{}", escaped(key));
-        let edit = match near.iter().find(|(_, other)| *other == value) {
-            Some((other, _)) => Some(
-                self.set(&field(key), ())
-                    .set(&self.in_source(&field(other)), value),
-            ),
-            None => intended(value, near.iter().map(|(_, other)| *other))
-                .map(|other| self.set(&field(key), other)),
+        let is_meant = |(other, text): &&&(&str, &str)| {
+            *text == value || (*other == key && intended(value, [*text]).is_some())
         };
+        let meant = near
+            .iter()
+            .find(is_meant)
+            .map(|(key, value)| format!("The label {key}={value} is meant."));
         let known = (!near.is_empty()).then(|| {
             format!(
                 "The nodes have: {}.",
@@ -273,7 +271,7 @@ impl Pod<'_> {
         Some(
             own(format!("No node has the label {key}={value}."))
                 .seen_all(known)
-                .or_try(edit.and_then(crate::edit::Edit::testable)),
+                .perhaps(meant),
         )
     }
 

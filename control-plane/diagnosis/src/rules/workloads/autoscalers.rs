@@ -8,12 +8,10 @@ use skiff_engine::State;
 use skiff_engine::object::owners;
 use skiff_engine::object::references::mentions;
 
-use crate::edit::Edit;
 use crate::environment::each;
-use crate::problem::Problem;
+use crate::problem::{Problem, edit};
 use crate::rules::pods::PATIENCE;
 use crate::rules::{Classifier, Purpose, holds, time};
-use crate::text::command;
 
 fn scale_target(autoscaler: &Value) -> Option<Key> {
     let kind = Kind::by_name(text(autoscaler, "/spec/scaleTargetRef/kind"))?;
@@ -96,19 +94,14 @@ impl Classifier<'_> {
             .iter()
             .find(|one| one.workload.key().name == missing.name)
             .map(|one| format!("There is a {}.", one.title()));
-        let rename = self.intended_name(missing).and_then(|name| {
-            Edit::of(object)
-                .set("/spec/scaleTargetRef/name", name)
-                .testable()
-        });
         cannot_scale(
             object,
             "spec.scaleTargetRef",
             &summary,
             "Correct the target",
         )
-        .seen_all(twin.or_else(|| self.namesakes(missing)))
-        .or_try(rename)
+        .seen_all(twin)
+        .perhaps(self.namesakes(missing))
     }
 
     /// A container without the request that a utilization is a share of.
@@ -140,6 +133,5 @@ impl Classifier<'_> {
 
 fn cannot_scale(autoscaler: &Object, field: &str, summary: &str, advice: &str) -> Problem {
     let key = autoscaler.key();
-    Problem::new(Cause::AutoscalerCannotScale, key, field, summary)
-        .fix(format!("{advice}: {}", command("edit", key)))
+    Problem::new(Cause::AutoscalerCannotScale, key, field, summary).fix(edit(advice, key))
 }

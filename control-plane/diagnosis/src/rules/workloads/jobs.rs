@@ -8,7 +8,7 @@ use skiff_engine::object::cron::{Schedule, zone};
 use skiff_engine::object::owners;
 use skiff_engine::policy::queue::{self, Wait};
 
-use crate::problem::{Problem, symptom};
+use crate::problem::{Problem, edit, symptom};
 use crate::rules::pods::{PATIENCE, workload_of};
 use crate::rules::{Classifier, Purpose, holds, seconds, time};
 use crate::text::{command, human, listed};
@@ -210,10 +210,7 @@ impl Classifier<'_> {
         let key = object.key();
         let spec = &value["spec"];
         let own = |field: &str, summary: String, advice: &str| {
-            Some(
-                Problem::new(Cause::ScheduleMissed, key, field, summary)
-                    .fix(format!("{advice}: {}", command("edit", key))),
-            )
+            Some(Problem::new(Cause::ScheduleMissed, key, field, summary).fix(edit(advice, key)))
         };
         let schedule =
             Schedule::parse(text(spec, "/schedule"), zone(text(spec, "/timeZone"))).ok()?;

@@ -10,10 +10,10 @@ use skiff_engine::policy::node_affinity::Affinity;
 
 use super::{blocked_surge, template_pointer};
 use crate::environment::containers;
-use crate::problem::Problem;
+use crate::problem::{Problem, edit};
 use crate::rules::pods::Pod;
 use crate::rules::{Classifier, holds};
-use crate::text::{command, escaped};
+use crate::text::escaped;
 
 pub(super) const fn is_missing_reference(refusal: &Refusal) -> bool {
     matches!(
@@ -246,8 +246,5 @@ fn quota_problem(quota: &Key, resource: &str, summary: String) -> Problem {
         &format!("spec.hard.{resource}"),
         summary,
     );
-    problem.fix(format!(
-        "Request less, or raise the quota: {}",
-        command("edit", quota)
-    ))
+    problem.fix(edit("Request less, or raise the quota", quota))
 }

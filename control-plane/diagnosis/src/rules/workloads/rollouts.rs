@@ -9,7 +9,7 @@ use skiff_api::{Kind, Object};
 
 use super::counts;
 use crate::edit::{Edit, replacement};
-use crate::problem::{Problem, Repair, symptom};
+use crate::problem::{Problem, Repair, edit, symptom};
 use crate::rules::{Classifier, holds, seconds, time};
 use crate::text::{command, field_of, human};
 
@@ -50,10 +50,7 @@ pub(in crate::rules) fn blocked_surge(
     let summary = format!(
         "The rollout must start a new pod before it stops an old one, because maxUnavailable {setting} of {replicas} is 0, and {obstacle}."
     );
-    let advice = format!(
-        "Set maxUnavailable to 1 and maxSurge to 0: {}",
-        command("edit", workload.key())
-    );
+    let advice = edit("Set maxUnavailable to 1 and maxSurge to 0", workload.key());
     let problem = Problem::new(cause, workload.key(), &field_of(UNAVAILABLE), summary);
     Some(
         problem
@@ -106,10 +103,8 @@ impl Classifier<'_> {
                 "Each new pod must be ready for {} before the rollout goes on.",
                 human(delay)
             );
-            held("/spec/minReadySeconds", &summary, 10.into()).fix(format!(
-                "Wait, or lower minReadySeconds: {}",
-                command("edit", key)
-            ))
+            held("/spec/minReadySeconds", &summary, 10.into())
+                .fix(edit("Wait, or lower minReadySeconds", key))
         } else {
             let problem = Problem::new(
                 Cause::RolloutInProgress,

@@ -22,7 +22,9 @@ pub const TTL: &str = "skiff.io/clone-ttl";
 /// The command in the journal that works on the clone of a scheduled drill or a rehearsal. It is nobody's last command.
 pub const TEMPORARY_CLONE_PROGRAM: &str = "skiff temporary clone";
 
-pub(crate) fn is_clone(namespace: &Object) -> bool {
+/// Whether a namespace is a clone.
+#[must_use]
+pub fn is_clone(namespace: &Object) -> bool {
     namespace.meta().labels.get(CLONE_OF).is_some()
 }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use http::header::HeaderValue;
+use http::header::{HeaderMap, HeaderValue, LOCATION};
 use http::request::Parts;
-use http::{StatusCode, Version};
+use http::{Method, StatusCode, Uri, Version};
 use skiff_api::observation::RouteFault;
 
 use super::{Connection, LocalResponse, headers};
@@ -30,6 +30,8 @@ pub(crate) struct RequestRecord {
     is_chosen: bool,
     /// The endpoint of the latest attempt.
     endpoint: Option<std::net::IpAddr>,
+    /// The host and the target of a `GET`. After other methods, a redirect to the same address is usual.
+    requested: Option<(HeaderValue, Uri)>,
     sent_bytes: u64,
     request_id: HeaderValue,
     /// Whether the request uses HTTP/2, where the client can stall this one response through flow control.
@@ -56,6 +58,7 @@ impl RequestRecord {
             version: metrics::Version::Stable,
             is_chosen: false,
             endpoint: None,
+            requested: None,
             sent_bytes: 0,
             request_id,
             is_http2: head.version == Version::HTTP_2,
@@ -72,7 +75,8 @@ impl RequestRecord {
         Arc::clone(&self.connection.activity)
     }
 
-    pub(super) fn routed(&mut self, live: &Arc<LiveRoute>) {
+    pub(super) fn routed(&mut self, live: &Arc<LiveRoute>, host: &HeaderValue, head: &Parts) {
+        self.requested = (head.method == Method::GET).then(|| (host.clone(), head.uri.clone()));
         self.live = Some(Arc::clone(live));
         if let Some(entry) = &mut self.entry {
             entry.route = Some(live.route.ingress.to_string());
@@ -102,13 +106,35 @@ impl RequestRecord {
     }
 
     /// Records the status of an endpoint's response, once the response headers are available.
-    pub(super) fn responded(&mut self, code: StatusCode) {
-        if code.as_u16() >= 500 {
+    pub(super) fn responded(&mut self, code: StatusCode, headers: &HeaderMap) {
+        let is_loop = code.is_redirection()
+            && headers
+                .get(LOCATION)
+                .is_some_and(|to| self.is_own_address(to));
+        if code.as_u16() >= 500 || code == StatusCode::BAD_REQUEST || is_loop {
             self.failed(RouteFault::Status(code.as_u16()));
         } else if let Some(outcomes) = self.outcomes() {
             outcomes.succeeded();
         }
         self.count(code);
+    }
+
+    /// Whether a redirect leads to the address that was requested.
+    fn is_own_address(&self, location: &HeaderValue) -> bool {
+        let Some((host, uri)) = &self.requested else {
+            return false;
+        };
+        let scheme: &[u8] = if self.connection.via.tls {
+            b"https://"
+        } else {
+            b"http://"
+        };
+        let location = location.as_bytes();
+        let after_host = location
+            .strip_prefix(scheme)
+            .and_then(|rest| rest.strip_prefix(host.as_bytes()));
+        uri.path_and_query()
+            .is_some_and(|path| path.as_str().as_bytes() == after_host.unwrap_or(location))
     }
 
     fn outcomes(&self) -> Option<&Outcomes> {

@@ -1,0 +1,47 @@
+//! `skiff status --risks`: prints what the loss of each machine would cost, and the missing precautions.
+
+use serde_json::json;
+use skiff_client::Request;
+use skiff_diagnosis::risks::Risks;
+use skiff_diagnosis::status::Status;
+
+use crate::args::FindingsArgs;
+use crate::client::connect::Cluster;
+use crate::output::error::CliError;
+use crate::output::{print, table::Table};
+
+pub(super) async fn run(
+    cluster: &Cluster,
+    status: Request,
+    args: &FindingsArgs,
+) -> Result<(), CliError> {
+    let report: Status = cluster.client.json(status.query("risks", "true")).await?;
+    let too_old = || CliError::usage("the servers are too old for --risks; run `skiff upgrade`");
+    let risks = report.risks.ok_or_else(too_old)?;
+    match args.output {
+        Some(format) => print::document(format, &json!(risks)),
+        None => print::text(&screen(&risks)),
+    }
+}
+
+fn screen(risks: &Risks) -> String {
+    let mut table = Table::new(&["APPLICATION", "WITHOUT", "DOWNTIME", "DATA"]);
+    for loss in &risks.losses {
+        table.row(loss.cells().into());
+    }
+    let mut text = match risks.losses.is_empty() {
+        true => "No application runs yet.\n".to_owned(),
+        false => table.text(true),
+    };
+    text += match risks.precautions.is_empty() {
+        true => "\nNo precaution is missing.\n",
+        false => "\nMissing precautions:\n",
+    };
+    for one in &risks.precautions {
+        text += &format!("  {}\n    {}\n", one.summary, one.remedy);
+    }
+    for what in &risks.unchecked {
+        text += &format!("\nNot checked: {what}.\n");
+    }
+    text
+}

@@ -1,0 +1,302 @@
+//! Finds a program's last error in its output, by the shape of tracebacks, panics, JSON logs and lines with a level.
+//! It knows no cause, and never interprets the error.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value};
+
+use crate::text::one_line;
+
+/// The longest quotation, in characters.
+const QUOTED_MAX: usize = 400;
+/// How many other lines may stand between two errors that belong together.
+const GAP_MAX: usize = 3;
+/// How many words at the start of a line may be its level.
+const LEVEL_WORDS: usize = 10;
+/// How many lines after an error may continue its message.
+const CONTINUED_MAX: usize = 3;
+
+const ERROR_LEVELS: &str = "error err fatal ftl panic crit critical emerg alert severe";
+const WARNING_LEVELS: &str = "warn warning wrn userwarning";
+const QUIET_LEVELS: &str = "info inf debug dbg trace notice note deprecated deprecationwarning";
+/// What makes a line without a level an error.
+const ERROR_PHRASES: &str = "error|fail|fatal|cannot|can't|could not|couldn't|unable|denied|refused|invalid|not found|\
+    no such|no space|not set|missing|required|bad |unknown|timed out|not permitted|read-only|already |too open|\
+    is a directory|blocked host|must be|out of memory";
+/// What a supervisor or a runtime prints after the error that has ended a program.
+const AFTERMATH: &str = "failed to boot|exited with code|exit status|shutting down|is shut down|aborting|npm err|\
+    command failed|worker exiting|still could not bind|process exited|startup failure|node.js v|\
+    during handling of the above|the direct cause of the following|traceback (most recent|stack trace:|\
+    exception in worker process|common frames omitted|unhandled 'error' event|error event on|{main}";
+/// The fields of a JSON record that give its level, and those that say nothing about an error.
+const LEVEL_FIELDS: [&str; 6] = [
+    "level_name",
+    "level",
+    "severity",
+    "levelname",
+    "lvl",
+    "log.level",
+];
+const ROUTINE_FIELDS: &str =
+    "time ts timestamp @timestamp datetime asctime pid hostname v caller logger channel thread";
+
+/// How surely a line is an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Weight {
+    /// An ordinary line.
+    Quiet,
+    Warning,
+    /// It has no level, but the words of an error.
+    Worded,
+    /// It has the level of an error.
+    Level,
+    /// It ends a traceback, or begins a stack trace.
+    Exception,
+}
+
+/// A message: a line, with those that continue it.
+#[derive(Clone, Debug)]
+struct Message {
+    text: String,
+    weight: Weight,
+}
+
+/// The messages of a program, oldest first, without stack frames and what only reports its end.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Messages(Vec<Message>);
+
+fn is_one_of(word: &str, list: &str) -> bool {
+    list.split(' ').any(|one| one.eq_ignore_ascii_case(word))
+}
+
+fn has_phrase(line: &str, list: &str) -> bool {
+    let line = line.to_lowercase();
+    list.split('|').any(|phrase| line.contains(phrase))
+}
+
+fn level(word: &str) -> Option<Weight> {
+    let levels = [
+        (ERROR_LEVELS, Weight::Level),
+        (WARNING_LEVELS, Weight::Warning),
+        (QUIET_LEVELS, Weight::Quiet),
+    ];
+    let found = levels.into_iter().find(|(list, _)| is_one_of(word, list));
+    found.map(|(_, weight)| weight)
+}
+
+/// Removes the escape sequences of colours.
+fn plain(line: &str) -> String {
+    let mut parts = line.split("\x1b[");
+    let first = parts.next();
+    let rest = parts.map(|part| part.split_once('m').map_or(part, |(_, text)| text));
+    first.into_iter().chain(rest).collect()
+}
+
+/// Whether a line begins with a class such as `KeyError:`, or as Go's panics and Ruby's exceptions do.
+fn is_exception(line: &str) -> bool {
+    let rest = line.trim_start().strip_prefix("Caused by: ");
+    let rest = rest.or(line.trim_start().strip_prefix("[cause]: "));
+    let first = line.split([':', ' ']).next().unwrap_or_default();
+    let is_class = first.ends_with("Error") || first.ends_with("Exception");
+    let starts = ["panic: ", "fatal error: ", "Exception in thread "];
+    rest.is_some()
+        || is_class
+        || starts.iter().any(|start| line.starts_with(start))
+        || (line.contains(":in ") && line.ends_with(')') && !line.starts_with(char::is_whitespace))
+}
+
+fn weigh(line: &str) -> Weight {
+    // A line of an access log has whatever words a visitor has sent.
+    let is_request = line.contains(" HTTP/") && line.contains("\" ");
+    let words = line.split(|one: char| !one.is_ascii_alphanumeric());
+    let mut words = words.filter(|word| word.starts_with(char::is_alphabetic));
+    let own = words.by_ref().take(LEVEL_WORDS).find_map(level);
+    match own {
+        _ if is_exception(line) => Weight::Exception,
+        _ if is_request && !line.contains("request: ") => Weight::Quiet,
+        Some(Weight::Warning) if !has_phrase(line, ERROR_PHRASES) => Weight::Quiet,
+        Some(weight) => weight,
+        None if has_phrase(line, ERROR_PHRASES) => Weight::Worded,
+        None => Weight::Quiet,
+    }
+}
+
+/// A record's fields as text, its message first. Of a stack trace, only the error remains.
+fn render(fields: &Map<String, Value>) -> String {
+    let mut all = Vec::from_iter(fields);
+    all.retain(|(name, _)| {
+        !LEVEL_FIELDS.contains(&name.as_str()) && !is_one_of(name, ROUTINE_FIELDS)
+    });
+    all.sort_by_key(|(name, _)| {
+        (
+            !is_one_of(name, "msg message event"),
+            !name.starts_with('e'),
+        )
+    });
+    let parts = all.into_iter().filter_map(|(name, value)| {
+        let text = match value {
+            Value::String(text) if text.contains('\n') => {
+                Messages::read(text).quote().into_iter().next()?
+            }
+            Value::String(text) => text.clone(),
+            Value::Object(inner) => render(inner),
+            Value::Bool(_) | Value::Number(_) | Value::Array(_) => value.to_string(),
+            Value::Null => return None,
+        };
+        let is_message = is_one_of(name, "msg message event");
+        Some(if is_message {
+            text
+        } else {
+            format!("{name}={text}")
+        })
+    });
+    Vec::from_iter(parts).join(" ")
+}
+
+fn from_json(line: &str) -> Option<Message> {
+    let fields: Map<String, Value> = serde_json::from_str(line).ok()?;
+    let text = render(&fields);
+    let stated = LEVEL_FIELDS.iter().find_map(|name| fields.get(*name));
+    // pino and bunyan number their levels.
+    let weight = match (
+        stated.and_then(Value::as_u64),
+        stated.and_then(Value::as_str),
+    ) {
+        (Some(50..), _) => Weight::Level,
+        (Some(_), _) => Weight::Quiet,
+        (None, word) => word.and_then(level).unwrap_or_else(|| weigh(&text)),
+    };
+    Some(Message { text, weight })
+}
+
+/// What repeats in a message whose times and counters change.
+fn shape(message: &Message) -> String {
+    let words = message.text.split(|one: char| !one.is_alphanumeric());
+    words
+        .filter(|word| !word.contains(char::is_numeric))
+        .collect()
+}
+
+impl Messages {
+    pub(crate) fn read(log: &str) -> Self {
+        let mut all: Vec<Message> = Vec::new();
+        let mut is_in_traceback = false;
+        let mut continuable = 0;
+        for line in log.lines().map(plain) {
+            let is_frame = (line.starts_with(char::is_whitespace) && !is_exception(&line))
+                || (line.starts_with('#') && line.contains(".php("));
+            if is_frame || line.is_empty() {
+                is_in_traceback |= line.starts_with("  File \"");
+                continuable = 0;
+                continue;
+            }
+            let mut message = from_json(&line).unwrap_or_else(|| Message {
+                weight: weigh(&line),
+                text: line.trim().to_owned(),
+            });
+            if std::mem::take(&mut is_in_traceback) {
+                message.weight = Weight::Exception;
+            }
+            let is_bare = message.weight <= Weight::Worded
+                && !line.starts_with(|one: char| one.is_numeric() || "[{".contains(one));
+            let is_detail = line.contains("DETAIL: ");
+            let is_aftermath = has_phrase(&line, AFTERMATH) && line.len() < QUOTED_MAX / 3;
+            match all.last_mut() {
+                _ if is_aftermath => continuable = 0,
+                Some(last)
+                    if continuable > 0 && (is_detail || (is_bare && !line.contains("level="))) =>
+                {
+                    let start = line.find("DETAIL: ").unwrap_or(0);
+                    last.text
+                        .extend([" | ", line.get(start..).unwrap_or_default()]);
+                    continuable -= 1;
+                }
+                Some(_) | None => {
+                    continuable = CONTINUED_MAX * usize::from(message.weight >= Weight::Level);
+                    all.push(message);
+                }
+            }
+        }
+        Self(all)
+    }
+
+    /// Drops the errors that a working pod prints too, unless no other one is left.
+    pub(crate) fn without(mut self, working: &Self) -> Self {
+        let known = BTreeSet::from_iter(working.0.iter().map(shape));
+        let is_new = |one: &Message| !known.contains(&shape(one));
+        if self
+            .0
+            .iter()
+            .any(|one| one.weight >= Weight::Worded && is_new(one))
+        {
+            self.0.retain(is_new);
+        }
+        self
+    }
+
+    /// Keeps only what repeats up to the end. A program that lives on has got past any other error.
+    pub(crate) fn persistent(mut self) -> Self {
+        let shapes = Vec::from_iter(self.0.iter().map(shape));
+        let latest = Vec::from_iter(shapes.iter().rev().take(GAP_MAX + 1));
+        for (message, own) in self.0.iter_mut().zip(&shapes) {
+            if !latest.contains(&own) || shapes.iter().filter(|other| *other == own).count() < 2 {
+                message.weight = Weight::Quiet;
+            }
+        }
+        self
+    }
+
+    /// The errors at the end that stand close together, newest first. Warnings count only if there is no error.
+    fn last_errors(&self) -> Vec<&Message> {
+        let Some(least) = self
+            .0
+            .iter()
+            .map(|one| one.weight.min(Weight::Worded))
+            .max()
+        else {
+            return Vec::new();
+        };
+        let numbered = self.0.iter().rev().enumerate();
+        let errors = numbered.filter(|(_, one)| one.weight >= least.max(Weight::Warning));
+        let mut found = Vec::new();
+        let mut shapes = BTreeSet::new();
+        let mut previous = None;
+        for (age, message) in errors {
+            let is_apart = previous
+                .replace(age)
+                .is_some_and(|newer| age - newer > GAP_MAX + 1);
+            if is_apart || !shapes.insert(shape(message)) {
+                break;
+            }
+            found.push(message);
+        }
+        found
+    }
+
+    pub(crate) fn has_error(&self) -> bool {
+        self.0.iter().any(|one| one.weight >= Weight::Worded)
+    }
+
+    /// The surest of the last errors, and a second one that may explain it: the newest of their group, or else the
+    /// oldest. Without an error or a warning, it is empty.
+    pub(crate) fn quote(&self) -> Vec<String> {
+        let errors = self.last_errors();
+        // Of several that are equally sure, this is the newest.
+        let Some(main) = errors.iter().copied().rev().max_by_key(|one| one.weight) else {
+            return Vec::new();
+        };
+        let is_other = |one: &&Message| !std::ptr::eq(*one, main);
+        let newest = errors.first().copied().filter(is_other);
+        let second = newest.or(errors.last().copied().filter(is_other));
+        let both = [main].into_iter().chain(second);
+        both.map(|one| one_line(&one.text, QUOTED_MAX)).collect()
+    }
+
+    /// The last message.
+    pub(crate) fn last(&self) -> Option<String> {
+        Some(one_line(&self.0.last()?.text, QUOTED_MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,290 @@
+//! The view of `skiff status --risks`: what the loss of each machine would cost each application, from the forecasts of
+//! [`crate::plan`] and the backup catalogue. Fields are only ever added.
+
+mod precautions;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use skiff_api::finding::Reference;
+use skiff_api::volume::{self, inventory::Role};
+use skiff_api::{Key, Kind, Millis, Object};
+use skiff_engine::object::owners::WORKLOADS;
+use skiff_engine::policy::backup::points::{self, Point, Standing};
+use skiff_engine::policy::backup::{clones, contents};
+use skiff_engine::policy::replicated::record_of;
+use skiff_engine::policy::volume::bound_volume;
+use skiff_engine::{Fork, State};
+
+pub use self::precautions::{Lack, Precaution, missing};
+use crate::applications::{self, Application};
+use crate::observe::Context;
+use crate::plan::{self, Limits, Plan, Scenario};
+use crate::text::{human, listed};
+
+/// The most machines whose loss is forecast.
+const MACHINES_MAX: usize = 8;
+
+/// What the cluster would survive.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Risks {
+    /// For each application, the loss of each machine and then of all.
+    pub losses: Vec<Loss>,
+    /// The precautions that are missing.
+    pub precautions: Vec<Precaution>,
+    /// What this cannot know.
+    pub unchecked: Vec<String>,
+}
+
+/// What one loss would cost one application.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Loss {
+    /// The application, as `NAMESPACE/NAME`.
+    pub application: String,
+    /// The machine; `None` for all of them.
+    pub machine: Option<String>,
+    /// How long its worst service would be down.
+    pub downtime: Downtime,
+    /// The services that would be down, or the missing gateway.
+    pub down: Vec<String>,
+    /// What would be left of its data, if the machine never returned.
+    pub data: Data,
+}
+
+/// How long a service has no ready pod. The later variants are worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", tag = "kind")]
+pub enum Downtime {
+    /// It keeps one.
+    None,
+    /// It starts elsewhere.
+    Failover {
+        /// Until its replacement is created, in the forecast.
+        seconds: u64,
+    },
+    /// The forecast has reached its limit.
+    Unknown,
+    /// It waits for the machine, or for a restore.
+    UntilRepaired,
+}
+
+/// What is left of an application's claims. The later variants are worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", tag = "kind")]
+pub enum Data {
+    /// It has none.
+    None,
+    /// They are on other machines, or have an in-sync copy there.
+    Kept,
+    /// A backup elsewhere brings them back.
+    Backup {
+        /// The age of the oldest claim's newest backup.
+        seconds: u64,
+    },
+    /// One has no copy and no backup elsewhere.
+    Lost,
+}
+
+impl Loss {
+    /// The application, the machine, the downtime and the data, for a table.
+    #[must_use]
+    pub fn cells(&self) -> [String; 4] {
+        let span = |seconds| human(Duration::from_secs(seconds));
+        let down = listed(&self.down);
+        let downtime = match self.downtime {
+            Downtime::None => "none".to_owned(),
+            Downtime::Failover { seconds } => {
+                format!("about {}, plus the start of {down}", span(seconds))
+            }
+            Downtime::Unknown => "unknown".to_owned(),
+            Downtime::UntilRepaired if self.machine.is_none() => {
+                "until you build a new cluster".to_owned()
+            }
+            Downtime::UntilRepaired => format!("until it returns or is replaced: {down}"),
+        };
+        let data = match self.data {
+            Data::None => "has none".to_owned(),
+            Data::Kept => "kept".to_owned(),
+            Data::Backup { seconds } => format!("from a backup, {} old", span(seconds)),
+            Data::Lost => "LOST".to_owned(),
+        };
+        let machine = self.machine.clone().unwrap_or_else(|| "all".to_owned());
+        [self.application.clone(), machine, downtime, data]
+    }
+}
+
+/// An application, with what the rules of this view read.
+struct Subject<'a> {
+    application: Application,
+    workloads: Vec<&'a Object>,
+    claims: Vec<&'a Object>,
+}
+
+/// The applications, without clones and the cluster's own.
+fn subjects<'a>(context: Context<'a>, only: Option<&str>) -> Vec<Subject<'a>> {
+    let state = &context.viewer.state;
+    let mut all =
+        applications::list(context.viewer, only, &context.observed.gateways, &|_| None).items;
+    let is_clone = |name: &str| {
+        state
+            .get(&Key::cluster(Kind::Namespace, name))
+            .is_some_and(clones::is_clone)
+    };
+    all.retain(|one| one.namespace != "kube-system" && !is_clone(&one.namespace));
+    let subject = |application: Application| {
+        let get = |one: &Reference| {
+            state.get(&Key::new(
+                Kind::by_name(&one.kind)?,
+                &one.namespace,
+                &one.name,
+            ))
+        };
+        let members = application.members.iter().filter_map(get);
+        Subject {
+            workloads: members
+                .clone()
+                .filter(|one| WORKLOADS.contains(&one.kind()))
+                .collect(),
+            claims: members
+                .filter(|one| one.kind() == Kind::PersistentVolumeClaim)
+                .collect(),
+            application,
+        }
+    };
+    all.into_iter().map(subject).collect()
+}
+
+/// The nodes that hold a claim's current data. None if it has no data yet, or if Skiff does not store it.
+fn holders(state: &State, claim: &Object) -> Vec<String> {
+    if let Some(record) = record_of(state, claim.key()) {
+        return record.healthy().map(str::to_owned).collect();
+    }
+    let stored = bound_volume(state, &claim.to_value()).map(Object::to_value);
+    let managed = stored.filter(contents::is_managed);
+    Vec::from_iter(managed.as_ref().and_then(volume::node).map(str::to_owned))
+}
+
+impl Subject<'_> {
+    fn name(&self) -> String {
+        format!("{}/{}", self.application.namespace, self.application.name)
+    }
+
+    /// What is left without a machine, or without all.
+    fn data(&self, context: Context<'_>, points: &[Point], machine: Option<&str>) -> Data {
+        let is_lost = |node: &str| machine.is_none_or(|name| name == node);
+        let of_claim = |claim: &&Object| {
+            let holders = holders(&context.viewer.state, claim);
+            if holders.is_empty() || !holders.iter().all(|node| is_lost(node)) {
+                return Data::Kept;
+            }
+            let name = points::name_of(claim.key());
+            let own = points
+                .iter()
+                .filter(|one| one.claim == name && one.role == Role::Backup);
+            let left = own.filter(|one| {
+                one.standing != Standing::Unreachable && !one.node.as_deref().is_some_and(is_lost)
+            });
+            let newest = left.filter_map(|one| Millis::parse(&one.taken)).max();
+            newest.map_or(Data::Lost, |at| Data::Backup {
+                seconds: context.now.since(at).as_secs(),
+            })
+        };
+        self.claims.iter().map(of_claim).max().unwrap_or(Data::None)
+    }
+
+    /// The worst downtime in a forecast, and what has it.
+    fn downtime(&self, plan: &Plan, has_gateway: bool) -> (Downtime, Vec<String>) {
+        let members = &self.application.members;
+        let own = plan
+            .availability
+            .iter()
+            .filter(|one| members.contains(&one.workload));
+        let mut all = Vec::from_iter(own.filter(|one| one.before > 0 && one.lowest == 0).map(
+            |one| {
+                let downtime = match (one.after, plan.settled) {
+                    (1.., _) => Downtime::Failover {
+                        seconds: one.down_seconds,
+                    },
+                    (_, true) => Downtime::UntilRepaired,
+                    (_, false) => Downtime::Unknown,
+                };
+                (downtime, one.workload.name.clone())
+            },
+        ));
+        if !has_gateway && members.iter().any(|one| one.kind == "Ingress") {
+            all.push((Downtime::UntilRepaired, "the only gateway".to_owned()));
+        }
+        let unaffected = if plan.settled {
+            Downtime::None
+        } else {
+            Downtime::Unknown
+        };
+        let worst = all.iter().map(|(one, _)| *one).max().unwrap_or(unaffected);
+        all.retain(|(one, _)| std::mem::discriminant(one) == std::mem::discriminant(&worst));
+        (worst, all.into_iter().map(|(_, name)| name).collect())
+    }
+}
+
+/// The nodes, and the servers that share no machine with one.
+fn machines(context: Context<'_>) -> BTreeSet<String> {
+    let observed = context.observed;
+    let nodes = || context.viewer.state.list(Kind::Node, None);
+    let servers = observed
+        .voters
+        .keys()
+        .filter(|name| !nodes().any(|node| observed.shares_machine(name, node)));
+    nodes()
+        .map(|node| node.key().name.to_string())
+        .chain(servers.cloned())
+        .collect()
+}
+
+/// Forecasts each loss, for an administrator. `only` limits the applications to a namespace.
+#[must_use]
+pub fn assess(context: Context<'_>, only: Option<&str>, limits: &Limits<'_>) -> Risks {
+    let state = &context.viewer.state;
+    let machines = machines(context);
+    let fork = Fork::new(state.clone());
+    let forecasts = Vec::from_iter(machines.iter().take(MACHINES_MAX).map(|name| {
+        let scenario = Scenario {
+            without_nodes: vec![name.clone()],
+            ..Scenario::default()
+        };
+        let has_gateway = !plan::remaining(context, &scenario).gateways.is_empty();
+        (
+            name,
+            plan::forecast(context, &fork, &scenario, limits.clone()),
+            has_gateway,
+        )
+    }));
+    let points = points::in_namespace(state, "");
+    let mut risks = Risks {
+        precautions: missing(context, only),
+        ..Risks::default()
+    };
+    for subject in subjects(context, only) {
+        let loss = |machine: Option<&String>, (downtime, down)| Loss {
+            application: subject.name(),
+            data: subject.data(context, &points, machine.map(String::as_str)),
+            machine: machine.cloned(),
+            downtime,
+            down,
+        };
+        let each = forecasts.iter().map(|(name, plan, has_gateway)| {
+            loss(Some(name), subject.downtime(plan, *has_gateway))
+        });
+        risks.losses.extend(each);
+        risks
+            .losses
+            .push(loss(None, (Downtime::UntilRepaired, Vec::new())));
+    }
+    risks.unchecked.push("whether your DNS names lead to more than one machine, and what `skiff doctor` says about firewalls".to_owned());
+    if machines.len() > MACHINES_MAX {
+        risks.unchecked.push(format!(
+            "the machines after the first {MACHINES_MAX}; use `skiff plan --without-node`"
+        ));
+    }
+    risks
+}

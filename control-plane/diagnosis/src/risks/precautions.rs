@@ -1,0 +1,240 @@
+//! The items of the production checklist that the cluster can see, each with the line or command that adds it.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use skiff_api::alert::Format;
+use skiff_api::{Kind, Object};
+use skiff_engine::policy::backup::{self, drill, points, unsaved};
+use skiff_engine::policy::release::COMPOSE_PROJECT;
+use skiff_engine::policy::replicated::record_of;
+
+use super::{Data, Subject, holders, machines, subjects};
+use crate::alerts;
+use crate::applications::{pod_count, template_of};
+use crate::observe::{Answer, Context, Inquiry};
+use crate::text::command;
+
+const SCHEDULE: &str =
+    "skiff backup schedule offsite --to s3://BUCKET --s3-from-env --password-file FILE";
+
+/// A precaution that is missing.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Precaution {
+    /// Its name for programs.
+    pub kind: Lack,
+    /// What is missing, in a sentence.
+    pub summary: String,
+    /// The command, or the line of a Compose file, that adds it.
+    pub remedy: String,
+}
+
+/// What can be missing, the most serious first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the summaries describe them")]
+pub enum Lack {
+    NoBackupElsewhere,
+    UnsavedPath,
+    NoDrill,
+    NoAlertTarget,
+    NoHeartbeat,
+    OneServer,
+    OneGateway,
+    OneCopy,
+    OneReplica,
+    NoLiveRestore,
+}
+
+fn lack(kind: Lack, summary: impl Into<String>, remedy: impl Into<String>) -> Precaution {
+    Precaution {
+        kind,
+        summary: summary.into(),
+        remedy: remedy.into(),
+    }
+}
+
+/// The missing precautions, for an administrator. Those that need more machines than the cluster has are left out.
+#[must_use]
+pub fn missing(context: Context<'_>, only: Option<&str>) -> Vec<Precaution> {
+    let state = &context.viewer.state;
+    let subjects = subjects(context, only);
+    let schedules = backup::schedules(state);
+    let is_offsite = |one: &backup::Stored| {
+        one.status.node().is_none() && one.schedule.as_ref().is_ok_and(|own| !own.suspend)
+    };
+    let has_offsite = schedules.iter().any(is_offsite);
+    let points = points::in_namespace(state, "");
+    let mut all = BTreeSet::from_iter(of_cluster(context, has_offsite));
+    for subject in &subjects {
+        let namespace = &subject.application.namespace;
+        if has_offsite && subject.data(context, &points, None) == Data::Lost {
+            let summary = format!(
+                "A claim of {} is in no backup outside the cluster.",
+                subject.name()
+            );
+            all.insert(lack(
+                Lack::NoBackupElsewhere,
+                summary,
+                "skiff backup now    # it says what it leaves out",
+            ));
+        }
+        if !subject.claims.is_empty() && state.get(&drill::key(namespace)).is_none() {
+            let summary = format!("No drill tests the backups of namespace {namespace}.");
+            all.insert(lack(
+                Lack::NoDrill,
+                summary,
+                format!("skiff backup drill {namespace} --every 7d"),
+            ));
+        }
+        all.extend(subject.workloads.iter().flat_map(|one| unsaved_paths(one)));
+        if state.list(Kind::Node, None).nth(1).is_some() {
+            all.extend(
+                subject
+                    .claims
+                    .iter()
+                    .filter_map(|claim| one_copy(context, claim)),
+            );
+            all.extend(
+                subject
+                    .workloads
+                    .iter()
+                    .filter_map(|one| one_replica(subject, one)),
+            );
+        }
+    }
+    all.into_iter().collect()
+}
+
+fn of_cluster(context: Context<'_>, has_offsite: bool) -> Vec<Precaution> {
+    let Context {
+        observed, viewer, ..
+    } = context;
+    let targets = alerts::targets(&viewer.state);
+    let (heartbeats, others): (Vec<_>, Vec<_>) = targets
+        .iter()
+        .partition(|one| one.target.format == Format::Heartbeat);
+    let machines = machines(context).len();
+    let rows = [
+        (
+            !has_offsite,
+            Lack::NoBackupElsewhere,
+            "No schedule writes backups outside the cluster.",
+            SCHEDULE,
+        ),
+        (
+            others.is_empty(),
+            Lack::NoAlertTarget,
+            "Nobody is told about a problem.",
+            "skiff alert add phone URL",
+        ),
+        (
+            heartbeats.is_empty(),
+            Lack::NoHeartbeat,
+            "Nobody is told if the whole cluster dies.",
+            "skiff alert add alive URL --format heartbeat",
+        ),
+        (
+            machines > 2 && observed.voters.len() < 3,
+            Lack::OneServer,
+            "Without one of its servers, the cluster replaces no pod.",
+            "skiff node add USER@HOST --server-role",
+        ),
+        (
+            machines > 1 && observed.gateways.len() == 1,
+            Lack::OneGateway,
+            "Only one machine takes requests.",
+            "Start another agent with --gateway, and see: skiff gateway status",
+        ),
+    ];
+    let rows = rows.into_iter().filter(|(is_missing, ..)| *is_missing);
+    let mut all =
+        Vec::from_iter(rows.map(|(_, kind, summary, remedy)| lack(kind, summary, remedy)));
+    let nodes = viewer
+        .state
+        .list(Kind::Node, None)
+        .filter(|one| one.node().is_some_and(|view| view.ready));
+    let inquiries = Vec::from_iter(nodes.map(|one| Inquiry::Node(one.key().name.clone())));
+    let lacks_it = |answer: &Option<Answer>| matches!(answer, Some(Answer::Node(health)) if health.lacks_live_restore);
+    let answers = inquiries.iter().zip(context.observer.answer(&inquiries));
+    let names = Vec::from_iter(
+        answers
+            .filter(|(_, answer)| lacks_it(answer))
+            .filter_map(|(one, _)| one.node()),
+    );
+    if !names.is_empty() {
+        let summary = format!(
+            "A restart of Docker stops all pods on {}.",
+            crate::text::listed(names)
+        );
+        all.push(lack(
+            Lack::NoLiveRestore,
+            summary,
+            r#"In /etc/docker/daemon.json: "live-restore": true"#,
+        ));
+    }
+    all
+}
+
+fn unsaved_paths(workload: &Object) -> impl Iterator<Item = Precaution> {
+    let all = unsaved::of(
+        workload.key(),
+        &workload.to_value(),
+        template_of(workload.kind()),
+        &BTreeSet::new(),
+    );
+    all.into_iter().map(|one| {
+        lack(
+            Lack::UnsavedPath,
+            format!("No backup has {one}."),
+            one.remedy(),
+        )
+    })
+}
+
+fn one_copy(context: Context<'_>, claim: &Object) -> Option<Precaution> {
+    let state = &context.viewer.state;
+    let key = claim.key();
+    let node = holders(state, claim)
+        .pop()
+        .filter(|_| record_of(state, key).is_none())?;
+    let remedy = match claim.meta().labels.get(COMPOSE_PROJECT) {
+        Some(_) => "In the Compose file, under its volume: x-skiff: {copies: 2}".to_owned(),
+        None => format!(
+            "Stop its pods, and run: skiff volume convert {} -n {}",
+            key.name, key.namespace
+        ),
+    };
+    Some(lack(
+        Lack::OneCopy,
+        format!(
+            "The claim {}/{} is only on {node}.",
+            key.namespace, key.name
+        ),
+        remedy,
+    ))
+}
+
+/// A workload that takes a site's requests with one pod.
+fn one_replica(subject: &Subject<'_>, workload: &Object) -> Option<Precaution> {
+    let key = workload.key();
+    let is_routed = subject
+        .application
+        .routes
+        .iter()
+        .any(|route| *route.service == *key.name)
+        || (subject.workloads.len() == 1 && !subject.application.routes.is_empty());
+    let is_single =
+        key.kind == Kind::Deployment && pod_count(key.kind, &workload.to_value()).total == 1;
+    let remedy = match workload.meta().labels.get(COMPOSE_PROJECT) {
+        Some(_) => format!(
+            "In the Compose file, under services.{}: deploy: {{replicas: 2}}",
+            key.name
+        ),
+        None => format!("{} --replicas 2", command("scale", key)),
+    };
+    let summary = format!(
+        "{}/{} serves a site with one replica.",
+        key.namespace, key.name
+    );
+    (is_routed && is_single).then(|| lack(Lack::OneReplica, summary, remedy))
+}

@@ -1,0 +1,235 @@
+//! Tests of what the views say about one failure of a project, and of the fixes that they must not offer.
+
+use serde_json::{Value, json};
+use skiff_api::Kind;
+use skiff_api::finding::{Cause, Severity};
+use skiff_api::observation::{RouteFailures, RouteFault};
+use skiff_engine::object::owners;
+use skiff_engine::policy::release::{COMPOSE_PROJECT, LABEL, Outcome, Record, Release, Source};
+
+use super::{World, key, merged, workload};
+use crate::observe::{Answer, Inquiry, Run};
+use crate::why::{self, Explanation, Question, Verdict};
+use crate::{Grade, Problem, status};
+
+const RECORD: &str = "releases.shop";
+const QUESTIONS: [(Kind, &str); 5] = [
+    (Kind::Deployment, "web"),
+    (Kind::Service, "web"),
+    (Kind::Ingress, "web"),
+    (Kind::ConfigMap, RECORD),
+    (Kind::Namespace, "d"),
+];
+
+fn own(object: Value) -> Value {
+    merged(
+        object,
+        json!({"metadata": {"labels": {COMPOSE_PROJECT: "shop"}}}),
+    )
+}
+
+fn route_to(service: &str) -> Value {
+    own(json!({"spec": {"defaultBackend": {"service": {"name": service, "port": {"number": 80}}}}}))
+}
+
+/// The second release of a project with one service.
+fn project() -> World {
+    let mut world = World::new();
+    world.apply(Kind::Deployment, "web", own(workload("web", 1, json!({}))));
+    let port = json!({"port": 80, "targetPort": 80, "protocol": "TCP"});
+    let spec = json!({"type": "ClusterIP", "selector": {"app": "web"}, "clusterIP": "10.43.0.9", "clusterIPs": ["10.43.0.9"], "ports": [port]});
+    world.put(Kind::Service, "web", own(json!({"spec": spec})));
+    world.apply(Kind::Ingress, "web", route_to("web"));
+    let release = |number| Release {
+        number,
+        namespace: "d".into(),
+        outcome: Outcome::Succeeded,
+        source: Source {
+            files: vec!["stack.yml".into()],
+            ..Source::default()
+        },
+        ..Release::default()
+    };
+    let record = Record {
+        items: vec![release(1), release(2)],
+    };
+    world.put(
+        Kind::ConfigMap,
+        RECORD,
+        json!({"metadata": {"labels": {LABEL: "shop"}}, "data": record.to_data()}),
+    );
+    world.wait(3600);
+    world
+}
+
+fn pod(world: &World) -> skiff_api::Object {
+    let state = &world.viewer.state;
+    let workload = state.get(&key(Kind::Deployment, "web")).unwrap();
+    owners::pods(state, workload).next().unwrap().clone()
+}
+
+fn print(world: &mut World, run: Run, log: &str) {
+    let inquiry = Inquiry::Log(pod(world), "c".into(), run);
+    world
+        .recording
+        .answers
+        .insert(inquiry.id(), Answer::Log(log.into()));
+}
+
+fn crash(world: &mut World, reason: &str, log: &str) {
+    let now = world.context().now.rfc3339();
+    let exit = json!({"exitCode": 1, "reason": reason, "startedAt": now, "finishedAt": now});
+    let container = json!({"name": "c", "restartCount": 3, "state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": exit}});
+    let status = json!({"conditions": [{"type": "Ready", "status": "False"}], "containerStatuses": [container]});
+    world.put(Kind::Pod, &pod(world).key().name, json!({"status": status}));
+    print(world, Run::Previous, log);
+}
+
+fn run(world: &mut World, log: &str) {
+    let container = json!({"name": "c", "ready": true, "state": {"running": {"startedAt": "2027-01-01T00:00:00Z"}}});
+    world.put(
+        Kind::Pod,
+        &pod(world).key().name,
+        json!({"status": {"containerStatuses": [container]}}),
+    );
+    print(world, Run::LastMinute, log);
+}
+
+fn ask(world: &World, (kind, name): (Kind, &str)) -> Explanation {
+    let question = Question {
+        object: key(kind, name),
+        client: None,
+        includes_routes: true,
+    };
+    why::explain(world.context(), &question)
+}
+
+fn first(world: &World, object: (Kind, &str)) -> Problem {
+    let found = ask(world, object).problems.into_iter().next();
+    found.unwrap_or_else(|| panic!("{object:?} has no problem"))
+}
+
+#[test]
+fn one_crash_is_one_finding_with_the_programs_error_and_the_way_back() {
+    const ERROR: &str = "ModuleNotFoundError: No module named 'stripe'";
+    let mut world = project();
+    crash(&mut world, "Error", ERROR);
+    for object in QUESTIONS {
+        let problem = first(&world, object);
+        assert_eq!(
+            (problem.grade, problem.lead()[0].1),
+            (Grade::Quoted, ERROR),
+            "{object:?}"
+        );
+        assert!(
+            problem.summary.ends_with("It runs release 2."),
+            "{problem:?}"
+        );
+        assert!(
+            problem.fix.ends_with("skiff rollback -p shop -n d"),
+            "{problem:?}"
+        );
+    }
+    let report = status::survey(world.context(), None);
+    let [entry] = &report.findings[..] else {
+        panic!("{:?}", report.findings)
+    };
+    assert_eq!(
+        (entry.finding.cause, entry.finding.severity),
+        (Cause::CrashLoop, Severity::Critical)
+    );
+    assert_eq!(entry.effects.len(), 2);
+    assert!(!json!(report).to_string().contains("stripe"));
+}
+
+#[test]
+fn advice_names_the_compose_file_and_its_key_and_offers_no_edit() {
+    let mut world = project();
+    let limited = json!({"containers": [{"name": "c", "image": "one", "resources": {"limits": {"memory": "64Mi"}}}]});
+    world.apply(Kind::Deployment, "web", workload("web", 1, limited));
+    crash(&mut world, "OOMKilled", "");
+    let problem = first(&world, QUESTIONS[0]);
+    assert!(
+        problem.fix.contains("In stack.yml: services.web.mem_limit"),
+        "{problem:?}"
+    );
+    assert!(problem.candidates.is_empty() && problem.grade == Grade::Observed);
+}
+
+#[test]
+fn a_route_that_rejects_all_requests_is_a_problem_of_each_of_its_parts() {
+    for (code, grade) in [(400, Grade::Quoted), (301, Grade::Observed)] {
+        let mut world = project();
+        run(&mut world, "ERROR Invalid HTTP_HOST header");
+        let record = RouteFailures {
+            namespace: "d".into(),
+            ingress: "web".into(),
+            service: "web".into(),
+            requests: 9,
+            failures: 9,
+            successes_since: 0,
+            last: RouteFault::Status(code),
+            last_millis_ago: 0,
+            endpoint: None,
+        };
+        world
+            .recording
+            .observed
+            .route_failures
+            .push(("n1".into(), record));
+        for object in QUESTIONS {
+            let problem = first(&world, object);
+            assert_eq!(
+                (problem.cause, problem.grade),
+                (Cause::RouteFailing, grade),
+                "{object:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_repeated_error_is_quoted_unless_a_gateway_sees_the_program_work() {
+    let mut world = project();
+    run(&mut world, "1 ERROR no such queue\n2 ERROR no such queue\n");
+    let is_quoted = |world: &World| {
+        ask(world, QUESTIONS[0])
+            .unchecked
+            .concat()
+            .contains("no such queue")
+    };
+    assert!(!is_quoted(&world));
+    world.apply(Kind::Ingress, "web", Value::Null);
+    assert!(is_quoted(&world));
+    assert_eq!(ask(&world, QUESTIONS[0]).verdict, Verdict::Unverified);
+    assert!(
+        !json!(status::survey(world.context(), None))
+            .to_string()
+            .contains("no such queue")
+    );
+}
+
+#[test]
+fn a_similar_name_is_a_guess_and_no_fix() {
+    let mut world = World::new();
+    world.put(
+        Kind::Service,
+        "shop-admin",
+        json!({"spec": {"ports": [{"port": 80}]}}),
+    );
+    world.apply(Kind::Ingress, "web", route_to("shop"));
+    world.apply(Kind::Secret, "stripe-live", json!({}));
+    let container =
+        json!({"name": "c", "image": "one", "envFrom": [{"secretRef": {"name": "stripe"}}]});
+    world.apply(
+        Kind::Deployment,
+        "web",
+        workload("web", 1, json!({"containers": [container]})),
+    );
+    for (object, meant) in [(QUESTIONS[2], "shop-admin"), (QUESTIONS[0], "stripe-live")] {
+        let problem = first(&world, object);
+        let guess = problem.guess.as_ref().unwrap();
+        assert!(guess.grade == Grade::Guessed && guess.summary.contains(meant));
+        assert!(problem.candidates.is_empty() && !problem.summary.contains(meant));
+    }
+}
