@@ -96,6 +96,16 @@ pub(crate) fn stand_ins() -> Done {
     install("stand-ins", &format!("{UNPACK}{script}"))
 }
 
+/// Installs what `tests/clients/programs/import.sh` makes into one image with ten languages and servers.
+pub(crate) fn real_programs() -> Done {
+    let source = include_str!("../../tests/clients/programs/orders.go");
+    let script = include_str!("../../tests/clients/programs/install.sh");
+    install(
+        "programs",
+        &format!("{UNPACK}cat >orders.go <<'END'\n{source}END\n{script}"),
+    )
+}
+
 /// Unpacks Python's gRPC and WebSocket libraries into `python-servers/root`, as a layer for the stand-in of `python`.
 pub(crate) fn python_servers() -> Done {
     let script = format!(

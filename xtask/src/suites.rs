@@ -112,6 +112,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("unreachable", &[Nodes]),
     ("volumes", &[Nodes, S3]),
     ("why", &[Docker, Busybox, Network, Curl]),
+    ("why::full", &[RealPrograms]),
     ("workloads", &[Nodes, Clients]),
 ];
 

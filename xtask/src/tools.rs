@@ -92,6 +92,8 @@ pub(crate) enum Need {
     Redis,
     /// Stand-ins for the official images that `manifests/django` uses, and Git for its versions.
     StandIns,
+    /// The languages and servers that the cases of `skiff why` run.
+    RealPrograms,
     /// Python's gRPC and WebSocket libraries.
     PythonServers,
     /// [`Need::Mounts`], and `xfs_io`, which shuts a file system down as a power cut does.
@@ -159,6 +161,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Postgres => counterparts::postgres(),
         Need::Redis => installed("redis-check-rdb", "redis-tools"),
         Need::StandIns => installed("git", "git").and_then(|()| counterparts::stand_ins()),
+        Need::RealPrograms => counterparts::real_programs(),
         Need::PythonServers => counterparts::python_servers(),
         Need::PowerCuts => mounts().and_then(|()| counterparts::xfs_io()),
         Need::Ufw => counterparts::ufw(),

@@ -27,7 +27,7 @@ const GATE_FILES: [&str; 1] = ["tests/why/cases.yaml"];
 
 /// Runs the selected cases on one cluster, and fails with the mismatches of all.
 fn run_cases(files: &[PathBuf], is_selected: impl Fn(&str) -> bool) {
-    let (_cluster, site) = Site::start();
+    let (cluster, site) = Site::start();
     let mut cases = Vec::from_iter(
         files
             .iter()
@@ -41,6 +41,12 @@ fn run_cases(files: &[PathBuf], is_selected: impl Fn(&str) -> bool) {
             "two cases are named {}",
             case.name
         );
+    }
+    if cases
+        .iter()
+        .any(|case| case.setup.to_string().contains(site::PROGRAMS))
+    {
+        site::import_programs(&cluster.docker);
     }
     cases.sort_by_key(|case| Reverse(case.after()));
     let taken = AtomicUsize::new(0);

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use skiff_tests::api::{Api, Identity};
+use skiff_tests::clients::{fixture, installed};
 use skiff_tests::cluster::{Cluster, free_address, text};
+use skiff_tests::docker::DockerCli;
 use skiff_tests::given;
 use skiff_tests::skiff::run;
 
@@ -14,6 +16,8 @@ use super::objects::HTTPD;
 
 /// How often a URL is requested between two questions.
 const REQUESTS: usize = 8;
+/// The image of real programs. Docker keeps it between runs, so remove it after a change to `tests/clients/programs/`.
+pub(super) const PROGRAMS: &str = "skiff-test-programs:1";
 
 /// What the threads of the cases know about the cluster.
 pub(super) struct Site {
@@ -100,6 +104,15 @@ impl Site {
         }
         let said = run(curl.args([url; REQUESTS])).out;
         format!("GET {url}: {}\n", said.lines().last().unwrap_or_default())
+    }
+}
+
+/// Creates the image [`PROGRAMS`], unless Docker has it.
+pub(super) fn import_programs(docker: &DockerCli) {
+    if docker.invoke(&["image", "inspect", PROGRAMS]).code != 0 {
+        let mut import = Command::new(fixture("programs/import.sh"));
+        import.envs(docker.host.iter().map(|host| ("DOCKER_HOST", host)));
+        run(import.arg(installed("programs")).arg(PROGRAMS)).ok();
     }
 }
 
