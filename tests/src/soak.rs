@@ -13,6 +13,7 @@ mod neighbour;
 mod plant;
 mod records;
 mod releases;
+mod risks;
 mod round;
 mod schedule;
 mod visits;

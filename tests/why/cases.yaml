@@ -21,7 +21,8 @@
 #
 # Checks. `skiff status` must agree with the answer, and a tested repair must make the object healthy.
 #   ask, from: the object, by default deploy/app; a label of the pod for --from
-#   healthy: the verdict must be healthy
+#   healthy: the verdict must be healthy or, without a twin, only in doubt: unverified for what the program prints or answers
+#   doubted: it must be in doubt
 #   expect: the cause, the object and the field; `POD` stands for spec.template.spec. Without it, any lasting cause passes
 #   says, severity: words that the output must contain; the severity of the first problem
 #   repair, next: a `tested` or `untested` repair must be offered; the cause that may remain after it

@@ -304,6 +304,8 @@ node-login:
   ask: ingress/app
   show: [logs deploy/app --all-containers --tail 30]
 php-script-path:
+  doubted: true
+  says: Primary script unknown
   truth: nginx passes /var/www/html/index.php to PHP-FPM, but the code is mounted at /app, so every request answers 404.
   configMaps:
     src:

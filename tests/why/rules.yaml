@@ -12,11 +12,9 @@ pull-secret-type:
 former-image:
   then: ["set image deploy/app main=127.0.0.1:1/absent:2"]
   expect: ImagePullFailing Deployment/app POD.containers[0].image
-  repair: untested
 one-word:
   container: {command: [sleep 999]}
   expect: BadCommand Deployment/app POD.containers[0].command
-  repair: untested
 split-script:
   container: {command: [sh, -c, sleep, "999"]}
   expect: perhaps BadCommand Deployment/app POD.containers[0].command

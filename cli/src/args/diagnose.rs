@@ -11,7 +11,7 @@ use super::{VersionFormat, parse_duration};
 /// Arguments of `skiff why`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct WhyArgs {
-    /// A name such as web, a host name, TYPE/NAME or TYPE NAME, or server/NAME
+    /// A name such as web, a host name, TYPE/NAME or TYPE NAME, project/NAME, or server/NAME
     #[arg(value_name = "OBJECT", required = true, num_args = 1..=2)]
     pub object: Vec<String>,
     /// For a Service: check the NetworkPolicies for this client pod, given as NAME or NAMESPACE/NAME

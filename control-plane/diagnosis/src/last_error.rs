@@ -27,7 +27,7 @@ const ERROR_PHRASES: &str = "error|fail|fatal|cannot|can't|could not|couldn't|un
 const AFTERMATH: &str = "failed to boot|exited with code|exit status|shutting down|is shut down|aborting|npm err|\
     command failed|worker exiting|still could not bind|process exited|startup failure|node.js v|\
     during handling of the above|the direct cause of the following|traceback (most recent|stack trace:|\
-    exception in worker process|common frames omitted|unhandled 'error' event|error event on|{main}";
+    exception in worker process|common frames omitted|unhandled 'error' event|error event on|{main}|background on this error";
 /// The fields of a JSON record that give its level, and those that say nothing about an error.
 const LEVEL_FIELDS: [&str; 6] = [
     "level_name",
@@ -103,6 +103,30 @@ fn is_exception(line: &str) -> bool {
         || is_class
         || starts.iter().any(|start| line.starts_with(start))
         || (line.contains(":in ") && line.ends_with(')') && !line.starts_with(char::is_whitespace))
+}
+
+/// Whether a line is empty, or a part of a stack trace. Go names a function in the line before its file.
+fn is_frame(line: &str, next: Option<&String>) -> bool {
+    let text = line.trim();
+    let starts = ["at ", "File \"", "from ", "... ", "^", "/"];
+    let is_indented =
+        line.starts_with(char::is_whitespace) && starts.iter().any(|start| text.starts_with(start));
+    let is_of_go = line.starts_with("goroutine ")
+        || next.is_some_and(|next| next.starts_with('\t') && next.contains(".go:"));
+    let is_of_php = line.starts_with('#') && line.contains(".php(");
+    let is_of_ruby = line.contains(":in ") && text.ends_with('\'');
+    text.is_empty() || is_indented || is_of_go || is_of_php || is_of_ruby
+}
+
+fn from_text(line: &str) -> Message {
+    let weight = weigh(line);
+    // Ruby's message follows the place where it was raised.
+    let after_place = line
+        .split_once(":in ")
+        .and_then(|(_, rest)| rest.split_once("': "));
+    let message = after_place.filter(|_| weight == Weight::Exception);
+    let text = message.map_or(line, |(_, text)| text).trim().to_owned();
+    Message { text, weight }
 }
 
 fn weigh(line: &str) -> Weight {
@@ -182,39 +206,33 @@ impl Messages {
         let mut all: Vec<Message> = Vec::new();
         let mut is_in_traceback = false;
         let mut continuable = 0;
-        for line in log.lines().map(plain) {
-            let is_frame = (line.starts_with(char::is_whitespace) && !is_exception(&line))
-                || (line.starts_with('#') && line.contains(".php("));
-            if is_frame || line.is_empty() {
-                is_in_traceback |= line.starts_with("  File \"");
+        let mut lines = log.lines().map(plain).peekable();
+        while let Some(line) = lines.next() {
+            let is_indented = line.starts_with(char::is_whitespace) && !is_exception(&line);
+            let is_aftermath = has_phrase(&line, AFTERMATH) && line.len() < QUOTED_MAX / 3;
+            let ends_traceback = is_in_traceback && !is_indented && !line.is_empty();
+            is_in_traceback = line.starts_with("  File \"") || (is_in_traceback && !ends_traceback);
+            if is_frame(&line, lines.peek()) || is_aftermath || (is_indented && continuable == 0) {
                 continuable = 0;
                 continue;
             }
-            let mut message = from_json(&line).unwrap_or_else(|| Message {
-                weight: weigh(&line),
-                text: line.trim().to_owned(),
-            });
-            if std::mem::take(&mut is_in_traceback) {
+            let mut message = from_json(&line).unwrap_or_else(|| from_text(&line));
+            if ends_traceback {
                 message.weight = Weight::Exception;
             }
-            let is_bare = message.weight <= Weight::Worded
-                && !line.starts_with(|one: char| one.is_numeric() || "[{".contains(one));
-            let is_detail = line.contains("DETAIL: ");
-            let is_aftermath = has_phrase(&line, AFTERMATH) && line.len() < QUOTED_MAX / 3;
-            match all.last_mut() {
-                _ if is_aftermath => continuable = 0,
-                Some(last)
-                    if continuable > 0 && (is_detail || (is_bare && !line.contains("level="))) =>
-                {
-                    let start = line.find("DETAIL: ").unwrap_or(0);
-                    last.text
-                        .extend([" | ", line.get(start..).unwrap_or_default()]);
-                    continuable -= 1;
-                }
-                Some(_) | None => {
-                    continuable = CONTINUED_MAX * usize::from(message.weight >= Weight::Level);
-                    all.push(message);
-                }
+            let is_stamped = line.starts_with(|one: char| one.is_numeric() || "[{".contains(one))
+                || line.contains("level=");
+            let rest = match line.find("DETAIL: ") {
+                Some(start) => line.get(start..),
+                None => (is_indented || (message.weight <= Weight::Worded && !is_stamped))
+                    .then_some(line.trim()),
+            };
+            if let Some((last, rest)) = all.last_mut().zip(rest).filter(|_| continuable > 0) {
+                last.text.extend([" | ", rest]);
+                continuable -= 1;
+            } else {
+                continuable = CONTINUED_MAX * usize::from(message.weight >= Weight::Level);
+                all.push(message);
             }
         }
         Self(all)
@@ -246,18 +264,16 @@ impl Messages {
         self
     }
 
-    /// The errors at the end that stand close together, newest first. Warnings count only if there is no error.
+    /// The errors at the end that stand close together, newest first. Warnings count only if no error is a sure one.
     fn last_errors(&self) -> Vec<&Message> {
-        let Some(least) = self
-            .0
-            .iter()
-            .map(|one| one.weight.min(Weight::Worded))
-            .max()
-        else {
-            return Vec::new();
+        let is_sure = self.0.iter().any(|one| one.weight >= Weight::Level);
+        let least = if is_sure {
+            Weight::Worded
+        } else {
+            Weight::Warning
         };
         let numbered = self.0.iter().rev().enumerate();
-        let errors = numbered.filter(|(_, one)| one.weight >= least.max(Weight::Warning));
+        let errors = numbered.filter(|(_, one)| one.weight >= least);
         let mut found = Vec::new();
         let mut shapes = BTreeSet::new();
         let mut previous = None;

@@ -93,6 +93,15 @@ impl Output {
         Self::of(self.tail, self.messages.without(&working.messages))
     }
 
+    /// Also quotes the last message of a program that has ended, which need not look like an error.
+    pub(crate) fn ended(mut self) -> Self {
+        let last = self
+            .last_message()
+            .filter(|last| matches!(&self.quote[..], [only] if only != last));
+        self.quote.extend(last);
+        self
+    }
+
     /// Whether the quotation is an error, and not only a warning.
     pub(crate) fn has_error(&self) -> bool {
         self.messages.has_error()

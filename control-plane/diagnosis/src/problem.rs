@@ -177,10 +177,9 @@ impl Problem {
         self
     }
 
-    /// Adds a guess. Its fixes become untested ones of this problem.
+    /// Adds a guess, which never gives a fix.
     pub(crate) fn or_perhaps(mut self, guess: Option<Self>) -> Self {
-        if let Some(mut guess) = guess.map(|one| one.guessed().untested()) {
-            self.candidates.append(&mut guess.candidates);
+        if let Some(mut guess) = guess.map(Self::guessed) {
             self.sources.append(&mut guess.sources);
             self.last_change = guess.last_change.take().or(self.last_change);
             self.guess = Some(Box::new(guess));
@@ -243,14 +242,6 @@ impl Problem {
 
     pub(crate) fn or_try(mut self, candidates: impl IntoIterator<Item = Repair>) -> Self {
         self.candidates.extend(candidates);
-        self
-    }
-
-    /// Marks the candidates as depending on how a program behaves.
-    pub(crate) fn untested(mut self) -> Self {
-        self.candidates
-            .iter_mut()
-            .for_each(|one| one.tested = false);
         self
     }
 

@@ -86,6 +86,8 @@ pub(crate) struct Outcome {
     pub(crate) unchecked: BTreeSet<String>,
     /// Notes like those of `unchecked` about programs that keep printing an error, each with that error.
     pub(crate) repeated_errors: BTreeMap<String, String>,
+    /// Notes like those of `unchecked` that are too common for `skiff status`. They may quote a program.
+    pub(crate) doubts: BTreeSet<String>,
     /// Whether a Secret's values were read. A problem's text may then quote a part of one, such as a host name.
     pub(crate) has_read_secret: bool,
 }
@@ -270,13 +272,15 @@ impl<'a> Classifier<'a> {
         self.progress.borrow_mut().outcome.unchecked.insert(what);
     }
 
+    fn is_routed(&self, workload: &Object) -> bool {
+        self.fronts(workload)
+            .iter()
+            .any(|one| one.kind() == Kind::Ingress)
+    }
+
     /// Records an error that a running program keeps printing, unless the gateways can tell whether that program works.
     fn note_repeated_error(&self, workload: &Object, error: &str) {
-        if self
-            .fronts(workload)
-            .iter()
-            .all(|one| one.kind() != Kind::Ingress)
-        {
+        if !self.is_routed(workload) {
             let what = format!(
                 "whether {} does its work, since it keeps printing an error",
                 Reference::from(workload.key())

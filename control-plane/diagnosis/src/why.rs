@@ -94,7 +94,7 @@ impl Explanation {
             .into_iter()
             .filter(|_| problems.is_empty());
         let errors = errors.map(|(what, error)| format!("{what}: {error}"));
-        let unchecked = notes(errors.chain(outcome.unchecked));
+        let unchecked = notes(errors.chain(outcome.doubts).chain(outcome.unchecked));
         Self {
             object,
             healthy: problems.is_empty(),
@@ -193,6 +193,7 @@ fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> O
             }
         }));
         whole.unchecked.extend(outcome.unchecked);
+        whole.doubts.extend(outcome.doubts);
         whole.repeated_errors.extend(outcome.repeated_errors);
         mentioned.extend(
             intended

@@ -1,5 +1,5 @@
 //! The outcomes of the latest requests of one Ingress to one Service, for the diagnosis. A successful request never
-//! takes a lock, and on a route without recent failures it only reads two atomics.
+//! takes a lock, and on a route without recent failures it only reads atomics.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -25,33 +25,39 @@ pub(crate) struct Outcomes {
     failures: Window,
     /// Here a failure is a response of 400, or a redirect to the request's own address.
     rejections: Window,
+    /// Here it is a response of 404.
+    misses: Window,
 }
 
 impl Outcomes {
+    const fn windows(&self) -> [&Window; 3] {
+        [&self.failures, &self.rejections, &self.misses]
+    }
+
     pub(crate) fn succeeded(&self) {
-        self.failures.succeeded();
-        self.rejections.succeeded();
+        self.windows().into_iter().for_each(Window::succeeded);
     }
 
     /// Records a failure, unless the request began before the last reset.
     pub(crate) fn failed(&self, began: Instant, request: FailedRequest) {
-        let (own, other) = match request.fault {
-            RouteFault::Status(..500) => (&self.rejections, &self.failures),
-            RouteFault::Status(_)
-            | RouteFault::NoEndpoint
-            | RouteFault::Connect
-            | RouteFault::Timeout
-            | RouteFault::Protocol
-            | RouteFault::Configuration => (&self.failures, &self.rejections),
+        let own = if request.fault == RouteFault::Status(404) {
+            &self.misses
+        } else if matches!(request.fault, RouteFault::Status(..500)) {
+            &self.rejections
+        } else {
+            &self.failures
         };
-        own.failed(began, request);
-        other.succeeded();
+        for window in self.windows() {
+            match std::ptr::eq(window, own) {
+                true => window.failed(began, request),
+                false => window.succeeded(),
+            }
+        }
     }
 
     /// Forgets all requests, because they say nothing about the route as it is now.
     pub(crate) fn reset(&self, now: Instant) {
-        self.failures.reset(now);
-        self.rejections.reset(now);
+        self.windows().into_iter().for_each(|one| one.reset(now));
     }
 
     /// The record for the servers; `None` if none of the latest requests has failed.
@@ -61,9 +67,14 @@ impl Outcomes {
         service: &str,
         now: Instant,
     ) -> Option<RouteFailures> {
-        let rejected = self.rejections.report(ingress, service, now);
-        let rejected = rejected.filter(|one| 10 * one.failures >= REJECTED_TENTHS * one.requests);
-        rejected.or_else(|| self.failures.report(ingress, service, now))
+        let [failed, rejected, missed] =
+            self.windows().map(|one| one.report(ingress, service, now));
+        let is_nearly_all =
+            |one: &RouteFailures| 10 * one.failures >= REJECTED_TENTHS * one.requests;
+        rejected
+            .filter(is_nearly_all)
+            .or(failed)
+            .or(missed.filter(is_nearly_all))
     }
 }
 

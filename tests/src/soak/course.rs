@@ -7,7 +7,9 @@ use super::Violation;
 use super::checks::{Check, require};
 use super::claims::IDLE;
 use super::faults::Property;
+use super::lab::SETUP_MAX;
 use super::naming::{TARGETS, Truth, WITHOUT_LEADER};
+use super::risks::Forecast;
 use super::round::{LIMIT, POLL, Round, within};
 use super::schedule::{Plan, draw};
 use super::visits::{Stopwatch, Visits};
@@ -42,6 +44,8 @@ pub(super) struct Course {
     known: Stopwatch,
     has_had_two_copies: bool,
     task: Option<&'static str>,
+    /// Only for a power cut that leaves a quorum.
+    forecast: Option<Forecast>,
 }
 
 impl Course {
@@ -51,7 +55,10 @@ impl Course {
         let is_spared = |one: &usize| round.faults.iter().all(|(_, at)| at != one);
         let has_task = round.must_serve() && round.any_has(Property::Lasting) && !plan.is_flapping;
         let task = draw(lab.seed, "task", number, u16::MAX);
+        let is_forecast = has_task && round.faults.iter().all(|(one, _)| one.name == "power-cut");
+        let read = || Forecast::read(lab, round.faults[0].1);
         Self {
+            forecast: is_forecast.then(|| wait::until("the risks", SETUP_MAX, read)),
             began: Instant::now(),
             truth: Truth::of(lab, &round.faults),
             visits: Visits::new(lab, lab.numbers().filter(is_spared)),
@@ -76,6 +83,12 @@ impl Round<'_> {
         let mut changed = course.began;
         loop {
             let is_settled = self.observe(&mut course)? && course.began.elapsed() > SETTLE;
+            if let Some(forecast) = course.forecast.take_if(|_| is_settled) {
+                course.known.record(false);
+                Honest.check(within(LIMIT, || forecast.has_come_true(self.lab)))?;
+                self.lab
+                    .note(&format!("  as --risks has said: {}", forecast.summary()));
+            }
             if let Some(task) = course.task.take_if(|_| is_settled) {
                 course.known.record(false);
                 Heals.check(self.does(task))?;
@@ -108,6 +121,10 @@ impl Round<'_> {
     /// Checks the invariants once. Returns whether the cluster has done all that the faults require of it.
     fn observe(&self, course: &mut Course) -> Result<bool, Violation> {
         let serves = course.visits.sample(self.lab, self.load);
+        course
+            .forecast
+            .iter_mut()
+            .for_each(|one| one.sample(self.lab));
         let is_outage = course.visits.failing.sum() > LIMIT;
         let is_told = self.is_told(course, is_outage && serves.is_err())?;
         // Whoever flushes the firewall opens the machine, until the agent has restored its rules.

@@ -3,7 +3,7 @@
 use super::Messages;
 
 /// The name, the output, and words of the first and the second quotation.
-const CASES: [(&str, &str, &[&str]); 12] = [
+const CASES: [(&str, &str, &[&str]); 15] = [
     (
         "gunicorn",
         "[1] [7] [ERROR] Exception in worker process\nTraceback (most recent call last):\n  File \"/a.py\", line 1\n    import stripe\n\
@@ -61,7 +61,22 @@ const CASES: [(&str, &str, &[&str]); 12] = [
     (
         "a warning before an error",
         "WARNING: cannot load plugin\nsh: DB: parameter not set\n",
-        &["parameter not set"],
+        &["parameter not set", "WARNING"],
+    ),
+    (
+        "Go's server",
+        "2027/01/04 http: panic serving 10.0.0.1: nil pointer\ngoroutine 4 [running]:\npanic({0x73af00})\n\t/runtime/panic.go:890 +0x262\n",
+        &["nil pointer"],
+    ),
+    (
+        "Sidekiq",
+        "nc: connection refused\nINFO a\nINFO b\nINFO c\nINFO d\nWARN: NOAUTH Authentication required.\n/gems/redis/client.rb:1:in `call'\n/bin/sidekiq:31:in `<top (required)>'\n",
+        &["NOAUTH"],
+    ),
+    (
+        "Pydantic",
+        "pydantic.ValidationError: 1 validation error\napi_key\n  field required\n",
+        &["api_key | field required"],
     ),
     ("no error", "INFO 0 errors\nListening on 8080\n", &[]),
 ];

@@ -11,7 +11,7 @@ use skiff_engine::object::owners;
 use skiff_engine::policy::volume::CLAIM_PROTECTION;
 
 use super::Classifier;
-use super::workloads::template_pointer;
+use crate::applications::template_of;
 use crate::problem::Problem;
 use crate::text::{command, field_of, human, intended, listed};
 
@@ -205,7 +205,7 @@ impl<'a> Classifier<'a> {
             .key();
         let field = field_of(&format!(
             "{}/spec/terminationGracePeriodSeconds",
-            template_pointer(source.kind)
+            template_of(source.kind)
         ));
         let summary = format!(
             "{name} has not stopped, and its grace period lasts another {}.",

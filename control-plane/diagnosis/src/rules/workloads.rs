@@ -20,21 +20,13 @@ pub(crate) use self::autoscalers::autoscaler_of;
 pub(super) use self::rollouts::{blocked_surge, without_surge};
 use super::pods::{Pod, are_siblings};
 use super::{Classifier, holds};
+use crate::applications::template_of;
 use crate::edit::Edit;
 use crate::problem::Problem;
 use crate::text::command;
 
 /// How long an evicted pod counts against its workload, unless the template has changed since.
 const EVICTION_COUNTS_FOR: Duration = Duration::from_secs(120);
-
-/// The JSON pointer of the template of an object's pods.
-pub(super) const fn template_pointer(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Pod => "",
-        Kind::CronJob => "/spec/jobTemplate/spec/template",
-        _ => "/spec/template",
-    }
-}
 
 /// The wanted, ready and updated pods.
 fn counts(kind: Kind, value: &Value) -> [i64; 3] {
@@ -105,7 +97,7 @@ impl Classifier<'_> {
 
     /// A workload's template, as a pod.
     fn open_template<'p>(&'p self, object: &'p Object, value: &Value) -> Pod<'p> {
-        let template = at(value, template_pointer(object.kind()));
+        let template = at(value, template_of(object.kind()));
         let metadata = serde_json::json!({"namespace": &*object.key().namespace, "labels": template["metadata"]["labels"]});
         self.open_as(
             object,
@@ -116,7 +108,7 @@ impl Classifier<'_> {
     /// What would keep the workload's next pod from starting.
     fn next_pod(&self, object: &Object, value: &Value) -> Option<Problem> {
         let pod = self.open_template(object, value);
-        let template = at(value, template_pointer(object.kind()));
+        let template = at(value, template_of(object.kind()));
         // A mutating webhook may make the pod acceptable.
         let is_final = self
             .state

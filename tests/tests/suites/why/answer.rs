@@ -75,11 +75,10 @@ impl Answer {
             .to_owned()
     }
 
-    /// Whether only a program's repeated error keeps the verdict from being healthy.
-    fn is_only_noisy(&self) -> bool {
+    /// Whether only a program's repeated error or its answers keep the verdict from being healthy.
+    fn is_only_in_doubt(&self) -> bool {
         let mut notes = list(&self.0["unchecked"]);
-        self.verdict() == "unverified"
-            && notes.all(|note| text(note).contains("keeps printing an error"))
+        self.verdict() == "unverified" && notes.all(|note| text(note).starts_with("whether "))
     }
 
     /// Whether the first problem's repair is `tested` or `untested`.
@@ -92,9 +91,12 @@ impl Answer {
         let expect = |holds, what: &str| require(holds, format!("expected {what}, found {self}"));
         if case.healthy {
             return expect(
-                self.verdict() == "healthy" || (!case.is_twin && self.is_only_noisy()),
+                self.verdict() == "healthy" || (!case.is_twin && self.is_only_in_doubt()),
                 "healthy",
             );
+        }
+        if case.doubted {
+            return expect(self.is_only_in_doubt(), "a doubt");
         }
         if let Some(expected) = &case.expect {
             let expected = expected.replace("POD", "spec.template.spec");

@@ -33,6 +33,7 @@ pub(super) struct Case {
     pub from: Option<String>,
     after: Option<u64>,
     pub healthy: bool,
+    pub doubted: bool,
     pub expect: Option<String>,
     pub says: Option<String>,
     pub severity: Option<String>,

@@ -12,8 +12,7 @@ use skiff_engine::object::references::config_references;
 
 use super::Container;
 use crate::edit::{Edit, restart};
-use crate::environment::{Origin, named};
-use crate::problem::{Problem, Repair};
+use crate::problem::Problem;
 use crate::text::{command, listed};
 
 /// A change is blamed for a failure that begins within this time.
@@ -106,6 +105,7 @@ impl Container<'_> {
         })
     }
 
+    /// Values that it has missed, or else the guess that a change has broken it.
     pub(super) fn changed(&self) -> Option<Problem> {
         if let Some(problem) = self.stale() {
             return Some(problem);
@@ -124,46 +124,9 @@ impl Container<'_> {
             "Correct the value, or take the change back: {}",
             self.pod.rules.way_back(&change)
         );
-        let mut problem = Problem::new(Cause::BrokenByChange, &key, &field.path, summary)
-            .fix(advice)
-            .or_try(self.reversal(&key, &field));
+        let mut problem =
+            Problem::new(Cause::BrokenByChange, &key, &field.path, summary).fix(advice);
         problem.last_change = Some(change);
         Some(problem.guessed())
-    }
-
-    /// The fix that returns to the image from before the last change.
-    pub(super) fn former_image(&self) -> Option<Repair> {
-        let (key, _, field) = self
-            .suspect_change()
-            .filter(|(.., field)| field.path.ends_with("].image"))?;
-        self.reversal(&key, &field)
-    }
-
-    /// The fix that gives one field its former value.
-    fn reversal(&self, key: &Key, field: &FieldChange) -> Option<Repair> {
-        if let Some(entry) = field.path.strip_prefix("data.") {
-            let former = field.before.as_str()?;
-            return self
-                .pod
-                .rewrite(&Origin::Entry(key.clone(), entry.to_owned()), |_| {
-                    former.to_owned()
-                });
-        }
-        let value = self.pod.source.to_value();
-        let mut pointer = String::new();
-        for step in field.path.split('.') {
-            pointer = match step.split_once('[') {
-                Some((list, name)) => named(
-                    &value,
-                    &format!("{pointer}/{list}"),
-                    name.strip_suffix(']')?,
-                )
-                .unwrap_or(format!("{pointer}/{list}/-")),
-                None => format!("{pointer}/{step}"),
-            };
-        }
-        Edit::of(self.pod.source)
-            .set(&pointer, field.before.clone())
-            .untestable()
     }
 }

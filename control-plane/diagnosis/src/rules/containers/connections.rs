@@ -18,44 +18,29 @@ use crate::rules::network::Client;
 use crate::text::{listed, only};
 
 impl<'a> Container<'a> {
+    /// Who else has the pod's address.
     pub(super) fn port_conflict(&self, output: &Output) -> Option<Problem> {
         output.about(Complaint::AddressInUse)?;
         let pod = self.pod;
-        let others = Vec::from_iter(self.others().filter(|one| !one.is_init));
-        if pod.value["spec"]["hostNetwork"] == true {
-            let what = format!(
-                "uses the host's network, where another pod or program of node {} has its port",
+        let other = match pod.value["spec"]["hostNetwork"] == true {
+            true => format!(
+                "all programs of node {}",
                 text(&pod.value, "/spec/nodeName")
-            );
-            return Some(
-                pod.at(
-                    Cause::PortConflict,
-                    "/spec/hostNetwork",
-                    self.sentence(&what),
-                )
-                .fix(pod.advise(
-                    "Use another port, or declare it so that the scheduler avoids such nodes",
-                ))
-                .guessed(),
-            );
-        }
-        let shares_port = |other: &&Container<'_>| {
-            other
-                .declared_ports()
-                .any(|port| self.declared_ports().any(|own| own == port))
+            ),
+            false => format!(
+                "container {}",
+                self.others()
+                    .find(|one| one.running_since().is_some())?
+                    .name
+            ),
         };
-        let holder = others
-            .iter()
-            .find(shares_port)
-            .or(others.iter().find(|one| one.running_since().is_some()))?;
-        let port = only(holder.declared_ports())
-            .map_or("its port".to_owned(), |port| format!("port {port}"));
-        let what = format!(
-            "shares its address with container {}, which may listen on {port}",
-            holder.name
+        let problem = self.at(
+            Cause::PortConflict,
+            "",
+            &format!("shares its ports with {other}"),
         );
         Some(
-            self.at(Cause::PortConflict, "", &what)
+            problem
                 .fix(pod.advise("Make one of them listen on another port"))
                 .guessed(),
         )
@@ -358,6 +343,17 @@ impl<'a> Container<'a> {
             let advice =
                 pod.advise("Make that one an earlier init container with restartPolicy Always");
             return Some(self.at(Cause::InitContainerRunning, "", &what).fix(advice));
+        }
+        // Behind a route, the gateways tell whether such a connection matters.
+        let port = address
+            .port
+            .filter(|_| self.running_since().is_some() && !pod.rules.is_routed(pod.source));
+        if let Some((port, test)) =
+            port.and_then(|port| Some((port, pod.rules.test_port(pod.object, port)?)))
+            && test.listening.iter().all(|socket| socket.port() != port)
+        {
+            let what = format!("which is the pod itself, where nothing listens on port {port}");
+            return Some(self.wrong_address(Cause::WrongAddress, address, &what));
         }
         let service = self.service_with_port(address)?;
         let what = format!(

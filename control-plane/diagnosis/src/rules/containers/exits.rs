@@ -55,7 +55,7 @@ impl Container<'_> {
         if has_completed || !(is_final || self.is_looping(exit) || (is_oom && is_recent)) {
             return None;
         }
-        let output = self.output(run);
+        let output = self.output(run).ended();
         let restarts = int(self.status, "/restartCount");
         let problem = with_output(self.cause_of(exit, &output), &output);
         let mut problem = problem.seen(format!(
@@ -182,8 +182,8 @@ impl Container<'_> {
                 .or_else(|| self.silent_mistake(output))
                 .or_else(|| self.changed());
             let mut problem = conclude(self.crash(code), cause, output);
-            // These codes say more than an earlier error.
-            if problem.cause == Cause::CrashLoop && [0, 132, 139].contains(&code) {
+            // That it has finished says more than an error that it has got past.
+            if problem.cause == Cause::CrashLoop && code == 0 {
                 problem.grade = crate::Grade::Observed;
             }
             problem
@@ -219,11 +219,7 @@ impl Container<'_> {
                 "",
                 "keeps exiting on an instruction that the node's processor lacks",
             ),
-            139 => self.at(
-                Cause::CrashLoop,
-                "",
-                "keeps exiting with a segmentation fault",
-            ),
+            139 => self.at(Cause::CrashLoop, "", "keeps exiting by the signal SIGSEGV"),
             _ => self.at(Cause::CrashLoop, "", "keeps exiting"),
         };
         problem.fix(format!(

@@ -96,9 +96,7 @@ impl Container<'_> {
         let problem = match self.needless_pull() {
             Some(problem) => problem,
             None if fault == PullFault::Denied => of_secret.unwrap_or_else(general),
-            None => general()
-                .seen_all(of_secret.map(|one| one.summary))
-                .or_try(self.former_image()),
+            None => general().seen_all(of_secret.map(|one| one.summary)),
         };
         problem.seen(format!("{reason}: {message}"))
     }
@@ -267,18 +265,8 @@ impl Container<'_> {
                 "Correct the command",
             ),
         };
-        let is_plain = first.is_some_and(|line| {
-            line.contains(' ') && !line.contains(['"', '\'', '&', '|', ';', '>', '$'])
-        });
-        let words = Vec::from_iter(
-            first
-                .unwrap_or_default()
-                .split_whitespace()
-                .chain(texts(self.spec, field).skip(1)),
-        );
         self.at(Cause::BadCommand, field, &what)
             .fix(self.pod.advise(advice))
-            .or_try(self.set(field, words).untestable().filter(|_| is_plain))
             .or_perhaps(self.hidden_program())
     }
 
@@ -307,11 +295,10 @@ impl Container<'_> {
             };
             if script.contains("\r\n") && (script.starts_with("#!") || file.entry.ends_with(".sh"))
             {
-                let repair = self.pod.rewrite(&origin, |old| old.replace("\r\n", "\n"));
-                return Some(
-                    own("has Windows line endings (CRLF)", "Give it LF line endings")
-                        .or_try(repair),
-                );
+                return Some(own(
+                    "has Windows line endings (CRLF)",
+                    "Give it LF line endings",
+                ));
             }
             let (pointer, mode) = self.mode_of(mount).filter(|_| is_program)?;
             if mode & 0o111 != 0 || file.has_own_mode {

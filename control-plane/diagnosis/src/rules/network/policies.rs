@@ -14,10 +14,10 @@ use skiff_engine::policy::volume::find_node;
 use super::routes::is_tunnelled;
 use super::selectors::as_json;
 use super::{Client, container_port};
+use crate::applications::template_of;
 use crate::edit::creation;
 use crate::problem::{Problem, Repair, edit};
 use crate::rules::Classifier;
-use crate::rules::workloads::template_pointer;
 use crate::text::{listed, pairs};
 
 /// A direction's policy type, list of rules, and list of peers in a rule.
@@ -284,7 +284,7 @@ impl Classifier<'_> {
     fn lasting_labels(&self, pod: &Object) -> Labels {
         let source = owners::top(self.state, pod);
         Labels::from_json(
-            at(&source.to_value(), template_pointer(source.kind())).pointer("/metadata/labels"),
+            at(&source.to_value(), template_of(source.kind())).pointer("/metadata/labels"),
         )
     }
 

@@ -10,9 +10,9 @@ use skiff_api::{Key, Kind, Labels, Object};
 use skiff_engine::object::owners::{self, WORKLOADS};
 
 use super::ingresses::leads_to;
+use crate::applications::template_of;
 use crate::problem::{Problem, edit};
 use crate::rules::Classifier;
-use crate::rules::workloads::template_pointer;
 use crate::text::{intended, only, pairs};
 
 /// Built for each namespace when it is first needed.
@@ -81,8 +81,7 @@ impl<'a> Classifier<'a> {
     pub(in crate::rules) fn templates(&self, namespace: &str) -> Rc<[Template]> {
         let template = |workload: &Object| Template {
             labels: Labels::from_json(
-                at(&workload.to_value(), template_pointer(workload.kind()))
-                    .pointer("/metadata/labels"),
+                at(&workload.to_value(), template_of(workload.kind())).pointer("/metadata/labels"),
             ),
             workload: workload.clone(),
         };

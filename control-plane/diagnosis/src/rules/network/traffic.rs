@@ -4,7 +4,7 @@ use skiff_api::finding::Cause;
 use skiff_api::observation::{RouteFailures, RouteFault};
 use skiff_api::{Key, Kind};
 
-use crate::problem::Problem;
+use crate::problem::{Grade, Problem};
 use crate::rules::{Classifier, Purpose};
 use crate::text::command;
 
@@ -17,7 +17,7 @@ const RECOVERY: u32 = 8;
 const fn is_failing(record: &RouteFailures) -> bool {
     let (least, one_in) = match record.last {
         // These blame the request.
-        RouteFault::Status(501 | 505) => return false,
+        RouteFault::Status(404 | 501 | 505) => return false,
         // Clients cause such responses too, so the gateway reports them only if nearly all requests get them.
         RouteFault::Status(..=499) => (8, 2),
         RouteFault::Status(_) => (5, 2),
@@ -46,9 +46,11 @@ impl Classifier<'_> {
             .iter()
             .filter(|_| self.purpose != Purpose::Forecast);
         let own = all.filter(|(_, one)| {
-            *one.namespace == *ingress.namespace && *one.ingress == *ingress.name && is_failing(one)
+            *one.namespace == *ingress.namespace && *one.ingress == *ingress.name
         });
-        let Some((gateway, record)) = own.max_by_key(|(_, one)| one.failures) else {
+        let failing = own.clone().filter(|(_, one)| is_failing(one));
+        let Some((gateway, record)) = failing.max_by_key(|(_, one)| one.failures) else {
+            own.for_each(|(_, one)| self.note_not_found(ingress, one));
             return known;
         };
         let place = if self.viewer.is_admin() {
@@ -71,6 +73,33 @@ impl Classifier<'_> {
             problem.evidence.push(counts.clone());
         }
         found
+    }
+
+    /// A site that only scanners visit cannot be told from one that has lost its pages.
+    fn note_not_found(&self, ingress: &Key, record: &RouteFailures) {
+        if record.last == RouteFault::Status(404)
+            && record.failures >= RECOVERY
+            && record.last_millis_ago < COUNTS_FOR_MILLIS
+        {
+            let RouteFailures {
+                failures,
+                requests,
+                service,
+                ..
+            } = record;
+            let mut note = format!(
+                "whether Service {service} has its pages, since {failures} of the last {requests} requests got 404"
+            );
+            let found = self.failed_requests(ingress, record, "");
+            note.extend(
+                found
+                    .quote
+                    .first()
+                    .filter(|_| found.grade == Grade::Quoted)
+                    .map(|error| format!(": {error}")),
+            );
+            self.progress.borrow_mut().outcome.doubts.insert(note);
+        }
     }
 
     fn failed_requests(&self, ingress: &Key, record: &RouteFailures, gateway: &str) -> Problem {

@@ -6,11 +6,11 @@ use skiff_api::json::{at, items, text};
 use skiff_api::quantity;
 
 use super::Pod;
+use crate::applications::template_of;
 use crate::edit::Edit;
 use crate::environment::Origin;
 use crate::problem::{Advice, Problem, Repair, edit};
-use crate::rules::workloads::template_pointer;
-use crate::text::{escaped, field_of};
+use crate::text::field_of;
 
 impl Pod<'_> {
     fn source_value(&self) -> &Value {
@@ -21,7 +21,7 @@ impl Pod<'_> {
     /// those are matched by name.
     pub(in crate::rules) fn in_source(&self, pointer: &str) -> String {
         let mut own = String::new();
-        let mut theirs = template_pointer(self.source.kind()).to_owned();
+        let mut theirs = template_of(self.source.kind()).to_owned();
         for step in pointer.split('/').skip(1) {
             own = format!("{own}/{step}");
             let item = at(&self.value, &own);
@@ -87,32 +87,6 @@ impl Pod<'_> {
     /// The edit that sets a field of the pod in its source.
     pub(in crate::rules) fn set(&self, pointer: &str, value: impl Into<Value>) -> Edit {
         Edit::of(self.source).set(&self.in_source(pointer), value)
-    }
-
-    /// The fix that changes a text where it is written, and makes the pods read it.
-    pub(in crate::rules) fn rewrite(
-        &self,
-        origin: &Origin,
-        change: impl Fn(&str) -> String,
-    ) -> Option<Repair> {
-        match origin {
-            Origin::Pod(pointer) => self
-                .set(pointer, change(self.written(pointer).as_str()?))
-                .untestable(),
-            Origin::Entry(key, entry) => {
-                let object = self.rules.get(key)?;
-                let pointer = format!("/data/{}", escaped(entry));
-                let changed = change(text(&object.to_value(), &pointer));
-                let mut repair = Edit::of(object).set(&pointer, changed).untestable()?;
-                repair.requests.extend(
-                    crate::edit::restart(self.source, self.rules.now)?
-                        .untestable()?
-                        .requests,
-                );
-                repair.summary += " Then restart the pods.";
-                Some(repair)
-            }
-        }
     }
 
     /// The fix that multiplies a size.

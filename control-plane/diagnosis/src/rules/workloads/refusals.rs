@@ -8,7 +8,7 @@ use skiff_api::{Key, Kind, Object, quantity};
 use skiff_engine::controllers::next_pod;
 use skiff_engine::policy::node_affinity::Affinity;
 
-use super::{blocked_surge, template_pointer};
+use super::{blocked_surge, template_of};
 use crate::environment::containers;
 use crate::problem::{Problem, edit};
 use crate::rules::pods::Pod;
@@ -58,7 +58,7 @@ impl Classifier<'_> {
         match next_pod(
             self.state,
             &object.key().namespace,
-            at(value, template_pointer(object.kind())),
+            at(value, template_of(object.kind())),
         ) {
             Err(refused) if object.kind() != Kind::CronJob => {
                 Some(pod.refused(&refused.code).seen(refused.message))

@@ -111,7 +111,7 @@ impl RequestRecord {
             && headers
                 .get(LOCATION)
                 .is_some_and(|to| self.is_own_address(to));
-        if code.as_u16() >= 500 || code == StatusCode::BAD_REQUEST || is_loop {
+        if matches!(code.as_u16(), 400 | 404 | 500..) || is_loop {
             self.failed(RouteFault::Status(code.as_u16()));
         } else if let Some(outcomes) = self.outcomes() {
             outcomes.succeeded();
