@@ -105,7 +105,7 @@ fn is_exception(line: &str) -> bool {
         || (line.contains(":in ") && line.ends_with(')') && !line.starts_with(char::is_whitespace))
 }
 
-/// Whether a line is empty, or a part of a stack trace. Go names a function in the line before its file.
+/// Whether a line has no words, or is a part of a stack trace. Go names a function in the line before its file.
 fn is_frame(line: &str, next: Option<&String>) -> bool {
     let text = line.trim();
     let starts = ["at ", "File \"", "from ", "... ", "^", "/"];
@@ -115,7 +115,7 @@ fn is_frame(line: &str, next: Option<&String>) -> bool {
         || next.is_some_and(|next| next.starts_with('\t') && next.contains(".go:"));
     let is_of_php = line.starts_with('#') && line.contains(".php(");
     let is_of_ruby = line.contains(":in ") && text.ends_with('\'');
-    text.is_empty() || is_indented || is_of_go || is_of_php || is_of_ruby
+    !text.contains(char::is_alphanumeric) || is_indented || is_of_go || is_of_php || is_of_ruby
 }
 
 fn from_text(line: &str) -> Message {
@@ -129,15 +129,18 @@ fn from_text(line: &str) -> Message {
     Message { text, weight }
 }
 
+/// Whether a line belongs to an access log, which has whatever words a visitor has sent.
+fn is_request(line: &str) -> bool {
+    line.contains(" HTTP/") && line.contains("\" ") && !line.contains("request: ")
+}
+
 fn weigh(line: &str) -> Weight {
-    // A line of an access log has whatever words a visitor has sent.
-    let is_request = line.contains(" HTTP/") && line.contains("\" ");
     let words = line.split(|one: char| !one.is_ascii_alphanumeric());
     let mut words = words.filter(|word| word.starts_with(char::is_alphabetic));
     let own = words.by_ref().take(LEVEL_WORDS).find_map(level);
     match own {
         _ if is_exception(line) => Weight::Exception,
-        _ if is_request && !line.contains("request: ") => Weight::Quiet,
+        _ if is_request(line) => Weight::Quiet,
         Some(Weight::Warning) if !has_phrase(line, ERROR_PHRASES) => Weight::Quiet,
         Some(weight) => weight,
         None if has_phrase(line, ERROR_PHRASES) => Weight::Worded,
@@ -308,9 +311,10 @@ impl Messages {
         both.map(|one| one_line(&one.text, QUOTED_MAX)).collect()
     }
 
-    /// The last message.
+    /// The last message that is not a request.
     pub(crate) fn last(&self) -> Option<String> {
-        Some(one_line(&self.0.last()?.text, QUOTED_MAX))
+        let last = self.0.iter().rfind(|one| !is_request(&one.text))?;
+        Some(one_line(&last.text, QUOTED_MAX))
     }
 }
 

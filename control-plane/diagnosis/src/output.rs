@@ -161,11 +161,19 @@ pub(crate) const fn is_host_character(one: char) -> bool {
     one.is_ascii_alphanumeric() || matches!(one, '-' | '.')
 }
 
-/// The absolute paths in a line, last first: a message starts with the program's own name.
+/// The absolute paths in a line, last first: a message starts with the program's own name. One with the number of a
+/// line is where the error was raised, and is left out.
 pub(crate) fn paths(line: &str) -> impl Iterator<Item = &str> {
     let words = line.rsplit(|one: char| !one.is_alphanumeric() && !"/._-+@".contains(one));
+    let is_source = move |word: &str| {
+        let after = line.split_once(word).map_or("", |(_, rest)| rest);
+        after.starts_with(" on line")
+            || after
+                .strip_prefix(':')
+                .is_some_and(|rest| rest.starts_with(char::is_numeric))
+    };
     let words = words.map(|word| word.trim_end_matches(['.', '/']));
-    words.filter(|word| word.starts_with('/') && !word.starts_with("//"))
+    words.filter(move |word| word.starts_with('/') && !word.starts_with("//") && !is_source(word))
 }
 
 #[cfg(test)]

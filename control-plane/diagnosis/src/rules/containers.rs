@@ -112,7 +112,12 @@ impl Pod<'_> {
             return symptom;
         };
         let cause = container.explain(&output).or_else(|| container.limited());
-        conclude(symptom, cause.or_else(|| container.changed()), &output)
+        let local = || self.containers().find_map(|one| one.local_address());
+        conclude(
+            symptom,
+            cause.or_else(|| container.changed()).or_else(local),
+            &output,
+        )
     }
 
     /// A pod that is meant to end, in which a helper outlives the first container.

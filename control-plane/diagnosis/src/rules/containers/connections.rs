@@ -355,9 +355,27 @@ impl<'a> Container<'a> {
             let what = format!("which is the pod itself, where nothing listens on port {port}");
             return Some(self.wrong_address(Cause::WrongAddress, address, &what));
         }
+        self.meant_service(address)
+    }
+
+    /// An address of the pod itself, although none of its containers has that port, and a Service does.
+    pub(super) fn local_address(&self) -> Option<Problem> {
+        let is_own = |port: u16| {
+            self.pod
+                .containers()
+                .any(|one| one.declared_ports().any(|own| own == port))
+        };
+        let mut all = self.environment().addresses().into_iter();
+        all.find_map(|one| {
+            let is_local = matches!(self.destination(&one.host), Destination::Loopback);
+            (is_local && !one.port.is_some_and(is_own)).then(|| self.meant_service(&one))?
+        })
+    }
+
+    fn meant_service(&self, address: &Address) -> Option<Problem> {
         let service = self.service_with_port(address)?;
         let what = format!(
-            "which is the pod itself. Service {} has that port",
+            "which is the pod itself, in place of the Service {}",
             service.key().name
         );
         Some(

@@ -180,7 +180,8 @@ impl Container<'_> {
             let cause = cause
                 .or_else(|| self.shell_mistake())
                 .or_else(|| self.silent_mistake(output))
-                .or_else(|| self.changed());
+                .or_else(|| self.changed())
+                .or_else(|| self.local_address());
             let mut problem = conclude(self.crash(code), cause, output);
             // That it has finished says more than an error that it has got past.
             if problem.cause == Cause::CrashLoop && code == 0 {

@@ -37,6 +37,22 @@ const fn is_failing(record: &RouteFailures) -> bool {
     is_current && record.failures >= least && record.failures >= record.requests / one_in
 }
 
+/// The usual reason for a response that nearly all requests get.
+const fn guess(fault: RouteFault) -> Option<&'static str> {
+    let RouteFault::Status(code) = fault else {
+        return None;
+    };
+    match code {
+        300..400 => Some(
+            "It sees plain HTTP from the gateway, and redirects to the HTTPS that the client has used.",
+        ),
+        400 => Some(
+            "It does not allow the route's host name, as with Django's ALLOWED_HOSTS, or it expects TLS on that port.",
+        ),
+        _ => None,
+    }
+}
+
 impl Classifier<'_> {
     /// Adds the gateways' counts to the known failures of an Ingress, or explains the counts if there are none.
     pub(super) fn with_traffic(&self, ingress: &Key, known: Vec<Problem>) -> Vec<Problem> {
@@ -154,9 +170,7 @@ impl Classifier<'_> {
             ),
         };
         let symptom = Problem::new(Cause::RouteFailing, ingress, "", summary).fix(advice);
-        let guess = "It sees plain HTTP from the gateway, and redirects to the HTTPS that the client has used.";
-        let is_loop = matches!(record.last, RouteFault::Status(300..400));
-        let symptom = symptom.perhaps(is_loop.then(|| guess.to_owned()));
+        let symptom = symptom.perhaps(guess(record.last).map(str::to_owned));
         let symptom = pod.iter().fold(symptom, |all, pod| {
             all.involving(self.open(pod).source.key())
         });
