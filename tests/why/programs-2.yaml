@@ -1,6 +1,4 @@
-# Failures and healthy but unusual set-ups of real programs, in the format of cases.yaml. Their image is made by
-# tests/clients/programs/. The cases were written without knowledge of the rules. Each `truth` is model-labelled, was
-# written before the case first ran, and was then compared with the programs' output and responses.
+# Further cases of real programs, as in programs.yaml. They were drawn after the rules were written, to score them.
 python-hosts:
   truth: ALLOWED_HOSTS lacks the Ingress's host, so Django answers every request with 400. Only the access log shows it.
   configMaps:

@@ -57,6 +57,15 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     if let Some(life) = args.node_certificate_life {
         config.node_life = life;
     }
+    Box::pin(serve(config, gateway, ballast)).await
+}
+
+/// Runs a server until a stop signal. `ballast` starts once the data directory exists.
+async fn serve(
+    config: ServerConfig,
+    gateway: Option<skiff_gateway::Config>,
+    ballast: impl Future<Output = ()> + Send + 'static,
+) -> Result<(), CliError> {
     let mut stopped = std::pin::pin!(process::until_stopped());
     let started = tokio::select! {
         // The signal handlers are installed first, because the API answers before the start is over.

@@ -124,6 +124,19 @@ pub(crate) fn screen(found: &Explanation) -> String {
     blocks.join("\n")
 }
 
+fn lead(problem: &Problem) -> String {
+    let remark = if problem.is_alarming() {
+        ""
+    } else {
+        " (No alarm.)"
+    };
+    let lines = problem.lead().into_iter().map(|(label, line)| match label {
+        "" => format!("{:?}: {line}{remark}\n", problem.cause),
+        _ => labelled(&format!("{label}:"), [line.to_owned()]),
+    });
+    lines.collect()
+}
+
 fn detailed(problem: &Problem) -> String {
     let chain = Vec::from_iter(
         problem
@@ -131,11 +144,6 @@ fn detailed(problem: &Problem) -> String {
             .iter()
             .map(|one| format!("{} {}", one.kind, one.name)),
     );
-    let remark = if problem.is_alarming() {
-        ""
-    } else {
-        " (No alarm.)"
-    };
     let change = problem.last_change.iter().flat_map(|one| {
         let heading = format!(
             "{} {}d {} {} ago with {} (revision {})",
@@ -154,14 +162,7 @@ fn detailed(problem: &Problem) -> String {
         )
     });
     [
-        problem
-            .lead()
-            .into_iter()
-            .map(|(label, line)| match label {
-                "" => format!("{:?}: {line}{remark}\n", problem.cause),
-                _ => labelled(&format!("{label}:"), [line.to_owned()]),
-            })
-            .collect(),
+        lead(problem),
         labelled("Chain:", [chain.join(" -> ")]),
         labelled(
             "Field:",

@@ -141,6 +141,12 @@ fn weigh(line: &str) -> Weight {
     match own {
         _ if is_exception(line) => Weight::Exception,
         _ if is_request(line) => Weight::Quiet,
+        // Job queues log a failed job as a warning.
+        Some(Weight::Warning) if line.contains("Error: ") || line.contains("Exception: ") => {
+            Weight::Worded
+        }
+        // PostgreSQL's level for routine messages, and for the details of a bad setting.
+        None if line.contains(" LOG:  ") && has_phrase(line, ERROR_PHRASES) => Weight::Warning,
         Some(Weight::Warning) if !has_phrase(line, ERROR_PHRASES) => Weight::Quiet,
         Some(weight) => weight,
         None if has_phrase(line, ERROR_PHRASES) => Weight::Worded,
@@ -224,7 +230,8 @@ impl Messages {
                 message.weight = Weight::Exception;
             }
             let is_stamped = line.starts_with(|one: char| one.is_numeric() || "[{".contains(one))
-                || line.contains("level=");
+                || line.contains("level=")
+                || is_request(&line);
             let rest = match line.find("DETAIL: ") {
                 Some(start) => line.get(start..),
                 None => (is_indented || (message.weight <= Weight::Worded && !is_stamped))

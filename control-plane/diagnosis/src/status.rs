@@ -153,12 +153,7 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
         .flat_map(|(root, outcome)| outcome.problems.iter().map(move |one| (*root, one)));
     let problems = problems.filter(|(_, one)| !one.is_passing());
     let findings = fold(entries(problems.clone()), problems.map(|(_, one)| one));
-    let notes_of = |one: Outcome| {
-        one.unchecked
-            .into_iter()
-            .chain(one.repeated_errors.into_keys())
-    };
-    let unchecked = BTreeSet::from_iter(outcomes.into_iter().flat_map(notes_of));
+    let unchecked = BTreeSet::from_iter(outcomes.into_iter().flat_map(unquoted_notes));
     let unchecked = notes(scope.unchecked().chain(unchecked));
     let healthy = !findings.iter().any(|one| one.finding.is_problem());
     let nodes = state.list(Kind::Node, None).filter_map(|node| node.node());
@@ -181,6 +176,11 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
         }),
         ..Status::default()
     }
+}
+
+fn unquoted_notes(outcome: Outcome) -> impl Iterator<Item = String> {
+    let errors = outcome.repeated_errors.into_keys();
+    outcome.unchecked.into_iter().chain(errors)
 }
 
 /// Servers, schedules and the cluster itself are for administrators.

@@ -106,3 +106,17 @@ fn an_error_that_the_working_version_prints_too_is_passed_over() {
     );
     assert!(working.clone().without(&working).has_error());
 }
+
+#[test]
+fn a_job_that_keeps_failing_is_an_error_and_a_logged_statement_is_none() {
+    for (line, expected) in [
+        (
+            "pid=1 WARN: NameError: uninitialized constant InvoiceJob\n",
+            true,
+        ),
+        ("UTC [1] LOG:  statement: DROP TABLE failed_probe\n", false),
+    ] {
+        let repeated = Messages::read(&line.repeat(2)).persistent();
+        assert_eq!(repeated.has_error(), expected, "{line}");
+    }
+}

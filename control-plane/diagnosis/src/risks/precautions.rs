@@ -13,7 +13,7 @@ use super::{Data, Subject, holders, machines, subjects};
 use crate::alerts;
 use crate::applications::{pod_count, template_of};
 use crate::observe::{Answer, Context, Inquiry};
-use crate::text::command;
+use crate::text::{command, listed};
 
 const SCHEDULE: &str =
     "skiff backup schedule offsite --to s3://BUCKET --s3-from-env --password-file FILE";
@@ -65,6 +65,7 @@ pub fn missing(context: Context<'_>, only: Option<&str>) -> Vec<Precaution> {
     let has_offsite = schedules.iter().any(is_offsite);
     let points = points::in_namespace(state, "");
     let mut all = BTreeSet::from_iter(of_cluster(context, has_offsite));
+    all.extend(no_live_restore(context));
     for subject in &subjects {
         let namespace = &subject.application.namespace;
         if has_offsite && subject.data(context, &points, None) == Data::Lost {
@@ -147,32 +148,23 @@ fn of_cluster(context: Context<'_>, has_offsite: bool) -> Vec<Precaution> {
         ),
     ];
     let rows = rows.into_iter().filter(|(is_missing, ..)| *is_missing);
-    let mut all =
-        Vec::from_iter(rows.map(|(_, kind, summary, remedy)| lack(kind, summary, remedy)));
-    let nodes = viewer
-        .state
-        .list(Kind::Node, None)
-        .filter(|one| one.node().is_some_and(|view| view.ready));
-    let inquiries = Vec::from_iter(nodes.map(|one| Inquiry::Node(one.key().name.clone())));
-    let lacks_it = |answer: &Option<Answer>| matches!(answer, Some(Answer::Node(health)) if health.lacks_live_restore);
-    let answers = inquiries.iter().zip(context.observer.answer(&inquiries));
-    let names = Vec::from_iter(
-        answers
-            .filter(|(_, answer)| lacks_it(answer))
-            .filter_map(|(one, _)| one.node()),
+    rows.map(|(_, kind, summary, remedy)| lack(kind, summary, remedy))
+        .collect()
+}
+
+fn no_live_restore(context: Context<'_>) -> Option<Precaution> {
+    let nodes = context.viewer.state.list(Kind::Node, None);
+    let ready = nodes.filter(|one| one.node().is_some_and(|view| view.ready));
+    let inquiries = Vec::from_iter(ready.map(|one| Inquiry::Node(one.key().name.clone())));
+    let mut answers = Vec::from_iter(inquiries.iter().zip(context.observer.answer(&inquiries)));
+    answers.retain(
+        |(_, answer)| matches!(answer, Some(Answer::Node(health)) if health.lacks_live_restore),
     );
-    if !names.is_empty() {
-        let summary = format!(
-            "A restart of Docker stops all pods on {}.",
-            crate::text::listed(names)
-        );
-        all.push(lack(
-            Lack::NoLiveRestore,
-            summary,
-            r#"In /etc/docker/daemon.json: "live-restore": true"#,
-        ));
-    }
-    all
+    answers.first()?;
+    let names = listed(answers.iter().filter_map(|(one, _)| one.node()));
+    let summary = format!("A restart of Docker stops all pods on {names}.");
+    let remedy = r#"In /etc/docker/daemon.json: "live-restore": true"#;
+    Some(lack(Lack::NoLiveRestore, summary, remedy))
 }
 
 fn unsaved_paths(workload: &Object) -> impl Iterator<Item = Precaution> {

@@ -135,40 +135,7 @@ impl Classifier<'_> {
         let logs = pod.map_or("Check the host behind the Service.".to_owned(), |pod| {
             format!("Read its output: {}", command("logs", pod.key()))
         });
-        let (summary, advice) = match record.last {
-            RouteFault::Status(300..400) => (
-                format!("The route is intact, but {who} redirects nearly every request to its own address."),
-                "Have it trust the header X-Forwarded-Proto, or turn off its own redirect to HTTPS.".to_owned(),
-            ),
-            RouteFault::Status(code) => (
-                format!("The route is intact, but {who} itself answers with {code}."),
-                logs,
-            ),
-            RouteFault::Timeout => (
-                format!(
-                    "The response of {who} takes longer than the route's timeout, or than its clients wait."
-                ),
-                format!("If it needs that long, raise gateway.skiff.io/response-timeout. {logs}"),
-            ),
-            RouteFault::Protocol => (
-                format!("The gateway connects, but {who} closes the connection without a valid response."),
-                format!(
-                    "If it does not crash or time out, check that the port speaks plain HTTP. {logs}"
-                ),
-            ),
-            RouteFault::Connect => (
-                format!("Connections from {gateway} to {who} fail."),
-                "Check the network and the firewalls between their machines.".to_owned(),
-            ),
-            RouteFault::NoEndpoint => (
-                format!("The gateway has no address for Service {}.", key.name),
-                "Check its externalName or endpoints, and: skiff gateway routes".to_owned(),
-            ),
-            RouteFault::Configuration => (
-                "The gateway cannot use the route's settings or passwords.".to_owned(),
-                format!("See its Events: {}", command("describe", ingress)),
-            ),
-        };
+        let (summary, advice) = describe(ingress, record, gateway, &who, &logs);
         let symptom = Problem::new(Cause::RouteFailing, ingress, "", summary).fix(advice);
         let symptom = symptom.perhaps(guess(record.last).map(str::to_owned));
         let symptom = pod.iter().fold(symptom, |all, pod| {
@@ -187,5 +154,54 @@ impl Classifier<'_> {
                 .below(&key),
             None => symptom,
         }
+    }
+}
+
+/// The summary and the advice. `who` has failed the requests, and `logs` says how to read its output.
+fn describe(
+    ingress: &Key,
+    record: &RouteFailures,
+    gateway: &str,
+    who: &str,
+    logs: &str,
+) -> (String, String) {
+    match record.last {
+        RouteFault::Status(300..400) => (
+            format!(
+                "The route is intact, but {who} redirects nearly every request to its own address."
+            ),
+            "Have it trust the header X-Forwarded-Proto, or turn off its own redirect to HTTPS."
+                .to_owned(),
+        ),
+        RouteFault::Status(code) => (
+            format!("The route is intact, but {who} itself answers with {code}."),
+            logs.to_owned(),
+        ),
+        RouteFault::Timeout => (
+            format!(
+                "The response of {who} takes longer than the route's timeout, or than its clients wait."
+            ),
+            format!("If it needs that long, raise gateway.skiff.io/response-timeout. {logs}"),
+        ),
+        RouteFault::Protocol => (
+            format!(
+                "The gateway connects, but {who} closes the connection without a valid response."
+            ),
+            format!(
+                "If it does not crash or time out, check that the port speaks plain HTTP. {logs}"
+            ),
+        ),
+        RouteFault::Connect => (
+            format!("Connections from {gateway} to {who} fail."),
+            "Check the network and the firewalls between their machines.".to_owned(),
+        ),
+        RouteFault::NoEndpoint => (
+            format!("The gateway has no address for Service {}.", record.service),
+            "Check its externalName or endpoints, and: skiff gateway routes".to_owned(),
+        ),
+        RouteFault::Configuration => (
+            "The gateway cannot use the route's settings or passwords.".to_owned(),
+            format!("See its Events: {}", command("describe", ingress)),
+        ),
     }
 }
