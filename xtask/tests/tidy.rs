@@ -225,7 +225,7 @@ const LAYERS: [(&str, &str); 14] = [
     ),
     (
         "control-plane/diagnosis",
-        "environment alerts rules plan applications",
+        "last_error environment alerts rules plan applications risks",
     ),
     (
         "control-plane/store",

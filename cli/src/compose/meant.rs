@@ -53,6 +53,13 @@ pub(crate) async fn exec(cluster: &Cluster, args: &ExecArgs) -> Result<(), CliEr
 
 pub(crate) async fn why(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliError> {
     let name = args.object.join("/");
+    if name.starts_with("project/")
+        && !cluster.namespace_named
+        && let Some(namespace) = super::namespace(&ProjectArgs::default())
+    {
+        let (cluster, _) = address(cluster, &Key::new(Kind::ConfigMap, &namespace, ""));
+        return Box::pin(verbs::why::run(&cluster, args)).await;
+    }
     if name.contains('/') {
         return Box::pin(verbs::why::run(cluster, args)).await;
     }

@@ -26,7 +26,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliErro
             let record = release::key(Kind::ConfigMap, &cluster.namespace, name);
             if let Err(error) = cluster.client.get::<serde_json::Value>(&record).await {
                 let unknown = format!(
-                    "namespace {} has no release of a project {name:?}",
+                    "namespace {} has no release of a project {name:?}; choose another with -n",
                     cluster.namespace
                 );
                 return Err(if error.is_not_found() {

@@ -17,9 +17,9 @@ use skiff_engine::object::owners::{self, WORKLOADS};
 use skiff_engine::object::references::{config_references, mentions};
 use skiff_engine::policy::release::{self, COMPOSE_PROJECT, Release};
 
-use crate::rules::advice::RELEASE as HELM_RELEASE;
-
 pub use self::urls::{Route, routes};
+pub use crate::environment::template_of;
+use crate::rules::advice::HELM_RELEASE;
 
 /// The [`Application::origin`] of a project.
 pub const COMPOSE: &str = "Compose";
@@ -108,16 +108,6 @@ pub fn list(
         all.items.extend(group.applications.into_values());
     }
     all
-}
-
-/// The JSON pointer of the pod or pod template in a workload.
-#[must_use]
-pub fn template_of(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Pod => "",
-        Kind::CronJob => "/spec/jobTemplate/spec/template",
-        _ => "/spec/template",
-    }
 }
 
 /// How many of a workload's pods are ready. Pods that are meant to end are not counted.

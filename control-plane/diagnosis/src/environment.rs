@@ -88,6 +88,16 @@ impl Reader<'_> {
     }
 }
 
+/// The JSON pointer of the pod or pod template in a workload.
+#[must_use]
+pub fn template_of(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Pod => "",
+        Kind::CronJob => "/spec/jobTemplate/spec/template",
+        _ => "/spec/template",
+    }
+}
+
 /// The JSON pointers of a list's items.
 pub(crate) fn each(object: &Value, list: &str) -> impl Iterator<Item = String> + use<> {
     let list = list.to_owned();

@@ -9,6 +9,7 @@ mod nodes;
 mod outages;
 mod ports;
 mod simulation;
+mod tally;
 #[cfg(test)]
 mod tests;
 

@@ -28,7 +28,6 @@ const MACHINES_MAX: usize = 8;
 
 /// What the cluster would survive.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Risks {
     /// For each application, the loss of each machine and then of all.
     pub losses: Vec<Loss>,
@@ -64,7 +63,7 @@ pub enum Downtime {
         /// Until its replacement is created, in the forecast.
         seconds: u64,
     },
-    /// The forecast has reached its limit.
+    /// A service is down already, or the forecast has reached its limit.
     Unknown,
     /// It waits for the machine, or for a restore.
     UntilRepaired,
@@ -98,7 +97,8 @@ impl Loss {
             Downtime::Failover { seconds } => {
                 format!("about {}, plus the start of {down}", span(seconds))
             }
-            Downtime::Unknown => "unknown".to_owned(),
+            Downtime::Unknown if self.down.is_empty() => "unknown".to_owned(),
+            Downtime::Unknown => format!("unknown; not running now, or in the forecast: {down}"),
             Downtime::UntilRepaired if self.machine.is_none() => {
                 "until you build a new cluster".to_owned()
             }
@@ -197,10 +197,10 @@ impl Subject<'_> {
     /// The worst downtime in a forecast, and what has it.
     fn downtime(&self, plan: &Plan, has_gateway: bool) -> (Downtime, Vec<String>) {
         let members = &self.application.members;
-        let own = plan
-            .availability
-            .iter()
-            .filter(|one| members.contains(&one.workload));
+        // A Job ends by design, and serves nobody.
+        let serves =
+            |one: &Reference| members.contains(one) && !["Job", "CronJob"].contains(&&*one.kind);
+        let own = plan.availability.iter().filter(|one| serves(&one.workload));
         let mut all = Vec::from_iter(own.filter(|one| one.before > 0 && one.lowest == 0).map(
             |one| {
                 let downtime = match (one.after, plan.settled) {
@@ -213,6 +213,12 @@ impl Subject<'_> {
                 (downtime, one.workload.name.clone())
             },
         ));
+        let is_down = |one: &&&Object| {
+            let pods = applications::pod_count(one.kind(), &one.to_value());
+            pods.total > 0 && pods.ready == 0
+        };
+        let down = self.workloads.iter().filter(is_down);
+        all.extend(down.map(|one| (Downtime::Unknown, one.key().name.to_string())));
         if !has_gateway && members.iter().any(|one| one.kind == "Ingress") {
             all.push((Downtime::UntilRepaired, "the only gateway".to_owned()));
         }

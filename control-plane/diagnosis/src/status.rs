@@ -59,9 +59,6 @@ pub struct Status {
     /// How many precautions are missing. Only administrators of a small cluster get it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_precautions: Option<usize>,
-    /// Only on request.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub risks: Option<crate::risks::Risks>,
 }
 
 impl Status {

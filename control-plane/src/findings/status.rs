@@ -25,7 +25,7 @@ use crate::identity::auth::Identity;
 
 /// Maximum number of findings in a report.
 const FINDINGS_MAX: usize = 500;
-/// With more pods, missing precautions are counted only on request, because that parses every workload.
+/// With more pods, missing precautions are not counted, because that parses every workload.
 const COUNTED_PODS_MAX: usize = 500;
 /// The time for the forecasts of all machines.
 const FORECASTS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,48 +57,37 @@ pub(super) async fn report(
     let inquirer = scanner.inquirer(viewer, Cache::default());
     let report = spawn_blocking(move || {
         let _turn = turn;
+        if wants_risks {
+            return ok(&assess(inquirer.context(), only.as_deref()));
+        }
         let mut report = if is_reader {
             status::survey_without_secrets(inquirer.context(), only.as_deref())
         } else {
             status::survey(inquirer.context(), only.as_deref())
         };
-        add_risks(
-            &mut report,
-            inquirer.context(),
-            only.as_deref(),
-            wants_risks,
-        );
+        if !report.partial
+            && report
+                .pods
+                .is_some_and(|pods| pods.total <= COUNTED_PODS_MAX)
+        {
+            report.missing_precautions = Some(risks::missing(inquirer.context(), None).len());
+        }
         report.omitted = report.findings.len().saturating_sub(FINDINGS_MAX);
         report.findings.truncate(FINDINGS_MAX);
-        report
+        ok(&report)
     });
     let failed =
         |error: tokio::task::JoinError| Status::failure(Reason::InternalError, error.to_string());
-    Ok(ok(&report.await.map_err(failed)?))
+    Ok(report.await.map_err(failed)?)
 }
 
-fn add_risks(
-    report: &mut status::Status,
-    context: Context<'_>,
-    only: Option<&str>,
-    is_wanted: bool,
-) {
+fn assess(context: Context<'_>, only: Option<&str>) -> risks::Risks {
     let deadline = Instant::now() + FORECASTS_TIMEOUT;
     let limits = Limits {
         stamper: crate::util::stamper(),
         is_overdue: &|| Instant::now() > deadline,
     };
-    if is_wanted {
-        let found = risks::assess(context, only, &limits);
-        report.missing_precautions = Some(found.precautions.len());
-        report.risks = Some(found);
-    } else if !report.partial
-        && report
-            .pods
-            .is_some_and(|pods| pods.total <= COUNTED_PODS_MAX)
-    {
-        report.missing_precautions = Some(risks::missing(context, only).len());
-    }
+    risks::assess(context, only, &limits)
 }
 
 fn may_get_all_findings(viewer: &Viewer) -> bool {

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
-use skiff_api::observation::{ROUTE_FAILURES_MAX, Responses, RouteFailures, SERVICES_COUNTED_MAX};
+use skiff_api::observation::{
+    ROUTE_FAILURES_MAX, Responses, RouteFailures, RouteFault, SERVICES_COUNTED_MAX,
+};
 use skiff_api::usage::Duties;
 use skiff_network::Catalog;
 
@@ -185,7 +187,12 @@ impl LiveTable {
         let all = self.outcomes.iter();
         let failing = all.filter_map(|((ingress, service), of)| of.report(ingress, service, now));
         let mut failing = Vec::from_iter(failing);
-        failing.sort_by_key(|record| Reverse(record.failures));
+        failing.sort_by_key(|record| {
+            (
+                record.last == RouteFault::Status(404),
+                Reverse(record.failures),
+            )
+        });
         failing.truncate(ROUTE_FAILURES_MAX);
         failing
     }

@@ -70,6 +70,9 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
         copies.push(seconds(&developer, &copy));
         rollbacks.push(seconds(&developer, "skiff rollback --with-data --yes"));
     }
+    // The volumes that a rollback has replaced are its point, so taking it back copies nothing.
+    let take_back = |_| seconds(&developer, "skiff rollback --with-data --yes");
+    let switches = Vec::from_iter((0..rounds).map(take_back));
     let failures = developer.ok("wc -l <~/failures");
     let failures = failures.trim().parse().expect("a count");
     let ratios = Vec::from_iter(rollbacks.iter().zip(&copies).map(|(ours, cp)| ours / cp));
@@ -79,6 +82,7 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
         Row::new("requests that failed in releases", "", &[failures]).at_most(0.0),
         Row::new("cp and sync", "s", &copies),
         Row::new("rollback --with-data", "s", &rollbacks),
+        Row::new("taking it back, without a copy", "s", &switches),
         Row::new("rollback to cp", "×", &ratios).at_most(3.0),
     ]
 }

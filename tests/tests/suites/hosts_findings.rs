@@ -533,6 +533,17 @@ fn status_shows_only_what_a_user_may_read_and_is_honest_about_outages() {
     ] {
         assert!(as_dev(line).refused().contains("Forbidden"), "{line}");
     }
+    assert!(
+        as_dev("status --risks")
+            .refused()
+            .contains("administrators")
+    );
+    assert!(
+        cluster
+            .skiff("status --risks")
+            .ok()
+            .contains("skiff alert add")
+    );
 
     cluster.process(1).kill();
     let only_first = format!("status -o json --server https://{}", cluster.address);

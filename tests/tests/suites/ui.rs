@@ -156,6 +156,7 @@ fn every_page_and_action_works() {
         .browser
         .open(&format!("{}/#login={code}", scene.origin));
     scene.browser.sees("main > :first-child", "All is well.");
+    scene.browser.sees("#risks", "skiff alert add");
     assert_eq!(
         scene.browser.evaluate("location.hash + document.cookie"),
         ""

@@ -1,9 +1,8 @@
 //! `skiff status --risks`: prints what the loss of each machine would cost, and the missing precautions.
 
 use serde_json::json;
-use skiff_client::Request;
+use skiff_client::{ClientError, Request};
 use skiff_diagnosis::risks::Risks;
-use skiff_diagnosis::status::Status;
 
 use crate::args::FindingsArgs;
 use crate::client::connect::Cluster;
@@ -15,9 +14,15 @@ pub(super) async fn run(
     status: Request,
     args: &FindingsArgs,
 ) -> Result<(), CliError> {
-    let report: Status = cluster.client.json(status.query("risks", "true")).await?;
-    let too_old = || CliError::usage("the servers are too old for --risks; run `skiff upgrade`");
-    let risks = report.risks.ok_or_else(too_old)?;
+    let risks: Risks = match cluster.client.json(status.query("risks", "true")).await {
+        // Such a server ignores the parameter, and sends the status.
+        Err(ClientError::Decode(_)) => {
+            return Err(CliError::usage(
+                "the servers are too old for --risks; run `skiff upgrade`",
+            ));
+        }
+        answer => answer?,
+    };
     match args.output {
         Some(format) => print::document(format, &json!(risks)),
         None => print::text(&screen(&risks)),

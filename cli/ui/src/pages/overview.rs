@@ -6,7 +6,7 @@ use skiff_api::finding::Finding;
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::{Request, request::about};
 use skiff_diagnosis::applications::{Application, Applications, TRAFFIC_WINDOW};
-use skiff_diagnosis::risks::Loss;
+use skiff_diagnosis::risks::{Loss, Risks};
 use skiff_diagnosis::status::{Entry, Status};
 use skiff_diagnosis::why::Explanation;
 
@@ -80,10 +80,10 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
 async fn risks(view: View<'_>, report: &Status) -> Markup {
     let request = status_of(None).query("risks", "true");
     let found = match report.missing_precautions {
-        Some(_) => view.api.slow::<Status>(request).await.ready(),
+        Some(_) => view.api.slow::<Risks>(request).await.ready(),
         None => None,
     };
-    let Some(risks) = found.and_then(|one| one.risks) else {
+    let Some(risks) = found else {
         return html! {};
     };
     let mut losses = Table::new(&["Application", "Without", "Downtime", "Data"]);

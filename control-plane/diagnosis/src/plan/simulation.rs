@@ -11,7 +11,7 @@ use skiff_engine::policy::quota;
 use skiff_engine::schedule::{self, Cluster};
 use skiff_engine::{Change, Command, Fork, Outcome, Stamper, State, Write};
 
-use super::effects::Tally;
+use super::tally::Tally;
 use super::{Limits, Scenario};
 use crate::observe::Observer;
 

@@ -465,3 +465,12 @@ fn the_risks_of_each_machine_follow_from_its_forecast() {
         );
     }
 }
+
+#[test]
+fn the_risks_of_an_application_that_is_down_are_unknown() {
+    let mut world = World::new();
+    let nowhere = json!({"nodeSelector": {"name": "gone"}});
+    world.apply(Kind::Deployment, "web", workload("web", 1, nowhere));
+    let found = crate::risks::assess(world.context(), None, &world.limits());
+    assert_eq!(found.losses[0].downtime, crate::risks::Downtime::Unknown);
+}

@@ -17,7 +17,7 @@ use crate::problem::Problem;
 use crate::text::command;
 
 /// The annotation of a Helm release's objects, with its name.
-pub(crate) const RELEASE: &str = "meta.helm.sh/release-name";
+pub(crate) const HELM_RELEASE: &str = "meta.helm.sh/release-name";
 const NAMESPACE: &str = "meta.helm.sh/release-namespace";
 
 /// The key of a Compose service that sets a field. The first row applies whose name is a step of the field's path.
@@ -45,8 +45,8 @@ const KEYS: [(&str, &str); 19] = [
 
 /// The arguments by which Helm's commands name an object's release.
 fn release_of(object: &Object) -> Option<String> {
-    let value = mentions(object, RELEASE).then(|| object.to_value())?;
-    let words = [RELEASE, NAMESPACE].map(|name| annotation(&value, name));
+    let value = mentions(object, HELM_RELEASE).then(|| object.to_value())?;
+    let words = [HELM_RELEASE, NAMESPACE].map(|name| annotation(&value, name));
     let is_plain = |word: &&str| !word.is_empty() && word.chars().all(is_host_character);
     words.iter().all(is_plain).then(|| words.join(" -n "))
 }
@@ -133,7 +133,8 @@ impl Member<'_> {
             .filter(|_| !problem.log.is_empty())
         {
             problem.summary += &format!(" It runs release {}.", current.version());
-            problem.fix += &format!(" If that release has caused it: {line}");
+            let own = problem.fix.trim_end_matches('.');
+            problem.fix = format!("{own}. If that release has caused it: {line}");
         }
     }
 }

@@ -158,7 +158,12 @@ fn conclude(mut symptom: Problem, cause: Option<Problem>, output: &Output) -> Pr
                 symptom.grade = Grade::Quoted;
             }
             let guess = guess.or(symptom.guess.take().map(|own| *own));
-            symptom.or_perhaps(guess)
+            let mut problem = with_output(symptom.or_perhaps(guess), output);
+            // Without a known cause, even an ordinary line may tell where the program has stopped.
+            if problem.quote.is_empty() {
+                problem.quote.extend(output.last_message());
+            }
+            problem
         }
     };
     with_output(problem, output)
@@ -169,9 +174,6 @@ fn with_output(mut problem: Problem, output: &Output) -> Problem {
     if problem.log.is_empty() {
         problem.log.clone_from(&output.tail);
         problem.quote.clone_from(&output.quote);
-        if problem.quote.is_empty() {
-            problem.quote.extend(output.last_message());
-        }
     }
     problem
 }

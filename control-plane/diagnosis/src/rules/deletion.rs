@@ -11,7 +11,7 @@ use skiff_engine::object::owners;
 use skiff_engine::policy::volume::CLAIM_PROTECTION;
 
 use super::Classifier;
-use crate::applications::template_of;
+use crate::environment::template_of;
 use crate::problem::Problem;
 use crate::text::{command, field_of, human, intended, listed};
 

@@ -20,8 +20,8 @@ pub(crate) use self::autoscalers::autoscaler_of;
 pub(super) use self::rollouts::{blocked_surge, without_surge};
 use super::pods::{Pod, are_siblings};
 use super::{Classifier, holds};
-use crate::applications::template_of;
 use crate::edit::Edit;
+use crate::environment::template_of;
 use crate::problem::Problem;
 use crate::text::command;
 

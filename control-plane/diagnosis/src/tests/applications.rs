@@ -72,7 +72,7 @@ fn listed(world: &World) -> String {
 fn objects_are_grouped_by_mark_owner_selector_and_reference() {
     let plain = |name| deployment(name, json!({}));
     let compose = || json!({"labels": {skiff_engine::policy::release::COMPOSE_PROJECT: "shop"}});
-    let helm = || json!({"annotations": {crate::rules::advice::RELEASE: "shop"}});
+    let helm = || json!({"annotations": {crate::rules::advice::HELM_RELEASE: "shop"}});
     let owned = || json!({"ownerReferences": [{"apiVersion": "a.io/v1", "kind": "Boat", "name": "ark", "uid": "1", "controller": true}]});
     let claim = |name| (Kind::PersistentVolumeClaim, name, json!({}));
     let set = merged(

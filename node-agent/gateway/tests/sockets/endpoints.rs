@@ -285,6 +285,26 @@ async fn a_request_that_hangs_until_its_client_leaves_has_failed() {
     rig.end().await;
 }
 
+#[tokio::test]
+async fn a_redirect_is_a_failure_only_if_it_leads_to_the_requested_address() {
+    let redirecting = Upstream::start(|_| async {
+        let response = Response::builder()
+            .status(301)
+            .header("location", "http://h/here");
+        response.body(full("")).unwrap()
+    });
+    let redirecting = redirecting.await;
+    let looping = vec![("web".to_owned(), 1, RouteFault::Status(301))];
+    for (path, expected) in [("/here", looping), ("/elsewhere", Vec::new())] {
+        let mut rig = Rig::start().await;
+        rig.objects(&[ingress("a", "web", json!({}))], &[]);
+        rig.services(&[("web", None, &[redirecting.address])]).await;
+        assert_eq!(get(rig.http, "h", path).await.code, 301);
+        assert_eq!(failures(&mut rig).await, expected, "{path}");
+        rig.end().await;
+    }
+}
+
 /// The failing routes in the next report: their Service, failures and last fault.
 async fn failures(rig: &mut Rig) -> Vec<(String, u32, RouteFault)> {
     rig.reports.mark_unchanged();

@@ -10,7 +10,7 @@ use skiff_api::{Key, Kind, Labels, Object};
 use skiff_engine::object::owners::{self, WORKLOADS};
 
 use super::ingresses::leads_to;
-use crate::applications::template_of;
+use crate::environment::template_of;
 use crate::problem::{Problem, edit};
 use crate::rules::Classifier;
 use crate::text::{intended, only, pairs};

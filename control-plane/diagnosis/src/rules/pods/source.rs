@@ -6,9 +6,9 @@ use skiff_api::json::{at, items, text};
 use skiff_api::quantity;
 
 use super::Pod;
-use crate::applications::template_of;
 use crate::edit::Edit;
 use crate::environment::Origin;
+use crate::environment::template_of;
 use crate::problem::{Advice, Problem, Repair, edit};
 use crate::text::field_of;
 
