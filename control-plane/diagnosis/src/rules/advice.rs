@@ -54,7 +54,9 @@ fn release_of(object: &Object) -> Option<String> {
 /// Where a Compose file has an object's field.
 fn compose_key(object: &Object, field: &str) -> String {
     let labels = &object.meta().labels;
-    let name = &object.key().name;
+    // A service may have several Services.
+    let selected = object.service().and_then(|view| view.selector.get("app"));
+    let name = selected.unwrap_or(&object.key().name);
     let has = |(step, _): &&(&str, &str)| field.split(['.', '[']).any(|one| one == *step);
     if let Some(service) = labels.get(VARIABLES_OF) {
         return format!("services.{service}.environment, or its env file");
@@ -109,7 +111,8 @@ impl Member<'_> {
     fn complete(&self, problem: &mut Problem) {
         let name = &self.object.key().name;
         problem.candidates.clear();
-        if let Some(service) = self.object.meta().labels.get(PRE_START_OF) {
+        let migrated = self.object.meta().labels.get(PRE_START_OF);
+        if let Some(service) = migrated.filter(|_| problem.cause == Cause::ContainerFailed) {
             problem.summary = format!(
                 "The migration (pre_start) of service {service} has stopped a release. {}",
                 problem.summary
