@@ -57,7 +57,7 @@ fn outages_are_forecast_and_an_undone_value_is_taken_from_the_pods() {
         &["Its next pod cannot start"],
     );
 
-    cluster.apply(&[service("wbe", 8080)]);
+    cluster.apply(&[service("web", 3000)]);
     says(
         &cluster.skiff("why ingress/web --fix"),
         1,
@@ -67,7 +67,7 @@ fn outages_are_forecast_and_an_undone_value_is_taken_from_the_pods() {
     says(
         &cluster.skiff("why ingress/web --fix --yes"),
         0,
-        &[r#""wbe" -> "web""#],
+        &["set spec.ports[0].targetPort to 8080", "Objects to change"],
     );
     await_output(&cluster, "status", "All is well.");
     says(
