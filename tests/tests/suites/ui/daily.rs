@@ -46,7 +46,10 @@ fn shop() -> Vec<Value> {
     ];
     for object in &mut all {
         object["metadata"]["namespace"] = json!("shop");
-        object["metadata"]["labels"] = json!({"compose.skiff.io/project": "store"});
+        // A project's own objects get no fix, because its next release would take that back.
+        if object["kind"] != "Service" {
+            object["metadata"]["labels"] = json!({"compose.skiff.io/project": "store"});
+        }
     }
     all.insert(
         0,
