@@ -70,6 +70,13 @@ filler() {
   done'; rm -f $1/filler*"
 }
 
+# Likewise, through a file that it has deleted and holds open.
+hidden_filler() {
+  echo "busybox timeout 600 sh -c 'exec 3>$1/filler; busybox rm $1/filler; while [ -e /soak/fill ]; do
+    busybox dd if=/dev/zero bs=1M count=100 >&3; sleep 0.2
+  done'"
+}
+
 # Likewise, for the disk's inodes.
 inode_filler() {
   echo "mkdir $1/filler; cd $1/filler; busybox timeout 600 sh -c 'n=0; while [ -e /soak/fill ]; do

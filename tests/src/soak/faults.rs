@@ -154,6 +154,7 @@ pub(super) const FAULTS: &[Fault] = &[
     row("disk-full-by-host", Resources, Script("fill_from_host filler"), FREE_DISK, "DiskFilling", &[Lasting, Spares]),
     row("disk-full-with-exits", Resources, Script("fill_from_host filler; sleep 5; for name in site worker db; do signal_all KILL $name; done"), FREE_DISK,
         "DiskFilling", &[Lasting, Spares]),
+    row("disk-full-by-deleted-file", Resources, Script("fill_from_pod worker hidden_filler /"), FREE_DISK, "DiskFilling", &[Evicts, Spares]),
     row("inodes-used-by-pod", Resources, Script("fill_from_pod worker inode_filler /scratch"), FREE_DISK, "DiskFilling", &[Evicts, Spares]),
     row("inodes-used-by-host", Resources, Script("fill_from_host inode_filler"), FREE_DISK, "DiskFilling", &[Lasting, Spares]),
     row("inodes-used-in-volume", Resources, Call(claims::use_up_inodes), Call(claims::free_inodes), "VolumeFilling",
