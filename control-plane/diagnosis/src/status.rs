@@ -244,7 +244,8 @@ fn fold<'a>(mut all: Vec<Entry>, problems: impl Iterator<Item = &'a Problem>) ->
             None => roots.extend(problem.symptoms.iter().map(identity)),
         }
     }
-    origins.retain(|own, _| !roots.contains(own));
+    // A rollout can be stuck first, and its alert would then seem to recover.
+    origins.retain(|own, _| !roots.contains(own) && own.0 != Cause::RolloutStuck);
     let is_effect = |one: &mut Entry| origins.contains_key(&identity(&one.finding));
     for Entry { finding, .. } in Vec::from_iter(all.extract_if(.., is_effect)) {
         let origin = origins.get(&identity(&finding));

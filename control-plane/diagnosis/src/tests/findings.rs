@@ -149,7 +149,7 @@ fn objects_have_the_expected_findings() {
         ("unready on a dead node", vec![node("Unknown", ""), unready(400)], &[NodeUnreachable]),
         ("Docker is down", vec![node("False", "")], &[NodeNotReady]),
         ("a stopped agent", vec![node("Unknown", "AgentStopped")], &[AgentRestarting]),
-        ("a blocked StatefulSet", set, &[PodNotReady]),
+        ("a blocked StatefulSet", set, &[PodNotReady, RolloutStuck]),
         ("the last run failed", runs(200), &[JobFailed]),
         ("a later run succeeded", runs(50), &[]),
     ];
