@@ -52,6 +52,7 @@ mod proxy;
 mod read;
 mod reauthorize;
 mod remove;
+mod renewals;
 mod request;
 mod routing;
 mod session;

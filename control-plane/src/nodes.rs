@@ -22,7 +22,7 @@ use tokio::sync::watch;
 mod applied;
 pub(crate) mod images;
 pub(crate) mod inspection;
-mod lease;
+pub(crate) mod lease;
 mod link;
 mod links;
 pub(crate) mod logs;
@@ -330,11 +330,12 @@ impl Nodes {
     #[must_use]
     pub fn leases(&self, state: &State) -> Vec<Object> {
         let agents = self.lock();
-        let is_there = |node: &str| state.get(&Key::cluster(Kind::Node, node)).is_some();
-        let beating = agents.iter().filter(|(node, _)| is_there(node));
-        beating
-            .filter_map(|(node, agent)| lease::of(node, agent.heartbeat_at))
-            .collect()
+        let lease = |(name, agent): (&String, &Agent)| {
+            let node = state.get(&Key::cluster(Kind::Node, name))?;
+            let lease = lease::of(node, agent.heartbeat_at)?;
+            Some(lease.with_revision(state.revision()))
+        };
+        agents.iter().filter_map(lease).collect()
     }
 
     /// Prompts all connected agents to fetch the list of servers and trusted CAs now. An agent that misses this polls a

@@ -23,6 +23,7 @@ use super::encode::{Encoder, serialize};
 use super::filter::{Filter, Transition};
 use super::list::{ListFlow, Objects};
 use super::options::{Start, WatchOptions};
+use super::renewals::Renewals;
 use super::store::Reached;
 use crate::http::response::{self, Refused};
 
@@ -82,6 +83,7 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
         ends_at: now + options.timeout.unwrap_or_else(lasts),
         cut_off,
         redefined,
+        renewals: Renewals::of(call),
         over: false,
     };
     let chunks = stream::unfold(watching, |mut watching| async move {
@@ -126,6 +128,7 @@ struct Watching {
     /// Becomes true when this server is cut off from the other servers, so that no more events would arrive.
     cut_off: Receiver<bool>,
     redefined: Option<DefinitionWatch>,
+    renewals: Option<Renewals>,
     over: bool,
 }
 
@@ -214,6 +217,7 @@ impl Watching {
                 }
             },
             () = DefinitionWatch::happened(self.redefined.as_mut()) => self.over = true,
+            () = Renewals::due(self.renewals.as_mut()) => self.append_renewals(out),
         }
         // Add changes that are already queued to the same chunk.
         while !self.over && !out.is_empty() && out.len() < CHUNK {
@@ -248,6 +252,16 @@ impl Watching {
             return self.append_event(&change, out);
         };
         for change in derived.changes(&change) {
+            self.append_event(&change, out);
+        }
+    }
+
+    fn append_renewals(&mut self, out: &mut Vec<u8>) {
+        let (Some(renewals), Some(revision)) = (&mut self.renewals, self.watch.bookmark()) else {
+            return;
+        };
+        self.encoder.refresh_now();
+        for change in renewals.changes(revision) {
             self.append_event(&change, out);
         }
     }

@@ -1,6 +1,7 @@
 //! A node's parsed, immutable view of Services, EndpointSlices and Nodes. Pure. Cheap to clone and to compare with an
 //! earlier version.
 
+mod backends;
 mod balancer;
 mod direct;
 mod read;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::Revision;
 
+pub use self::backends::DrainState;
 pub use self::balancer::Balancer;
 pub use self::direct::DirectRanges;
 pub use self::snapshot::Snapshot;
@@ -129,6 +131,9 @@ pub struct Service {
     pub external_local: bool,
     /// `publishNotReadyAddresses`: DNS also returns endpoints that are not ready.
     pub publish_not_ready: bool,
+    /// Its label `service.kubernetes.io/service-proxy-name` leaves its addresses to another program.
+    #[serde(default)]
+    pub has_other_proxy: bool,
     /// The additional DNS names from the annotation [`skiff_node_contract::alias::ALIASES`], in lower case.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<Arc<str>>,
@@ -160,6 +165,9 @@ pub struct Slice {
     pub ports: Vec<SlicePort>,
     /// The endpoints.
     pub endpoints: Vec<Endpoint>,
+    /// A label keeps it out of the nodes' rules. DNS and the gateway still use it.
+    #[serde(default)]
+    pub is_unrouted: bool,
     /// The slice's `resourceVersion`.
     #[serde(skip)]
     pub revision: Revision,
@@ -198,11 +206,16 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Whether the endpoint may receive new connections. A terminating pod may not, even with
+    /// Whether the endpoint is among the first to receive new connections. A terminating pod is not, even with
     /// `publishNotReadyAddresses`, because its containers are about to be stopped.
     #[must_use]
     pub const fn accepts_new_connections(&self) -> bool {
         self.ready && !self.terminating
+    }
+
+    /// Whether a terminating endpoint receives new connections while no other one does.
+    const fn is_last_resort(&self) -> bool {
+        self.terminating && (self.serving || self.ready)
     }
 }
 
@@ -361,81 +374,6 @@ impl Catalog {
         let node = endpoint.node.as_ref();
         node.is_some_and(|node| self.cut_off.contains(node))
     }
-
-    /// The sorted, distinct backends of a service port. These are the ready, non-terminating endpoints or, if there are
-    /// none, the terminating ones that still serve. Those that are cut off come last.
-    #[must_use]
-    pub fn backends(&self, service: &ServiceKey, port: &Port) -> Vec<Backend> {
-        let reachable = self.backends_among(service, port, |one| !self.is_cut_off(one));
-        match reachable.is_empty() {
-            true => self.backends_among(service, port, |_| true),
-            false => reachable,
-        }
-    }
-
-    /// Like [`Self::backends`], but considers only the endpoints on `node`.
-    #[must_use]
-    pub fn backends_on(&self, node: &str, service: &ServiceKey, port: &Port) -> Vec<Backend> {
-        self.backends_among(service, port, |one| one.node.as_deref() == Some(node))
-    }
-
-    fn backends_among(
-        &self,
-        service: &ServiceKey,
-        port: &Port,
-        is_candidate: impl Fn(&Endpoint) -> bool,
-    ) -> Vec<Backend> {
-        let ready = self.pick(service, port, |endpoint| {
-            endpoint.accepts_new_connections() && is_candidate(endpoint)
-        });
-        if !ready.is_empty() {
-            return ready;
-        }
-        self.pick(service, port, |endpoint| {
-            endpoint.serving && endpoint.terminating && is_candidate(endpoint)
-        })
-    }
-
-    fn pick(
-        &self,
-        service: &ServiceKey,
-        port: &Port,
-        wanted: impl Fn(&Endpoint) -> bool,
-    ) -> Vec<Backend> {
-        let mut found = Vec::new();
-        for slice in self.slices_of(service) {
-            let at = |of: &&SlicePort| of.name == port.name && of.protocol == port.protocol;
-            for number in slice.ports.iter().filter(at).map(|port| port.port) {
-                let wanted = slice.endpoints.iter().filter(|endpoint| wanted(endpoint));
-                found.extend(wanted.map(|endpoint| Backend {
-                    address: endpoint.address,
-                    port: number,
-                    node: endpoint.node.clone(),
-                    pod_name: endpoint.pod_name.clone(),
-                }));
-            }
-        }
-        found.sort();
-        found.dedup_by(|a, b| (a.address, a.port) == (b.address, b.port));
-        found
-    }
-
-    /// Whether a terminating pod still receives new connections as an endpoint. If not, the result holds the revision
-    /// that every node must apply before the pod can stop.
-    #[must_use]
-    pub fn drain_state(&self, namespace: &str, pod_uid: &str) -> DrainState {
-        let mut last: Option<Revision> = None;
-        for slice in self.slices_in(namespace) {
-            let is_pod = |endpoint: &&Endpoint| endpoint.pod_uid.as_deref() == Some(pod_uid);
-            for endpoint in slice.endpoints.iter().filter(is_pod) {
-                if endpoint.accepts_new_connections() {
-                    return DrainState::StillReceiving;
-                }
-                last = last.max(Some(slice.revision));
-            }
-        }
-        last.map_or(DrainState::NoEndpoint, DrainState::DrainingSince)
-    }
 }
 
 fn changed_key<'a, K, V>(item: &'a DiffItem<'_, '_, K, V>) -> &'a K {
@@ -443,17 +381,6 @@ fn changed_key<'a, K, V>(item: &'a DiffItem<'_, '_, K, V>) -> &'a K {
         DiffItem::Add(key, _) | DiffItem::Remove(key, _) => key,
         DiffItem::Update { new: (key, _), .. } => key,
     }
-}
-
-/// How far a pod's removal from its services has progressed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DrainState {
-    /// The pod is in no EndpointSlice.
-    NoEndpoint,
-    /// Some slice still directs new connections to the pod.
-    StillReceiving,
-    /// As of this revision, no slice directs new connections to the pod.
-    DrainingSince(Revision),
 }
 
 /// The longest pod CIDR prefix that leaves a spare address for the node's network probe (see [`probe_address`]).

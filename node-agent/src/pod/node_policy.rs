@@ -18,6 +18,32 @@ use crate::runtime::RuntimeInfo;
 /// bytes.
 const PROFILE_MAX: u64 = 1 << 20;
 
+/// Why a node will never run a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rejection {
+    /// It sets a sysctl that the node does not allow.
+    Sysctl,
+    /// It needs AppArmor, which the node lacks.
+    AppArmor,
+    /// It is for another operating system.
+    OperatingSystem,
+    /// It sets another field that the node cannot honour.
+    Field,
+}
+
+impl Rejection {
+    /// The pod's `status.reason`: the kubelet's, where it has one.
+    #[must_use]
+    pub const fn reason(self) -> &'static str {
+        match self {
+            Self::Sysctl => "SysctlForbidden",
+            Self::AppArmor => "AppArmor",
+            Self::OperatingSystem => "PodOSNotSupported",
+            Self::Field => "Unsupported",
+        }
+    }
+}
+
 /// The host features that this node's pods may use.
 #[derive(Clone, Debug, Default)]
 pub struct NodePolicy {
@@ -45,7 +71,7 @@ impl NodePolicy {
 
     /// Why the node cannot run the pod, or `None` if it can. Uses Kubernetes' wording where it exists.
     #[must_use]
-    pub fn refusal(&self, spec: &PodSpec) -> Option<String> {
+    pub fn refusal(&self, spec: &PodSpec) -> Option<(Rejection, String)> {
         let has = |name: &str| self.security.iter().any(|found| found == name);
         let context = spec.security_context.as_ref();
         let mut sysctls = context
@@ -54,23 +80,20 @@ impl NodePolicy {
         if let Some(sysctl) =
             sysctls.find(|sysctl| !allows_sysctl(&self.grants.sysctls, &sysctl.name))
         {
-            return Some(format!(
-                "forbidden sysctl: {:?} not allowlisted",
-                sysctl.name
-            ));
+            let message = format!("forbidden sysctl: {:?} not allowlisted", sysctl.name);
+            return Some((Rejection::Sysctl, message));
         }
         if spec.host_users == Some(false) && !has("userns") {
-            return Some(
-                "spec.hostUsers: Docker on this node does not have user namespaces (userns-remap) enabled"
-                    .into(),
-            );
+            let message = "spec.hostUsers: Docker on this node does not have user namespaces (userns-remap) enabled";
+            return Some((Rejection::Field, message.into()));
         }
         let contexts = super::regular_containers(spec).flat_map(|one| &one.security_context);
         let own = contexts.flat_map(|context| &context.app_armor_profile);
         let mut profiles =
             own.chain(context.and_then(|context| context.app_armor_profile.as_ref()));
         if !has("apparmor") && profiles.any(|profile| profile.type_ != "Unconfined") {
-            return Some("Cannot enforce AppArmor: AppArmor is not enabled on the host".into());
+            let message = "Cannot enforce AppArmor: AppArmor is not enabled on the host";
+            return Some((Rejection::AppArmor, message.into()));
         }
         None
     }
@@ -143,7 +166,7 @@ mod tests {
         for (name, spec, expected) in cases {
             let spec: PodSpec = serde_json::from_value(spec).expect("a spec");
             assert_eq!(
-                allowance.refusal(&spec).unwrap_or_default(),
+                allowance.refusal(&spec).unzip().1.unwrap_or_default(),
                 expected,
                 "{name}"
             );

@@ -55,7 +55,7 @@ pub struct Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FailureKind {
     /// The pod uses a feature that this agent does not support.
-    Unsupported,
+    Unsupported(super::node_policy::Rejection),
     /// A volume could not be prepared.
     Volume,
     /// The pod network is not ready.
@@ -89,7 +89,7 @@ impl Failure {
         match self.kind {
             FailureKind::Volume | FailureKind::Config => RETRY_CONFIG,
             FailureKind::Network | FailureKind::Lease | FailureKind::Predecessor => RETRY_NETWORK,
-            FailureKind::Unsupported => BACKOFF_MAX,
+            FailureKind::Unsupported(_) => BACKOFF_MAX,
             FailureKind::Sandbox
             | FailureKind::Image
             | FailureKind::ImageName
@@ -116,7 +116,7 @@ impl Failure {
             | FailureKind::Predecessor
             | FailureKind::Sandbox
             | FailureKind::Volume => "ContainerCreating",
-            FailureKind::Unsupported | FailureKind::Config => "CreateContainerConfigError",
+            FailureKind::Unsupported(_) | FailureKind::Config => "CreateContainerConfigError",
             FailureKind::Image if fresh => "ErrImagePull",
             FailureKind::Image => "ImagePullBackOff",
             FailureKind::ImageName => "InvalidImageName",

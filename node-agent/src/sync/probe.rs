@@ -7,6 +7,7 @@ mod results;
 mod tally;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use skiff_api::fault::{Fault, ProbeKind};
@@ -91,6 +92,8 @@ struct Prober {
     results: Arc<ProbeResultStore>,
     /// Notified when a ready container must pass its readiness probe again immediately.
     recheck: Arc<Notify>,
+    /// The pod is being deleted. Only the readiness probe goes on, because the others can only cause a restart.
+    is_stopping: Arc<AtomicBool>,
 }
 
 impl Prober {
@@ -157,6 +160,9 @@ impl Prober {
         ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             ticker.tick().await;
+            if kind != ProbeKind::Readiness && self.is_stopping.load(Ordering::Relaxed) {
+                return std::future::pending().await;
+            }
             let result = self.probe(&settings).await;
             let event = match &result {
                 // Do not count this result: the runtime failed, not the container.

@@ -316,7 +316,7 @@ impl PodWorker {
                 format!("Failed to pull image {:?}: {message}", image.unwrap_or(""))
             }
             FailureKind::ImageName | FailureKind::PostStart | FailureKind::Volume => message,
-            FailureKind::Unsupported
+            FailureKind::Unsupported(_)
             | FailureKind::Network
             | FailureKind::Predecessor
             | FailureKind::Sandbox
@@ -366,7 +366,7 @@ impl PodWorker {
 /// The Event reason for a failure, using Kubernetes' reason where one exists.
 const fn event_reason(kind: FailureKind) -> &'static str {
     match kind {
-        FailureKind::Unsupported => "Unsupported",
+        FailureKind::Unsupported(_) => "Unsupported",
         FailureKind::Volume => "FailedMount",
         FailureKind::Network => "NetworkNotReady",
         FailureKind::Predecessor => "WaitingForPredecessor",

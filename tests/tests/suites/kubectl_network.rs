@@ -196,10 +196,10 @@ fn changes(kubectl: &Kubectl, ns: &str) {
         .args(&["patch", "svc", "door", "-n", ns, "-p", patch])
         .refused();
     assert!(refused.contains("may not change once set"), "{refused}");
-    let bad = "apiVersion: v1\nkind: Service\nmetadata: {name: 1st}\nspec: {ports: [{port: 0}]}\n";
+    let bad = "apiVersion: v1\nkind: Service\nmetadata: {name: 1.st}\nspec: {ports: [{port: 0}]}\n";
     let refused = kubectl.piped(&format!("apply -n {ns} -f -"), bad).refused();
     for words in [
-        "a DNS-1035 label must",
+        "metadata.name: Invalid value",
         "spec.ports[0].port: Invalid value: 0",
     ] {
         assert!(refused.contains(words), "{refused}");

@@ -1,6 +1,7 @@
 //! Tests of pod spec fields as seen from containers on real Docker, and of the commands that modify pods.
 
 use serde_json::{Value, json};
+use skiff_tests::api::Call;
 use skiff_tests::cluster::{Cluster, PODS_MAX, summary, text};
 use skiff_tests::given::{self, BUSYBOX, FOREVER};
 use skiff_tests::wait;
@@ -178,6 +179,32 @@ fn replace_and_patch_win_against_controllers() {
             .ok();
         assert!(said.contains("successfully rolled out"), "{said}");
     }
+}
+
+#[test]
+fn a_nodes_lease_has_an_owner_and_a_watch_sees_its_renewals() {
+    let cluster = Cluster::with_agents(1);
+    let api = cluster.api();
+    let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+    let list = api.get(leases);
+    let node = &api.get("/api/v1/nodes")["items"][0]["metadata"];
+    let lease = &list["items"][0]["metadata"];
+    assert_eq!(lease["ownerReferences"][0]["uid"], node["uid"]);
+    for field in ["uid", "resourceVersion", "creationTimestamp"] {
+        assert!(lease[field].is_string(), "{field}: {lease}");
+    }
+    let from = text(&list["metadata"]["resourceVersion"]);
+    let watch = Call::get(&format!(
+        "{leases}?watch=1&timeoutSeconds=5&resourceVersion={from}"
+    ));
+    let renewal: Value = wait::until("a watch reports a renewal", PODS_MAX, || {
+        let events = api.send(&watch).text();
+        serde_json::from_str(events.lines().next().unwrap_or_default()).map_err(|_| events.clone())
+    });
+    assert_eq!(renewal["type"], "MODIFIED");
+    assert_eq!(renewal["object"]["metadata"]["uid"], lease["uid"]);
+    let renewed = |lease: &Value| text(&lease["spec"]["renewTime"]);
+    assert!(renewed(&renewal["object"]) > renewed(&list["items"][0]));
 }
 
 #[test]

@@ -222,7 +222,7 @@ impl Names {
     }
 }
 
-/// A valid name for a Service, which must begin with a letter.
+/// The name of a service's Service. It begins with a letter, which servers up to 0.2.0 require.
 pub(super) fn object_name(name: &str) -> String {
     match text::name(name) {
         name if name.starts_with(|c: char| c.is_ascii_digit()) => {

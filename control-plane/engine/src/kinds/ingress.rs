@@ -167,7 +167,7 @@ fn backend(at: &At<'_, '_>, errors: &mut Errors) {
 
 fn service_backend(at: &At<'_, '_>, service: &At<'_, '_>, errors: &mut Errors) {
     let name = service.field("name");
-    errors.check_required(&name, names::dns_1035_label);
+    errors.check_required(&name, names::dns_label);
     let of = service.field("port");
     let (word, number) = (of.field("name"), of.field("number"));
     let has_number = number.int().is_some_and(|number| number != 0);

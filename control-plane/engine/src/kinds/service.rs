@@ -14,7 +14,7 @@ use crate::object::edit::{child, entry, fill};
 use crate::object::names;
 
 pub(super) static RULES: Rules = Rules {
-    name: names::dns_1035_label,
+    name: names::dns_label,
     default,
     first_status: |_| Some(json!({"loadBalancer": {}})),
     keep: update::keep,

@@ -56,8 +56,7 @@ pub(crate) fn dns_label(text: &str) -> Problems {
     failed([(text.len() > 63, OVER_63), (!is_dns_label(text), LABEL)])
 }
 
-/// Validates a DNS-1035 label, which must start with a letter. Service names need this form, because DNS names and
-/// environment variable names begin with them.
+/// Validates a DNS-1035 label, which must start with a letter.
 pub(crate) fn dns_1035_label(text: &str) -> Problems {
     let is_valid = is_dns_label(text) && text.starts_with(|first: char| first.is_ascii_lowercase());
     failed([(text.len() > 63, OVER_63), (!is_valid, DNS_1035)])

@@ -20,6 +20,12 @@ use crate::skipped;
 /// The label that names a slice's service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
+/// The label of a Service, and of its slices, that another program than the node routes.
+const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
+
+/// The label of the slices of a headless Service.
+const HEADLESS: &str = "service.kubernetes.io/headless";
+
 /// Kubernetes' default of `sessionAffinityConfig.clientIP.timeoutSeconds`.
 const AFFINITY_DEFAULT_SECONDS: i32 = 10_800;
 
@@ -106,6 +112,7 @@ fn typed<T: WireType>(kind: Kind, value: Value) -> Option<T> {
 
 fn service(wire: WireService) -> Option<Service> {
     let balancer = Balancer::read(&wire);
+    let labels = wire.metadata.labels.as_ref();
     let spec = wire.spec.unwrap_or_default();
     let of_type = spec.type_.as_deref().unwrap_or("ClusterIP");
     let addresses: Vec<IpAddr> = match &spec.cluster_ips {
@@ -133,6 +140,7 @@ fn service(wire: WireService) -> Option<Service> {
         ),
         reach,
         external_ips,
+        has_other_proxy: labels.is_some_and(|labels| labels.contains_key(PROXY_NAME)),
         aliases: skiff_node_contract::alias::read(&wire.metadata),
         balancer,
         ports: spec.ports.iter().flatten().filter_map(port).collect(),
@@ -162,6 +170,7 @@ fn slice(wire: EndpointSlice) -> Option<Slice> {
         service: ServiceKey::new(namespace, service),
         ports: wire.ports.iter().flatten().filter_map(slice_port).collect(),
         endpoints: wire.endpoints.iter().filter_map(endpoint).collect(),
+        is_unrouted: labels.contains_key(PROXY_NAME) || labels.contains_key(HEADLESS),
         revision: revision(wire.metadata.resource_version.as_deref()),
     })
 }

@@ -48,7 +48,7 @@ type Endpoint = (u8, bool, bool, bool);
 
 #[test]
 fn new_connections_go_to_ready_endpoints_and_fall_back_to_serving_ones() {
-    let cases: [(&str, &[Endpoint], &[&str]); 5] = [
+    let cases: [(&str, &[Endpoint], &[&str]); 6] = [
         ("none", &[], &[]),
         (
             "one ready, one on its way out",
@@ -61,6 +61,11 @@ fn new_connections_go_to_ready_endpoints_and_fall_back_to_serving_ones() {
             &["10.42.0.2:8080"],
         ),
         ("not ready", &[(2, false, false, false)], &[]),
+        (
+            "the only one is published, but neither serves nor stays",
+            &[(2, true, false, true)],
+            &["10.42.0.2:8080"],
+        ),
         (
             "one on its way out that is published all the same",
             &[(2, true, true, true), (3, true, true, false)],

@@ -115,8 +115,8 @@ fn udp_host_ports(policies: &Policies) -> BTreeMap<u16, BTreeSet<(Ipv4Addr, u16)
 
 /// Whether the port lost a backend that is not marked as terminating.
 fn lost_backend(before: &Catalog, now: &Catalog, key: &ServiceKey, port: &Port) -> bool {
-    let served = before.backends(key, port);
-    let serves = now.backends(key, port);
+    let served = before.routed_backends(key, port);
+    let serves = now.routed_backends(key, port);
     let is_terminating = |address: IpAddr| {
         let mut endpoints = now.slices_of(key).flat_map(|slice| &slice.endpoints);
         endpoints.any(|endpoint| endpoint.address == address && endpoint.terminating)
@@ -132,8 +132,8 @@ fn changed_port(now: &Catalog, service: &Service, port: &Port) -> Option<Changed
     };
     // The slices of a deleted service linger briefly and must be ignored.
     let backends = match now.service(&service.key) {
-        Some(_) => now.backends(&service.key, port),
-        None => Vec::new(),
+        Some(found) if !found.has_other_proxy => now.routed_backends(&service.key, port),
+        Some(_) | None => Vec::new(),
     };
     let balanced = service.balancer.iter().flat_map(|balancer| {
         let nodes = balancer.node_ports.iter().map(|(address, ..)| address);

@@ -23,6 +23,9 @@ pub(super) fn pieces(catalog: &Catalog, node: &NodeView, service: &Service) -> F
     let Reach::ClusterIp(addresses) = &service.reach else {
         return pieces;
     };
+    if service.has_other_proxy {
+        return pieces;
+    }
     let names = [&service.key.namespace, &service.key.name];
     if !names.iter().all(|part| text::is_name(part)) {
         // The API rejects such names. Check again, so that a name can never inject nft syntax.
@@ -30,7 +33,7 @@ pub(super) fn pieces(catalog: &Catalog, node: &NodeView, service: &Service) -> F
         return pieces;
     }
     for port in &service.ports {
-        let mut all = targets(&catalog.backends(&service.key, port));
+        let mut all = targets(&catalog.routed_backends(&service.key, port));
         let mut local = targets(&catalog.backends_on(&node.name, &service.key, port));
         if is_node_dns(catalog, service, port) {
             all.extend(v4(node.pod_cidr.gateway()).map(|address| (address, DNS_PORT)));

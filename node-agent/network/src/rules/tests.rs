@@ -251,6 +251,36 @@ fn the_first_by_name_has_an_address_that_two_services_claim() {
 }
 
 #[test]
+fn well_known_labels_keep_a_service_or_a_slice_out_of_the_rules() {
+    let proxy = "service.kubernetes.io/service-proxy-name";
+    let headless = "service.kubernetes.io/headless";
+    // Columns: the Service's label, the slice's label, and whether the rules have the cluster IP and the endpoint.
+    let cases = [
+        ("app", "app", [true, true]),
+        (proxy, proxy, [false, false]),
+        ("app", proxy, [true, false]),
+        ("app", headless, [true, false]),
+    ];
+    for (of_service, of_slice, expected) in cases {
+        let service = json!({"metadata": {"name": "3d", "namespace": "d", "labels": {of_service: "x"}},
+            "spec": {"clusterIP": "10.43.0.9", "ports": [{"port": 80}]}});
+        let labels = json!({"kubernetes.io/service-name": "3d", of_slice: ""});
+        let slice = json!({"metadata": {"name": "3d-a", "namespace": "d", "labels": labels},
+            "addressType": "IPv4", "ports": [{"port": 80}], "endpoints": [{"addresses": ["10.42.7.7"]}]});
+        let mut catalog = Catalog::default();
+        catalog.apply(Kind::Service, Event::Applied(service));
+        catalog.apply(Kind::EndpointSlice, Event::Applied(slice));
+        let table = table(&catalog, &view(), &Policies::default());
+        let text = transaction("n1", &diff(&Table::new(view()), &table));
+        let found = ["10.43.0.9", "10.42.7.7"].map(|address| text.contains(address));
+        assert_eq!(found, expected, "{of_service}, {of_slice}");
+        let service = catalog.services().next().unwrap();
+        let for_the_gateway = catalog.backends(&service.key, &service.ports[0]);
+        assert_eq!(for_the_gateway.len(), 1);
+    }
+}
+
+#[test]
 fn invalid_names_never_become_rules() {
     let mut catalog = Catalog::default();
     for name in ["a b", "x\nflush ruleset", "{", "", "ä"] {

@@ -113,6 +113,7 @@ impl Drop for HookGuard {
 struct Task {
     _handle: AbortOnDropHandle<()>,
     recheck: Arc<Notify>,
+    is_stopping: Arc<AtomicBool>,
     /// The pod's `resourceVersion` when the container was last made to pass its readiness probe again.
     rechecked: Option<String>,
 }
@@ -201,8 +202,7 @@ impl Probes {
                     continue;
                 };
                 kept.insert(container.id.clone());
-                // A terminating pod is not probed. It keeps its readiness, but cannot regain it.
-                if pod.deletion.is_some() || hooked.contains(&container.id) {
+                if hooked.contains(&container.id) {
                     if part.has_readiness && is_marked_node_not_ready(pod) {
                         self.results.withdraw_readiness(&container.id);
                     }
@@ -218,6 +218,9 @@ impl Probes {
                     ),
                 };
                 if let Some(mut task) = task {
+                    if pod.deletion.is_some() {
+                        task.is_stopping.store(true, Ordering::Relaxed);
+                    }
                     if part.has_readiness && is_marked_node_not_ready(pod) {
                         self.recheck(&mut task, pod, &container.id);
                     }
@@ -281,12 +284,14 @@ impl Probes {
             catalog: self.catalog.clone(),
             results: Arc::clone(&self.results),
             recheck: Arc::default(),
+            is_stopping: Arc::new(AtomicBool::new(pod.deletion.is_some())),
         };
         let known = known(pod, part, &observed.id);
         let id = observed.id.clone();
         self.results.lock().verdicts.insert(id, known.clone());
         let mut task = Task {
             recheck: Arc::clone(&prober.recheck),
+            is_stopping: Arc::clone(&prober.is_stopping),
             rechecked: None,
             _handle: AbortOnDropHandle::new(tokio::spawn(prober.run(known))),
         };

@@ -127,10 +127,8 @@ async fn unsupported_features_are_refused_by_name() {
     pod["spec"]["resourceClaims"] = json!([{"name": "gpu"}]);
     rig.apply(pod);
     rig.until_event("Unsupported", "spec.resourceClaims").await;
-    rig.until_status("web", "Pending", |status| {
-        status["containerStatuses"][0]["state"]["waiting"]["reason"] == "CreateContainerConfigError"
-    })
-    .await;
+    rig.until_status("web", "Failed", |status| status["reason"] == "Unsupported")
+        .await;
     assert_eq!(rig.sim.calls(Step::CreateSandbox), 0);
 }
 

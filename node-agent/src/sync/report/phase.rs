@@ -3,10 +3,11 @@
 use super::containers::ContainerReport;
 use super::{DEADLINE_EXCEEDED, OVERDUE, StatusInputs};
 use crate::pod::Role;
+use crate::pod::transient::{FailureKind, WHOLE_POD};
 use crate::runtime::ContainerState;
 use crate::sync::actions::{EVICTED, has_failed_init};
 
-/// The pod-level reason and message, set when the pod is terminated by eviction or a deadline.
+/// The pod-level reason and message, set when the pod is rejected, evicted or past its deadline.
 #[derive(Default)]
 pub(super) struct Cause {
     pub(super) reason: Option<String>,
@@ -52,6 +53,9 @@ pub(super) fn of(inputs: &StatusInputs<'_>, reported: &[ContainerReport]) -> (&'
         };
         return ("Failed", cause);
     }
+    if let Some(cause) = rejection(inputs) {
+        return ("Failed", cause);
+    }
     if has_failed_init(inputs.pod, inputs.observed) {
         return ("Failed", Cause::default());
     }
@@ -77,6 +81,22 @@ pub(super) fn of(inputs: &StatusInputs<'_>, reported: &[ContainerReport]) -> (&'
         true => ("Succeeded", Cause::default()),
         false => ("Failed", Cause::default()),
     }
+}
+
+/// Ends a pod that the node has refused before it ever ran. One that its controller would replace without end, by pods
+/// that are refused alike, keeps waiting instead. A Job has a limit.
+fn rejection(inputs: &StatusInputs<'_>) -> Option<Cause> {
+    let failure = inputs.failures.get(&inputs.pod.pod.uid, WHOLE_POD)?;
+    let FailureKind::Unsupported(rejection) = failure.kind else {
+        return None;
+    };
+    let mut owners = inputs.pod.wire.metadata.owner_references.iter().flatten();
+    let is_replaced = owners.any(|owner| owner.controller == Some(true) && owner.kind != "Job");
+    let has_run = !inputs.observed.is_empty() || stored_active_phase(inputs) == "Running";
+    (!is_replaced && !has_run).then(|| Cause {
+        reason: Some(rejection.reason().into()),
+        message: Some(format!("Pod was rejected: {}", failure.message)),
+    })
 }
 
 /// The phase stored on the servers, if it is terminal. A terminal phase never changes.

@@ -347,14 +347,14 @@ fn failures_are_shown_in_kubernetes_words() {
         ),
         (
             "the whole pod",
-            FailureKind::Unsupported,
+            FailureKind::Unsupported(crate::pod::node_policy::Rejection::Field),
             5,
             "CreateContainerConfigError",
         ),
     ];
     for (name, kind, seconds_ago, expected) in cases {
         let at = Millis(NOW.0 - seconds_ago * 1000);
-        let whose = if kind == FailureKind::Unsupported {
+        let whose = if matches!(kind, FailureKind::Unsupported(_)) {
             ""
         } else {
             "a"

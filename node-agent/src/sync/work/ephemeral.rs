@@ -31,7 +31,8 @@ impl PodWorker {
         };
         let mut unmet = pod.unmet.iter().map(ToString::to_string);
         let unmet = unmet.find(|why| why.starts_with(&format!("{FIELD}[{index}]")));
-        if let Some(why) = unmet.or_else(|| self.tools.policy.refusal(&alone)) {
+        let refusal = self.tools.policy.refusal(&alone).map(|(_, why)| why);
+        if let Some(why) = unmet.or(refusal) {
             return Err(ActionError::failed(FailureKind::Config, why));
         }
         if let (Some(name), Shared::Nothing) = (&own.target_container_name, &spec.processes) {

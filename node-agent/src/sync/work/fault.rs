@@ -24,7 +24,7 @@ pub(super) fn of_step(
         | FailureKind::Create
         | FailureKind::Run => Some(Fault::Start(StartFault::Other)),
         FailureKind::PostStart => Some(Fault::PostStartHook),
-        FailureKind::Unsupported
+        FailureKind::Unsupported(_)
         | FailureKind::Volume
         | FailureKind::Network
         | FailureKind::Predecessor

@@ -11,6 +11,7 @@ use skiff_util::Chain;
 use super::name_resolution::IfExists;
 use super::{ActionError, PodWorker, ephemeral, fault, on_disk};
 use crate::pod::container_config::{self, ContainerInputs};
+use crate::pod::node_policy::Rejection;
 use crate::pod::transient::{FailureKind, WHOLE_POD};
 use crate::pod::{DesiredPod, env};
 use crate::runtime::{ContainerId, ObservedSandbox, RuntimeError};
@@ -32,18 +33,33 @@ impl PodWorker {
             .ok_or_else(|| ActionError::Retry("the pod was deleted".into()))
     }
 
+    fn check_support(&self, pod: &DesiredPod) -> Result<(), ActionError> {
+        let spec = pod.spec();
+        let is_foreign = spec.os.as_ref().is_some_and(|os| os.name != "linux");
+        let of_field = match is_foreign {
+            true => Rejection::OperatingSystem,
+            false => Rejection::Field,
+        };
+        let unmet = pod
+            .unmet
+            .iter()
+            .filter(|one| !one.path.starts_with(ephemeral::FIELD));
+        let (rejections, messages): (Vec<Rejection>, Vec<String>) = unmet
+            .map(ToString::to_string)
+            .chain(compose::Options::read(&pod.wire).err())
+            .map(|message| (of_field, message))
+            .chain(self.tools.policy.refusal(&spec))
+            .unzip();
+        let Some(rejection) = rejections.into_iter().min() else {
+            return Ok(());
+        };
+        let kind = FailureKind::Unsupported(rejection);
+        Err(ActionError::failed(kind, messages.join("; ")))
+    }
+
     pub(super) async fn start_sandbox(&mut self, attempt: u32) -> Result<(), ActionError> {
         let pod = self.wanted()?;
-        let unmet = pod.unmet.iter().map(ToString::to_string);
-        let unmet = unmet.filter(|why| !why.starts_with(ephemeral::FIELD));
-        let unmet: Vec<String> = unmet
-            .chain(self.tools.policy.refusal(&pod.spec()))
-            .chain(compose::Options::read(&pod.wire).err())
-            .collect();
-        if !unmet.is_empty() {
-            let message = unmet.join("; ");
-            return Err(ActionError::failed(FailureKind::Unsupported, message));
-        }
+        self.check_support(&pod)?;
         self.tools.attach_claims(&pod).await?;
         self.image_volumes(&pod).await?;
         self.tools.prepare_volumes(&pod).await?;

@@ -26,8 +26,8 @@ use crate::state::stamp::Stamper;
 /// The finalizer in a namespace's `spec` that blocks removal until its contents are deleted.
 const CONTENT: &str = "kubernetes";
 
-/// Pods and what creates them. All else stays until the pods have stopped, because they need their policies, accounts
-/// and configuration until then.
+/// Pods and what creates them. All else stays until the pods are gone, because they, and the controllers of their
+/// finalizers, need their policies, accounts and configuration until then.
 const FIRST: [Kind; 8] = [
     Kind::Pod,
     Kind::ReplicaSet,
@@ -113,7 +113,7 @@ fn empty(state: &State, namespace: &Object, stamper: &mut Stamper, result: &mut 
         return result.requeue(begins);
     }
     let content = || state.in_namespace(&namespace.key().name);
-    let has_pods = has_running_pods(state, namespace);
+    let has_pods = has_pods(state, namespace);
     let due = content().filter(|object| !has_pods || FIRST.contains(&object.kind()));
     let deletions = due.filter_map(|object| delete(state, object, stamper));
     result.writes.extend(deletions.take(BURST));
@@ -133,14 +133,9 @@ fn empty(state: &State, namespace: &Object, stamper: &mut Stamper, result: &mut 
     }
 }
 
-/// A pod that only a finalizer keeps does not count. Its controller may wait for the deletion of another object.
-fn has_running_pods(state: &State, namespace: &Object) -> bool {
+fn has_pods(state: &State, namespace: &Object) -> bool {
     let mut pods = state.list(Kind::Pod, Some(&namespace.key().name));
-    pods.any(|pod| {
-        pod.meta()
-            .deletion
-            .is_none_or(|deletion| !deletion.grace.is_zero())
-    })
+    pods.next().is_some()
 }
 
 /// Removes the `kubernetes` finalizer from an empty namespace, and removes the namespace if no other finalizer remains.

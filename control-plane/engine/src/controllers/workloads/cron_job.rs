@@ -79,6 +79,7 @@ impl<'a> CronJobPass<'a> {
     /// Jobs.
     fn review(&mut self) -> Vec<&'a Object> {
         let mut jobs: Vec<&Object> = dependents(self.state, self.owner, Kind::Job).collect();
+        self.record_ends(&jobs);
         // Times in the future come from a clock that has been corrected since, so they sort first.
         let now = self.stamper.at();
         let order = |at: Millis| (!is_future(at, now), at);
@@ -111,13 +112,39 @@ impl<'a> CronJobPass<'a> {
                 self.result.writes.extend(write);
             }
         }
+        self.set_active(&active);
+        active
+    }
+
+    fn set_active(&mut self, active: &[&Object]) {
         let status = entry(&mut self.draft.value, "status");
         status.remove("active");
         if !active.is_empty() {
             let references = active.iter().map(|job| reference(job));
             status.insert("active".into(), references.collect());
         }
-        active
+    }
+
+    /// Records an Event for each Job in `status.active` that has ended or is gone.
+    fn record_ends(&mut self, jobs: &[&Object]) {
+        let now = self.stamper.at();
+        let cron_job = self.owner.to_value();
+        for listed in skiff_api::json::items(&cron_job, "/status/active") {
+            let name = text(listed, "/name");
+            let mut jobs = jobs.iter();
+            let Some(job) = jobs.find(|job| job.meta().uid.as_str() == text(listed, "/uid")) else {
+                let message = format!("Active job went missing: {name}");
+                self.record_once(now, Severity::Normal, "MissingJob", &message);
+                continue;
+            };
+            if let Some(end) = job::end(&job.to_value()) {
+                let message = format!(
+                    "Saw completed job: {name}, condition: {}",
+                    text(end, "/type")
+                );
+                self.record_once(now, Severity::Normal, "SawCompletedJob", &message);
+            }
+        }
     }
 
     /// The scheduled time of the run that should start now, if any.
@@ -186,18 +213,31 @@ impl<'a> CronJobPass<'a> {
         (kinds::rules(Kind::Job).default)(&mut job.value);
         let message = format!("Created job {name}");
         self.record_once(at, Severity::Normal, "SuccessfulCreate", &message);
-        let replaced = active
-            .iter()
-            .filter(|_| spec["concurrencyPolicy"] == "Replace");
-        replaced
-            .filter_map(|job| self.delete(job))
-            .chain([job.create()])
-            .collect()
+        if spec["concurrencyPolicy"] != "Replace" {
+            return vec![job.create()];
+        }
+        self.set_active(&[]);
+        let deletions = active.iter().filter_map(|job| self.delete(job));
+        deletions.chain([job.create()]).collect()
     }
 
     fn delete(&mut self, job: &Object) -> Option<Write> {
-        let (mode, with_pods) = (DeletionMode::Graceful, Some(Propagation::Background));
-        deletion::delete(self.state, job, mode, with_pods, self.stamper)
+        let with_pods = Some(Propagation::Background);
+        let write = deletion::delete(
+            self.state,
+            job,
+            DeletionMode::Graceful,
+            with_pods,
+            self.stamper,
+        )?;
+        let message = format!("Deleted job {}", job.key().name);
+        self.record_once(
+            job.meta().created,
+            Severity::Normal,
+            "SuccessfulDelete",
+            &message,
+        );
+        Some(write)
     }
 
     fn time(&self, pointer: &str) -> Option<Millis> {

@@ -81,3 +81,37 @@ async fn failures_of_a_volume_have_codes() {
         expect(pod, fault, "").await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_the_node_refuses_fails_unless_it_would_be_replaced_without_end() {
+    let sysctl = json!({"sysctls": [{"name": "kernel.msgmax", "value": "1"}]});
+    let app_armor = json!({"appArmorProfile": {"type": "RuntimeDefault"}});
+    let cases = [
+        ("securityContext", sysctl, "SysctlForbidden"),
+        ("securityContext", app_armor, "AppArmor"),
+        ("os", json!({"name": "windows"}), "PodOSNotSupported"),
+        ("hostUsers", json!(false), "Unsupported"),
+    ];
+    let owners = [("", true), ("Job", true), ("ReplicaSet", false)];
+    for (field, value, reason) in cases {
+        for (owner, fails) in owners {
+            let rig = Rig::new(Images::All);
+            let mut refused = pod("web", json!([{"name": "a", "image": "shop:1"}]));
+            refused["spec"][field] = value.clone();
+            if !owner.is_empty() {
+                refused["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1",
+                    "kind": owner, "name": "o", "uid": "o", "controller": true}]);
+            }
+            rig.apply(refused);
+            rig.until_event("Unsupported", "").await;
+            rig.after(std::time::Duration::from_secs(5)).await;
+            let status = rig.status("web");
+            if fails {
+                assert_eq!(status["phase"], "Failed", "{field} of {owner}");
+                assert_eq!(status["reason"], reason);
+            } else {
+                assert_eq!(status["phase"], "Pending", "{field} of {owner}");
+            }
+        }
+    }
+}

@@ -92,3 +92,27 @@ async fn a_slow_listing_does_not_delay_the_report_of_the_last_start() {
     rig.after(Duration::from_millis(200)).await;
     assert!(is_ready(&rig), "the gap after that listing is one second");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stopping_pod_has_its_readiness_probe_but_no_liveness_probe() {
+    let rig = Rig::new(Images::All);
+    rig.sim.hold(Step::StopContainer);
+    answer(&rig, 0);
+    let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 1, "failureThreshold": 1});
+    let container =
+        json!({"name": "a", "image": "shop:1", "readinessProbe": probe, "livenessProbe": probe});
+    rig.apply(pod("web", json!([container])));
+    rig.until("the pod is ready", || is_ready(&rig)).await;
+    rig.servers.change("web", |pod| {
+        pod["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        pod["metadata"]["deletionGracePeriodSeconds"] = json!(300);
+    });
+    stays(&rig, true, "it passes its probe").await;
+    for (code, expected) in [(1, false), (0, true)] {
+        answer(&rig, code);
+        rig.after(Duration::from_secs(3)).await;
+        assert_eq!(is_ready(&rig), expected);
+    }
+    assert!(rig.has_words("Readiness probe failed"));
+    assert!(!rig.has_words("Liveness probe failed"));
+}

@@ -64,11 +64,6 @@ fn ingresses_are_validated() {
                 "spec.rules[0].http.paths[0].backend: Invalid value: \"\": resource or service backend is required",
             ),
             (
-                &at("/backend/service/name"),
-                json!("1cart"),
-                "spec.rules[0].http.paths[0].backend.service.name: Invalid value: \"1cart\": a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')",
-            ),
-            (
                 &at("/backend/service/port"),
                 json!({"name": "web", "number": 80}),
                 "spec.rules[0].http.paths[0].backend: Invalid value: \"\": cannot set both port name & port number",

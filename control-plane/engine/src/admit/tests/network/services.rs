@@ -85,13 +85,10 @@ fn a_service_gets_kubernetes_defaults() {
 #[test]
 #[expect(clippy::too_many_lines, reason = "one table")]
 fn services_are_validated() {
-    let dns = "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')";
-    let name = format!("metadata.name: Invalid value: \"1cart\": {dns}");
     refused(
         Kind::Service,
         &service(),
         &[
-            ("/metadata/name", json!("1cart"), &name),
             ("/spec/ports", json!([]), "spec.ports: Required value"),
             (
                 "/spec/type",
@@ -366,4 +363,17 @@ fn unsupported_service_fields_cause_warnings() {
     );
     let expected = "endpoints[0].hints: kept, but this version of Skiff does not act on it";
     assert_eq!(warnings(Kind::EndpointSlice, &hints), [expected]);
+}
+
+#[test]
+fn a_service_and_its_ingress_backend_may_start_with_a_digit() {
+    let mut world = crate::controllers::world::World::new(1);
+    for (name, is_valid) in [("3d", true), ("3.d", false)] {
+        let metadata = json!({"name": name, "namespace": "d"});
+        let service = json!({"metadata": metadata, "spec": {"clusterIP": "None"}});
+        assert_eq!(world.create(Kind::Service, service).is_ok(), is_valid);
+        let backend = json!({"service": {"name": name, "port": {"number": 80}}});
+        let ingress = json!({"metadata": metadata, "spec": {"defaultBackend": backend}});
+        assert_eq!(world.create(Kind::Ingress, ingress).is_ok(), is_valid);
+    }
 }

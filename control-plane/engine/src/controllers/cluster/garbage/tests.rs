@@ -207,6 +207,27 @@ fn deleting_a_namespace_deletes_its_contents() {
 }
 
 #[test]
+fn a_pod_that_a_finalizer_keeps_also_keeps_the_rest_of_its_namespace() {
+    let mut world = World::new(1);
+    let metadata = json!({"name": "p", "namespace": "d", "finalizers": ["a/b"]});
+    let pod =
+        world.put(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {}}));
+    world.settle();
+    let namespace = Key::cluster(Kind::Namespace, "d");
+    world.change(&namespace, |d| {
+        d["spec"]["finalizers"] = json!(["kubernetes"])
+    });
+    ask(&mut world, &namespace, Propagation::Background);
+    world.wait(60);
+    let deletion = world.state.get(pod.key()).unwrap().meta().deletion;
+    assert!(deletion.unwrap().grace.is_zero(), "nothing runs");
+    assert_eq!(world.list(Kind::ServiceAccount).len(), 1);
+    world.apply(vec![crate::Write::remove(&world.list(Kind::Pod)[0])]);
+    world.settle();
+    assert!(world.state.get(&namespace).is_none());
+}
+
+#[test]
 fn an_object_of_another_namespace_blocks_no_deletion() {
     let mut world = World::new(1);
     put(&mut world, "a");

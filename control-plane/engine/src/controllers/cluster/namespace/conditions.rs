@@ -106,7 +106,7 @@ impl ExtensionContent {
     pub fn awaited(state: &State, now: Millis) -> impl Iterator<Item = &Object> {
         state.list(Kind::Namespace, None).filter(move |namespace| {
             super::emptied_from(namespace, now).is_some_and(|begins| begins <= now)
-                && !super::has_running_pods(state, namespace)
+                && !super::has_pods(state, namespace)
                 && !Self::is_gone(namespace)
         })
     }

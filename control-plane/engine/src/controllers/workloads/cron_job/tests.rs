@@ -230,3 +230,42 @@ fn runs_resume_after_a_clock_that_was_ahead_is_corrected() {
         );
     }
 }
+
+#[test]
+fn events_say_what_became_of_each_job() {
+    let spec = json!({"schedule": "* * * * *", "concurrencyPolicy": "Replace"});
+    let (mut world, _) = with(Kind::CronJob, spec);
+    let next_job = |world: &mut crate::controllers::world::World| {
+        world.wait(60);
+        world.list(Kind::Job).pop().unwrap()
+    };
+    let replaced = next_job(&mut world);
+    let deleted = next_job(&mut world);
+    world.apply(vec![crate::Write::remove(&deleted)]);
+    world.settle();
+    world.reap();
+    let completed = next_job(&mut world);
+    world.exit(&world.active()[0].key().clone(), 0);
+    world.settle();
+    let name = |job: &skiff_api::Object| job.key().name.to_string();
+    let expected = [
+        (
+            "SuccessfulDelete",
+            format!("Deleted job {}", name(&replaced)),
+        ),
+        (
+            "MissingJob",
+            format!("Active job went missing: {}", name(&deleted)),
+        ),
+        (
+            "SawCompletedJob",
+            format!(
+                "Saw completed job: {}, condition: Complete",
+                name(&completed)
+            ),
+        ),
+    ];
+    for (reason, message) in expected {
+        assert_eq!(world.event_messages(reason), [message]);
+    }
+}
