@@ -6,6 +6,7 @@ mod precautions;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use skiff_engine::policy::backup::catalog::Coverage;
 use serde::{Deserialize, Serialize};
 use skiff_api::finding::Reference;
 use skiff_api::volume::{self, inventory::Role};
@@ -82,6 +83,8 @@ pub enum Data {
         /// The age of the oldest claim's newest backup.
         seconds: u64,
     },
+    /// Some of its data is in a host path, or in a volume that Skiff does not store.
+    Unknown,
     /// One has no copy and no backup elsewhere.
     Lost,
 }
@@ -108,6 +111,7 @@ impl Loss {
             Data::None => "has none".to_owned(),
             Data::Kept => "kept".to_owned(),
             Data::Backup { seconds } => format!("from a backup, {} old", span(seconds)),
+            Data::Unknown => "unknown: not stored by Skiff".to_owned(),
             Data::Lost => "LOST".to_owned(),
         };
         let machine = self.machine.clone().unwrap_or_else(|| "all".to_owned());
@@ -175,7 +179,11 @@ impl Subject<'_> {
     fn data(&self, context: Context<'_>, points: &[Point], machine: Option<&str>) -> Data {
         let is_lost = |node: &str| machine.is_none_or(|name| name == node);
         let of_claim = |claim: &&Object| {
-            let holders = holders(&context.viewer.state, claim);
+            let state = &context.viewer.state;
+            if contents::coverage(state, &claim.to_value()) == Coverage::Unsupported {
+                return Data::Unknown;
+            }
+            let holders = holders(state, claim);
             if holders.is_empty() || !holders.iter().all(|node| is_lost(node)) {
                 return Data::Kept;
             }
@@ -191,7 +199,9 @@ impl Subject<'_> {
                 seconds: context.now.since(at).as_secs(),
             })
         };
-        self.claims.iter().map(of_claim).max().unwrap_or(Data::None)
+        let paths = self.workloads.iter().copied().flat_map(precautions::unsaved_paths);
+        let all = self.claims.iter().map(of_claim).chain(paths.map(|_| Data::Unknown));
+        all.max().unwrap_or(Data::None)
     }
 
     /// The worst downtime in a forecast, and what has it.

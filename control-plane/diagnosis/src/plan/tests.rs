@@ -474,3 +474,14 @@ fn the_risks_of_an_application_that_is_down_are_unknown() {
     let found = crate::risks::assess(world.context(), None, &world.limits());
     assert_eq!(found.losses[0].downtime, crate::risks::Downtime::Unknown);
 }
+
+#[test]
+fn what_becomes_of_a_host_path_is_unknown() {
+    let mut world = World::new();
+    let mount = json!({"name": "v", "mountPath": "/data"});
+    let spec = json!({"volumes": [{"name": "v", "hostPath": {"path": "/srv/data"}}],
+        "containers": [{"name": "c", "image": "i:1", "volumeMounts": [mount]}]});
+    world.apply(Kind::Deployment, "web", workload("web", 1, spec));
+    let found = crate::risks::assess(world.context(), None, &world.limits());
+    assert_eq!(found.losses[0].data, crate::risks::Data::Unknown);
+}

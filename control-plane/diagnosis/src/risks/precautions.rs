@@ -167,7 +167,7 @@ fn no_live_restore(context: Context<'_>) -> Option<Precaution> {
     Some(lack(Lack::NoLiveRestore, summary, remedy))
 }
 
-fn unsaved_paths(workload: &Object) -> impl Iterator<Item = Precaution> {
+pub(super) fn unsaved_paths(workload: &Object) -> impl Iterator<Item = Precaution> {
     let all = unsaved::of(
         workload.key(),
         &workload.to_value(),
