@@ -91,6 +91,22 @@ pub(crate) fn dask() -> Done {
     install("dask", &script)
 }
 
+/// Installs a JDK, and Flink's `bin`, `conf` and `lib` without the libraries for SQL, Scala and Python. Only scripts and
+/// configuration are taken from the wheel, so one platform's serves all.
+pub(crate) fn flink() -> Done {
+    tools::installed("javac", "default-jdk-headless")?;
+    python()?;
+    let script = r#"python3 -m venv work
+        get() { work/bin/pip --quiet install --no-deps --no-compile "$@"; }
+        get --target work/jars apache-flink-libraries==2.3.0
+        get --target work/wheel --python-version 3.11 --platform manylinux2014_x86_64 apache-flink==2.3.0
+        mv work/wheel/pyflink/bin work/wheel/pyflink/conf work/jars/pyflink/lib .
+        mv work/jars/pyflink/bin/*.jar bin
+        chmod +x bin/flink bin/*.sh
+        rm -r work lib/flink-scala* lib/flink-table*"#;
+    install("flink", script)
+}
+
 /// Installs the Dask operator into an environment of its own, so that it cannot change the pinned Python clients.
 pub(crate) fn dask_operator() -> Done {
     python()?;

@@ -43,7 +43,7 @@ pub(crate) const PARTS: &[Part] = &[
     ("seeds-stack", Suites("simulation::.*seeds_of_the_stack")),
     ("simulation", Suites("simulation::")),
     ("why", Suites("why::")),
-    ("clients", Suites("(addons|clients|full::(batch|controllers|differential|go|java))::")),
+    ("clients", Suites("(addons|clients|full::(batch|controllers|differential|flink|go|java))::")),
     ("campaign", Suites("hosts_soak::.*random_faults")),
     ("release-steps", Suites("hosts_soak::releases::.*without_a_fault")),
     ("release-faults", Suites("hosts_soak::releases::.*through_faults")),

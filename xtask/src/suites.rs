@@ -40,6 +40,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("full::batch", &[Nodes, Clients, Spark, Dask]),
     ("full::controllers", &[Docker, Busybox, Network, Clients, Curl, Dig, KubeApiserver, Controllers]),
     ("full::differential", &[KubeApiserver]),
+    ("full::flink", &[Nodes, Flink]),
     ("full::go", &[ClientGo]),
     ("full::guest", &[Nodes, Clients, Stock, WireguardGo]),
     ("full::java", &[Docker, Busybox, Network, Clients, Spark]),

@@ -32,6 +32,8 @@ pub(crate) enum Need {
     Spark,
     /// Dask.
     Dask,
+    /// Flink and a JDK.
+    Flink,
     /// Emulated machines with a stock Debian 12 and 13.
     Stock,
     /// A static BusyBox, from which test images are built.
@@ -129,6 +131,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::ClientGo => counterparts::client_go(),
         Need::Spark => clients::spark(),
         Need::Dask => clients::dask(),
+        Need::Flink => clients::flink(),
         Need::Stock => stock::provide(),
         Need::Busybox => counterparts::busybox(),
         Need::Mounts => mounts(),

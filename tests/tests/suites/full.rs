@@ -3,6 +3,7 @@
 mod batch;
 mod controllers;
 mod differential;
+mod flink;
 mod go;
 mod guest;
 mod java;
