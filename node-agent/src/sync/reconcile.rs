@@ -108,6 +108,8 @@ struct LoopState {
     /// Pods that already have a `DeadlineExceeded` Event.
     overdue: BTreeSet<Arc<str>>,
     refreshed: Option<Instant>,
+    /// Pods that were busy when the last refresh was due.
+    unrefreshed: BTreeSet<Arc<str>>,
     /// The time of the last wake-up.
     woken: Option<Instant>,
 }
@@ -382,27 +384,31 @@ impl Reconciler {
         }
     }
 
-    /// Refreshes volume files in background tasks, at most once per `REFRESH`.
+    /// Refreshes volume files in background tasks, at most once per `REFRESH`. A pod with a running task gets its turn
+    /// afterwards: the pass that finds a refresh due is often the one that has begun that task.
     fn refresh(&self, state: &mut LoopState, desired: &Desired) {
-        let due = state.refreshed.is_none_or(|last| last.elapsed() >= REFRESH);
-        if !due {
-            return;
+        if state.refreshed.is_none_or(|last| last.elapsed() >= REFRESH) {
+            state.refreshed = Some(Instant::now());
+            state.unrefreshed = desired.pods.keys().cloned().collect();
+            self.tools.config_cache.retain(&desired.pods);
+            self.tools.tokens.retain(&desired.pods);
         }
-        state.refreshed = Some(Instant::now());
-        self.tools.config_cache.retain(&desired.pods);
-        self.tools.tokens.retain(&desired.pods);
-        let pods = desired
-            .pods
-            .values()
+        let due = std::mem::take(&mut state.unrefreshed);
+        let pods = due
+            .iter()
+            .filter_map(|uid| desired.pods.get(uid))
             .filter(|pod| pod.deletion.is_none() && !pod.terminal && pod.evicted.is_none())
             .filter(|pod| pod.volumes().any(crate::volumes::holds_files));
         for pod in pods {
-            let (tools, uid) = (Arc::clone(&self.tools), &pod.pod.uid);
-            if !state.tasks.is_running(uid) {
-                let pod = Arc::clone(pod);
-                let refresh = async move { tools.refresh_volumes(pod).await };
-                state.tasks.background(uid, refresh);
+            let uid = &pod.pod.uid;
+            if state.tasks.is_running(uid) {
+                state.unrefreshed.insert(Arc::clone(uid));
+                continue;
             }
+            let tools = Arc::clone(&self.tools);
+            let pod = Arc::clone(pod);
+            let refresh = async move { tools.refresh_volumes(pod).await };
+            state.tasks.background(uid, refresh);
         }
     }
 }
