@@ -246,7 +246,7 @@ const LAYERS: [(&str, &str); 14] = [
         "kind schema definition view object canary finding gateway image jsonpath manifest protobuf volume",
     ),
     ("lib/client", "proxy config client"),
-    ("lib/sim", "workload invariants agent server world"),
+    ("sim", "workload invariants agent server world"),
 ];
 
 #[test]
@@ -420,6 +420,7 @@ fn sources() -> Vec<Source> {
         "lib",
         "node-agent",
         "operations",
+        "sim",
         "tests",
         "xtask",
     ]

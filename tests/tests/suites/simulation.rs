@@ -5,7 +5,7 @@ use std::process::Command;
 
 use skiff_tests::skiff::{CommandOutput, binary, root, run};
 
-// Unique fragments of the invariant descriptions in `lib/sim/src/invariants/`.
+// Unique fragments of the invariant descriptions in `sim/src/invariants/`.
 const ACKNOWLEDGED: &str = "no acknowledged write is lost";
 const AGREEMENT: &str = "all servers have the same state";
 const ALIVE: &str = "a server does not stop by itself";
@@ -207,7 +207,7 @@ mod full {
 
     #[test]
     fn no_violation_is_found_without_an_injected_bug() {
-        let seeds = std::fs::read_to_string(root().join("lib/sim/seeds.txt")).unwrap();
+        let seeds = std::fs::read_to_string(root().join("sim/seeds.txt")).unwrap();
         let found_once = seeds.lines().filter_map(|line| line.split('#').next());
         let lines = found_once
             .filter(|line| !line.is_empty())
