@@ -350,18 +350,20 @@ pub(crate) struct Files {
     pub files: Vec<PathBuf>,
 }
 
-/// Parses a duration: `30s`, `5m`, `1h30m`, or a number of seconds. A negative value means "no limit" and is
-/// represented as one week.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    const FOREVER: Duration = Duration::from_secs(7 * 24 * 3600);
-    let wrong = || format!("{text:?} is not a duration; write 30s, 5m or 1h30m");
-    if let Some(length) = text.strip_prefix('-').filter(|rest| !rest.starts_with('-')) {
-        return parse_duration(length).map(|_| FOREVER).map_err(|_| wrong());
-    }
-    if let Ok(seconds) = text.parse() {
-        return Ok(Duration::from_secs(seconds));
-    }
-    skiff_api::duration::parse_with_days(text).ok_or_else(wrong)
+/// The value of a flag is no duration.
+#[derive(Debug, thiserror::Error)]
+#[error("{0:?} is not a duration; write 30s, 5m, 1h30m or 7d")]
+pub(crate) struct NoDuration(String);
+
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, NoDuration> {
+    skiff_api::duration::read(text).ok_or_else(|| NoDuration(text.to_owned()))
+}
+
+/// Like [`parse_duration`]. A negative timeout means a week, as in kubectl.
+pub(crate) fn parse_timeout(text: &str) -> Result<Duration, NoDuration> {
+    const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
+    let negated = text.strip_prefix('-').and_then(skiff_api::duration::read);
+    negated.map_or_else(|| parse_duration(text), |_| Ok(WEEK))
 }
 
 #[cfg(feature = "node")]

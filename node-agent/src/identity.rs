@@ -8,9 +8,9 @@ pub mod refusal;
 pub mod token;
 mod wireguard;
 
-use std::fs::{self, OpenOptions, Permissions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ECDSA_P2
 use skiff_api::Millis;
 use skiff_api::identity::instance_of_ca;
 use skiff_client::{Server, TlsError, tls};
+use skiff_util::disk::{self, Durability};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::identity::token::sha256_hex;
@@ -341,19 +342,8 @@ impl IdentityStore {
     fn write(&self, name: &str, text: &str) -> Result<(), IdentityError> {
         let path = self.dir.join(name);
         let draft = self.dir.join(format!(".{name}.new"));
-        let work = || {
-            let mut file = OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .mode(0o600)
-                .open(&draft)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&draft, &path)?;
-            fs::File::open(&self.dir)?.sync_all()
-        };
-        work().map_err(|source| IdentityError::Write { path, source })
+        disk::replace(&path, &draft, 0o600, Durability::Synced, text.as_bytes())
+            .map_err(|source| IdentityError::Write { path, source })
     }
 }
 

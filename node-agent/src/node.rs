@@ -18,6 +18,7 @@ use serde_json::Value;
 use skiff_api::{Key, Kind, Subresource};
 use skiff_client::{Client, ClientError, ListOptions, Patch, Server, Watcher, WriteOptions};
 use skiff_network::skipped;
+use skiff_objects::Node;
 use skiff_util::Chain;
 use tokio::sync::watch;
 
@@ -102,7 +103,7 @@ impl NodeSyncer {
     pub async fn pass(&mut self) -> Result<(), ClientError> {
         let key = Key::cluster(Kind::Node, &self.facts.name);
         let options = WriteOptions::by(MANAGER);
-        let found: Value = self.client.get(&key).await?;
+        let found: Node = self.client.get(&key).await?;
         if let Some(patch) = changes(&self.facts, &found) {
             let patch = Patch::Merge(patch);
             self.client
@@ -141,11 +142,9 @@ impl NodeSyncer {
         self.warn_if_gateway_unapproved(&found).await
     }
 
-    async fn report_images(&mut self, key: &Key, found: &Value) -> Result<(), ClientError> {
+    async fn report_images(&mut self, key: &Key, found: &Node) -> Result<(), ClientError> {
         let images = self.images.borrow_and_update().clone();
-        let Some(images) =
-            images.filter(|images| images != skiff_api::json::at(found, "/status/images"))
-        else {
+        let Some(images) = images.filter(|images| images != found.status().images_json()) else {
             return Ok(());
         };
         let patch = Patch::Merge(serde_json::json!({"status": {"images": images}}));

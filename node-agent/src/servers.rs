@@ -17,6 +17,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Millis, Reason, Revision, Subresource, protocol};
 use skiff_client::{Client, ClientError, DeleteOptions, Patch, Request, WriteOptions};
+use skiff_objects::TokenRequest;
 
 use crate::pod::DesiredPod;
 use crate::pod::service_account::TokenSpec;
@@ -90,10 +91,10 @@ impl Servers for Client {
                 "expirationSeconds": token_spec.lifetime.as_secs(),
                 "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod.name, "uid": pod.uid},
             }});
-            let issued: Value = self
+            let issued: TokenRequest = self
                 .create_subresource(&key, Subresource::Token, &request, &WriteOptions::default())
                 .await?;
-            Ok(skiff_api::json::text(&issued, "/status/token").to_owned())
+            Ok(issued.status().token().to_owned())
         })
     }
 

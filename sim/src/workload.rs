@@ -7,6 +7,7 @@ pub(crate) mod volume;
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{ConfigMap, Parse as _};
 
 use crate::history::KeyOperation;
 use crate::message::Call;
@@ -27,7 +28,7 @@ pub(crate) const NAMESPACE: &str = "default";
 /// The value stored in a register's ConfigMap.
 #[must_use]
 pub fn value_of(object: &Object) -> u64 {
-    let value = object.to_value();
+    let value = object.parse::<ConfigMap>();
     let text = value.pointer("/data/value").and_then(Value::as_str);
     text.and_then(|text| text.parse().ok()).unwrap_or(0)
 }

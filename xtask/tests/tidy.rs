@@ -69,7 +69,6 @@ fn tests_wait_for_facts_and_never_sleep() {
     };
     let asleep = files.iter().filter(|file| {
         let tests = file.tests();
-        // Sleeping is allowed under a paused Tokio clock, where it takes no real time. A file in `x/tests/` counts as
         // paused if `x/tests.rs` is.
         let above = file
             .name
@@ -150,21 +149,22 @@ const ALLOWED: &[(&str, &str)] = &[
     ("streams", ""),
     ("util", ""),
     ("client", "api"),
-    ("engine", "api"),
-    ("diagnosis", "api engine"),
-    ("backup", "api engine"),
+    ("objects", "api"),
+    ("engine", "api objects"),
+    ("diagnosis", "api engine objects"),
+    ("backup", "api engine objects"),
     ("upgrade", "util"),
     (
         "operations",
-        "api backup client diagnosis engine node-contract streams util",
+        "api backup client diagnosis engine node-contract objects streams util",
     ),
     (
         "ui",
-        "api backup client diagnosis engine node-contract operations streams util",
+        "api backup client diagnosis engine node-contract objects operations streams util",
     ),
-    ("store", "api engine util"),
-    ("repository", "api"),
-    ("image", "api"),
+    ("store", "api engine objects util"),
+    ("repository", "api util"),
+    ("image", "api util"),
     ("node-contract", "api"),
     ("replication", "api conn-limit util"),
     ("network", "api client conn-limit node-contract util"),
@@ -174,11 +174,11 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "node-agent",
-        "api client conn-limit gateway image network node-contract replication repository streams upgrade util",
+        "api client conn-limit gateway image network node-contract objects replication repository streams upgrade util",
     ),
     (
         "control-plane",
-        "api backup client conn-limit diagnosis engine image node-contract operations repository store streams upgrade util",
+        "api backup client conn-limit diagnosis engine image node-contract objects operations repository store streams upgrade util",
     ),
 ];
 
@@ -210,8 +210,22 @@ fn dependencies_between_crates_only_go_down() {
     assert_none(up);
 }
 
+#[test]
+fn the_shared_crates_use_no_crate_outside_lib() {
+    let is_shared = |name: &str| root().join("lib").join(name).is_dir();
+    let shared = fs::read_dir(root().join("lib")).expect("the folder lib");
+    let up = shared.flat_map(|entry| {
+        let name = entry.expect("an entry").file_name().display().to_string();
+        let row = ALLOWED.iter().find(|(known, _)| *known == name);
+        let (_, below) = row.unwrap_or_else(|| panic!("ALLOWED lacks {name}"));
+        let outside = below.split_whitespace().filter(|other| !is_shared(other));
+        outside.map(move |other| format!("lib/{name} -> {other}"))
+    });
+    assert_none(up);
+}
+
 /// The directories directly in each crate's `src/`, lowest layer first.
-const LAYERS: [(&str, &str); 14] = [
+const LAYERS: [(&str, &str); 15] = [
     ("operations", "objects data release"),
     ("cli/ui", "widgets dialogs pages"),
     ("cli", "args output client verbs admin compose daemon"),
@@ -245,6 +259,7 @@ const LAYERS: [(&str, &str); 14] = [
         "lib/api",
         "kind schema definition view object canary finding gateway image jsonpath manifest protobuf volume",
     ),
+    ("lib/objects", "settings"),
     ("lib/client", "proxy config client"),
     ("sim", "workload invariants agent server world"),
 ];

@@ -35,7 +35,9 @@ pub(crate) async fn run(connection: &Connection, command: TokenCommand) -> Resul
 /// Creates a token. Only the token goes to standard output, so that it can be redirected to a file.
 async fn create(cluster: &Cluster, args: &CreateTokenArgs) -> Result<(), CliError> {
     let usage = if args.for_server { "server" } else { "agent" };
-    let wanted = json!({"usage": usage, "ttlSeconds": args.ttl.as_secs(),
+    // Round up, because zero means that the token never expires.
+    let seconds = args.ttl.as_secs() + u64::from(args.ttl.subsec_nanos() > 0);
+    let wanted = json!({"usage": usage, "ttlSeconds": seconds,
         "description": args.description});
     let made = post(cluster, protocol::CLUSTER_TOKEN, &wanted).await?;
     let expires = match json::text(&made, "/expires") {

@@ -14,8 +14,9 @@ use std::path::Path;
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
-use skiff_api::{Kind, json::text, protocol};
+use skiff_api::{Kind, protocol};
 use skiff_client::{ListOptions, Request};
+use skiff_objects::Node;
 use skiff_upgrade::build;
 use skiff_upgrade::wire::{Change, Pending, View};
 #[cfg(feature = "node")]
@@ -147,8 +148,9 @@ async fn assigned(
     let all = ListOptions::default();
     let mut nodes = BTreeMap::new();
     for node in cluster.list(Kind::Node, None, &all).await? {
-        let name = text(&node, "/metadata/name");
-        let architecture = text(&node, "/status/nodeInfo/architecture");
+        let node = Node::of(&node);
+        let name = node.metadata().name();
+        let architecture = node.status().node_info().architecture();
         nodes.insert(name.to_owned(), architecture.to_owned());
     }
     assign::builds(view, &nodes, &offers, skip)

@@ -11,6 +11,7 @@ use skiff_api::identity::USER_RECORD;
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::{DeleteOptions, ListOptions};
 use skiff_engine::policy::built_in_roles::{READER_ROLE, READERS};
+use skiff_objects::ConfigMap;
 
 use crate::admin::cluster::post;
 use crate::args::{AddUserArgs, Connection, UserCommand};
@@ -123,18 +124,18 @@ async fn check_read_only(cluster: &Cluster, name: &str) -> Result<(), CliError> 
     Ok(())
 }
 
-async fn records(cluster: &Cluster) -> Result<Vec<Value>, CliError> {
+async fn records(cluster: &Cluster) -> Result<Vec<ConfigMap>, CliError> {
     let options = ListOptions::labels(USER_RECORD);
     let mut records = cluster
-        .list(Kind::ConfigMap, Some(NAMESPACE), &options)
+        .list_as::<ConfigMap>(Kind::ConfigMap, Some(NAMESPACE), &options)
         .await?;
     records.retain(|record| json::name(record).starts_with("skiff-user-"));
     records.sort_by(|a, b| user(a).cmp(user(b)));
     Ok(records)
 }
 
-fn user(record: &Value) -> &str {
-    json::text(record, "/data/user")
+fn user(record: &ConfigMap) -> &str {
+    record.data().text("user")
 }
 
 /// The certificate ID, which is the last part of the record's name.
@@ -145,7 +146,7 @@ fn id(record: &Value) -> &str {
 async fn list(cluster: &Cluster) -> Result<(), CliError> {
     let mut table = Table::new(&["NAME", "GROUPS", "ISSUED", "EXPIRES", "ID"]);
     for record in &records(cluster).await? {
-        let groups = json::text(record, "/data/groups").replace('\n', ",");
+        let groups = record.data().text("groups").replace('\n', ",");
         let groups = if groups.is_empty() { "<none>" } else { &groups };
         let [issued, expires] =
             ["/metadata/creationTimestamp", "/data/expires"].map(|at| json::text(record, at));
@@ -158,8 +159,8 @@ async fn list(cluster: &Cluster) -> Result<(), CliError> {
 /// Revokes certificates by user name or ID. An unknown name is reported after the others are revoked.
 async fn revoke(cluster: &Cluster, names: &[String]) -> Result<(), CliError> {
     let records = records(cluster).await?;
-    let is_of = |record: &Value, name: &str| user(record) == name || id(record) == name;
-    let is_named = |record: &&Value| names.iter().any(|name| is_of(record, name));
+    let is_of = |record: &ConfigMap, name: &str| user(record) == name || id(record) == name;
+    let is_named = |record: &&ConfigMap| names.iter().any(|name| is_of(record, name));
     let options = DeleteOptions::default();
     for record in records.iter().filter(is_named) {
         let key = Key::new(Kind::ConfigMap, NAMESPACE, json::name(record));

@@ -18,6 +18,7 @@ use skiff_backup::claim::{self, Copier as _};
 use skiff_client::Client;
 use skiff_engine::policy::backup::points::SCHEDULE;
 use skiff_engine::policy::backup::release_points::LOCATION;
+use skiff_objects::{settings, settings::AnySetting as _};
 use skiff_operations::data::recover::{self, Recovery};
 use skiff_operations::data::{self as operations, Session, volume_key};
 
@@ -155,7 +156,7 @@ impl Claim {
     }
 
     async fn back_up(&self, to: &str, every: Option<&str>) -> Result<(), CliError> {
-        if let Some(Err(why)) = every.map(skiff_api::duration::parse) {
+        if let Some(Err(why)) = every.map(|text| settings::BACKUP_EVERY.check(text)) {
             return Err(CliError::Usage(format!("--every {why}")));
         }
         let from = format!("pv/{}", self.volume_name()?);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::{DrillArgs, VersionFormat, parse_duration};
+use super::{DrillArgs, VersionFormat};
 
 /// Arguments of `skiff backup`.
 #[derive(Clone, Debug, Args)]
@@ -171,6 +171,6 @@ pub(crate) struct BackupRestoreArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// How long to wait for webhooks, and for restarted pods
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
 }

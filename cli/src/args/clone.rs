@@ -67,7 +67,7 @@ enum Invalid {
 }
 
 fn period(text: &str) -> Result<Duration, Invalid> {
-    let parsed = parse_duration(text).ok().filter(|_| !text.starts_with('-'));
+    let parsed = parse_duration(text).ok();
     parsed
         .filter(|period| (1..=SECONDS_MAX).contains(&period.as_secs()))
         .ok_or(Invalid::Period)

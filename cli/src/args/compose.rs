@@ -54,7 +54,7 @@ pub(crate) struct PullArgs {
     #[arg(long)]
     pub with_registry_auth: bool,
     /// Maximum time to wait for each image
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct ImportArgs {
     #[arg(long)]
     pub replace: bool,
     /// Maximum time to wait for the services that use those claims
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
 }
 
@@ -203,7 +203,7 @@ pub(crate) struct ControlArgs {
     #[command(flatten)]
     pub of: ServicesArgs,
     /// Maximum time to wait for the services
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
 }
 
@@ -250,7 +250,7 @@ pub(crate) struct ComposeRunArgs {
     #[arg(long, hide = true)]
     pub rm: bool,
     /// Maximum time to wait for the pod to start
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
     #[command(flatten)]
     pub of: ServiceCommand,
@@ -285,7 +285,7 @@ pub(crate) struct ReleaseArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// Maximum time to wait for the services to become ready
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
     /// Keep watching for errors and restarts this long after the services are ready
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
@@ -340,7 +340,7 @@ pub(crate) struct RollbackArgs {
     #[arg(long)]
     pub force: bool,
     /// Maximum time to wait for the services to become ready
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
 }
 
@@ -359,6 +359,6 @@ pub(crate) struct DownArgs {
     #[arg(short, long, requires = "purge")]
     pub yes: bool,
     /// Maximum time to wait for the deletion
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
 }

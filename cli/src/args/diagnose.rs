@@ -100,7 +100,7 @@ pub(crate) struct UndoCommandArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// Maximum time to wait for objects that are still being deleted, and for the services of a release
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
     /// Output format of the plan
     #[arg(short, long, value_name = "FORMAT")]

@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::parse_duration;
-
 /// Subcommands of `skiff node`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum NodeCommand {
@@ -64,7 +62,7 @@ pub(crate) struct RebootArgs {
     #[arg(long)]
     pub all: bool,
     /// Maximum time to wait before each reboot, and again after it; 0 means no limit
-    #[arg(long, value_name = "TIME", default_value = "30m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "30m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
 }
 

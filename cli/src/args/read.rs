@@ -190,7 +190,7 @@ pub(crate) struct WaitArgs {
     #[arg(long, conflicts_with = "selector")]
     pub all: bool,
     /// Maximum time to wait; 0 checks once, -1 waits for up to a week
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration,
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = super::parse_timeout,
         allow_hyphen_values = true)]
     pub timeout: Duration,
 }

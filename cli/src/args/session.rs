@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use clap::{ArgAction, Args, ValueEnum};
 
-use super::parse_duration;
-
 /// Arguments that select a pod.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct PodArgs {
     /// Pod name, or a workload or Service to pick a pod from: POD, deploy/NAME, svc/NAME
     pub pod: String,
     /// How long to wait for the workload or Service to have a running pod
-    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = super::parse_timeout)]
     pub pod_running_timeout: Duration,
 }
 

@@ -24,7 +24,8 @@ fn durations_are_parsed() {
         ("1h30m", Some(5400)),
         ("1.5h", Some(5400)),
         ("2d1h", Some(49 * 3600)),
-        ("-1", Some(7 * 24 * 3600)),
+        ("-1", None),
+        ("-5m", None),
         ("-x", None),
         ("", None),
         ("5", Some(5)),
@@ -39,6 +40,7 @@ fn durations_are_parsed() {
             "{text:?}"
         );
     }
+    assert_eq!(parse_timeout("-1").ok(), parse_duration("7d").ok());
 }
 
 #[test]

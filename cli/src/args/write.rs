@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use skiff_client::WriteOptions;
 
+use super::Files;
 use super::read::Selection;
-use super::{Files, parse_duration};
 
 /// The values of `--dry-run`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -78,7 +78,7 @@ pub(crate) struct ApplyArgs {
     #[arg(long)]
     pub wait: bool,
     /// Maximum time to wait with --wait
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
 }
 
@@ -194,7 +194,7 @@ pub(crate) struct StatusArgs {
         default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     pub watch: bool,
     /// Maximum time to watch; 0 means no limit
-    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = super::parse_timeout)]
     pub timeout: Duration,
 }
 
@@ -244,7 +244,7 @@ pub(crate) struct DeleteArgs {
         default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     pub wait: bool,
     /// Maximum time to wait; 0 means no limit
-    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = super::parse_timeout)]
     pub timeout: Duration,
     /// Do not fail if an object does not exist
     #[arg(long)]
@@ -292,7 +292,7 @@ pub(crate) struct DrainArgs {
     #[arg(long, value_name = "SECONDS")]
     pub grace_period: Option<u32>,
     /// Maximum time to wait; 0 means no limit
-    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = super::parse_timeout)]
     pub timeout: Duration,
     /// Whether to only preview the change
     #[arg(long, value_enum, default_value_t, value_name = "MODE")]

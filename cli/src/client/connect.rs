@@ -285,6 +285,16 @@ impl Cluster {
         scope: Option<&str>,
         options: &ListOptions,
     ) -> Result<Vec<Value>, ClientError> {
+        self.list_as(kind, scope, options).await
+    }
+
+    /// Like [`Cluster::list`], for objects of a known type.
+    pub(crate) async fn list_as<T: skiff_api::WireType>(
+        &self,
+        kind: Kind,
+        scope: Option<&str>,
+        options: &ListOptions,
+    ) -> Result<Vec<T>, ClientError> {
         Ok(self.client.list(kind, scope, options).await?.items)
     }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use skiff_api::manifest::{self, Document, Place};
 use skiff_api::{Key, Kind, Resource, Scope, Status};
+use skiff_objects::CustomResourceDefinition;
 use skiff_operations::objects::write::{Desired, Form};
 
 use crate::client::connect::Cluster;
@@ -37,7 +38,7 @@ pub(crate) async fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Man
     documents.iter_mut().for_each(to_stored_version);
     let is_definition = |one: &&Document| one.known_kind() == Some(Kind::CustomResourceDefinition);
     for definition in documents.iter().filter(is_definition) {
-        discover::register_definition(&definition.value);
+        discover::register_definition(CustomResourceDefinition::of(&definition.value));
     }
     if documents.iter().any(|one| one.known_kind().is_none()) {
         discover::fetch_kinds(cluster).await?;

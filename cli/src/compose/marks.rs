@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use serde_json::Value;
 use skiff_api::{Key, Kind};
+use skiff_objects::{AnyObject as _, Workload};
 use skiff_operations::objects::write::{Desired, Form};
 use skiff_operations::release;
 pub(super) use skiff_operations::release::view::pod;
@@ -23,7 +24,7 @@ const FILES: &str = "compose.skiff.io/files";
 
 /// The value of an object's label.
 pub(super) fn label<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
-    json::at(object, "/metadata/labels").get(key)?.as_str()
+    object.metadata().labels().get(key)
 }
 
 /// A project in the cluster, whose operations print their progress.
@@ -53,8 +54,8 @@ pub(super) fn container(workload: &Value) -> &Value {
 /// Gives objects the namespace and the project's label.
 pub(super) fn desired(id: &ProjectName, namespace: &str, objects: &[Value]) -> Vec<Desired> {
     let desired = |object: &Value| {
-        let version = json::text(object, "/apiVersion");
-        let kind = Kind::find(version, json::text(object, "/kind"))?;
+        let version = object.api_version();
+        let kind = Kind::find(version, object.kind())?;
         let mut value = object.clone();
         let meta = json::map_at(&mut value, "metadata")?;
         meta.insert("namespace".to_owned(), namespace.into());
@@ -75,14 +76,18 @@ pub(super) fn annotate_hashes(conversion: &mut Conversion) {
         let restarting = step.after.iter().filter(|one| one.restarts);
         let dependencies = Vec::from_iter(restarting.filter_map(|one| workloads.get(&one.name)));
         if let Some(workload) = step.unit.objects.first_mut() {
-            annotate_hash(workload, &conversion.shared, &dependencies);
+            annotate_hash(
+                Workload::of_mut(workload),
+                &conversion.shared,
+                &dependencies,
+            );
             workloads.insert(step.unit.name.clone(), pod(workload).clone());
         }
     }
 }
 
-fn annotate_hash(workload: &mut Value, shared: &[Value], dependencies: &[&Value]) {
-    let is_pod = json::text(workload, "/kind") == "Pod";
+fn annotate_hash(workload: &mut Workload, shared: &[Value], dependencies: &[&Value]) {
+    let is_pod = workload.kind() == "Pod";
     let pod = if is_pod { "" } else { "/spec/template" };
     let volumes = json::items(workload, &format!("{pod}/spec/volumes"));
     let names: Vec<&str> = volumes
@@ -121,7 +126,7 @@ mod tests {
                 [json!({"kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"f": file}})];
             let mut workload = json!({"kind": "Deployment", "spec": {"template": {"metadata": {},
                 "spec": {"volumes": [volume]}}}});
-            annotate_hash(&mut workload, &shared, &[]);
+            annotate_hash(skiff_objects::Workload::of_mut(&mut workload), &shared, &[]);
             workload["spec"]["template"]["metadata"]["annotations"][FILES].clone()
         };
         let own = json!({"name": "v", "configMap": {"name": "a"}});

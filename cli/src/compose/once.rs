@@ -8,6 +8,7 @@ use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Owne
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::anonymous;
 use skiff_node_contract::compose::{ANNOTATION, Options};
+use skiff_objects::AnyObject as _;
 use skiff_operations::objects::merge::LAST_APPLIED;
 use skiff_operations::release::{LABEL_VERSION, view};
 
@@ -73,7 +74,7 @@ impl Task<'_> {
             api_version: key.kind.info().api_version().to_string(),
             kind: key.kind.info().name.to_string(),
             name: key.name.to_string(),
-            uid: json::text(workload, "/metadata/uid").to_owned(),
+            uid: workload.metadata().uid().to_owned(),
             ..OwnerReference::default()
         }]);
         Pod {

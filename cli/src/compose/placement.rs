@@ -13,6 +13,7 @@ use skiff_client::{ListOptions, Patch, WriteOptions};
 use skiff_engine::policy::anonymous::Replacement;
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::host::{self, DIRECTORIES, SYSCTLS, VOLUMES};
+use skiff_objects::{AnyObject as _, ConfigMap, Pod};
 
 use super::convert::{Conversion, Target, VOLUME};
 use super::project::{Project, ProjectName};
@@ -39,13 +40,14 @@ impl HostData {
     pub(super) fn of<'a>(objects: impl IntoIterator<Item = &'a Value>, namespace: &str) -> Self {
         let (mut data, prefix) = (Self::default(), format!("{VOLUMES}/{namespace}/"));
         for pod in objects.into_iter().map(marks::pod) {
-            let node = json::at(pod, "/spec/nodeSelector").get("kubernetes.io/hostname");
-            data.node = data
-                .node
-                .or(node.and_then(Value::as_str).map(str::to_owned));
-            let paths = json::items(pod, "/spec/volumes")
+            let pod = Pod::of(pod);
+            let node = pod.spec().node_selector().get("kubernetes.io/hostname");
+            data.node = data.node.or(node.map(str::to_owned));
+            let paths = pod
+                .spec()
+                .volumes()
                 .iter()
-                .map(|volume| json::text(volume, "/hostPath/path"));
+                .map(|volume| volume.host_path().path());
             data.directories
                 .extend(paths.filter_map(|path| Some(path.strip_prefix(&prefix)?.to_owned())));
         }
@@ -67,7 +69,7 @@ impl HostData {
         let (client, options) = (&cluster.client, WriteOptions::default());
         let old = client.get_opt::<Value>(&key).await?;
         let mut directories = self.directories.clone();
-        directories.extend(old.iter().flat_map(recorded));
+        directories.extend(old.iter().flat_map(|one| recorded(ConfigMap::of(one))));
         let new = json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": name, "labels": {RECORD: text::label(&project.name)}},
             "data": {"node": node, "directories": Vec::from_iter(directories).join(",")}});
@@ -87,8 +89,8 @@ impl HostData {
     }
 }
 
-fn recorded(record: &Value) -> BTreeSet<String> {
-    listed(json::text(record, "/data/directories"), "")
+fn recorded(record: &ConfigMap) -> BTreeSet<String> {
+    listed(record.data().text("directories"), "")
 }
 
 /// The items of a comma-separated list that begin with `prefix`, without it.
@@ -121,31 +123,28 @@ struct Node {
 /// The nodes whose agents have run. Empty if the user may not list nodes.
 async fn nodes(cluster: &Cluster) -> Result<Vec<Node>, CliError> {
     let all = match cluster
-        .list(Kind::Node, None, &ListOptions::default())
+        .list_as(Kind::Node, None, &ListOptions::default())
         .await
     {
         Err(error) if error.is(Reason::Forbidden) => Vec::new(),
         all => all?,
     };
     let own_boot_id = skiff_upgrade::reboot::boot_id().ok();
-    let read = |node: &Value| {
-        let boot_id = json::at(node, "/status/nodeInfo/bootID").as_str()?;
-        let list = json::at(node, "/metadata/annotations")
-            .get(DIRECTORIES)
-            .and_then(Value::as_str);
+    let read = |node: &skiff_objects::Node| {
+        let boot_id = node.status().node_info().boot_id_opt()?;
+        let list = node.metadata().annotations().get(DIRECTORIES);
         let mut directories = list.map(|list| listed(list, &format!("{}/", cluster.namespace)));
         // An annotation may be a minute old, and so lack a directory that the user has just created.
         if let (Some(known), true) = (&mut directories, own_boot_id.as_deref() == Some(boot_id)) {
             known.extend(local_directories(&cluster.namespace));
         }
-        let mut taints = json::items(node, "/spec/taints").iter();
+        let mut taints = node.spec().taints().iter();
         Some(Node {
             name: json::name(node).to_owned(),
             boot_id: boot_id.to_owned(),
-            takes_pods: json::condition(node, "Ready")
-                .is_some_and(|ready| json::text(ready, "/status") == "True")
-                && !json::flag(node, "/spec/unschedulable")
-                && taints.all(|taint| json::text(taint, "/effect") == "PreferNoSchedule"),
+            takes_pods: node.is("Ready")
+                && !node.spec().unschedulable()
+                && taints.all(|taint| taint.effect() == "PreferNoSchedule"),
             directories,
             sysctls: Vec::from_iter(listed(json::annotation(node, SYSCTLS), "")),
         })
@@ -227,13 +226,14 @@ async fn host_data(
         )
         .await?
     {
-        if marks::label(&record, RECORD) == Some(&text::label(&id.name)) {
+        let record = ConfigMap::of(&record);
+        if marks::label(record, RECORD) == Some(&text::label(&id.name)) {
             known
                 .node
-                .get_or_insert_with(|| json::text(&record, "/data/node").to_owned());
-            known.directories.extend(recorded(&record));
+                .get_or_insert_with(|| record.data().text("node").to_owned());
+            known.directories.extend(recorded(record));
         } else {
-            of_others.extend(recorded(&record));
+            of_others.extend(recorded(record));
         }
     }
     // A directory with the former name is not this project's if another project has taken it, or if this one already
@@ -281,7 +281,7 @@ impl Needs {
         for wanted in conversion
             .shared
             .iter()
-            .filter(|object| json::text(object, "/kind") == "PersistentVolumeClaim")
+            .filter(|object| object.kind() == "PersistentVolumeClaim")
             .filter(|claim| Replacement::of(claim).is_none())
         {
             needs.has_claims = true;

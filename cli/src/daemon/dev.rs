@@ -12,6 +12,7 @@ use skiff_api::{Kind, MACHINE_LABEL};
 use skiff_control_plane::server::{Server, ServerConfig, ServerError};
 use skiff_node_agent::AgentConfig;
 use skiff_node_agent::config::Thresholds;
+use skiff_objects::Condition;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -198,7 +199,7 @@ async fn is_ready(cluster: &connect::Cluster, name: &str) -> bool {
     let Ok(node) = cluster.get(Kind::Node, name).await else {
         return false;
     };
-    read::condition(&node, "Ready").is_some_and(|ready| read::text(ready, "/status") == "True")
+    read::condition(&node, "Ready").is_some_and(|ready| Condition::of(ready).status() == "True")
 }
 
 /// Waits for a node to fail. A node that was removed from the cluster only causes a warning, and the others keep

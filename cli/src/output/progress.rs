@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
+pub(crate) use skiff_api::quantity::size;
 use skiff_client::{ByteStream, Client, ClientError, Request, Upload};
 use skiff_operations::Copied;
 use skiff_operations::data::transfer::next_chunk;
-pub(crate) use skiff_operations::data::transfer::size;
 use tokio::time::timeout;
 
 use crate::output::error::CliError;
@@ -79,22 +79,21 @@ impl Meter {
 fn describe(bytes: u64, total: Option<u64>, elapsed: Duration, retrying: &str) -> String {
     /// Maximum line length, because a line that wraps cannot be overwritten.
     const COLUMNS: usize = 79;
-    let megabytes = |bytes: u64| format!("{}.{} MB", bytes / 1_000_000, bytes / 100_000 % 10);
     let amount = match total.filter(|total| *total >= bytes.max(1)) {
         Some(total) => {
             let percent = u128::from(bytes) * 100 / u128::from(total);
-            format!("{} of {} ({percent}%)", megabytes(bytes), megabytes(total))
+            format!("{} of {} ({percent}%)", size(bytes), size(total))
         }
-        None => megabytes(bytes),
+        None => size(bytes),
     };
     let rate = u128::from(bytes) * 1000 / elapsed.as_millis().max(1);
-    let rate = megabytes(rate.try_into().unwrap_or(u64::MAX));
+    let rate = size(rate.try_into().unwrap_or(u64::MAX));
     let seconds = elapsed.as_secs();
     let line = match retrying {
         "" if total == Some(bytes.max(1)) => {
             format!(
                 "Copied {}; waiting for the cluster to finish ({seconds}s)",
-                megabytes(bytes)
+                size(bytes)
             )
         }
         "" => format!("Copied {amount} in {seconds}s, {rate}/s"),
@@ -171,11 +170,11 @@ mod tests {
     fn a_line_shows_the_share_only_while_the_expected_size_holds() {
         #[rustfmt::skip]
         let cases = [
-            (5_000_000, Some(20_000_000), "", "Copied 5.0 MB of 20.0 MB (25%) in 10s, 0.5 MB/s"),
-            (25_100_000, Some(20_000_000), "", "Copied 25.1 MB in 10s, 2.5 MB/s"),
-            (5_000_000, Some(5_000_000), "", "Copied 5.0 MB; waiting for the cluster to finish (10s)"),
-            (0, Some(0), "", "Copied 0.0 MB in 10s, 0.0 MB/s"),
-            (1_000_000, None, "503 SlowDown", "Copied 1.0 MB in 10s, retrying: 503 SlowDown"),
+            (5_000_000, Some(20_000_000), "", "Copied 4.7 MiB of 19.0 MiB (25%) in 10s, 488.2 KiB/s"),
+            (25_100_000, Some(20_000_000), "", "Copied 23.9 MiB in 10s, 2.3 MiB/s"),
+            (5_000_000, Some(5_000_000), "", "Copied 4.7 MiB; waiting for the cluster to finish (10s)"),
+            (0, Some(0), "", "Copied 0.0 KiB in 10s, 0.0 KiB/s"),
+            (1_000_000, None, "503 SlowDown", "Copied 976.5 KiB in 10s, retrying: 503 SlowDown"),
         ];
         for (bytes, total, retrying, line) in cases {
             assert_eq!(

@@ -1,6 +1,7 @@
 //! Formats tables like kubectl: each column as wide as its widest cell, with three spaces between columns.
 
 use serde_json::Value;
+use skiff_objects::AnyObject as _;
 
 use crate::json;
 
@@ -147,7 +148,10 @@ pub(crate) fn non_empty_or<'a>(text: &'a str, fallback: &'a str) -> &'a str {
 
 /// Formats an object's labels as `app=web,tier=front`.
 fn labels(object: &Value) -> String {
-    let pairs: Vec<String> = json::entries(object, "/metadata/labels")
+    let pairs: Vec<String> = object
+        .metadata()
+        .labels()
+        .entries()
         .map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()))
         .collect();
     non_empty_or(&pairs.join(","), "<none>").to_owned()

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 use skiff_api::Kind;
 use skiff_client::{Patch, WriteOptions};
+use skiff_objects::AnyObject as _;
 
 use crate::args::ChangeArgs;
 use crate::client::connect::Cluster;
@@ -97,7 +98,7 @@ async fn change(
     field: Field,
     (changes, overwrite): (&[Change<'_>], bool),
 ) -> Result<&'static str, CliError> {
-    let before = json::at(object, "/metadata").get(field.name());
+    let before = object.metadata().get(field.name());
     let before = |key: &str| before.and_then(|map| map.get(key)).and_then(Value::as_str);
     let mut patch = Map::new();
     for (key, value) in changes {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::Key;
 use skiff_client::{ClientError, DeleteOptions, Propagation};
+use skiff_objects::AnyObject as _;
 use skiff_operations::objects::delete::until_gone;
 use tokio::time::Instant;
 
@@ -100,7 +101,7 @@ async fn delete(cluster: &Cluster, args: &DeleteArgs, key: &Key) -> Result<Strin
     use crate::args::Cascade::{Background, Foreground, Orphan};
     if args.dry_run == DryRun::Client {
         let object: Value = cluster.client.get(key).await?;
-        return Ok(json::text(&object, "/metadata/uid").to_owned());
+        return Ok(object.metadata().uid().to_owned());
     }
     let options = DeleteOptions {
         propagation: Some(match args.cascade {

@@ -9,6 +9,7 @@ use skiff_api::volume::replicated::Record;
 use skiff_api::{Key, Kind, Reason, Subresource, volume};
 use skiff_client::{ListOptions, Patch, WriteOptions};
 use skiff_engine::policy::backup::points::name_of;
+use skiff_objects::{AnyObject as _, Node, PersistentVolume, Pod};
 use tokio::time::{Instant, sleep};
 
 use crate::args::{CordonArgs, DrainArgs, DryRun};
@@ -60,8 +61,8 @@ async fn set_mark(
     dry_run: DryRun,
 ) -> Result<&'static str, CliError> {
     let key = Key::cluster(Kind::Node, name);
-    let node: Value = cluster.client.get(&key).await?;
-    let marked = json::flag(&node, "/spec/unschedulable");
+    let node: Node = cluster.client.get(&key).await?;
+    let marked = node.spec().unschedulable();
     let (done, already, manager) = match mark {
         Mark::Cordon => ("cordoned", "already cordoned", "kubectl-cordon"),
         Mark::Uncordon => ("uncordoned", "already uncordoned", "kubectl-uncordon"),
@@ -132,7 +133,7 @@ async fn drain_node(
         skiff_operations::objects::delete::until_gone(
             &cluster.client,
             &key,
-            json::text(pod, "/metadata/uid"),
+            pod.metadata().uid(),
             deadline,
         )
         .await?;
@@ -152,11 +153,14 @@ struct DrainActions<'a> {
 fn actions<'a>(pods: &'a [Value], args: &DrainArgs) -> DrainActions<'a> {
     let mut steps = DrainActions::default();
     for pod in pods {
+        let pod = Pod::of(pod);
         let shown = format!("{}/{}", json::namespace(pod), json::name(pod));
-        let over = matches!(json::text(pod, "/status/phase"), "Succeeded" | "Failed");
+        let over = matches!(pod.status().phase(), "Succeeded" | "Failed");
         let controller = json::controller(pod).map(|(kind, _)| kind);
         let mirror = !json::annotation(pod, "kubernetes.io/config.mirror").is_empty();
-        let has_data = json::items(pod, "/spec/volumes")
+        let has_data = pod
+            .spec()
+            .volumes()
             .iter()
             .any(|volume| volume.get("emptyDir").is_some());
         if mirror {
@@ -199,7 +203,7 @@ async fn evict(
     deadline: Option<Instant>,
 ) -> Result<(), CliError> {
     let key = json::key(Kind::Pod, pod);
-    let mut options = json!({"preconditions": {"uid": json::text(pod, "/metadata/uid")}});
+    let mut options = json!({"preconditions": {"uid": pod.metadata().uid()}});
     if let (Some(seconds), Some(fields)) = (args.grace_period, options.as_object_mut()) {
         fields.insert("gracePeriodSeconds".into(), seconds.into());
     }
@@ -250,7 +254,7 @@ fn data_warnings(volumes: &[Value], node: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut local = Vec::new();
     for one in volumes {
-        let is_bound = json::text(one, "/status/phase") == "Bound";
+        let is_bound = PersistentVolume::of(one).status().phase() == "Bound";
         let Some(claim) = volume::claim_ref(one).filter(|_| is_bound) else {
             continue;
         };

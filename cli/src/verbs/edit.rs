@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 use skiff_api::{Kind, manifest};
 use skiff_client::Patch;
+use skiff_objects::AnyObject as _;
 use skiff_operations::objects::merge;
 
 use crate::args::{DryRun, EditArgs};
@@ -85,7 +86,7 @@ fn read(edited: &str, object: &Value) -> Result<Option<Value>, CliError> {
     };
     // Send the resourceVersion that the user saw, so that a concurrent change causes a conflict instead of being
     // overwritten.
-    let revision = json::text(object, "/metadata/resourceVersion");
+    let revision = object.metadata().resource_version();
     if let Some(meta) = json::map_at(&mut patch, "metadata") {
         meta.insert("resourceVersion".into(), revision.into());
     }

@@ -68,7 +68,7 @@ pub(crate) async fn next_event(watcher: &mut Watcher) -> Event {
 
 fn wanted(mut events: Vec<Value>, types: &[String]) -> Vec<Value> {
     events.retain(|event| {
-        let kind = json::text(event, "/type");
+        let kind = skiff_objects::Event::of(event).type_();
         types.is_empty() || types.iter().any(|wanted| wanted.eq_ignore_ascii_case(kind))
     });
     events
@@ -87,15 +87,16 @@ fn table(events: &[Value], with_namespace: bool) -> Table {
     let mut table = Table::new(headings.get(skipped..).unwrap_or_default());
     let now = age::now();
     for event in events {
-        let involved = |field| json::text(json::at(event, "/involvedObject"), field);
+        let event = skiff_objects::Event::of(event);
+        let involved = |field| json::text(event.involved_object(), field);
         let object = format!("{}/{}", involved("/kind"), involved("/name"));
         let cells = [
             json::namespace(event).to_owned(),
             seen(event, now),
-            json::text(event, "/type").to_owned(),
-            json::text(event, "/reason").to_owned(),
+            event.type_().to_owned(),
+            event.reason().to_owned(),
             object,
-            json::text(event, "/message").trim().replace('\n', " "),
+            event.message().trim().replace('\n', " "),
         ];
         table.row(cells.into_iter().skip(skipped).collect());
     }
@@ -121,10 +122,10 @@ pub(crate) async fn about(
 }
 
 /// Formats an event's age, as in `3m` or `3m (x5 over 10m)`.
-pub(crate) fn seen(event: &Value, now: Millis) -> String {
+pub(crate) fn seen(event: &skiff_objects::Event, now: Millis) -> String {
     let last = age::since(last_text(event), now);
-    let count = json::int(event, "/count").max(json::int(event, "/series/count"));
-    let first = json::text(event, "/firstTimestamp");
+    let count = event.count().max(event.series().count());
+    let first = event.first_timestamp_text();
     if count > 1 && !first.is_empty() {
         format!("{last} (x{count} over {})", age::since(first, now))
     } else {
@@ -162,8 +163,11 @@ mod tests {
         let often = json!({"lastTimestamp": "2026-11-23T01:09:00Z", "count": 5,
             "firstTimestamp": "2026-11-23T01:00:00Z"});
         let new_form = json!({"eventTime": "2026-11-23T01:09:50.000000Z", "lastTimestamp": null});
-        assert_eq!(seen(&once, now), "60s");
-        assert_eq!(seen(&often, now), "60s (x5 over 10m)");
-        assert_eq!(seen(&new_form, now), "10s");
+        assert_eq!(seen(skiff_objects::Event::of(&once), now), "60s");
+        assert_eq!(
+            seen(skiff_objects::Event::of(&often), now),
+            "60s (x5 over 10m)"
+        );
+        assert_eq!(seen(skiff_objects::Event::of(&new_form), now), "10s");
     }
 }

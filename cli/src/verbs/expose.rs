@@ -1,12 +1,8 @@
 //! `skiff expose`: creates a Service for the pods of an existing object.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing a JSON object built here inserts a missing field instead of panicking"
-)]
-
 use serde_json::{Map, Value, json};
 use skiff_api::Kind;
+use skiff_objects::{AnyObject as _, Container, Service, ServicePort, ServiceSpec, Workload};
 
 use crate::args::{DryRun, ExposeArgs};
 use crate::client::connect::Cluster;
@@ -23,7 +19,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ExposeArgs) -> Result<(), CliE
         return Err(CliError::usage(message));
     }
     for key in keys {
-        let exposed: Value = cluster.client.get(&key).await?;
+        let exposed: Workload = cluster.client.get(&key).await?;
         create(cluster, &service(key.kind, &exposed, args)?, args.dry_run).await?;
     }
     Ok(())
@@ -43,7 +39,7 @@ async fn create(cluster: &Cluster, service: &Value, dry_run: DryRun) -> Result<(
 }
 
 /// Builds the Service for an object's pods.
-fn service(kind: Kind, exposed: &Value, args: &ExposeArgs) -> Result<Value, CliError> {
+fn service(kind: Kind, exposed: &Workload, args: &ExposeArgs) -> Result<Value, CliError> {
     let selector = selector(kind, exposed)?;
     let ports = match args.port {
         Some(port) => vec![json!({"port": port, "protocol": args.protocol})],
@@ -56,23 +52,23 @@ fn service(kind: Kind, exposed: &Value, args: &ExposeArgs) -> Result<Value, CliE
     let many = ports.len() > 1;
     let ports = ports.into_iter().enumerate().map(|(index, mut port)| {
         if let Some(target) = &args.target_port {
-            port["targetPort"] = match target.parse::<u16>() {
-                Ok(number) => number.into(),
-                Err(_) => target.as_str().into(),
-            };
+            let target = target
+                .parse::<u16>()
+                .map_or_else(|_| json!(target), Value::from);
+            ServicePort::of_mut(&mut port).set_target_port(target);
         }
         if many {
-            port["name"] = format!("port-{}", index + 1).into();
+            ServicePort::of_mut(&mut port).set_name(format!("port-{}", index + 1));
         }
         port
     });
     let name = args.name.as_deref().unwrap_or(json::name(exposed));
     let mut spec = json!({"selector": selector, "ports": ports.collect::<Vec<_>>()});
     if let Some(of) = &args.service_type {
-        spec["type"] = of.as_str().into();
+        ServiceSpec::of_mut(&mut spec).set_type(of.as_str());
     }
     if let Some(address) = &args.cluster_ip {
-        spec["clusterIP"] = address.as_str().into();
+        ServiceSpec::of_mut(&mut spec).set_cluster_ip(address.as_str());
     }
     let labels = exposed.pointer("/metadata/labels").cloned();
     Ok(json!({
@@ -83,14 +79,14 @@ fn service(kind: Kind, exposed: &Value, args: &ExposeArgs) -> Result<Value, CliE
 }
 
 /// The labels that select the object's pods.
-fn selector(kind: Kind, exposed: &Value) -> Result<Map<String, Value>, CliError> {
+fn selector(kind: Kind, exposed: &Workload) -> Result<Map<String, Value>, CliError> {
     let refuse = |message: &str| Err(CliError::usage(message));
     let pointer = if kind == Kind::Pod {
         "/metadata/labels"
     } else if matches!(kind, Kind::Service | Kind::ReplicationController) {
         "/spec/selector"
     } else if matches!(kind, Kind::Deployment | Kind::ReplicaSet) {
-        if !json::items(exposed, "/spec/selector/matchExpressions").is_empty() {
+        if !exposed.spec().selector().match_expressions().is_empty() {
             return refuse(
                 "couldn't convert expressions: a Service selector supports only matchLabels",
             );
@@ -111,18 +107,16 @@ fn selector(kind: Kind, exposed: &Value) -> Result<Map<String, Value>, CliError>
 /// The ports that the object's containers declare, or a Service's own ports.
 fn container_ports(kind: Kind, exposed: &Value) -> Vec<Value> {
     if kind == Kind::Service {
-        let ports = json::items(exposed, "/spec/ports").iter();
-        let plain = |port: &Value| json!({"port": port["port"], "protocol": port["protocol"]});
+        let ports = Service::of(exposed).spec().ports().iter();
+        let plain = |port: &ServicePort| json!({"port": port.port_json(), "protocol": port.protocol_json()});
         return ports.map(plain).collect();
     }
-    let containers = if kind == Kind::Pod {
-        "/spec/containers"
-    } else {
-        "/spec/template/spec/containers"
-    };
-    let containers = json::items(exposed, containers).iter();
-    let ports = containers.flat_map(|container| json::items(container, "/ports"));
+    let containers = exposed
+        .pod(kind)
+        .into_iter()
+        .flat_map(|pod| pod.spec().containers());
+    let ports = containers.flat_map(Container::ports);
     ports
-        .map(|port| json!({"port": port["containerPort"], "protocol": port["protocol"]}))
+        .map(|port| json!({"port": port.container_port_json(), "protocol": port.protocol_json()}))
         .collect()
 }

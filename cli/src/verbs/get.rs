@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use skiff_api::{Kind, Scope};
 use skiff_client::request::{collection_path, object_path};
 use skiff_client::{ClientError, Request};
+use skiff_objects::AnyObject as _;
 
 use crate::args::{GetArgs, OutputFormat};
 use crate::client::connect::Cluster;
@@ -275,7 +276,7 @@ fn as_table(response: Value) -> Value {
         _ if json::text(&response, "/metadata/name").is_empty() => json::items(&response, "/items"),
         _ => std::slice::from_ref(&response),
     };
-    let row = |object| json!({"cells": [json::text(object, "/metadata/name")], "object": object});
+    let row = |object: &Value| json!({"cells": [object.metadata().name()], "object": object});
     let rows: Vec<Value> = objects.iter().map(row).collect();
     json!({"metadata": response.get("metadata"), "columnDefinitions": [{"name": "Name"}], "rows": rows})
 }

@@ -11,6 +11,7 @@ use serde_json::Value;
 use skiff_api::{Key, Kind, Subresource};
 use skiff_client::request::object_path;
 use skiff_client::{Client, Request};
+use skiff_objects::{AnyObject as _, Container, Pod};
 use skiff_operations::objects::pods::{DEFAULT_CONTAINER, best, default_container};
 
 use self::select::{Group, Target};
@@ -117,7 +118,7 @@ async fn without_pods(
 async fn existing(cluster: &Cluster, args: &LogsArgs, pods: &[Value]) -> Result<(), CliError> {
     let mut logs = Vec::new();
     for pod in pods {
-        for container in containers(pod, args.container.as_deref(), args.all_containers)? {
+        for container in containers(Pod::of(pod), args.container.as_deref(), args.all_containers)? {
             let pod = json::key(Kind::Pod, pod);
             let source = Source { pod, container };
             let request = request(args, &source);
@@ -171,7 +172,7 @@ fn report_error(
 /// Picks one pod of a workload as kubectl does, preferring a ready one. Of a CronJob, it picks the newest.
 async fn pick(cluster: &Cluster, group: &Group, pods: &[Value]) -> Option<Value> {
     let is_cron_job = group.kind() == Some(Kind::CronJob);
-    let created = |pod: &&Value| json::text(pod, "/metadata/creationTimestamp").to_owned();
+    let created = |pod: &&Value| pod.metadata().creation_timestamp_text().to_owned();
     let pod = match is_cron_job {
         true => pods.iter().max_by_key(created)?,
         false => best(&cluster.client, pods).await.or(pods.first())?,
@@ -195,14 +196,14 @@ async fn pick(cluster: &Cluster, group: &Group, pods: &[Value]) -> Option<Value>
 
 /// The names of the selected containers: the `named` one, `all` of them, or the default one.
 pub(crate) fn containers(
-    pod: &Value,
+    pod: &Pod,
     named: Option<&str>,
     all: bool,
 ) -> Result<Vec<String>, CliError> {
     let of = |field: &str| {
         let items = json::items(pod, &format!("/spec/{field}")).iter();
         items
-            .map(|container| json::text(container, "/name").to_owned())
+            .map(|container| Container::of(container).name().to_owned())
             .collect::<Vec<_>>()
     };
     let every = ["initContainers", "containers", "ephemeralContainers"]
@@ -300,7 +301,7 @@ mod tests {
             ),
         ];
         for (name, pod, named, all, expected) in cases {
-            let found = match containers(pod, named, all) {
+            let found = match containers(skiff_objects::Pod::of(pod), named, all) {
                 Ok(names) => names.join(" "),
                 Err(error) => error.to_string(),
             };

@@ -6,11 +6,11 @@ mod status;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 use skiff_client::{Patch, WriteOptions};
+use skiff_objects::Workload;
 
 use crate::args::Rollout;
 use crate::client::connect::Cluster;
 use crate::client::resource;
-use crate::json;
 use crate::output::error::CliError;
 use crate::output::{age, print};
 
@@ -50,8 +50,8 @@ impl RolloutAction {
     }
 
     /// The patch for this action, or the reason why it does not apply to the workload.
-    fn patch(self, deployment: &Value) -> Result<Value, &'static str> {
-        let paused = json::flag(deployment, "/spec/paused");
+    fn patch(self, deployment: &Workload) -> Result<Value, &'static str> {
+        let paused = deployment.spec().paused();
         match self {
             Self::Restart if paused => {
                 Err("can't restart paused deployment (run rollout resume first)")
@@ -61,7 +61,7 @@ impl RolloutAction {
                 let annotations = json!({"kubectl.kubernetes.io/restartedAt": now});
                 Ok(json!({"spec": {"template": {"metadata": {"annotations": annotations}}}}))
             }
-            Self::Pause if deployment["kind"] != "Deployment" => Err("pausing is not supported"),
+            Self::Pause if deployment.kind() != "Deployment" => Err("pausing is not supported"),
             Self::Pause if paused => Err("is already paused"),
             Self::Pause => Ok(json!({"spec": {"paused": true}})),
             Self::Resume if !paused => Err("is not paused"),
@@ -77,7 +77,7 @@ async fn change(
 ) -> Result<(), CliError> {
     for key in workloads(cluster, words)? {
         let name = resource::display(key.kind, &key.name);
-        let deployment: Value = cluster.client.get(&key).await?;
+        let deployment: Workload = cluster.client.get(&key).await?;
         let kind = key.kind.info().qualified();
         let refused = |why| CliError::Usage(format!("{kind} {:?} {why}", key.name));
         let patch = Patch::Merge(action.patch(&deployment).map_err(refused)?);

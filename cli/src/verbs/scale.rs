@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Subresource};
 use skiff_client::request::object_path;
 use skiff_client::{Patch, Request, WriteOptions};
+use skiff_objects::Workload;
 
 use crate::args::ScaleArgs;
 use crate::client::connect::Cluster;
@@ -35,8 +36,8 @@ async fn scale(cluster: &Cluster, key: &Key, args: &ScaleArgs) -> Result<(), Cli
         let _: Value = client.patch(key, scale, &patch, &options).await?;
         return Ok(());
     };
-    let mut current: Value = client.json(Request::get(object_path(key, scale))).await?;
-    let found = json::int(&current, "/spec/replicas");
+    let mut current: Workload = client.json(Request::get(object_path(key, scale))).await?;
+    let found = current.spec().replicas();
     if found != i64::from(expected) {
         return Err(CliError::Usage(format!(
             "Expected replicas to be {expected}, was {found}; nothing was changed"

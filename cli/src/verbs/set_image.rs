@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use skiff_api::Kind;
 use skiff_client::{Patch, WriteOptions};
+use skiff_objects::Container;
 
 use crate::args::SetCommand;
 use crate::client::connect::Cluster;
@@ -29,7 +30,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &SetCommand) -> Result<(), CliE
     }
     let resources: Vec<String> = resources.into_iter().cloned().collect();
     for key in resource::named_keys(cluster, &resources)? {
-        let pod_spec = pod_spec(key.kind)?;
+        let pod_spec = &pod_spec(key.kind)?;
         let object: Value = cluster.client.get(&key).await?;
         let Some(patch) = patch(&object, pod_spec, &images)? else {
             continue;
@@ -47,22 +48,14 @@ struct Image<'a> {
     image: &'a str,
 }
 
-/// The JSON pointer to a kind's pod spec.
-fn pod_spec(kind: Kind) -> Result<&'static str, CliError> {
-    match kind {
-        Kind::Pod => Ok("/spec"),
-        Kind::CronJob => Ok("/spec/jobTemplate/spec/template/spec"),
-        Kind::Deployment
-        | Kind::ReplicaSet
-        | Kind::ReplicationController
-        | Kind::StatefulSet
-        | Kind::DaemonSet
-        | Kind::Job => Ok("/spec/template/spec"),
-        _ => Err(CliError::Usage(format!(
-            "`set image` does not support {}; specify a pod or a workload",
-            kind.info().plural
-        ))),
-    }
+fn pod_spec(kind: Kind) -> Result<String, CliError> {
+    let pod = skiff_objects::pod_pointer(kind).ok_or_else(|| {
+        let plural = kind.info().plural;
+        CliError::Usage(format!(
+            "`set image` does not support {plural}; specify a pod or a workload"
+        ))
+    })?;
+    Ok(format!("{pod}/spec"))
 }
 
 /// The strategic merge patch that sets the images; `None` if they are already set.
@@ -73,13 +66,14 @@ fn patch(object: &Value, pod_spec: &str, images: &[Image]) -> Result<Option<Valu
         let containers = json::items(object, &format!("{pod_spec}/{field}"));
         let mut updates = Vec::new();
         for container in containers {
-            let name = json::text(container, "/name");
+            let container = Container::of(container);
+            let name = container.name();
             known.insert(name);
             let wanted = images
                 .iter()
                 .rev()
                 .find(|i| i.container == name || i.container == "*");
-            if let Some(image) = wanted.filter(|i| i.image != json::text(container, "/image")) {
+            if let Some(image) = wanted.filter(|i| i.image != container.image()) {
                 updates.push(json!({"name": name, "image": image.image}));
             }
         }

@@ -63,8 +63,9 @@ impl WaitCondition {
             (Self::Condition { name, status }, Some(object)) => {
                 let conditions = json::items(object, "/status/conditions");
                 conditions.iter().any(|condition| {
-                    json::text(condition, "/type").eq_ignore_ascii_case(name)
-                        && json::text(condition, "/status").eq_ignore_ascii_case(status)
+                    let condition = skiff_objects::Condition::of(condition);
+                    condition.type_().eq_ignore_ascii_case(name)
+                        && condition.status().eq_ignore_ascii_case(status)
                 })
             }
             (Self::Field { path, value }, Some(object)) => {

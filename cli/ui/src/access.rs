@@ -6,10 +6,11 @@ use futures_util::future::try_join_all;
 use http::Method;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use skiff_api::json::{at, text, texts};
+use skiff_api::json::{text, texts};
 use skiff_api::{Key, Kind};
 use skiff_client::{ClientError, Request, discovery};
 use skiff_engine::rbac::{Action, MASTERS, Rule};
+use skiff_objects::SelfSubjectRulesReview;
 
 use crate::api::{Api, Fetched};
 use crate::link::Link;
@@ -32,7 +33,11 @@ async fn review(api: &Api, path: &str, spec: Value) -> Fetched<Value> {
 async fn rules_in(api: &Api, namespace: &str) -> Fetched<(String, Vec<Rule>)> {
     let path = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews";
     let answer = review(api, path, json!({"namespace": namespace})).await?;
-    let rules = Vec::deserialize(at(&answer, "/status/resourceRules"));
+    let rules = Vec::deserialize(
+        SelfSubjectRulesReview::of(&answer)
+            .status()
+            .resource_rules_json(),
+    );
     Ok((namespace.into(), rules.map_err(ClientError::Decode)?))
 }
 

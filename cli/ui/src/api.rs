@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::try_join_all;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use skiff_api::json::{self, text};
+use skiff_api::json;
 use skiff_api::{Key, Kind, LabelSelector, Labels, Millis, finding::Reference, protocol};
 use skiff_client::{
     Client, ClientError, ListOptions, Request, request::collection_path, request::object_path,
 };
+use skiff_objects::{AnyObject as _, Pod, Workload};
 
 use crate::memo::{Memo, Slow};
 
@@ -50,12 +51,12 @@ pub(crate) fn is_refusal(error: &ClientError) -> bool {
 }
 
 /// What selects the pods that belong to an object; `None` if it has none.
-pub(crate) fn pods_of(key: &Key, object: &Value) -> Option<ListOptions> {
+pub(crate) fn pods_of(key: &Key, object: &Workload) -> Option<ListOptions> {
     let selector = match key.kind {
         Kind::Pod => return Some(ListOptions::field(format!("metadata.name={}", key.name))),
         Kind::Node => return Some(ListOptions::field(format!("spec.nodeName={}", key.name))),
         Kind::Service | Kind::ReplicationController => Vec::from_iter(
-            Labels::from_json(object.pointer("/spec/selector"))
+            Labels::from_json(Some(object.spec().selector()))
                 .iter()
                 .map(|(key, value)| format!("{key}={value}")),
         )
@@ -72,7 +73,7 @@ pub(crate) fn pods_of(key: &Key, object: &Value) -> Option<ListOptions> {
 
 fn sort_newest_first(objects: &mut [Value]) {
     objects.sort_by_cached_key(|one| {
-        let created = text(one, "/metadata/creationTimestamp").to_owned();
+        let created = one.metadata().creation_timestamp_text().to_owned();
         (std::cmp::Reverse(created), json::name(one).to_owned())
     });
 }
@@ -101,11 +102,12 @@ pub(crate) fn listing(kind: Kind, namespace: &str, options: &ListOptions) -> Req
     )))
 }
 
-pub(crate) fn container_names(pod: &Value) -> impl Iterator<Item = &str> {
-    json::items(pod, "/spec/containers")
+pub(crate) fn container_names(pod: &Pod) -> impl Iterator<Item = &str> {
+    pod.spec()
+        .containers()
         .iter()
-        .chain(json::items(pod, "/spec/initContainers"))
-        .map(|one| text(one, "/name"))
+        .chain(pod.spec().init_containers())
+        .map(|one| one.name())
 }
 
 impl Api {
@@ -148,11 +150,13 @@ impl Api {
     pub(crate) async fn pods(&self, owners: &[(Key, Value)]) -> Fetched<Vec<Value>> {
         let mut pods = Vec::new();
         for (key, object) in owners {
-            let mut selectors = Vec::from_iter(pods_of(key, object));
+            let mut selectors = Vec::from_iter(pods_of(key, Workload::of(object)));
             if key.kind == Kind::CronJob {
                 let jobs = self.jobs(key, object).await?;
                 let newest = jobs.iter().take(RUNS_MAX);
-                selectors.extend(newest.filter_map(|job| pods_of(&json::key(Kind::Job, job), job)));
+                selectors.extend(
+                    newest.filter_map(|job| pods_of(&json::key(Kind::Job, job), Workload::of(job))),
+                );
             }
             for selector in selectors {
                 pods.extend(

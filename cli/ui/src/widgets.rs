@@ -116,12 +116,12 @@ pub(crate) fn when(time: &str) -> Markup {
     html! { time title=(time) { @if offset > 0 { "in " (length) } @else { (length) " ago" } } }
 }
 
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "a fraction of a byte does not matter"
+)]
 pub(crate) fn size(bytes: f64) -> String {
-    let (unit, name) = [(1_u32 << 30, "GiB"), (1 << 20, "MiB")]
-        .into_iter()
-        .find(|(unit, _)| bytes >= f64::from(*unit))
-        .unwrap_or((1 << 10, "KiB"));
-    format!("{} {name}", (bytes / f64::from(unit) * 10.0).round() / 10.0)
+    skiff_api::quantity::size(bytes as u64)
 }
 
 /// A status word or a count of ready pods, coloured by its meaning.

@@ -10,12 +10,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::finding::{Count, Reference};
 use skiff_api::gateway::Known;
-use skiff_api::json::{annotation, at, int, items, text};
+use skiff_api::json::{at, text};
 use skiff_api::{Key, Kind, Labels, Object};
 use skiff_engine::Viewer;
 use skiff_engine::object::owners::{self, WORKLOADS};
-use skiff_engine::object::references::{config_references, mentions};
+use skiff_engine::object::references::config_references;
 use skiff_engine::policy::release::{self, COMPOSE_PROJECT, Release};
+use skiff_objects::{AnyObject as _, HorizontalPodAutoscaler, Parse as _, Pod, Service, Workload};
 
 pub use self::urls::{Route, routes};
 pub use crate::environment::template_of;
@@ -112,27 +113,17 @@ pub fn list(
 
 /// How many of a workload's pods are ready. Pods that are meant to end are not counted.
 #[must_use]
-pub fn pod_count(kind: Kind, workload: &Value) -> Count {
-    let read = |pointer: &str| usize::try_from(int(workload, pointer)).unwrap_or(0);
+pub fn pod_count(kind: Kind, object: &Value) -> Count {
+    let counts = Workload::of(object).pod_counts(kind);
     let (ready, total) = match kind {
         Kind::Job | Kind::CronJob => (0, 0),
-        Kind::Pod if text(workload, "/spec/restartPolicy") != "Always" => (0, 0),
-        Kind::Pod => {
-            let ready = skiff_api::json::condition(workload, "Ready");
-            (
-                usize::from(ready.is_some_and(|one| one["status"] == "True")),
-                1,
-            )
-        }
-        Kind::DaemonSet => (
-            read("/status/numberReady"),
-            read("/status/desiredNumberScheduled"),
-        ),
-        _ => (read("/status/readyReplicas"), read("/spec/replicas")),
+        Kind::Pod if Pod::of(object).spec().restart_policy() != "Always" => (0, 0),
+        Kind::Pod => (object.is("Ready").into(), 1),
+        _ => (counts.ready, counts.wanted),
     };
     Count {
-        ready: ready.min(total),
-        total,
+        ready: usize::try_from(ready.min(total)).unwrap_or(0),
+        total: usize::try_from(total).unwrap_or(0),
     }
 }
 
@@ -141,9 +132,10 @@ fn mark_of(object: &Object) -> Option<Identity> {
     if let Some(project) = object.meta().labels.get(COMPOSE_PROJECT) {
         return Some((project.into(), COMPOSE.into()));
     }
-    let value = mentions(object, HELM_RELEASE).then(|| object.to_value())?;
-    let release = Some(annotation(&value, HELM_RELEASE)).filter(|name| !name.is_empty())?;
-    Some((release.into(), "Helm".into()))
+    let release = object
+        .annotation(HELM_RELEASE)
+        .filter(|name| !name.is_empty())?;
+    Some((release, "Helm".into()))
 }
 
 /// The identity of the application that begins with this object.
@@ -185,7 +177,7 @@ impl<'a> Grouping<'a> {
         let state = &self.viewer.state;
         let lists = WORKLOADS.map(|kind| self.all(kind));
         let workloads = lists.into_iter().flatten().filter(|one| {
-            let is_done = one.kind() == Kind::Job && mentions(one, r#""type":"Complete""#);
+            let is_done = one.kind() == Kind::Job && one.has_condition("Complete");
             !is_done && owners::parent(state, one).is_none()
         });
         // This runs for every pod, so it looks nothing up.
@@ -223,16 +215,15 @@ impl<'a> Grouping<'a> {
     }
 
     fn add_workload(&mut self, workload: &'a Object) {
-        let value = workload.to_value();
+        let value = workload.parse::<Workload>();
         let identity = identity_of(workload);
         let template = at(&value, template_of(workload.kind()));
+        let template = Pod::of(template);
         let application = self.add(&identity, workload.key());
         let count = pod_count(workload.kind(), &value);
         application.pods.ready += count.ready;
         application.pods.total += count.total;
-        let images = items(template, "/spec/containers")
-            .iter()
-            .map(|one| text(one, "/image"));
+        let images = template.spec().containers().iter().map(|one| one.image());
         application.images.extend(images.map(str::to_owned));
         if application.version.is_none() {
             application.version = workload
@@ -241,11 +232,11 @@ impl<'a> Grouping<'a> {
                 .get("app.kubernetes.io/version")
                 .map(Into::into);
         }
-        let volumes = items(template, "/spec/volumes").iter();
+        let volumes = template.spec().volumes().iter();
         let claims = volumes.map(|one| {
             (
                 Kind::PersistentVolumeClaim,
-                text(one, "/persistentVolumeClaim/claimName"),
+                one.persistent_volume_claim().claim_name(),
             )
         });
         let configs = config_references(template).into_iter();
@@ -257,7 +248,7 @@ impl<'a> Grouping<'a> {
                 self.add(&identity, &key);
             }
         }
-        for claim in items(&value, "/spec/volumeClaimTemplates") {
+        for claim in value.spec().volume_claim_templates() {
             let prefix = format!("{}-{}-", skiff_api::json::name(claim), workload.key().name);
             let is_own = |claim: &&Object| {
                 let ordinal = claim.key().name.strip_prefix(&prefix);
@@ -267,7 +258,7 @@ impl<'a> Grouping<'a> {
                 self.add(&identity, claim.key());
             }
         }
-        let labels = Labels::from_json(template.pointer("/metadata/labels"));
+        let labels = Labels::from_json(Some(template.metadata().labels()));
         self.templates
             .push((&workload.key().name, labels, identity));
     }
@@ -303,7 +294,7 @@ impl<'a> Grouping<'a> {
 
     /// Each Service with the applications whose pods it selects. One that selects none, perhaps by mistake, belongs to
     /// the workload with its name.
-    fn selections(&self) -> Vec<(&'a Object, Value, BTreeSet<Identity>)> {
+    fn selections(&self) -> Vec<(&'a Object, Service, BTreeSet<Identity>)> {
         let mut by_label = BTreeMap::<(&str, &str), Vec<(&Labels, &Identity)>>::new();
         let mut by_name = BTreeMap::new();
         for (name, labels, identity) in &self.templates {
@@ -313,8 +304,8 @@ impl<'a> Grouping<'a> {
             }
         }
         let select = |service: &'a Object| {
-            let value = service.to_value();
-            let selector = Labels::from_json(value.pointer("/spec/selector"));
+            let value = service.parse::<Service>();
+            let selector = Labels::from_json(Some(value.spec().selector()));
             let candidates = selector
                 .iter()
                 .map(|label| by_label.get(&label).map_or(&[][..], Vec::as_slice));
@@ -353,7 +344,7 @@ impl<'a> Grouping<'a> {
     /// A route that leads to no application is listed under the name of its Ingress, so that every URL appears.
     fn add_ingresses(&mut self, gateways: &[Known]) {
         for ingress in self.all(Kind::Ingress) {
-            for route in routes(&ingress.to_value(), gateways) {
+            for route in routes(&ingress.parse(), gateways) {
                 let mut users = self.users_of(Kind::Service, &route.service);
                 if users.is_empty() {
                     users.insert(identity_of(ingress));
@@ -369,11 +360,11 @@ impl<'a> Grouping<'a> {
 
     fn add_autoscalers(&mut self) {
         for autoscaler in self.all(Kind::HorizontalPodAutoscaler) {
-            let value = autoscaler.to_value();
-            let Some(kind) = Kind::by_name(text(&value, "/spec/scaleTargetRef/kind")) else {
+            let value = autoscaler.parse::<HorizontalPodAutoscaler>();
+            let Some(kind) = Kind::by_name(value.spec().scale_target_ref().kind()) else {
                 continue;
             };
-            for identity in self.users_of(kind, text(&value, "/spec/scaleTargetRef/name")) {
+            for identity in self.users_of(kind, value.spec().scale_target_ref().name()) {
                 self.add(&identity, autoscaler.key());
             }
         }

@@ -11,10 +11,11 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use skiff_api::json::{self, at, entries, items, text, texts};
+use skiff_api::json::{self, at, entries, items, text};
 use skiff_api::observation::ContainerFacts;
 use skiff_api::{Key, Kind};
 use skiff_engine::{State, Viewer};
+use skiff_objects::Container;
 
 pub(crate) use self::addresses::Address;
 pub(crate) use self::mounts::{Backing, Mount};
@@ -55,7 +56,7 @@ pub(crate) enum Content {
 pub(crate) struct Reader<'a> {
     pub(crate) state: &'a State,
     pub(crate) viewer: &'a Viewer,
-    pub(crate) pod: &'a Value,
+    pub(crate) pod: &'a skiff_objects::Pod,
 }
 
 impl Reader<'_> {
@@ -88,14 +89,10 @@ impl Reader<'_> {
     }
 }
 
-/// The JSON pointer of the pod or pod template in a workload.
+/// The JSON pointer of the pod or the template in a workload.
 #[must_use]
 pub fn template_of(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Pod => "",
-        Kind::CronJob => "/spec/jobTemplate/spec/template",
-        _ => "/spec/template",
-    }
+    skiff_objects::pod_pointer(kind).unwrap_or("/spec/template")
 }
 
 /// The JSON pointers of a list's items.
@@ -187,14 +184,12 @@ impl Environment {
     }
 
     /// The program that the container runs, if it is known.
-    pub(crate) fn program<'a>(&'a self, spec: &'a Value) -> Option<&'a str> {
+    pub(crate) fn program<'a>(&'a self, spec: &'a Container) -> Option<&'a str> {
         let actual = self
             .started_with
             .as_ref()
             .and_then(|facts| facts.command.first());
-        actual
-            .map(String::as_str)
-            .or(texts(spec, "/command").next())
+        actual.map(String::as_str).or(spec.command().iter().next())
     }
 
     /// The innermost mount that holds a path.

@@ -6,17 +6,18 @@ mod precautions;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use skiff_engine::policy::backup::catalog::Coverage;
 use serde::{Deserialize, Serialize};
 use skiff_api::finding::Reference;
 use skiff_api::volume::{self, inventory::Role};
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_engine::object::owners::WORKLOADS;
+use skiff_engine::policy::backup::catalog::Coverage;
 use skiff_engine::policy::backup::points::{self, Point, Standing};
 use skiff_engine::policy::backup::{clones, contents};
 use skiff_engine::policy::replicated::record_of;
 use skiff_engine::policy::volume::bound_volume;
 use skiff_engine::{Fork, State};
+use skiff_objects::{Parse as _, PersistentVolume};
 
 pub use self::precautions::{Lack, Precaution, missing};
 use crate::applications::{self, Application};
@@ -166,7 +167,7 @@ fn holders(state: &State, claim: &Object) -> Vec<String> {
         return record.healthy().map(str::to_owned).collect();
     }
     let stored = bound_volume(state, &claim.to_value()).map(Object::to_value);
-    let managed = stored.filter(contents::is_managed);
+    let managed = stored.filter(|one| contents::is_managed(PersistentVolume::of(one)));
     Vec::from_iter(managed.as_ref().and_then(volume::node).map(str::to_owned))
 }
 
@@ -180,7 +181,7 @@ impl Subject<'_> {
         let is_lost = |node: &str| machine.is_none_or(|name| name == node);
         let of_claim = |claim: &&Object| {
             let state = &context.viewer.state;
-            if contents::coverage(state, &claim.to_value()) == Coverage::Unsupported {
+            if contents::coverage(state, &claim.parse()) == Coverage::Unsupported {
                 return Data::Unknown;
             }
             let holders = holders(state, claim);
@@ -199,8 +200,16 @@ impl Subject<'_> {
                 seconds: context.now.since(at).as_secs(),
             })
         };
-        let paths = self.workloads.iter().copied().flat_map(precautions::unsaved_paths);
-        let all = self.claims.iter().map(of_claim).chain(paths.map(|_| Data::Unknown));
+        let paths = self
+            .workloads
+            .iter()
+            .copied()
+            .flat_map(precautions::unsaved_paths);
+        let all = self
+            .claims
+            .iter()
+            .map(of_claim)
+            .chain(paths.map(|_| Data::Unknown));
         all.max().unwrap_or(Data::None)
     }
 
@@ -223,6 +232,10 @@ impl Subject<'_> {
                 (downtime, one.workload.name.clone())
             },
         ));
+        // Nothing replaces a pod without a workload.
+        let blocked = plan.blocked.iter().map(|one| &one.object);
+        let lost = blocked.filter(|one| one.kind == "Pod" && serves(one));
+        all.extend(lost.map(|one| (Downtime::UntilRepaired, one.name.clone())));
         let is_down = |one: &&&Object| {
             let pods = applications::pod_count(one.kind(), &one.to_value());
             pods.total > 0 && pods.ready == 0

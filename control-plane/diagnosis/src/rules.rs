@@ -26,10 +26,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::finding::{Cause, Reference};
-use skiff_api::json::{self, text};
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_engine::object::{event, owners};
 use skiff_engine::{State, Viewer, schedule};
+use skiff_objects::{AnyObject as _, Condition, Event};
 
 pub(crate) use self::pods::SAMPLE_MAX;
 pub(crate) use self::workloads::autoscaler_of;
@@ -100,20 +100,14 @@ struct Progress {
     lacks_answers: bool,
 }
 
-fn holds<'a>(object: &'a Value, condition: &str, status: &str) -> Option<&'a Value> {
-    json::condition(object, condition).filter(|one| one["status"] == status)
+fn holds<'a>(object: &'a Value, condition: &str, status: &str) -> Option<&'a Condition> {
+    object
+        .condition(condition)
+        .filter(|one| one.status() == status)
 }
 
-fn time(value: &Value, pointer: &str) -> Option<Millis> {
-    Millis::parse(text(value, pointer))
-}
-
-fn seconds(value: &Value, pointer: &str) -> Duration {
-    Duration::from_secs(
-        json::int(value, pointer)
-            .clamp(0, i32::MAX.into())
-            .unsigned_abs(),
-    )
+fn seconds(count: i64) -> Duration {
+    Duration::from_secs(count.clamp(0, i32::MAX.into()).unsigned_abs())
 }
 
 impl<'a> Classifier<'a> {
@@ -333,25 +327,26 @@ impl<'a> Classifier<'a> {
     }
 
     /// The Events of objects whose names start with this one's, newest first.
-    fn events_near(&self, key: &Key) -> Vec<Value> {
+    fn events_near(&self, key: &Key) -> Vec<Event> {
         if !self.viewer.may_list(Kind::Event, &key.namespace) {
             return Vec::new();
         }
         event::by_prefix(self.state, key)
             .into_iter()
             .rev()
+            .map(Event)
             .collect()
     }
 
     /// An object's Events, newest first.
-    fn events(&self, object: &Object) -> Vec<Value> {
+    fn events(&self, object: &Object) -> Vec<Event> {
         let key = object.key();
         let mut all = self.events_near(&Key::new(
             key.kind,
             &key.namespace,
             &format!("{}.", key.name),
         ));
-        all.retain(|event| text(event, "/involvedObject/uid") == object.meta().uid.as_str());
+        all.retain(|event| event.involved_object().uid() == object.meta().uid.as_str());
         all
     }
 

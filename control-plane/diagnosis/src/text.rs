@@ -36,17 +36,6 @@ pub(crate) fn human(duration: Duration) -> String {
     age::human(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// Formats a size with one decimal, such as `1.5 GiB`.
-pub(crate) fn size(bytes: u64) -> String {
-    let (unit, name) = match bytes {
-        0..0x10_0000 => (1 << 10, "KiB"),
-        0x10_0000..0x4000_0000 => (1 << 20, "MiB"),
-        _ => (1 << 30, "GiB"),
-    };
-    let tenths = u128::from(bytes) * 10 / unit;
-    format!("{}.{} {name}", tenths / 10, tenths % 10)
-}
-
 /// `part` as a percentage of `whole`, rounded down; zero if `whole` is zero.
 pub(crate) fn percent(part: u64, whole: u64) -> u128 {
     let hundredfold = u128::from(part) * 100;

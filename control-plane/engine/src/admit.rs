@@ -28,6 +28,7 @@ mod tests;
 
 use serde_json::Value;
 use skiff_api::{Kind, Object, Reason, Resource, Scope, Status, Subresource};
+use skiff_objects::{Ingress, PersistentVolumeClaim, Pod};
 
 use crate::State;
 use crate::admit::ownership::{Scope as Written, Writer};
@@ -139,27 +140,31 @@ pub(crate) fn create_from(
         map(&mut value).insert("status".into(), status);
     }
     if kind == Kind::PersistentVolumeClaim {
-        crate::policy::volume::complete_claim(request.state, &mut value);
+        crate::policy::volume::complete_claim(
+            request.state,
+            PersistentVolumeClaim::of_mut(&mut value),
+        );
     }
     if kind == Kind::Ingress {
-        ingress_class::assign_default(request.state, &mut value);
+        ingress_class::assign_default(request.state, Ingress::of_mut(&mut value));
     }
     if kind == Kind::Pod {
-        apply_pod_policies(request.state, namespace, &mut value)
+        apply_pod_policies(request.state, namespace, Pod::of_mut(&mut value))
             .map_err(|why| Status::forbidden(kind, &name, &why))?;
     }
     let mut errors = Errors::default();
     let at = At::root(&value);
     metadata::validate(kind, &at, &mut errors);
-    errors.ratchet(rules.validate, built, &at);
+    errors.ratchet(|at, errors| validate(kind, at, errors), built, &at);
     custom::validate(&of, None, &at, &mut errors);
     (rules.validate_among)(request.state, None, &at, &mut errors);
     security::validate_labels(kind, None, &at, &mut errors);
     errors.into_result(kind, &name)?;
     if kind == Kind::Pod {
-        limits::admit(request.state, namespace, &value).map_err(|why| why.status(kind, &name))?;
+        limits::admit(request.state, namespace, Pod::of(&value))
+            .map_err(|why| why.status(kind, &name))?;
     } else if kind == Kind::PersistentVolumeClaim {
-        limits::admit_claim(request.state, namespace, &value)
+        limits::admit_claim(request.state, namespace, PersistentVolumeClaim::of(&value))
             .map_err(|why| why.status(kind, &name))?;
     }
     let object = finish_within(OBJECT_MAX, kind, None, value, owners)?;
@@ -168,7 +173,7 @@ pub(crate) fn create_from(
 }
 
 /// Applies a new pod's ServiceAccount, PriorityClass and RuntimeClass, and checks the node that it names.
-fn apply_pod_policies(state: &State, namespace: &str, pod: &mut Value) -> Result<(), String> {
+fn apply_pod_policies(state: &State, namespace: &str, pod: &mut Pod) -> Result<(), String> {
     service_account::refusal(state, namespace, pod)
         .or_else(|| priority::refusal(state, pod))
         .or_else(|| runtime_class::refusal(state, pod))
@@ -208,7 +213,7 @@ pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<O
     let at = At::root(&value);
     metadata::validate_update(old, &at, &mut errors);
     metadata::validate(kind, &at, &mut errors);
-    errors.ratchet(rules.validate, Some(before), &at);
+    errors.ratchet(|at, errors| validate(kind, at, errors), Some(before), &at);
     custom::validate(&of, Some(before), &at, &mut errors);
     let repaired = defects::as_repaired(kind, before, &value);
     (rules.validate_update)(&At::root(&repaired), &at, &mut errors);
@@ -217,8 +222,12 @@ pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<O
     errors.into_result(kind, &old.key().name)?;
     let size = "/spec/resources";
     if kind == Kind::PersistentVolumeClaim && before.pointer(size) != value.pointer(size) {
-        limits::admit_claim(request.state, &old.key().namespace, &value)
-            .map_err(|why| why.status(kind, &old.key().name))?;
+        limits::admit_claim(
+            request.state,
+            &old.key().namespace,
+            PersistentVolumeClaim::of(&value),
+        )
+        .map_err(|why| why.status(kind, &old.key().name))?;
     }
     if kind == Kind::CronJob {
         cron_job::note_rescheduling(before, &mut value, request.stamp.at);
@@ -298,6 +307,11 @@ pub fn update_status(
     (rules.validate_among)(request.state, Some(old), &at, &mut errors);
     errors.into_result(kind, &old.key().name)?;
     finish_within(WITH_STATUS_MAX, kind, Some(old), new, owners)
+}
+
+fn validate(kind: Kind, object: &At<'_, '_>, errors: &mut Errors) {
+    (rules(kind).validate)(object, errors);
+    crate::kinds::settings::validate(kind, object, errors);
 }
 
 fn finish(kind: Kind, value: Value) -> Result<Object, Status> {

@@ -47,6 +47,7 @@ mod secret;
 mod service;
 mod service_account;
 mod service_range;
+pub mod settings;
 mod signing_request;
 mod stateful_set;
 mod storage_class;
@@ -81,7 +82,7 @@ pub(crate) use pod::{
     default_template as default_pod_spec, limits, validate_additions, validate_resize,
 };
 pub(crate) use stateful_set::mount_claims;
-pub(crate) use workload::{AUTO_ROLLBACK, RELOAD, is_template, pod_selector};
+pub(crate) use workload::{is_template, pod_selector};
 
 use column::{AGE, Column, NAME};
 use expressions::with_budget;

@@ -17,6 +17,7 @@ mod webhooks;
 
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object, Reason, Resource, Status, Subresource};
+use skiff_objects::Ingress;
 
 pub use self::admitted::{Admitted, Decision};
 pub use self::update::{applies_scale, view};
@@ -177,7 +178,7 @@ impl Request<'_> {
     /// Keeps an Ingress of a clone from the original's host names.
     fn confine(&self, namespace: &str, value: &mut Value) -> Result<(), Status> {
         if self.of.kind() == Kind::Ingress {
-            let warning = clones::confine_ingress(self.state, namespace, value)?;
+            let warning = clones::confine_ingress(self.state, namespace, Ingress::of_mut(value))?;
             self.requester.warn(Vec::from_iter(warning));
         }
         Ok(())

@@ -12,6 +12,7 @@ use skiff_api::json::{text, texts};
 use skiff_api::{Reason, Scope, Status, schema};
 use skiff_engine::State;
 use skiff_engine::rbac::{Action, Grant, Rule};
+use skiff_objects::TokenReviewSpec;
 
 use super::json::{at, set};
 use super::request::user_info;
@@ -171,18 +172,18 @@ pub(super) async fn review(
             let user = text(spec, "/user").into();
             access(&Identity { user, groups }, spec, &state)?
         }
-        Review::Token => token(api, spec).await?,
+        Review::Token => token(api, TokenReviewSpec::of(spec)).await?,
     };
     set(&mut review, "status", status);
     Ok(response::value(StatusCode::CREATED, &review))
 }
 
-async fn token(api: &Api, spec: &Value) -> Result<Value, Refused> {
-    let mut audiences: Vec<&str> = texts(spec, "/audiences").collect();
+async fn token(api: &Api, spec: &TokenReviewSpec) -> Result<Value, Refused> {
+    let mut audiences: Vec<&str> = spec.audiences().iter().collect();
     if audiences.is_empty() {
         audiences.extend(AUDIENCES);
     }
-    match api.authn.verify(text(spec, "/token"), &audiences).await {
+    match api.authn.verify(spec.token(), &audiences).await {
         Ok((found, audiences)) => {
             Ok(json!({"authenticated": true, "user": found.user_info(), "audiences": audiences}))
         }

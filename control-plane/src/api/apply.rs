@@ -3,9 +3,9 @@
 use axum::body::Body;
 use axum::response::Response;
 use serde_json::{Map, Value, json};
-use skiff_api::json::text;
 use skiff_api::{Reason, Status, Subresource};
 use skiff_engine::admit::ownership::{self, Apply, Scope};
+use skiff_objects::AnyObject as _;
 
 use super::json::{at, set};
 use super::request::{Call, Verb};
@@ -109,7 +109,8 @@ fn undeclared(call: &Call, paths: &[String]) -> Refused {
 
 /// Converts an apply configuration for a Scale into one for the scaled object. A Scale has no metadata of its own.
 fn config_from_scale(call: &Call, scale: &Value) -> Result<Value, Refused> {
-    let (version, kind) = (text(scale, "/apiVersion"), text(scale, "/kind"));
+    let version = scale.api_version();
+    let kind = scale.kind();
     if (version, kind) != ("autoscaling/v1", "Scale") {
         let message = format!("invalid object type: {version}, Kind={kind}");
         return Err(bad_request(message));

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::text;
 use skiff_api::{Key, Object, Reason, Resource, Status};
 use skiff_engine::admit::conversion::{self, Review};
 use skiff_engine::write::Admitted;
 use skiff_engine::{Change, State};
+use skiff_objects::AnyObject as _;
 
 use super::Api;
 use super::filter::Filter;
@@ -48,7 +48,8 @@ impl Webhooks {
         let request = review.request().to_string().into();
         let answer = Box::pin(self.post(state, &hook.client, TIMEOUT, request)).await;
         answer.and_then(|body| review.read(&body)).map_err(|why| {
-            let (from, kind) = (text(first, "/apiVersion"), to.kind());
+            let from = first.api_version();
+            let kind = to.kind();
             let message = format!("conversion webhook for {from}, Kind={kind} failed: {why}");
             Status::failure(Reason::InternalError, message)
         })

@@ -4,10 +4,10 @@
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
-use skiff_api::json::at;
 use skiff_api::{Key, Kind, Object, Reason};
 use skiff_engine::policy::network::{API_SERVICE, CONFIG_NAME, CONFIG_NAMESPACE, Settings};
 use skiff_engine::{Change, Stamper, State};
+use skiff_objects::{ConfigMap, Parse as _};
 use skiff_store::watch::Interest;
 
 use super::json::set;
@@ -113,7 +113,7 @@ fn settings_key() -> Key {
 }
 
 fn range(settings: &Object) -> Value {
-    let range = Settings::of(at(&settings.to_value(), "/data")).services;
+    let range = Settings::of(settings.parse::<ConfigMap>().data()).services;
     let ready = json!({"type": "Ready", "status": "True", "reason": "", "message": "Kubernetes Service CIDR is ready",
         "lastTransitionTime": settings.meta().created.rfc3339()});
     json!({"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR",

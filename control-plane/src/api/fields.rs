@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skiff_api::{FieldSelector, Object, Resource, Scope, View};
 use skiff_engine::kinds::selectable;
+use skiff_objects::Event;
 
 use crate::http::response::{Refused, bad_request};
 
@@ -57,9 +58,7 @@ fn field(object: &Value, path: &str) -> String {
     // Map selector names to JSON paths (an Event's `source` means `source.component`) and pick the default for an
     // absent field.
     let (path, absent) = match path {
-        "source" if skiff_api::json::text(object, "/source/component").is_empty() => {
-            ("reportingComponent", "")
-        }
+        "source" if Event::of(object).source().component().is_empty() => ("reportingComponent", ""),
         "source" => ("source.component", ""),
         "spec.hostNetwork" => (path, "false"),
         "status.successful" => ("status.succeeded", "0"),

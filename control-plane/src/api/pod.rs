@@ -12,6 +12,7 @@ use skiff_api::{Key, Kind, Object, Reason, Status};
 use skiff_engine::admit::ownership::Writer;
 use skiff_engine::admit::webhook::Operation;
 use skiff_engine::write;
+use skiff_objects::{Container, DeleteOptions};
 
 use super::create;
 use super::json::at;
@@ -109,7 +110,7 @@ pub(super) fn container(pod: &Object, named: Option<&str>) -> Result<String, Ref
     let names = |list| -> Vec<&str> {
         let containers = items(&value, list).iter();
         containers
-            .filter_map(|container| container["name"].as_str())
+            .filter_map(|container| Container::of(container).name_opt())
             .collect()
     };
     let (init, main) = (names("/spec/initContainers"), names("/spec/containers"));
@@ -203,8 +204,9 @@ pub(super) async fn evict(call: &Call, body: Body) -> Result<Response, Refused> 
     let mut eviction = create::value(call, body).await?;
     let key = call.key()?;
     expect_kind(&eviction, "Eviction", &key.name)?;
-    let delete_request =
-        |eviction: &Value| DeleteRequest::parse(call, at(eviction, "/deleteOptions"));
+    let delete_request = |eviction: &Value| {
+        DeleteRequest::parse(call, DeleteOptions::of(at(eviction, "/deleteOptions")))
+    };
     review(call, delete_request(&eviction)?.dry_run, &mut eviction).await?;
     remove(call, &key, &delete_request(&eviction)?).await?;
     Ok(created())

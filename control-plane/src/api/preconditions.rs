@@ -1,8 +1,8 @@
 //! Kubernetes' rules for the `resourceVersion` and `uid` in the body of a POST or PUT, which differ by kind.
 
 use serde_json::Value;
-use skiff_api::json::text;
 use skiff_api::{Cause, Kind, Status, Subresource};
+use skiff_objects::AnyObject as _;
 
 use super::owner;
 use super::request::Call;
@@ -37,12 +37,12 @@ fn is_exempt(call: &Call) -> bool {
 }
 
 fn has_revision(value: &Value) -> bool {
-    !matches!(text(value, "/metadata/resourceVersion"), "" | "0")
+    !matches!(value.metadata().resource_version(), "" | "0")
 }
 
 /// Refuses a POST of an object that has a `resourceVersion`. As in Kubernetes, a dry run is not checked.
 pub(super) fn check_post(call: &Call, value: &Value) -> Result<(), Refused> {
-    let revision = text(value, "/metadata/resourceVersion").parse::<u64>();
+    let revision = value.metadata().resource_version().parse::<u64>();
     if revision.is_ok_and(|revision| revision > 0) && !is_exempt(call) && !call.dry_run()? {
         return Err(bad_request(
             "resourceVersion should not be set on objects to be created",
@@ -69,7 +69,7 @@ pub(super) fn check_put(call: &Call, value: &Value) -> Result<(), Refused> {
 
 /// Refuses to create an object from a PUT or an apply with a uid: the uid refers to a deleted object.
 pub(super) fn refuse_stale_uid(call: &Call, config: &Value) -> Result<(), Refused> {
-    let uid = text(config, "/metadata/uid");
+    let uid = config.metadata().uid();
     if uid.is_empty() {
         return Ok(());
     }

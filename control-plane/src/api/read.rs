@@ -4,6 +4,7 @@ use axum::response::Response;
 use http::StatusCode;
 use skiff_api::Object;
 use skiff_engine::admit;
+use skiff_objects::Scale;
 
 use super::options::freshness_of_get;
 use super::request::Call;
@@ -33,7 +34,9 @@ pub(super) async fn scale(call: &Call) -> Result<Response, Refused> {
     let scale = admit::read_scale(&call.target.of, &object);
     Ok(response::ok(
         &match call.encoder().map(|encoder| encoder.form) {
-            Ok(Form::Table(version, include)) => table::of_scale(&scale, version, include),
+            Ok(Form::Table(version, include)) => {
+                table::of_scale(Scale::of(&scale), version, include)
+            }
             Ok(Form::Plain | Form::Metadata(_)) | Err(_) => scale,
         },
     ))

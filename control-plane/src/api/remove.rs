@@ -4,7 +4,6 @@ use axum::body::Body;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::{Map, Value};
-use skiff_api::json::texts;
 use skiff_api::{Key, Kind, Object, Reason, Status};
 use skiff_engine::admit::ownership::Writer;
 use skiff_engine::admit::{DeleteOptions, as_deleted};
@@ -197,17 +196,20 @@ impl DeleteRequest {
     async fn read(call: &Call, body: Body) -> Result<Self, Refused> {
         let options = body::object(&call.headers, body).await?.value;
         if options.is_null() {
-            return Self::parse(call, &from_query(call)?);
+            return Self::parse(call, &skiff_objects::DeleteOptions(from_query(call)?));
         }
-        Self::parse(call, &options)
+        Self::parse(call, skiff_objects::DeleteOptions::of(&options))
     }
 
     /// Parses `metav1.DeleteOptions`. `dryRun` may also be given in the query.
     ///
     /// # Errors
     /// 400 or 422 for invalid options.
-    pub(super) fn parse(call: &Call, options: &Value) -> Result<Self, Refused> {
-        let dry_run = call.dry_run_or(texts(options, "/dryRun"))?;
+    pub(super) fn parse(
+        call: &Call,
+        options: &skiff_objects::DeleteOptions,
+    ) -> Result<Self, Refused> {
+        let dry_run = call.dry_run_or(options.dry_run().iter())?;
         Ok(Self {
             options: DeleteOptions::parse(options)?,
             dry_run,

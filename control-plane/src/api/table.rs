@@ -2,9 +2,10 @@
 //! kind.
 
 use serde_json::{Value, json};
-use skiff_api::json::{at, int, name};
+use skiff_api::json::name;
 use skiff_api::{Millis, Object, Resource};
 use skiff_engine::kinds::{age_since, cells, headings};
+use skiff_objects::Scale;
 
 use super::encode::serialize;
 use crate::http::negotiate::{Include, MetaVersion};
@@ -29,7 +30,7 @@ pub(super) fn write_cells(of: &Resource, object: &Object, now: Millis, out: &mut
 }
 
 /// The table of a Scale.
-pub(super) fn of_scale(scale: &Value, version: MetaVersion, include: Include) -> Value {
+pub(super) fn of_scale(scale: &Scale, version: MetaVersion, include: Include) -> Value {
     let columns = [
         ("Name", "string", "name"),
         ("Desired", "integer", ""),
@@ -43,17 +44,20 @@ pub(super) fn of_scale(scale: &Value, version: MetaVersion, include: Include) ->
         Include::None => Value::Null,
         Include::Metadata => {
             json!({"apiVersion": version.api_version(), "kind": "PartialObjectMetadata",
-            "metadata": at(scale, "/metadata")})
+            "metadata": scale.metadata()})
         }
-        Include::Object => scale.clone(),
+        Include::Object => scale.clone().into(),
     };
     let cells = json!([
         name(scale),
-        int(scale, "/spec/replicas"),
-        int(scale, "/status/replicas"),
-        age_since(at(scale, "/metadata/creationTimestamp"), crate::util::now())
+        scale.spec().replicas(),
+        scale.status().replicas(),
+        age_since(
+            scale.metadata().creation_timestamp_json(),
+            crate::util::now()
+        )
     ]);
     json!({"apiVersion": version.api_version(), "kind": "Table", "columnDefinitions": columns,
-        "metadata": {"resourceVersion": at(scale, "/metadata/resourceVersion")},
+        "metadata": {"resourceVersion": scale.metadata().resource_version_json()},
         "rows": [{"cells": cells, "object": object}]})
 }

@@ -7,11 +7,12 @@ use axum::body::Body;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::{Value, json};
-use skiff_api::json::{at, text, texts};
+use skiff_api::json::text;
 use skiff_api::{Key, Kind, Object, Reason, Status};
 use skiff_engine::State;
 use skiff_engine::admit::webhook::Operation;
 use skiff_engine::policy::service_account;
+use skiff_objects::{Parse as _, TokenRequest};
 
 use super::access;
 use super::request::Call;
@@ -34,21 +35,23 @@ const API_VERSION: &str = "authentication.k8s.io/v1";
 pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut request =
         access::read_unstored(API_VERSION, "TokenRequest", &call.headers, body).await?;
+
     let (key, dry_run, state) = (call.key()?, call.dry_run()?, call.api.read().await?);
     let account = existing(&state, &key)?;
     call.review_unstored(&state, Operation::Create, dry_run, &mut request)
         .await?;
-    if skiff_api::json::len(&request, "/spec/attestations") > 0 {
+    let spec = TokenRequest::of(&request).spec();
+    if skiff_api::json::len(spec.attestations(), "") > 0 {
         return Err(refuse(
             Reason::Invalid,
             "spec.attestations: not supported by Skiff",
         ));
     }
-    let reference = at(&request, "/spec/boundObjectRef");
+    let reference = spec.bound_object_ref();
     let bound = (!reference.is_null())
         .then(|| bound(reference, &key, &state))
         .transpose()?;
-    let mut audiences: Vec<&str> = texts(&request, "/spec/audiences").collect();
+    let mut audiences: Vec<&str> = spec.audiences().iter().collect();
     let access = AccessRequest::Token {
         account,
         bound,
@@ -58,9 +61,7 @@ pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> 
     if audiences.is_empty() {
         audiences.push(ISSUER);
     }
-    let seconds = at(&request, "/spec/expirationSeconds")
-        .as_i64()
-        .unwrap_or(SECONDS_DEFAULT);
+    let seconds = spec.expiration_seconds_opt().unwrap_or(SECONDS_DEFAULT);
     if !SECONDS.contains(&seconds) {
         let why = "spec.expirationSeconds: may not specify a duration less than 10 minutes or larger than 2^32 seconds";
         return Err(refuse(Reason::Invalid, why));
@@ -102,7 +103,7 @@ fn bound<'a>(reference: &Value, account: &Key, state: &'a State) -> Result<&'a O
         let why = "the UID in the bound object reference does not match the UID in record";
         return Err(Status::conflict(kind, name, why).into());
     }
-    if kind == Kind::Pod && service_account::name(&object.to_value()) != &*account.name {
+    if kind == Kind::Pod && service_account::name(&object.parse()) != &*account.name {
         return Err(bad_request(
             "cannot bind token to a pod running with a different serviceaccount",
         ));

@@ -7,16 +7,16 @@ use axum::Extension;
 use axum::extract::State as Shared;
 use axum::response::Response;
 use http::request::Parts;
-use skiff_api::json::{at, text};
+use skiff_api::json::at;
 use skiff_api::{Key, Kind, Millis, Object, Reason, Revision, Status, finding::Reference};
 use skiff_diagnosis::plan::{Plan, Scenario};
-use skiff_engine::admit::ownership::Writer;
-use skiff_engine::admit::{DeleteOptions, Propagation};
+use skiff_engine::admit::{DeleteOptions, Propagation, ownership::Writer};
 use skiff_engine::journal::Recorded;
 use skiff_engine::journal::undo::{Inverse, RETURN_PROGRAM, Step, reattach_data, recreated};
 use skiff_engine::policy::backup::points;
 use skiff_engine::write::Operation;
 use skiff_engine::{Author, Fork, Outcome, Write};
+use skiff_objects::{AnyObject as _, PersistentVolumeClaim};
 
 use super::Api;
 use super::journal::{key_in, time_in};
@@ -240,7 +240,10 @@ async fn take_step(
     let (method, operation) = match step {
         Step::Create(last) => (
             "POST",
-            Operation::Create(&key.namespace, recreated(&state, key, last, notes)),
+            Operation::Create(
+                &key.namespace,
+                recreated(&state, key, PersistentVolumeClaim::of(last), notes),
+            ),
         ),
         Step::Update(value) => (
             "PUT",
@@ -252,7 +255,7 @@ async fn take_step(
         ),
     };
     let path = match step {
-        Step::Create(last) => collection_path(key, text(last, "/apiVersion")),
+        Step::Create(last) => collection_path(key, last.api_version()),
         Step::Update(_) | Step::Delete => {
             let encoded = skiff_client::request::object_path(key, None);
             format!(
@@ -289,7 +292,12 @@ fn finish_creation(
     notes: &mut Vec<String>,
 ) -> Result<(), Refused> {
     let key = created.key();
-    if reattach_data(&mut sandbox.fork(), key, last, &mut stamper())? {
+    if reattach_data(
+        &mut sandbox.fork(),
+        key,
+        PersistentVolumeClaim::of(last),
+        &mut stamper(),
+    )? {
         notes.push(format!("Claim {} gets its data back.", key.name));
     }
     if key.kind.is_custom() && at(last, "/status") != at(&created.to_value(), "/status") {

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use skiff_api::fence::FENCING_LEASE;
 use skiff_api::{Millis, Object, protocol};
-use skiff_engine::object::references::mentions;
+use skiff_objects::Parse as _;
 use skiff_store::raft::RaftStatus;
 use skiff_upgrade::build;
 use tokio::sync::watch;
@@ -177,7 +177,7 @@ impl Cluster {
     pub(crate) async fn track_long_leases(&self, supporting: &watch::Sender<BTreeSet<u64>>) {
         let own = self.store().status().member;
         supporting.send_replace(BTreeSet::from([own]));
-        let has_lease = |pod: &Object| mentions(pod, FENCING_LEASE);
+        let has_lease = |pod: &Object| pod.annotation(FENCING_LEASE).is_some();
         loop {
             sleep(LONG_LEASES_INTERVAL).await;
             let is_needed = self.store().state().fenced_pods().any(has_lease);

@@ -11,6 +11,7 @@ use skiff_api::observation::{DiskContents, NodeHealth};
 use skiff_api::{Object, Reason, Status, protocol};
 use skiff_diagnosis::observe::{Answer, Contact, Denial, Inquiry, Run};
 use skiff_engine::State;
+use skiff_util::disk::Space;
 use tokio::time::timeout;
 
 use super::Scanner;
@@ -177,11 +178,11 @@ impl Scanner {
     }
 
     fn own_disks(&self) -> NodeHealth {
-        let found = rustix::fs::statvfs(self.data_dir.as_path()).ok();
+        let found = Space::of(&self.data_dir).ok();
         let disks = Disks {
             data: found.map(|found| DiskSpace {
-                total_bytes: found.f_blocks.saturating_mul(found.f_frsize),
-                free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
+                total_bytes: found.total_bytes,
+                free_bytes: found.free_bytes,
             }),
             docker: None,
         };

@@ -9,11 +9,11 @@ use http::HeaderMap;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Body as _;
 use serde_json::Value;
-use skiff_api::json::text;
 use skiff_api::manifest::RequestBody;
 use skiff_api::schema::{Type, WrongType};
 use skiff_api::{Reason, Resource, protobuf};
 use skiff_engine::policy::defects::cannot_be_handled;
+use skiff_objects::AnyObject as _;
 
 use super::negotiate::{self, BodyType};
 use super::query::Query;
@@ -238,7 +238,8 @@ fn check_by<'s>(
 /// Checks that `apiVersion` and `kind` are either absent or match the request path.
 fn expect_type(of: &Resource, value: &Value) -> Result<(), Refused> {
     let info = of.kind().info();
-    let (version, name) = (text(value, "/apiVersion"), text(value, "/kind"));
+    let version = value.api_version();
+    let name = value.kind();
     let expected = of.api_version();
     if !version.is_empty() && version != expected {
         return Err(bad_request(format!(

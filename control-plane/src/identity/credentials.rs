@@ -10,6 +10,7 @@ use std::sync::Arc;
 use skiff_api::identity::Refusal;
 use skiff_api::{Key, Kind, Millis, Object, Reason, Status};
 use skiff_engine::State;
+use skiff_objects::{Node, Parse as _};
 
 use crate::identity::auth::Identity;
 use crate::identity::join::AGENT_ID;
@@ -104,10 +105,10 @@ pub(crate) fn node_key_status(node: &str, key: Option<&KeyHash>, state: &State) 
 
 /// Whether any agent has ever reported for this Node. If not, the Node was created manually.
 pub(crate) fn has_agent(node: &Object) -> bool {
-    let value = node.to_value();
+    let value = node.parse::<Node>();
     let annotations = value.pointer("/metadata/annotations");
     let has_agent_id = annotations.is_some_and(|all| all.get(AGENT_ID).is_some());
-    has_agent_id || value.pointer("/status/nodeInfo").is_some()
+    has_agent_id || value.status().has_node_info()
 }
 
 /// The comma-separated key hashes to record on a Node after a certificate renewal: the new key (`asked`), then the old

@@ -10,9 +10,9 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
-use skiff_api::json::text;
 use skiff_api::{Key, Kind, Millis, Object, Reason, Status};
 use skiff_engine::{Draft, Stamper, State, Write};
+use skiff_objects::{Parse as _, Secret};
 
 use crate::identity::pki::sha256_hex;
 use crate::util::secret_text;
@@ -182,7 +182,7 @@ impl Token {
         // Hashes are compared, so the comparison's timing reveals nothing about the secret.
         let hash = sha256_hex(self.secret.as_bytes());
         if field(secret, "token-hash").as_deref() != Some(hash.as_str())
-            || text(&secret.to_value(), "/type") != TYPE
+            || secret.parse::<Secret>().type_() != TYPE
         {
             return refuse(unknown);
         }

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::image::ImageName;
-use skiff_api::{Key, Kind, Status, json};
+use skiff_api::{Key, Kind, Status};
 use skiff_engine::policy::{images::NAMESPACE, volume::is_ready};
 use skiff_engine::{Draft, State};
+use skiff_objects::{ConfigMap, Parse as _};
 use skiff_store::Store;
 use tokio::time::sleep;
 
@@ -45,10 +46,10 @@ fn key() -> Key {
 
 /// The names and UIDs of the nodes that have yet to be asked.
 fn pending(state: &State) -> BTreeMap<&str, &str> {
-    let stored = state.get(&key()).map(skiff_api::Object::to_value);
+    let stored = state.get(&key()).map(skiff_api::Object::parse::<ConfigMap>);
     let listed = stored
         .as_ref()
-        .map(|stored| BTreeSet::from_iter(json::text(stored, "/data/nodes").split(',')));
+        .map(|stored| BTreeSet::from_iter(stored.data().text("nodes").split(',')));
     let all = state
         .list(Kind::Node, None)
         .map(|node| (&*node.key().name, node.meta().uid.as_str()));

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
-use skiff_api::json::{annotation, entries};
+use skiff_api::json::annotation;
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_engine::{Draft, State, Write};
+use skiff_objects::Secret;
 use skiff_store::Store;
 use skiff_store::watch::{Interest, WatchHub};
 
@@ -133,7 +134,9 @@ fn token_secret(
         ("namespace", namespace.to_string()),
     ];
     let ours = ours.map(|(key, text)| (key, json!(STANDARD.encode(text))));
-    let data = entries(&draft.value, "/data")
+    let data = Secret::of(&draft.value)
+        .data()
+        .entries()
         .map(|(key, value)| (key, value.clone()))
         .chain(ours)
         .collect();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use skiff_api::fault::Refusal;
-use skiff_api::{Key, Kind, Object, Status, json};
+use skiff_api::{Key, Kind, Object, Status};
 use skiff_engine::admit::ownership::Writer;
 use skiff_engine::controllers::RefusedPod;
 use skiff_engine::controllers::driver::reviews::{new_pod, user};
@@ -15,6 +15,7 @@ use skiff_engine::policy::quota::{self, Quotas};
 use skiff_engine::rbac::Subject;
 use skiff_engine::write::{self, Change, Operation, Step};
 use skiff_engine::{Stamp, State, Write, controllers};
+use skiff_objects::{AnyObject as _, Pod};
 use skiff_store::Store;
 
 use super::{RETRY, log_failure};
@@ -142,7 +143,7 @@ impl PendingReview {
             };
             let warnings = self.webhooks.answer(&mut call).await?;
             let pod = call.new.clone();
-            let check = || controllers::next_pod(&self.state, namespace, &pod).err();
+            let check = || controllers::next_pod(&self.state, namespace, Pod::of(&pod)).err();
             step = call
                 .resume(warnings)
                 .map_err(|status| denied(status, check()))?;
@@ -189,7 +190,7 @@ impl write::Requester for WorkloadController<'_> {
 /// Replaces the pod's generated name in `message` with its `generateName` prefix. The message is then the same for all
 /// pods of a workload, so the workload's failure condition is not rewritten for each pod.
 fn without_name(message: &str, pod: &Object) -> String {
-    match json::text(&pod.to_value(), "/metadata/generateName") {
+    match pod.to_value().metadata().generate_name() {
         "" => message.to_owned(),
         prefix => message.replace(&*pod.key().name, prefix),
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
-use skiff_api::json::{at, items, text, texts};
+use serde_json::json;
 use skiff_api::{Millis, Object};
 use skiff_engine::kinds::{CLIENT_SIGNER, has_verdict};
 use skiff_engine::{Draft, Stamper, Write};
+use skiff_objects::{CertificateSigningRequest, CertificateSigningRequestSpec, Condition};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer as _;
 
@@ -25,23 +25,24 @@ const USAGES: [&str; 3] = ["client auth", "digital signature", "key encipherment
 /// Returns the write that signs, fails or deletes a request, if one is due.
 pub(crate) fn reconcile(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Option<Write> {
     let draft = Draft::of(request);
-    let mut conditions = items(&draft.value, "/status/conditions").to_vec();
-    let decided = conditions
-        .iter()
-        .filter_map(|one| Millis::parse(text(one, "/lastUpdateTime")));
+    let mut conditions = CertificateSigningRequest::of(&draft.value)
+        .status()
+        .conditions()
+        .to_vec();
+    let decided = conditions.iter().filter_map(|one| one.last_update_time());
     let last_change = decided.fold(request.meta().created, Millis::max);
     if stamper.at().since(last_change) > RETENTION {
         return Some(Write::remove(request));
     }
-    let value = &draft.value;
-    let is_due = text(value, "/spec/signerName") == CLIENT_SIGNER
+    let value = CertificateSigningRequest::of(&draft.value);
+    let is_due = value.spec().signer_name() == CLIENT_SIGNER
         && has_verdict(value, "Approved")
         && !has_verdict(value, "Failed")
-        && text(value, "/status/certificate").is_empty();
+        && value.status().certificate().is_empty();
     if !is_due {
         return None;
     }
-    match sign(at(value, "/spec"), ca, stamper) {
+    match sign(value.spec(), ca, stamper) {
         Ok((certificate, record)) => {
             let status =
                 json!({"conditions": conditions, "certificate": STANDARD.encode(certificate)});
@@ -49,10 +50,10 @@ pub(crate) fn reconcile(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Opt
             Some(issued.and(Write::create(record)))
         }
         Err(why) => {
-            conditions.push(
+            conditions.push(Condition(
                 json!({"type": "Failed", "status": "True", "reason": "SignerValidationFailure",
                 "message": why, "lastUpdateTime": stamper.at().rfc3339()}),
-            );
+            ));
             draft
                 .with("status", json!({"conditions": conditions}))
                 .write()
@@ -61,17 +62,19 @@ pub(crate) fn reconcile(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Opt
 }
 
 /// Signs the request. Returns the PEM certificate and its user record.
-fn sign(spec: &Value, ca: &Ca, stamper: &mut Stamper) -> Result<(String, Object), String> {
+fn sign(
+    spec: &CertificateSigningRequestSpec,
+    ca: &Ca,
+    stamper: &mut Stamper,
+) -> Result<(String, Object), String> {
     const UNREADABLE: &str = "spec.request must be a PKCS #10 request in PEM with a valid signature and only known extensions";
-    let usages: Vec<&str> = texts(spec, "/usages").collect();
+    let usages: Vec<&str> = spec.usages().iter().collect();
     if !usages.contains(&"client auth") || !usages.iter().all(|usage| USAGES.contains(usage)) {
         return Err(format!(
             "spec.usages must include \"client auth\" and may only contain {USAGES:?}"
         ));
     }
-    let pem = STANDARD
-        .decode(text(spec, "/request"))
-        .map_err(|_| UNREADABLE)?;
+    let pem = STANDARD.decode(spec.request()).map_err(|_| UNREADABLE)?;
     let (_, block) = x509_parser::pem::parse_x509_pem(&pem).map_err(|_| UNREADABLE)?;
     let (_, request) =
         X509CertificationRequest::from_der(&block.contents).map_err(|_| UNREADABLE)?;
@@ -92,7 +95,8 @@ fn sign(spec: &Value, ca: &Ca, stamper: &mut Stamper) -> Result<(String, Object)
     for name in groups.iter().chain([&user]) {
         users::check_name(name)?;
     }
-    let life = at(spec, "/expirationSeconds")
+    let life = spec
+        .expiration_seconds_json()
         .as_u64()
         .map_or(LIFETIME_MAX, Duration::from_secs)
         .min(LIFETIME_MAX);

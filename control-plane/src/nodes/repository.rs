@@ -12,7 +12,6 @@ use bytes::Bytes;
 use http::Method;
 use serde::de::DeserializeOwned;
 use skiff_api::image::record::Record;
-use skiff_engine::object::references::mentions;
 use skiff_engine::policy::images::ready_nodes;
 use skiff_repository::worker::{Job, Operation};
 use skiff_repository::{BLOB_MAX, MasterKey};
@@ -192,9 +191,9 @@ impl Repository {
     fn image_node(&self, records: &[Record]) -> io::Result<String> {
         let state = self.transfer.store.state();
         let cost = |node: &&skiff_api::Object| {
-            let lacking = records
-                .iter()
-                .filter(|record| !mentions(node, &record.copy_mark()));
+            let lacking = records.iter().filter(|record| {
+                !skiff_engine::policy::images::has_copy(node, &record.copy_mark())
+            });
             (
                 node.node().is_some_and(|view| view.disk_pressure),
                 lacking.count(),

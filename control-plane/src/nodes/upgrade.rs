@@ -18,6 +18,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason, Status, protocol};
+use skiff_objects::{Node, Parse as _};
 use skiff_upgrade::wire::{Description, Process, Report, View};
 use skiff_upgrade::{Role, build, elf, versions::Foreign};
 use skiff_util::{Chain, layout};
@@ -258,8 +259,8 @@ impl Relay {
         let object = state.get(&Key::cluster(Kind::Node, node));
         let ready = object.is_some_and(|object| {
             // The Ready condition may still be that of the previous process.
-            let value = object.to_value();
-            let version = skiff_api::json::text(&value, "/status/nodeInfo/kubeletVersion");
+            let value = object.parse::<Node>();
+            let version = value.status().node_info().kubelet_version();
             version.ends_with(&report.build) && object.node().is_some_and(|view| view.ready)
         });
         Ok((report, ready))

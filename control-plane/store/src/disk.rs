@@ -12,6 +12,7 @@ use std::time::Instant;
 use std::{fmt, io};
 
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use skiff_util::disk::Space;
 
 use crate::private;
 
@@ -191,8 +192,7 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        let stat = rustix::fs::statvfs(dir)?;
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+        Ok(Space::of(dir)?.free_bytes)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Creates directories and files that only the server's user can access.
 
+use skiff_util::disk::{self, Durability};
 use std::fs::{self, OpenOptions, Permissions};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -63,16 +64,14 @@ pub fn open_options() -> OpenOptions {
 pub fn write_secret(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
-    let temporary = Path::new(&temporary);
-    let write = || {
-        let mut options = open_options();
-        let options = options.write(true).create(true).truncate(true);
-        let mut out = options.open(temporary)?;
-        out.write_all(bytes)?;
-        out.sync_all()?;
-        fs::rename(temporary, path)
-    };
-    write().map_err(FileError::of("write", path))
+    disk::replace(
+        path,
+        Path::new(&temporary),
+        0o600,
+        Durability::Synced,
+        bytes,
+    )
+    .map_err(FileError::of("write", path))
 }
 
 /// Makes a directory's entries durable (fsync of the directory).

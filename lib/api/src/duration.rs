@@ -1,18 +1,27 @@
-//! Durations in annotations: `500ms`, `30s`, `5m`, `1h30m`. A number without a unit means seconds.
+//! Durations: `500ms`, `30s`, `5m`, `1h30m`, `7d`, `1d12h`. A number without a unit means seconds. Skiff's annotations,
+//! settings and flags all have the grammar of [`read`]. Only Kubernetes' own fields have that of [`parse_go`].
 
 use std::time::Duration;
 
 /// The longest accepted duration.
 const MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Parses a duration from a millisecond to a day.
+/// Parses a duration of any length. A negative one is invalid.
+#[must_use]
+pub fn read(text: &str) -> Option<Duration> {
+    let seconds = text
+        .parse::<u32>()
+        .ok()
+        .map(|seconds| Duration::from_secs(seconds.into()));
+    seconds.or_else(|| parse_with_days(text).filter(|_| !text.starts_with('-')))
+}
+
+/// Like [`read`], from a millisecond to a day.
 ///
 /// # Errors
 /// A message that describes the valid values.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse().ok().map(Duration::from_secs);
-    seconds
-        .or_else(|| parse_go(text))
+    read(text)
         .filter(|found| (Duration::from_millis(1)..=MAX).contains(found))
         .ok_or_else(|| "must be a duration like 500ms, 30s, 5m or 1h30m, at most 24h".to_owned())
 }
@@ -82,6 +91,8 @@ mod tests {
             ("24h", Some(86_400_000)),
             ("1h30m0s", Some(5_400_000)),
             ("1.5s", Some(1500)),
+            ("1d", Some(86_400_000)),
+            ("1d1s", None),
             ("1ns", None),
             ("25h", None),
             ("0s", None),

@@ -112,6 +112,18 @@ pub fn format_millicores(millicores: i64) -> String {
     }
 }
 
+/// Formats a size for people: `1.4 GiB`.
+#[must_use]
+pub fn size(bytes: u64) -> String {
+    let (unit, name) = match bytes {
+        0..0x10_0000 => (1 << 10, "KiB"),
+        0x10_0000..0x4000_0000 => (1 << 20, "MiB"),
+        _ => (1 << 30, "GiB"),
+    };
+    let tenths = u128::from(bytes) * 10 / unit;
+    format!("{}.{} {name}", tenths / 10, tenths % 10)
+}
+
 /// Formats bytes with the largest binary suffix that divides them exactly, such as `64Mi` or `100`.
 #[must_use]
 pub fn format_bytes(bytes: i64) -> String {

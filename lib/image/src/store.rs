@@ -8,6 +8,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use skiff_api::image::record::{Blob, Digest, Record};
+use skiff_util::disk::Space;
 use tempfile::{NamedTempFile, TempDir};
 
 use crate::blob::{Reader, unpack};
@@ -39,9 +40,9 @@ impl Store {
     /// A temporary file, if the disk has room for `bytes`.
     pub fn temporary(&self, bytes: u64) -> io::Result<NamedTempFile> {
         let scratch = self.directory(SCRATCH)?;
-        let disk = rustix::fs::statvfs(&scratch)?;
+
         let needed = bytes.saturating_add(RESERVE_BYTES);
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < needed {
+        if Space::of(&scratch)?.free_bytes < needed {
             let why = format!(
                 "{} needs {} MiB of free disk space",
                 self.0.display(),

@@ -7,6 +7,7 @@ use std::io::{self, BufReader, BufWriter, Read as _, Seek, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
+use skiff_util::disk::Space;
 use tempfile::SpooledTempFile;
 
 use crate::context;
@@ -46,8 +47,7 @@ pub(crate) fn check_space(dir: &Path, bytes: u64) -> io::Result<()> {
 }
 
 pub(crate) fn check_reserve(dir: &Path, bytes: u64, reserve: u64) -> io::Result<()> {
-    let disk = rustix::fs::statvfs(dir)?;
-    if bytes.saturating_add(reserve) <= disk.f_bavail.saturating_mul(disk.f_frsize) {
+    if bytes.saturating_add(reserve) <= Space::of(dir)?.free_bytes {
         return Ok(());
     }
     let (dir, reserve) = (dir.display(), reserve >> 20);

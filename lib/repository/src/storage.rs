@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use skiff_util::disk::Space;
 
 pub use crate::format::Id;
 use crate::{invalid, scratch};
@@ -210,8 +211,7 @@ impl Directory {
         }
         // Locks and index files may use the reserve, so that a full repository can be pruned.
         if matches!(name, Name::File(Kind::Pack, _)) {
-            let disk = rustix::fs::statvfs(&self.0)?;
-            let trash = TRASH_RESERVE_MAX.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 10);
+            let trash = TRASH_RESERVE_MAX.min(Space::of(&self.0)?.total_bytes / 10);
             scratch::check_reserve(&self.0, bytes.len() as u64, RESERVE + trash)?;
         }
         let mut draft = tempfile::NamedTempFile::new_in(drafts)?;

@@ -5,6 +5,7 @@ pub mod ballast;
 mod chain;
 pub mod clock;
 pub mod dial;
+pub mod disk;
 pub mod layout;
 #[cfg(target_os = "linux")]
 pub mod pass_sockets;

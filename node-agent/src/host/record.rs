@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use skiff_network::catalog::Cidr;
+use skiff_util::disk::{self, Durability};
 
 use super::AgentId;
 use super::process::Process;
@@ -85,8 +86,13 @@ impl AgentRecord {
         fs::set_permissions(dir, Permissions::from_mode(0o755))?;
         let path = dir.join(self.file());
         let draft = path.with_extension("new");
-        fs::write(&draft, serde_json::to_vec(self)?)?;
-        fs::rename(&draft, &path)
+        disk::replace(
+            &path,
+            &draft,
+            0o666,
+            Durability::Cached,
+            &serde_json::to_vec(self)?,
+        )
     }
 
     /// Adds the cluster's address ranges to the record. Call this before creating rules or routes for them.

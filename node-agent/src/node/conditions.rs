@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use skiff_api::Millis;
 use skiff_api::routing::OBJECTS_SKIPPED;
 use skiff_network::check::REACHED;
+use skiff_objects::Condition;
 
 use super::{Pressure, network_check};
 use crate::network::NetworkState;
@@ -46,16 +47,18 @@ pub(super) fn conditions(health: &NodeHealth, found: &Value, now: Millis) -> Opt
     {
         let old = all
             .iter_mut()
-            .find(|condition| condition["type"] == wanted.type_);
+            .find(|condition| Condition::of(condition).type_() == wanted.type_);
         let status = wanted.status;
         let since = match &old {
-            Some(old) if old["status"] == status => old["lastTransitionTime"].clone(),
+            Some(old) if *Condition::of(old).status_json() == status => {
+                Condition::of(old).last_transition_time_json().clone()
+            }
             Some(_) | None => json!(now.rfc3339()),
         };
         let is_unchanged = old.as_ref().is_some_and(|old| {
-            old["status"] == status
-                && old["reason"] == wanted.reason
-                && old["message"] == *wanted.message
+            Condition::of(old).status() == status
+                && Condition::of(old).reason() == wanted.reason
+                && *Condition::of(old).message_json() == *wanted.message
         });
         if is_unchanged {
             continue;

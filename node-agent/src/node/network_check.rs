@@ -1,8 +1,8 @@
 //! Converts the result of the network checks into a node condition, and its changes into Events. Pure.
 
 use serde_json::Value;
-use skiff_api::json::{condition, text};
 use skiff_network::check::Verdict;
+use skiff_objects::AnyObject as _;
 
 /// The node condition that is true while a network check fails. It sets no taint, because one firewall rule can fail
 /// the checks of every node.
@@ -28,15 +28,17 @@ pub(super) fn event(
     verdict: &Verdict,
     found: &Value,
 ) -> Option<(&'static str, &'static str, String)> {
-    let failed = condition(found, CONDITION).filter(|old| text(old, "/status") == "True");
+    let failed = found
+        .condition(CONDITION)
+        .filter(|old| old.status() == "True");
     match (verdict, failed) {
-        (Verdict::Failed { message, .. }, Some(old)) if text(old, "/message") == message => None,
+        (Verdict::Failed { message, .. }, Some(old)) if old.message() == message => None,
         (Verdict::Failed { reason, message }, _) => {
             let message = message.chars().take(EVENT_MESSAGE_MAX).collect();
             Some(("Warning", reason, message))
         }
         (Verdict::Passed, Some(old)) => {
-            let message = format!("The network problem {} has cleared.", text(old, "/reason"));
+            let message = format!("The network problem {} has cleared.", old.reason());
             Some(("Normal", PASSED, message))
         }
         (Verdict::Passed, None) | (Verdict::Pending | Verdict::Unavailable(_), _) => None,

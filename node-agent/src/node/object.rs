@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
-use skiff_api::json::{annotation, at, entries, items};
+use skiff_api::json::{annotation, entries};
 use skiff_api::volume::replicated::PORT_ANNOTATION;
 use skiff_api::{BACK_WITHIN, Millis, quantity, schema};
 use skiff_network::catalog::DirectRanges;
+use skiff_objects::Node;
 
 use super::NodeFacts;
 use super::conditions::{NodeHealth, conditions};
@@ -25,7 +26,7 @@ fn labels(facts: &NodeFacts) -> BTreeMap<String, String> {
 }
 
 /// The annotations that the agent manages. `None` means that the annotation must be removed.
-fn annotations(facts: &NodeFacts, found: &Value) -> BTreeMap<String, Option<String>> {
+fn annotations(facts: &NodeFacts, found: &Node) -> BTreeMap<String, Option<String>> {
     let mut annotations = facts.network.clone();
     // Remove the id that older agents published in this annotation. It allowed others to impersonate them.
     annotations.insert("skiff.io/agent-id".into(), None);
@@ -41,9 +42,9 @@ fn annotations(facts: &NodeFacts, found: &Value) -> BTreeMap<String, Option<Stri
 }
 
 /// The resource names of the configured devices, and of earlier ones that the status still has.
-fn devices<'a>(facts: &'a NodeFacts, found: &'a Value) -> BTreeSet<&'a str> {
+fn devices<'a>(facts: &'a NodeFacts, found: &'a Node) -> BTreeSet<&'a str> {
     let earlier = annotation(found, DEVICES).split(',');
-    let earlier = earlier.filter(|name| at(found, "/status/capacity").get(name).is_some());
+    let earlier = earlier.filter(|name| found.status().capacity().get(name).is_some());
     earlier
         .chain(facts.devices.keys().map(String::as_str))
         .collect()
@@ -67,7 +68,7 @@ pub fn changes(facts: &NodeFacts, found: &Value) -> Option<Value> {
         .into_iter()
         .map(|(key, value)| (key, Some(value)));
     let labels = differing("labels", labels.collect());
-    let annotations = differing("annotations", annotations(facts, found));
+    let annotations = differing("annotations", annotations(facts, Node::of(found)));
     if labels.is_empty() && annotations.is_empty() {
         return None;
     }
@@ -83,7 +84,7 @@ pub(super) fn replication(facts: &NodeFacts, found: &Value) -> Option<Value> {
 
 /// The merge patch for the Node's status; `None` if it is up to date.
 #[must_use]
-pub fn status(facts: &NodeFacts, health: &NodeHealth, found: &Value, now: Millis) -> Option<Value> {
+pub fn status(facts: &NodeFacts, health: &NodeHealth, found: &Node, now: Millis) -> Option<Value> {
     let resources = resources(facts, found);
     let mut wanted = Map::new();
     let handlers = facts
@@ -97,7 +98,7 @@ pub fn status(facts: &NodeFacts, health: &NodeHealth, found: &Value, now: Millis
     wanted.insert("nodeInfo".into(), node_info(facts));
     let endpoints = json!({"kubeletEndpoint": {"Port": 0}});
     wanted.insert("daemonEndpoints".into(), endpoints);
-    let found = &found["status"];
+    let found = found.status();
     wanted.retain(|field, value| found[field.as_str()] != *value);
     let mut allocatable = resources.clone();
     let memory_bytes = facts
@@ -117,16 +118,19 @@ pub fn status(facts: &NodeFacts, health: &NodeHealth, found: &Value, now: Millis
             wanted.insert(field.into(), patch.into());
         }
     }
-    if let Some(conditions) = conditions(health, &found["conditions"], now) {
+    if let Some(conditions) = conditions(health, found.conditions_json(), now) {
         wanted.insert("conditions".into(), conditions);
     }
     (!wanted.is_empty()).then(|| json!({ "status": wanted }))
 }
 
 /// The machine's resources, and the extended resources that others have added to the Node's capacity.
-fn resources(facts: &NodeFacts, found: &Value) -> Map<String, Value> {
+fn resources(facts: &NodeFacts, found: &Node) -> Map<String, Value> {
     let own = devices(facts, found);
-    let added = entries(found, "/status/capacity")
+    let added = found
+        .status()
+        .capacity()
+        .entries()
         .filter(|(name, _)| name.contains('/') && !own.contains(name))
         .map(|(name, amount)| (name.to_owned(), amount.clone()));
     let disk = i64::try_from(facts.disk_bytes).unwrap_or(i64::MAX);
@@ -147,7 +151,7 @@ fn kibibytes(bytes: i64) -> String {
     format!("{}Ki", bytes / 1024)
 }
 
-fn addresses(facts: &NodeFacts, health: &NodeHealth, found: &Value) -> Value {
+fn addresses(facts: &NodeFacts, health: &NodeHealth, found: &Node) -> Value {
     let ip = facts
         .ip
         .map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));
@@ -169,16 +173,19 @@ fn addresses(facts: &NodeFacts, health: &NodeHealth, found: &Value) -> Value {
 }
 
 /// The entry of the addresses by which other nodes choose between the direct route and VXLAN.
-fn direct_peers(direct: &DirectPeers, found: &Value) -> Option<Value> {
+fn direct_peers(direct: &DirectPeers, found: &Node) -> Option<Value> {
     let type_ = DirectRanges::ADDRESS_TYPE;
     let entry = |ranges: &DirectRanges| json!({"type": type_, "address": ranges.to_string()});
-    let published = items(found, "/status/addresses");
+    let published = found.status().addresses();
     match direct {
         DirectPeers::Tested(ranges) => Some(entry(ranges)),
         DirectPeers::Untested => None,
         // A new node has tested nothing. A node of an older agent has no entry, and keeps its direct routes.
         DirectPeers::Pending if published.is_empty() => Some(entry(&DirectRanges::default())),
-        DirectPeers::Pending => published.iter().find(|one| one["type"] == type_).cloned(),
+        DirectPeers::Pending => published
+            .iter()
+            .find(|one| one.type_() == type_)
+            .map(|one| one.0.clone()),
     }
 }
 

@@ -68,18 +68,25 @@ fn the_status_is_written_once_and_when_it_changes() {
     let up = health(Ok(()));
     let down = health(Err("list containers: the engine does not answer".to_owned()));
     let mut node = object(&facts());
-    let first = status(&facts(), &up, &node, Millis(0)).expect("a new node has no status");
+    let first = status(&facts(), &up, skiff_objects::Node::of(&node), Millis(0))
+        .expect("a new node has no status");
     merge(&mut node, &first);
     assert_eq!(node["status"]["capacity"]["cpu"], "2");
     assert_eq!(node["status"]["allocatable"]["memory"], "1048576Ki");
     assert_eq!(node["status"]["addresses"][0]["address"], "10.0.0.1");
     assert_eq!(
-        status(&facts(), &up, &node, Millis(9000)),
+        status(&facts(), &up, skiff_objects::Node::of(&node), Millis(9000)),
         None,
         "nothing has changed"
     );
 
-    let lost = status(&facts(), &down, &node, Millis(9000)).expect("the engine is away");
+    let lost = status(
+        &facts(),
+        &down,
+        skiff_objects::Node::of(&node),
+        Millis(9000),
+    )
+    .expect("the engine is away");
     merge(&mut node, &lost);
     let ready = node["status"]["conditions"][3].clone();
     assert_eq!(ready["status"], "False");
@@ -99,10 +106,10 @@ fn the_status_is_written_once_and_when_it_changes() {
 fn an_unreachable_status_set_by_the_servers_is_corrected() {
     let up = health(Ok(()));
     let mut node = object(&facts());
-    let first = status(&facts(), &up, &node, Millis(0)).expect("new");
+    let first = status(&facts(), &up, skiff_objects::Node::of(&node), Millis(0)).expect("new");
     merge(&mut node, &first);
     node["status"]["conditions"][3]["status"] = json!("Unknown");
-    let again = status(&facts(), &up, &node, Millis(5000)).expect("wrong");
+    let again = status(&facts(), &up, skiff_objects::Node::of(&node), Millis(5000)).expect("wrong");
     assert_eq!(again["status"]["conditions"][3]["status"], "True");
 }
 
@@ -110,7 +117,7 @@ fn an_unreachable_status_set_by_the_servers_is_corrected() {
 fn devices_are_offered_until_they_are_gone() {
     let up = health(Ok(()));
     let mut node = object(&facts());
-    let first = status(&facts(), &up, &node, Millis(0)).expect("new");
+    let first = status(&facts(), &up, skiff_objects::Node::of(&node), Millis(0)).expect("new");
     merge(&mut node, &first);
     let camera = "example.com/camera";
     assert_eq!(node["status"]["allocatable"][camera], "2");
@@ -118,11 +125,14 @@ fn devices_are_offered_until_they_are_gone() {
         devices: BTreeMap::new(),
         ..facts()
     };
-    let less = status(&without, &up, &node, Millis(0)).expect("less");
+    let less = status(&without, &up, skiff_objects::Node::of(&node), Millis(0)).expect("less");
     merge(&mut node, &less);
     assert_eq!(node["status"]["allocatable"].get(camera), None);
     assert_eq!(node["status"]["capacity"]["cpu"], "2");
-    assert_eq!(status(&without, &up, &node, Millis(0)), None);
+    assert_eq!(
+        status(&without, &up, skiff_objects::Node::of(&node), Millis(0)),
+        None
+    );
 }
 
 #[test]
@@ -186,7 +196,8 @@ fn a_starting_agent_changes_no_route() {
         let mut node = json!({"status": {"addresses": addresses}});
         let mut health = health(Ok(()));
         health.network.direct = direct;
-        let patch = status(&facts(), &health, &node, Millis(0)).expect("a status");
+        let patch =
+            status(&facts(), &health, skiff_objects::Node::of(&node), Millis(0)).expect("a status");
         merge(&mut node, &patch);
         let mut all = node["status"]["addresses"].as_array().unwrap().iter();
         let entry = all.find(|entry| entry["type"] == "PodNetworkDirect");
@@ -223,13 +234,13 @@ fn the_network_verdict_is_written_and_announced_only_when_it_changes() {
         (Unavailable("not root".into()), Some("Unknown"), None),
     ];
     let (mut node, mut health) = (object(&facts()), health(Ok(())));
-    let first = status(&facts(), &health, &node, Millis(0)).expect("new");
+    let first = status(&facts(), &health, skiff_objects::Node::of(&node), Millis(0)).expect("new");
     merge(&mut node, &first);
     for (verdict, written, announced) in steps {
         let event = network_check::event(&verdict, &node);
         assert_eq!(event.map(|(type_, ..)| type_), announced, "{verdict:?}");
         health.network.verdict = verdict;
-        let patch = status(&facts(), &health, &node, Millis(0));
+        let patch = status(&facts(), &health, skiff_objects::Node::of(&node), Millis(0));
         let condition = patch
             .as_ref()
             .map(|patch| &patch["status"]["conditions"][5]);
@@ -247,11 +258,15 @@ fn extended_resources_of_others_are_kept_and_become_allocatable() {
             &mut node,
             &json!({"status": {"capacity": {dongle: amount}}}),
         );
-        let patch = status(&facts(), &up, &node, Millis(0)).expect("a change");
+        let patch =
+            status(&facts(), &up, skiff_objects::Node::of(&node), Millis(0)).expect("a change");
         assert_eq!(patch["status"]["capacity"].get(dongle), None);
         merge(&mut node, &patch);
         assert_eq!(node["status"]["allocatable"][dongle], amount);
-        assert_eq!(status(&facts(), &up, &node, Millis(0)), None);
+        assert_eq!(
+            status(&facts(), &up, skiff_objects::Node::of(&node), Millis(0)),
+            None
+        );
     }
 }
 
@@ -265,7 +280,7 @@ fn reserved_memory_is_not_allocatable() {
     let patch = status(
         &facts,
         &health(Ok(())),
-        &object(&facts),
+        skiff_objects::Node::of(&object(&facts)),
         skiff_api::Millis(0),
     )
     .unwrap();

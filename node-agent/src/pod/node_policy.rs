@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use skiff_api::k8s_openapi::api::core::v1::PodSpec;
 use skiff_node_contract::sysctl::allows_sysctl;
+use skiff_objects::Rejection;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 use tokio::sync::Mutex;
@@ -17,32 +18,6 @@ use crate::runtime::RuntimeInfo;
 /// Maximum size of a seccomp profile, in bytes. The profile is sent with each container; Docker's default has 12,000
 /// bytes.
 const PROFILE_MAX: u64 = 1 << 20;
-
-/// Why a node will never run a pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Rejection {
-    /// It sets a sysctl that the node does not allow.
-    Sysctl,
-    /// It needs AppArmor, which the node lacks.
-    AppArmor,
-    /// It is for another operating system.
-    OperatingSystem,
-    /// It sets another field that the node cannot honour.
-    Field,
-}
-
-impl Rejection {
-    /// The pod's `status.reason`: the kubelet's, where it has one.
-    #[must_use]
-    pub const fn reason(self) -> &'static str {
-        match self {
-            Self::Sysctl => "SysctlForbidden",
-            Self::AppArmor => "AppArmor",
-            Self::OperatingSystem => "PodOSNotSupported",
-            Self::Field => "Unsupported",
-        }
-    }
-}
 
 /// The host features that this node's pods may use.
 #[derive(Clone, Debug, Default)]
@@ -80,7 +55,10 @@ impl NodePolicy {
         if let Some(sysctl) =
             sysctls.find(|sysctl| !allows_sysctl(&self.grants.sysctls, &sysctl.name))
         {
-            let message = format!("forbidden sysctl: {:?} not allowlisted", sysctl.name);
+            let message = format!(
+                "forbidden sysctl: {:?} not allowlisted; see `skiff agent --allowed-unsafe-sysctls`",
+                sysctl.name
+            );
             return Some((Rejection::Sysctl, message));
         }
         if spec.host_users == Some(false) && !has("userns") {
@@ -148,7 +126,7 @@ mod tests {
             (
                 "another one",
                 sysctl("kernel.msgmax2"),
-                "forbidden sysctl: \"kernel.msgmax2\" not allowlisted",
+                "forbidden sysctl: \"kernel.msgmax2\" not allowlisted; see `skiff agent --allowed-unsafe-sysctls`",
             ),
             ("no AppArmor", app_armor("Unconfined"), ""),
             (

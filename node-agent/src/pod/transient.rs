@@ -55,7 +55,7 @@ pub struct Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FailureKind {
     /// The pod uses a feature that this agent does not support.
-    Unsupported(super::node_policy::Rejection),
+    Unsupported(skiff_objects::Rejection),
     /// A volume could not be prepared.
     Volume,
     /// The pod network is not ready.

@@ -1,5 +1,6 @@
 //! The size and free space of a file system.
 
+use skiff_util::disk::Space;
 use std::io;
 use std::path::Path;
 
@@ -18,10 +19,10 @@ impl Disk {
     /// # Errors
     /// The path does not exist or is not accessible.
     pub fn of(path: &Path) -> io::Result<Self> {
-        let found = rustix::fs::statvfs(path)?;
+        let found = Space::of(path)?;
         Ok(Self {
-            total_bytes: found.f_blocks.saturating_mul(found.f_frsize),
-            free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
+            total_bytes: found.total_bytes,
+            free_bytes: found.free_bytes,
         })
     }
 

@@ -8,6 +8,7 @@ use skiff_api::k8s_openapi::api::core::v1::Pod;
 use skiff_api::{Kind, Revision};
 use skiff_client::{Client, Event, ListOptions, Watcher};
 use skiff_network::{ServiceKey, skipped};
+use skiff_objects::AnyObject as _;
 use skiff_util::Chain;
 use tokio::sync::watch;
 
@@ -65,9 +66,7 @@ fn apply(desired: &mut Desired, event: Event) {
         Event::Restarted(all) => {
             // A pod that can no longer be parsed keeps running as it was.
             let known = |pod: Value| {
-                let before = desired
-                    .pods
-                    .remove_entry(skiff_api::json::text(&pod, "/metadata/uid"));
+                let before = desired.pods.remove_entry(pod.metadata().uid());
                 read(pod).or(before)
             };
             desired.pods = all.into_iter().filter_map(known).collect();
@@ -75,7 +74,7 @@ fn apply(desired: &mut Desired, event: Event) {
         }
         Event::Applied(pod) => desired.pods.extend(read(pod)),
         Event::Deleted(pod) => {
-            let uid = pod.pointer("/metadata/uid").and_then(Value::as_str);
+            let uid = pod.metadata().uid_opt();
             if let Some((uid, _)) = uid.and_then(|uid| desired.pods.remove_entry(uid)) {
                 if desired.killed.len() >= KILLED_MAX {
                     desired.killed.clear();
@@ -87,7 +86,7 @@ fn apply(desired: &mut Desired, event: Event) {
 }
 
 fn revision(pod: &Value) -> Revision {
-    let text = skiff_api::json::text(pod, "/metadata/resourceVersion");
+    let text = pod.metadata().resource_version();
     Revision(text.parse().unwrap_or_default())
 }
 

@@ -159,6 +159,12 @@ pub fn patch(uid: &str, status: &PodStatus) -> Value {
             addresses.insert(0, json!({"$patch": "replace"}));
         }
     }
+    // Remove what was reported before the node rejected the pod.
+    let typed = skiff_objects::PodStatus::of_mut(&mut status);
+    if skiff_objects::Rejection::of_reason(typed.reason()).is_some() {
+        typed.set_container_statuses(Value::Null);
+        typed.set_init_container_statuses(Value::Null);
+    }
     json!({"metadata": {"uid": uid}, "status": status})
 }
 

@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use skiff_api::Millis;
 use skiff_api::k8s_openapi::api::core::v1::{HostIP, PodIP, PodStatus};
 use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use skiff_objects::Rejection;
 
 use crate::pod::observed::ObservedPod;
 use crate::pod::transient::{Failures, Health, TerminationMessages};
@@ -72,8 +73,15 @@ pub fn status(inputs: &StatusInputs<'_>) -> PodStatus {
         resizing: inputs.pod.parts.iter().any(is_being_resized),
     };
     let conditions = conditions::conditions(inputs, progress);
+    // As in Kubernetes, so that clients show the pod's reason and not that of a container that never existed.
+    let is_rejected = cause
+        .reason
+        .as_deref()
+        .and_then(Rejection::of_reason)
+        .is_some();
     let statuses = |list: Vec<containers::ContainerReport>| {
-        (!list.is_empty()).then(|| list.into_iter().map(|container| container.status).collect())
+        (!list.is_empty() && !is_rejected)
+            .then(|| list.into_iter().map(|container| container.status).collect())
     };
     let node_ip = inputs.node_ip.map(|ip| ip.to_string());
     let node_ip = node_ip.or_else(|| old.host_ip.clone());

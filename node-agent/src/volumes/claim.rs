@@ -7,9 +7,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use skiff_api::json::{at, entries, flag, text, texts};
+use skiff_api::json::{at, text};
 use skiff_api::k8s_openapi::api::core::v1::{HostPathVolumeSource, Volume};
+use skiff_objects::PersistentVolume;
 
 use super::nfs::Export;
 use super::{VolumeError, Volumes, disk_error, host_path, mount_points, replicated, tree};
@@ -73,8 +73,8 @@ impl ResolvedVolume {
     }
 
     /// Reads the PersistentVolume bound to a pod's volume; `None` if its source type is unsupported.
-    pub(crate) fn read(volume: &Volume, persistent: &Value) -> Option<Self> {
-        let spec = at(persistent, "/spec");
+    pub(crate) fn read(volume: &Volume, persistent: &PersistentVolume) -> Option<Self> {
+        let spec = persistent.spec();
         let field = |pointer| text(spec, pointer).to_owned();
         let source = if let Some(name) = skiff_api::volume::replicated::image(persistent) {
             Source::Replicated(name.into())
@@ -85,17 +85,20 @@ impl ResolvedVolume {
         } else if spec.get("hostPath").is_some() {
             Source::Host(field("/hostPath/path"), field("/hostPath/type"))
         } else if spec.get("nfs").is_some() {
-            let options = texts(spec, "/mountOptions").map(str::to_owned).collect();
+            let options = spec.mount_options().iter().map(str::to_owned).collect();
             Source::Nfs(Export {
                 server: field("/nfs/server"),
                 path: field("/nfs/path"),
                 options,
             })
-        } else if text(spec, "/csi/driver") == skiff_api::volume::DOCKER {
+        } else if spec.csi().driver() == skiff_api::volume::DOCKER {
             let name = at(spec, "/csi/volumeAttributes/driver").as_str();
             let name = name.unwrap_or("local").into();
-            let options =
-                entries(spec, "/csi/volumeAttributes").filter(|(key, _)| *key != "driver");
+            let options = spec
+                .csi()
+                .volume_attributes()
+                .entries()
+                .filter(|(key, _)| *key != "driver");
             let options = options
                 .filter_map(|(key, value)| Some((key.into(), value.as_str()?.into())))
                 .collect();
@@ -105,8 +108,7 @@ impl ResolvedVolume {
         };
         let claim = volume.persistent_volume_claim.as_ref();
         let asked = claim.and_then(|source| source.read_only);
-        let read_only =
-            asked == Some(true) || flag(spec, "/nfs/readOnly") || flag(spec, "/csi/readOnly");
+        let read_only = asked == Some(true) || spec.nfs().read_only() || spec.csi().read_only();
         let is_new = skiff_api::volume::used(persistent).is_none();
         Some(Self {
             source,

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use skiff_api::finding::DiskSpace;
 use skiff_api::volume::inventory::{Label, Labels, Report, Role};
 use skiff_api::volume::{FOLDER, is_directory_name, replication};
+use skiff_util::disk::{self, Durability};
 
 use super::Volumes;
 
@@ -85,10 +86,8 @@ fn store(root: &Path, labels: &Labels, held: &Report) -> io::Result<()> {
             if label.role == Role::Live {
                 crate::host::ignore_not_found(fs::remove_file(&path))?;
             }
-            let mut file = fs::File::create(&draft)?;
-            writeln!(file, "{}", serde_json::to_string(label)?)?;
-            file.sync_data()?;
-            fs::rename(draft, path)?;
+            let line = serde_json::to_string(label)? + "\n";
+            disk::replace(&path, &draft, 0o666, Durability::Synced, line.as_bytes())?;
         }
         if label.role == Role::Live && held.directories.contains_key(name) {
             links.insert(

@@ -5,11 +5,12 @@ use skiff_api::volume::inventory::Role;
 use skiff_api::{Kind, Reason, json, protocol};
 use skiff_client::{Client, ClientError, ListOptions, Request};
 use skiff_engine::policy::backup::points::{Point, Standing};
+use skiff_objects::{PersistentVolume, Typed as _};
 
 /// The volumes and restore points of some claims.
 pub struct Catalog {
     /// The PersistentVolumes.
-    pub volumes: Vec<Value>,
+    pub volumes: Vec<PersistentVolume>,
     /// Newest first.
     pub points: Vec<Point>,
 }
@@ -28,7 +29,7 @@ pub async fn read(client: &Client, namespace: Option<&str>) -> Result<Catalog, C
         && let Some(points) = answer.get("restorePoints")
     {
         return Ok(Catalog {
-            volumes: json::items(answer, "/items").to_vec(),
+            volumes: PersistentVolume::all(json::items(answer, "/items")).to_vec(),
             points: serde_json::from_value(points.clone()).map_err(ClientError::Decode)?,
         });
     }
@@ -37,6 +38,7 @@ pub async fn read(client: &Client, namespace: Option<&str>) -> Result<Catalog, C
     let listed = listed.map(|list| list.items);
     let volumes = listed.or_else(|_| answer.map(|list| json::items(&list, "/items").to_vec()))?;
     let points = skiff_engine::policy::backup::points::in_volumes(&volumes);
+    let volumes = volumes.into_iter().map(PersistentVolume).collect();
     Ok(Catalog { volumes, points })
 }
 

@@ -15,6 +15,7 @@ use skiff_backup::wire::ExchangeStep;
 use skiff_client::{DeleteOptions, ListOptions, Patch, Request, WriteOptions};
 use skiff_engine::controllers::storage::copies::exchange::{Exchange, Replaced};
 use skiff_engine::policy::backup::release_points::Held;
+use skiff_objects::PersistentVolume;
 use tokio::time::Instant;
 
 use super::Session;
@@ -28,7 +29,7 @@ pub struct Claim {
     /// Its key.
     pub key: Key,
     /// The bound PersistentVolume; null if the claim is not bound.
-    pub volume: Value,
+    pub volume: PersistentVolume,
 }
 
 #[derive(Default, Deserialize)]
@@ -65,7 +66,7 @@ impl Claim {
         Ok(Self {
             session: session.clone(),
             key,
-            volume: bound.unwrap_or_default(),
+            volume: PersistentVolume(bound.unwrap_or_default()),
         })
     }
 

@@ -8,6 +8,7 @@ use skiff_api::{Key, Kind, json};
 use skiff_client::{ListOptions, Patch, WriteOptions};
 use skiff_engine::policy::backup::Damaged;
 use skiff_engine::policy::backup::drill::{self, Check, Drill, Failure, Outcome, Settings};
+use skiff_objects::{ConfigMap, Pod, Workload};
 use skiff_streams::websocket::{self, Side};
 use skiff_streams::{End, Output, V5};
 use skiff_util::Chain;
@@ -37,7 +38,7 @@ pub enum Runner {
 ///
 /// # Errors
 /// If it is damaged.
-pub fn read(namespace: &str, config: &Value) -> Result<Drill, Error> {
+pub fn read(namespace: &str, config: &ConfigMap) -> Result<Drill, Error> {
     Drill::read(config).map_err(|Damaged| data::Failure::DamagedDrill(namespace.to_owned()).into())
 }
 
@@ -226,7 +227,7 @@ async fn pod_of(session: &Session, namespace: &str, target: &str) -> Result<Valu
     }
     let no_pod = || NotRun::NoPod(target.to_owned());
     let options = ListOptions::labels(
-        pods::selector(kind, &object)
+        pods::selector(kind, Workload::of(&object))
             .ok_or_else(no_pod)?
             .to_string(),
     );
@@ -240,7 +241,7 @@ async fn pod_of(session: &Session, namespace: &str, target: &str) -> Result<Valu
 /// Runs a check once, and returns its exit code.
 async fn attempt(session: &Session, namespace: &str, check: &Check) -> Result<u8, NotRun> {
     let pod = pod_of(session, namespace, &check.target).await?;
-    let container = pods::default_container(&pod).unwrap_or_default();
+    let container = pods::default_container(Pod::of(&pod)).unwrap_or_default();
     let request = pods::session(
         &json::key(Kind::Pod, &pod),
         container,

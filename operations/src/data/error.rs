@@ -4,7 +4,7 @@
 
 use skiff_engine::policy::backup::{NAMESPACE, drill};
 
-use super::transfer::size;
+use skiff_api::quantity::size;
 
 /// The arguments cannot be carried out.
 #[derive(Debug, thiserror::Error)]

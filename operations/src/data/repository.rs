@@ -10,6 +10,7 @@ use skiff_backup::wire::{Access, Call, Catalog, Operation, ScheduleView};
 use skiff_client::{ClientError, Patch, Request, WriteOptions};
 use skiff_engine::policy::backup::catalog::Backup;
 use skiff_engine::policy::backup::{self as policy, Run, Status};
+use skiff_objects::Secret;
 use tokio::time::{Instant, sleep};
 
 use super::{Failure, Invalid, Session, WAIT, is_temporary};
@@ -109,7 +110,7 @@ impl Session {
     /// If there is none.
     pub async fn password(&self, schedule: &str) -> Result<String, Error> {
         let key = policy::password_key(schedule);
-        let secret: Value = self.client.get_opt(&key).await?.unwrap_or_default();
+        let secret: Secret = self.client.get_opt(&key).await?.unwrap_or_default();
         policy::password_in(&secret).map_err(|_| Invalid::NoPassword(schedule.to_owned()).into())
     }
 

@@ -22,17 +22,6 @@ const LINE_BYTES_MAX: usize = 2 << 30;
 /// failed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// An amount of data, such as `1.5MB`.
-#[must_use]
-pub fn size(bytes: u64) -> String {
-    let (unit, name) = match bytes {
-        0..1_000_000 => (1_000, "kB"),
-        1_000_000..1_000_000_000 => (1_000_000, "MB"),
-        _ => (1_000_000_000, "GB"),
-    };
-    format!("{}.{}{name}", bytes / unit, bytes % unit * 10 / unit)
-}
-
 /// A request for the data of a volume, without its source and its target.
 #[must_use]
 pub fn request() -> Request {

@@ -3,21 +3,22 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use skiff_api::json::{self, at, text};
+use skiff_api::json;
 use skiff_api::k8s_openapi::api::core::v1::Node;
 use skiff_api::{Key, Kind, LabelSelector, Subresource};
 use skiff_client::request::object_path;
 use skiff_client::{Client, ListOptions, Request};
+use skiff_objects::{AnyObject as _, Pod, Workload};
 
 /// The pod annotation that names the default container.
 pub const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 /// The selector of a workload's or a Service's pods, unless it is empty.
 #[must_use]
-pub fn selector(kind: Kind, object: &Value) -> Option<LabelSelector> {
-    let selector = match (kind, at(object, "/spec/selector")) {
+pub fn selector(kind: Kind, object: &Workload) -> Option<LabelSelector> {
+    let selector = match (kind, object.spec().selector()) {
         (Kind::Service | Kind::ReplicationController, labels) => json!({"matchLabels": labels}),
-        (_, selector) => selector.clone(),
+        (_, selector) => selector.clone().into(),
     };
     let selector = LabelSelector::from_json(&selector).ok();
     selector.filter(|selector| !selector.is_empty())
@@ -48,21 +49,24 @@ async fn unready_nodes(client: &Client) -> BTreeSet<String> {
 fn best_of<'a>(pods: &'a [Value], broken: &BTreeSet<String>) -> Option<&'a Value> {
     let running = pods
         .iter()
-        .filter(|pod| text(pod, "/status/phase") == "Running");
+        .filter(|pod| Pod::of(pod).status().phase() == "Running");
     running.min_by_key(|pod| {
-        let ready = json::condition(pod, "Ready").filter(|ready| text(ready, "/status") == "True");
-        let is_leaving = !at(pod, "/metadata/deletionTimestamp").is_null();
-        let ready_since = ready.map(|ready| text(ready, "/lastTransitionTime"));
-        let is_stranded = broken.contains(text(pod, "/spec/nodeName"));
+        let pod = Pod::of(pod);
+        let ready = pod
+            .condition("Ready")
+            .filter(|ready| ready.status() == "True");
+        let is_leaving = pod.metadata().has_deletion_timestamp();
+        let ready_since = ready.map(|ready| ready.last_transition_time_text());
+        let is_stranded = broken.contains(pod.spec().node_name());
         (is_stranded, is_leaving, ready.is_none(), ready_since)
     })
 }
 
 /// The container named by the pod's default-container annotation, or else its first container.
 #[must_use]
-pub fn default_container(pod: &Value) -> Option<&str> {
-    let containers = json::items(pod, "/spec/containers");
-    let mut names = containers.iter().map(|one| json::text(one, "/name"));
+pub fn default_container(pod: &Pod) -> Option<&str> {
+    let containers = pod.spec().containers();
+    let mut names = containers.iter().map(|one| one.name());
     let default = json::annotation(pod, DEFAULT_CONTAINER);
     names.clone().find(|name| *name == default).or(names.next())
 }

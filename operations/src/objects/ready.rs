@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::{Key, Kind, json};
+use skiff_api::{Key, Kind};
 use skiff_client::{Client, ClientError, Event, ListOptions, Watcher};
+use skiff_objects::AnyObject as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::rollout::{self, State};
@@ -108,7 +109,7 @@ async fn final_state(client: &Client, key: &Key, seen: &Value) -> Option<Value> 
     let options = ListOptions::field(format!("metadata.name={}", key.name));
     let namespace = Some(key.namespace.to_string());
     let mut watcher = Watcher::new(client.clone(), key.kind, namespace, options)
-        .from_revision(json::text(seen, "/metadata/resourceVersion"));
+        .from_revision(seen.metadata().resource_version());
     let mut job = seen.clone();
     while matches!(rollout::evaluate(key.kind, &job), State::Waiting(_)) {
         let event = Box::pin(timeout(EVENT_TIMEOUT, watcher.next())).await;

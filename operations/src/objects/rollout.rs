@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use skiff_api::Kind;
+use skiff_objects::{AnyObject as _, Pod, PodCounts, Workload};
 
 use skiff_api::json;
 
@@ -19,35 +20,38 @@ pub enum State {
 /// The rollout state of an object. Kinds without readiness are always done.
 pub fn evaluate(kind: Kind, object: &Value) -> State {
     match kind {
-        Kind::Deployment => deployment(object),
-        Kind::ReplicaSet | Kind::ReplicationController => replica_set(kind, object),
-        Kind::StatefulSet | Kind::DaemonSet => rolling(kind, object),
+        Kind::Deployment => deployment(Workload::of(object)),
+        Kind::ReplicaSet | Kind::ReplicationController => replica_set(kind, Workload::of(object)),
+        Kind::StatefulSet | Kind::DaemonSet => rolling(kind, Workload::of(object)),
         Kind::Job => job(object),
-        Kind::Pod => pod(object),
+        Kind::Pod => pod(Pod::of(object)),
         _ => State::Done(String::new()),
     }
 }
 
 /// The state of a Deployment, with the same logic as `kubectl rollout status`.
-fn deployment(object: &Value) -> State {
+fn deployment(object: &Workload) -> State {
     let name = json::name(object);
     if is_status_stale(object) {
         return State::Waiting("Waiting for deployment spec update to be observed...".to_owned());
     }
-    if let Some(condition) = json::condition(object, "RolledBack") {
-        let message = json::text(condition, "/message");
+    if let Some(condition) = object.condition("RolledBack") {
+        let message = condition.message();
         return State::Failed(format!("deployment {name:?}: {message}"));
     }
-    if json::condition(object, "Progressing")
-        .is_some_and(|found| found["reason"] == "ProgressDeadlineExceeded")
+    if object
+        .condition("Progressing")
+        .is_some_and(|found| found.reason() == "ProgressDeadlineExceeded")
     {
         return State::Failed(format!(
             "deployment {name:?} exceeded its progress deadline"
         ));
     }
-    let wanted = json::at(object, "/spec/replicas").as_i64().unwrap_or(1);
-    let count = |field: &str| json::int(object, &format!("/status/{field}"));
-    let [updated, available, all] = ["updatedReplicas", "availableReplicas", "replicas"].map(count);
+    let wanted = object.spec().replicas_opt().unwrap_or(1);
+    let PodCounts {
+        updated, available, ..
+    } = object.pod_counts(Kind::Deployment);
+    let all = object.status().replicas();
     let waiting = |what: String| {
         State::Waiting(format!(
             "Waiting for deployment {name:?} rollout to finish: {what}..."
@@ -71,28 +75,27 @@ fn deployment(object: &Value) -> State {
 }
 
 /// Whether a Deployment has pods of its latest spec.
-pub(crate) fn has_updated_pods(deployment: &Value) -> bool {
-    !is_status_stale(deployment) && json::int(deployment, "/status/updatedReplicas") > 0
+pub(crate) fn has_updated_pods(deployment: &Workload) -> bool {
+    !is_status_stale(deployment) && deployment.status().updated_replicas() > 0
 }
 
 /// Whether the controller has not yet seen the latest spec.
-fn is_status_stale(object: &Value) -> bool {
-    json::int(object, "/metadata/generation") > json::int(object, "/status/observedGeneration")
+fn is_status_stale(object: &Workload) -> bool {
+    object.metadata().generation() > object.status().observed_generation()
 }
 
 /// The state of a StatefulSet or DaemonSet.
-fn rolling(kind: Kind, object: &Value) -> State {
+fn rolling(kind: Kind, object: &Workload) -> State {
     let name = format!("{} {:?}", kind.info().singular, json::name(object));
-    let count = |stateful_set: &str, daemon_set: &str| match kind == Kind::StatefulSet {
-        true => json::int(object, stateful_set),
-        false => json::int(object, daemon_set),
-    };
-    let wanted = count("/spec/replicas", "/status/desiredNumberScheduled");
-    let updated = count("/status/updatedReplicas", "/status/updatedNumberScheduled");
-    let available = count("/status/availableReplicas", "/status/numberAvailable");
-    let to_update = match json::text(object, "/spec/updateStrategy/type") {
+    let PodCounts {
+        wanted,
+        updated,
+        available,
+        ..
+    } = object.pod_counts(kind);
+    let to_update = match object.spec().update_strategy().type_() {
         "OnDelete" => 0,
-        _ => wanted - json::int(object, "/spec/updateStrategy/rollingUpdate/partition"),
+        _ => wanted - object.spec().update_strategy().rolling_update().partition(),
     };
     let what = if is_status_stale(object) {
         "its spec update has not been observed yet".to_owned()
@@ -113,21 +116,24 @@ fn rolling(kind: Kind, object: &Value) -> State {
 
 fn job(object: &Value) -> State {
     let name = json::name(object);
-    let holds = |kind| json::condition(object, kind).filter(|found| found["status"] == "True");
+    let holds = |kind| {
+        object
+            .condition(kind)
+            .filter(|found| found.status() == "True")
+    };
     match (holds("Failed"), holds("Complete").or(holds("Suspended"))) {
-        (Some(failed), _) => State::Failed(format!(
-            "job {name:?} has failed: {}",
-            json::text(failed, "/message")
-        )),
-        (None, Some(end)) => State::Done(format!("job {name:?}: {}", json::text(end, "/message"))),
+        (Some(failed), _) => {
+            State::Failed(format!("job {name:?} has failed: {}", failed.message()))
+        }
+        (None, Some(end)) => State::Done(format!("job {name:?}: {}", end.message())),
         (None, None) => State::Waiting(format!("Waiting for job {name:?} to complete...")),
     }
 }
 
-fn replica_set(kind: Kind, object: &Value) -> State {
+fn replica_set(kind: Kind, object: &Workload) -> State {
     let (kind, name) = (kind.info().singular, json::name(object));
-    let wanted = json::at(object, "/spec/replicas").as_i64().unwrap_or(1);
-    let ready = json::int(object, "/status/readyReplicas");
+    let wanted = object.spec().replicas_opt().unwrap_or(1);
+    let ready = object.status().ready_replicas();
     if is_status_stale(object) || ready < wanted {
         return State::Waiting(format!(
             "Waiting for {kind} {name:?}: {ready} of {wanted} replicas are ready..."
@@ -136,11 +142,10 @@ fn replica_set(kind: Kind, object: &Value) -> State {
     State::Done(format!("{kind} {name:?} is ready"))
 }
 
-fn pod(object: &Value) -> State {
+fn pod(object: &Pod) -> State {
     let name = json::name(object);
-    let ready =
-        json::condition(object, "Ready").is_some_and(|c| json::text(c, "/status") == "True");
-    match json::text(object, "/status/phase") {
+    let ready = object.is("Ready");
+    match object.status().phase() {
         "Succeeded" => State::Done(format!("pod {name:?} has succeeded")),
         "Failed" => State::Failed(format!("pod {name:?} has failed")),
         _ if ready => State::Done(format!("pod {name:?} is ready")),
@@ -199,7 +204,7 @@ mod tests {
                     "availableReplicas": available, "replicas": all,
                     "conditions": [{"type": "Progressing", "reason": reason}]},
             });
-            let found = match deployment(&object) {
+            let found = match deployment(skiff_objects::Workload::of(&object)) {
                 State::Done(text) => format!("done: {text}"),
                 State::Waiting(text) => format!("waiting: {text}"),
                 State::Failed(text) => format!("failed: {text}"),

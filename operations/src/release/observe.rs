@@ -16,6 +16,7 @@ use skiff_diagnosis::why::Explanation;
 use skiff_engine::policy::release::REVISION;
 use skiff_node_contract::answer::{Answer, Check, Grade, PORT, VISITED_ORIGIN};
 use skiff_node_contract::compose::NO_HEALTH_CHECK;
+use skiff_objects::Workload;
 
 use super::judge::Seen;
 use super::project::Project;
@@ -160,7 +161,7 @@ impl Observed {
         let newest = self.sets.iter().find(is_newest);
         let hash = newest.and_then(|set| Any::of(set).metadata.labels.remove(TEMPLATE_HASH));
         // Under `Recreate`, the revision changes only when the old pods are gone.
-        let hash = hash.filter(|_| rollout::has_updated_pods(deployment));
+        let hash = hash.filter(|_| rollout::has_updated_pods(Workload::of(deployment)));
         let is_own = |pod: &&Pod| hash.is_some() && label(pod, TEMPLATE_HASH) == hash.as_deref();
         self.all_pods(service).filter(is_own).collect()
     }

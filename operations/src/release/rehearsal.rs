@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_api::json::at;
 use skiff_api::{Key, Kind};
 use skiff_backup::wire::{Rehearsal, ReleaseData};
 use skiff_engine::policy::backup::clones::{TEMPORARY_CLONE_PROGRAM, shared};
 use skiff_node_contract::answer::{Check, Grade};
+use skiff_objects::Pod;
 use tokio::time::{Instant, sleep};
 
 use super::attempt::{Attempt, Intent, Options};
@@ -63,7 +63,7 @@ impl Parts {
         let early = super::order::needed_by(&target.services, &once);
         for service in target.services.iter().filter(|one| !one.is_scheduled()) {
             let pod = service.workload().map(|one| view::pod(&one.value));
-            if let Some(cause) = pod.and_then(|pod| shared(at(pod, "/spec"))) {
+            if let Some(cause) = pod.and_then(|pod| shared(Pod::of(pod).spec())) {
                 parts
                     .omitted
                     .insert(service.name.clone(), cause.to_string());

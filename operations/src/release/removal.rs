@@ -9,6 +9,7 @@ use skiff_api::{Kind, volume};
 use skiff_backup::wire::ReleaseData;
 use skiff_client::{DeleteOptions, ListOptions};
 use skiff_engine::policy::release::LABEL;
+use skiff_objects::PersistentVolume;
 use tokio::time::Instant;
 
 use super::project::Project;
@@ -65,8 +66,14 @@ impl Project {
         );
         self.on_server::<()>(&ReleaseData::Purge).await?;
         let found = catalog::read(client, Some(&self.namespace)).await?;
-        let is_copy = |one: &&Value| names.contains(annotation(one, volume::COPY_OF));
-        let copies = Vec::from_iter(found.volumes.iter().filter(is_copy).map(json::name));
+        let is_copy = |one: &&PersistentVolume| names.contains(annotation(one, volume::COPY_OF));
+        let copies = Vec::from_iter(
+            found
+                .volumes
+                .iter()
+                .filter(is_copy)
+                .map(|one| json::name(one)),
+        );
         for copy in &copies {
             match recover::purge(&self.session(), copy).await {
                 // That of a restore point may be gone by now.

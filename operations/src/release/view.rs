@@ -11,6 +11,7 @@ use skiff_api::{Key, Kind};
 use skiff_engine::policy::anonymous;
 use skiff_engine::policy::release::{Image, STOPPED};
 use skiff_node_contract::answer::PORT;
+use skiff_objects::AnyObject as _;
 
 use super::Stored;
 use crate::objects::merge::LAST_APPLIED;
@@ -122,8 +123,11 @@ pub fn is_workload(key: &Key) -> bool {
 /// The pod template of a Deployment or a CronJob, or else the object itself.
 #[must_use]
 pub fn pod(workload: &Value) -> &Value {
-    let job = workload.pointer("/spec/jobTemplate").unwrap_or(workload);
-    job.pointer("/spec/template").unwrap_or(workload)
+    let kinds = [skiff_api::Kind::CronJob, skiff_api::Kind::Deployment];
+    let mut templates = kinds.into_iter().filter_map(|kind| workload.pod(kind));
+    templates
+        .find(|template| template.exists())
+        .map_or(workload, |template| template)
 }
 
 /// The patch that starts a Deployment again; `None` if it runs, or if its file gives it no pods.
@@ -202,8 +206,10 @@ impl Template {
         let volumes = Vec::from_iter(written(&spec));
         let mounts = self.container().and_then(|one| one.volume_mounts.as_ref());
         let data = mounts.into_iter().flatten().filter_map(|mount| {
-            let is_mounted = |volume: &Value| skiff_api::json::text(volume, "/name") == mount.name;
-            let (_, data) = volumes.iter().find(|(volume, _)| is_mounted(volume))?;
+            let is_mounted = |volume: &skiff_objects::Volume| volume.name() == mount.name;
+            let (_, data) = volumes
+                .iter()
+                .find(|(volume, _)| is_mounted(skiff_objects::Volume::of(volume)))?;
             Some((mount.mount_path.clone(), data.clone()))
         });
         data.collect()

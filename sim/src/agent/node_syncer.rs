@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 use skiff_node_agent::network::NetworkState;
 use skiff_node_agent::node::{NodeHealth, Pressure, changes, status};
+use skiff_objects::Node;
 
 use super::{AgentStep, PendingCall, own_object};
 use crate::context::Context;
@@ -92,7 +93,7 @@ impl AgentStep<'_> {
                 let now = Self::wall(context);
                 let own = changes(self.facts, found).map(|wanted| patch(wanted, false));
                 own.or_else(|| {
-                    let wanted = status(self.facts, &health, found, now);
+                    let wanted = status(self.facts, &health, Node::of(found), now);
                     wanted.map(|wanted| patch(wanted, true))
                 })
             }

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::{Kind, Object, Uid, json};
+use skiff_api::{Kind, Object, Uid};
 use skiff_engine::State;
 use skiff_node_agent::pod::observed::{ObservedPods, is_running};
+use skiff_objects::AnyObject as _;
 
 use super::CheckResult;
 
@@ -105,7 +106,7 @@ fn jobs(state: &State) -> CheckResult {
     let has_ended = |job: &Value| {
         ["Complete", "Failed"]
             .iter()
-            .any(|end| json::condition(job, end).is_some())
+            .any(|end| job.condition(end).is_some())
     };
     match state
         .list(Kind::Job, None)

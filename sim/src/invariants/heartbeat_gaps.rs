@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::{Change, State};
+use skiff_objects::{Parse as _, Workload};
 
 use super::CheckResult;
 use crate::time::Time;
@@ -107,7 +108,7 @@ fn check_replacement(state: &State, pod: &Object) -> CheckResult {
         runs && other.meta().deletion.is_none()
     };
     let left = state.owned_by(&owner.uid).filter(counts).count();
-    let value = set.to_value();
+    let value = set.parse::<Workload>();
     let replicas = value.pointer("/spec/replicas").and_then(Value::as_u64);
     let wanted = replicas.unwrap_or(1);
     if u64::try_from(left).is_ok_and(|left| left > wanted) {

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skiff_api::{Kind, Object, Phase, Uid, json};
+use skiff_api::{Kind, Object, Phase, Uid};
 use skiff_engine::Change;
+use skiff_objects::{Parse as _, Workload};
 
 use super::CheckResult;
 
@@ -61,13 +62,13 @@ impl Indexes {
 
 impl Job {
     fn counts(&mut self, job: &Object) -> CheckResult {
-        let value = job.to_value();
-        if json::text(&value, "/spec/completionMode") != "Indexed" {
+        let value = job.parse::<Workload>();
+        if value.spec().completion_mode() != "Indexed" {
             return Ok(());
         }
         let (listed, succeeded) = (
-            json::text(&value, "/status/completedIndexes"),
-            json::int(&value, "/status/succeeded"),
+            value.status().completed_indexes(),
+            value.status().succeeded(),
         );
         let ranges = listed.split(',').filter_map(|range| {
             let (first, last) = range.split_once('-').unwrap_or((range, range));

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use skiff_api::{Object, json};
+use skiff_api::Object;
 use skiff_engine::Change;
+use skiff_objects::{Parse as _, Pod};
 
 use super::CheckResult;
 use crate::workload::objects::{Deletion, Objects};
@@ -20,8 +21,7 @@ pub(super) fn check(objects: &Objects, change: &Change) -> CheckResult {
         .pods()
         .find(|pod| words.contains(pod.meta().uid.as_str()));
     // The workload has only one PriorityClass, which ranks above pods without a class.
-    let has_class =
-        |pod: &Object| !json::text(&pod.to_value(), "/spec/priorityClassName").is_empty();
+    let has_class = |pod: &Object| !pod.parse::<Pod>().spec().priority_class_name().is_empty();
     if by.is_some_and(has_class) && !has_class(deletion.pod) {
         return Ok(());
     }

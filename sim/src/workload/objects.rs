@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use skiff_api::{Key, Kind, Object, json};
 use skiff_engine::Change;
+use skiff_objects::AnyObject as _;
 
 /// All objects, by key.
 #[derive(Debug, Default)]
@@ -59,7 +60,7 @@ impl<'a> Deletion<'a> {
         let is_deleted = |pod: &&Object| pod.kind() == Kind::Pod && pod.meta().deletion.is_some();
         let pod = change.was.as_ref().filter(|was| !is_deleted(was))?;
         let now = change.now.as_ref().filter(is_deleted)?.to_value();
-        let target = json::condition(&now, "DisruptionTarget");
+        let target = now.condition("DisruptionTarget");
         let field = |pointer| {
             target
                 .map_or("", |target| json::text(target, pointer))

@@ -208,6 +208,18 @@ fn a_nodes_lease_has_an_owner_and_a_watch_sees_its_renewals() {
 }
 
 #[test]
+fn a_pod_that_its_node_refuses_shows_the_reason() {
+    let cluster = Cluster::with_agents(1);
+    let mut pod = given::pod("refused", FOREVER);
+    pod["spec"]["securityContext"] = json!({"sysctls": [{"name": "kernel.msgmax", "value": "1"}]});
+    cluster.api().create(PODS, &pod);
+    wait::until("the pod has failed", PODS_MAX, || {
+        let table = cluster.skiff("get pod refused").ok();
+        table.contains("SysctlForbidden").then_some(()).ok_or(table)
+    });
+}
+
+#[test]
 fn the_version_names_its_commit() {
     let version = Cluster::server().api().get("/version");
     assert!(text(&version["gitVersion"]).contains("+skiff."));

@@ -5,6 +5,7 @@ use skiff_api::{Kind, json};
 use skiff_client::{DeleteOptions, ListOptions};
 use skiff_engine::policy::backup::NAMESPACE;
 use skiff_engine::policy::backup::drill::{self, Drill, Outcome, Settings};
+use skiff_objects::ConfigMap;
 use skiff_operations::data::drill::{self as operation, Runner, read};
 
 use super::Output;
@@ -84,7 +85,7 @@ async fn list(cluster: &Cluster, output: Output) -> Result<(), CliError> {
         let Some(namespace) = json::name(&config).strip_prefix(drill::PREFIX) else {
             continue;
         };
-        let drill = read(namespace, &config)?;
+        let drill = read(namespace, ConfigMap::of(&config))?;
         let last = drill.result.as_ref();
         table.row(vec![
             namespace.to_owned(),

@@ -8,11 +8,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
-use skiff_api::json::at;
 use skiff_api::{Key, Kind};
 use skiff_backup::wire::{Access, Operation};
 use skiff_client::{Client, DeleteOptions, WriteOptions};
 use skiff_engine::policy::backup as policy;
+use skiff_objects::Secret;
 use skiff_operations::data::{Repository, Session};
 
 use crate::args::{KeyArgs, SourceArgs};
@@ -75,7 +75,7 @@ async fn store_s3_keys(client: &Client, key: &Key) -> Result<bool, CliError> {
         data.insert("ca.crt".into(), STANDARD.encode(bundle).into());
     }
     match client.get_opt::<Value>(key).await? {
-        Some(old) if at(&old, "/data").as_object() == Some(&data) => Ok(false),
+        Some(old) if Secret::of(&old).data().as_object() == Some(&data) => Ok(false),
         Some(_) => Err(CliError::usage(
             "the Secret kube-system/skiff-s3 exists with other settings; leave out --s3-from-env to use it, or delete it",
         )),

@@ -4,10 +4,11 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
-use skiff_api::{Key, json};
+use skiff_api::Key;
 use skiff_backup::wire::{Access, Operation, ScheduleView};
 use skiff_client::DeleteOptions;
 use skiff_engine::policy::backup as policy;
+use skiff_objects::ConfigMap;
 use skiff_operations::data::{Repository, Session};
 
 use super::Output;
@@ -56,9 +57,9 @@ pub(super) async fn run(
 /// The flags as a merge patch of the ConfigMap's data.
 fn settings(args: &ScheduleArgs) -> Map<String, Value> {
     let count = |count: Option<u32>| count.map(|count| count.to_string());
-    // Only the CLI has a unit for days.
+    // Servers up to 0.2.0 have no unit for days.
     let in_hours = |text: String| match parse_duration(&text) {
-        Ok(every) if text.ends_with('d') && !text.starts_with('-') => {
+        Ok(every) if text.ends_with('d') => {
             format!("{}h", every.as_secs() / 3600)
         }
         Ok(_) | Err(_) => text,
@@ -143,7 +144,9 @@ async fn change(
     let checked = session.merge(&key, settings.clone(), true).await?;
     if args.to.is_some() || args.keys.password_file.is_some() || args.keys.s3_from_env {
         let access = Access {
-            repository: json::text(&checked, "/data/to")
+            repository: ConfigMap::of(&checked)
+                .data()
+                .text("to")
                 .trim()
                 .trim_end_matches('/')
                 .to_owned(),

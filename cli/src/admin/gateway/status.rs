@@ -6,10 +6,10 @@ use serde_json::Value;
 use skiff_api::Kind;
 use skiff_api::gateway::{APPROVED, Heard, Host, Known, PATH};
 use skiff_client::{ListOptions, Request};
+use skiff_objects::AnyObject as _;
 
 use crate::args::GatewayShowArgs;
 use crate::client::connect::Cluster;
-use crate::json as read;
 use crate::output::error::CliError;
 use crate::output::print;
 use crate::output::table::Table;
@@ -70,7 +70,7 @@ fn silent(nodes: &[Value], reported: &[Known]) -> Vec<String> {
         annotations.is_some_and(|all| all.get(GATEWAY).is_some_and(Value::is_string))
     };
     let names = nodes.iter().filter(has_gateway);
-    let names = names.map(|node| read::text(node, "/metadata/name").to_owned());
+    let names = names.map(|node| node.metadata().name().to_owned());
     let has_reported = |name: &str| {
         let mut all = reported.iter().filter(|one| one.host == Host::Node);
         all.any(|one| one.gateway.name == name)
@@ -80,7 +80,8 @@ fn silent(nodes: &[Value], reported: &[Known]) -> Vec<String> {
 
 fn not_approved(nodes: &[Value]) -> Vec<String> {
     let lacks_label = |node: &&Value| {
-        read::at(node, "/metadata/labels")
+        node.metadata()
+            .labels()
             .get(APPROVED)
             .is_none_or(|value| value != "true")
     };

@@ -11,6 +11,7 @@ use skiff_network::{floating, routes};
 use skiff_node_agent::runtime::Runtime as _;
 use skiff_node_agent::runtime::docker::{DockerConfig, DockerRuntime};
 use skiff_util::Chain;
+use skiff_util::disk::Space;
 use skiff_util::layout::Role;
 
 use self::Outcome::{Failed, Passed, Unknown, Warning};
@@ -194,11 +195,11 @@ fn disk(service: &Service, is_new: bool) -> Check {
         let why = format!("{shown} holds other files; give Skiff a directory of its own");
         return Failed.of("disk", why);
     }
-    let nearest = directory.ancestors().find(|path| path.exists());
-    let Some(space) = nearest.and_then(|path| rustix::fs::statvfs(path).ok()) else {
+
+    let Some(space) = Space::nearest(&directory) else {
         return Unknown.of("disk", format!("cannot measure the free space of {shown}"));
     };
-    let free_mib = space.f_bavail.saturating_mul(space.f_frsize) >> 20;
+    let free_mib = space.free_bytes >> 20;
     let free = format!("{shown} has {free_mib} MiB free");
     let remedy = format!("{free}; free some space, or choose another data directory");
     match free_mib {

@@ -8,12 +8,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::{annotation, text};
-use skiff_api::{Key, Kind, routing};
+use skiff_api::{Key, Kind};
 use skiff_client::{Client, ClientError, ListOptions};
 use skiff_network::catalog::Cidr;
 use skiff_network::{floating, routes};
 use skiff_node_agent::AgentConfig;
+use skiff_objects::{ConfigMap, Ingress, Node, Pod, Service};
 use skiff_util::layout::Role;
 use tokio::time::timeout;
 
@@ -38,11 +38,11 @@ struct Exposed {
 /// The objects that can open something on this machine.
 #[derive(Debug, Default)]
 struct Objects {
-    node: Value,
-    settings: Value,
-    pods: Vec<Value>,
-    services: Vec<Value>,
-    ingresses: Vec<Value>,
+    node: Node,
+    settings: ConfigMap,
+    pods: Vec<Pod>,
+    services: Vec<Service>,
+    ingresses: Vec<Ingress>,
 }
 
 /// The table for an installed machine; empty for any other.
@@ -68,7 +68,7 @@ pub(super) async fn report(machine: &Machine) -> String {
     owners.extend(own_ports(server.as_ref(), agent.as_ref(), &objects));
     match sockets(
         &owners,
-        text(&objects.settings, "/data/podCIDR").parse().ok(),
+        objects.settings.data().text("podCIDR").parse().ok(),
     ) {
         Ok(sockets) => all.extend(sockets),
         Err(error) => return format!("\nThe open ports were not checked: {error}\n"),
@@ -86,33 +86,27 @@ async fn fetch(agent: &AgentArgs) -> Result<Objects, String> {
 }
 
 async fn read(client: &Client, node: &str) -> Result<Objects, ClientError> {
-    let list = async |kind: Kind, options: ListOptions| {
-        client
-            .list::<Value>(kind, None, &options)
-            .await
-            .map(|list| list.items)
-    };
+    let all = ListOptions::default();
+    let own = ListOptions::field(format!("spec.nodeName={node}"));
     let settings = client
         .get_opt(&Key::new(Kind::ConfigMap, "kube-system", "skiff-network"))
         .await?;
     Ok(Objects {
         node: client.get(&Key::cluster(Kind::Node, node)).await?,
         settings: settings.unwrap_or_default(),
-        pods: list(
-            Kind::Pod,
-            ListOptions::field(format!("spec.nodeName={node}")),
-        )
-        .await?,
-        services: list(Kind::Service, ListOptions::default()).await?,
+        pods: client.list(Kind::Pod, None, &own).await?.items,
+        services: client.list(Kind::Service, None, &all).await?.items,
         // Only a node with an approved gateway may read them.
-        ingresses: list(Kind::Ingress, ListOptions::default())
+        ingresses: client
+            .list(Kind::Ingress, None, &all)
             .await
+            .map(|list| list.items)
             .unwrap_or_default(),
     })
 }
 
 fn is_closed(settings: &Value) -> bool {
-    annotation(settings, routing::CLOSED) == "true"
+    skiff_objects::settings::NETWORK_CLOSED.of(settings)
 }
 
 fn pod_access(agent: &AgentArgs, settings: &Value) -> String {

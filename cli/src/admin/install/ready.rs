@@ -7,6 +7,7 @@ use skiff_api::{Key, Kind, gateway, protocol};
 use skiff_client::{Client, ClientConfig, Identity, Patch, Request, Trust, WriteOptions};
 use skiff_node_agent::AgentConfig;
 use skiff_node_agent::identity::IdentityStore;
+use skiff_objects::{AnyObject as _, Condition};
 use skiff_util::Chain;
 use skiff_util::layout::Role;
 use tokio::time::{Instant, sleep, timeout};
@@ -112,8 +113,8 @@ async fn is_ready(args: &AgentArgs, node: &Key, name: &str) -> Result<(), String
     let client = node_client(args, name)?;
     let node: Value = client.get(node).await.map_err(cause)?;
     match read::condition(&node, "Ready") {
-        Some(ready) if read::text(ready, "/status") == "True" => Ok(()),
-        Some(ready) => Err(read::text(ready, "/message").to_owned()),
+        Some(ready) if Condition::of(ready).status() == "True" => Ok(()),
+        Some(ready) => Err(Condition::of(ready).message().to_owned()),
         None => Err("the node has no status".to_owned()),
     }
 }
@@ -126,7 +127,7 @@ async fn approve_if_server(node: &Key) -> Result<(), CliError> {
     }
     let client = connect::installed()?.client;
     let found: Value = client.get(node).await?;
-    let labels = read::at(&found, "/metadata/labels");
+    let labels = found.metadata().labels();
     if labels.get(gateway::APPROVED).is_none() {
         let patch = Patch::Merge(json!({"metadata": {"labels": {gateway::APPROVED: "true"}}}));
         let options = WriteOptions::by("skiff-install");

@@ -29,7 +29,7 @@ pub(super) async fn run(cluster: &Cluster, args: &RebootArgs) -> Result<(), CliE
         }
         observed => observed?,
     };
-    let mut left: Vec<&str> = first.nodes.iter().map(json::name).collect();
+    let mut left: Vec<&str> = first.nodes.iter().map(|one| json::name(one)).collect();
     if !args.all {
         let name = args.node.as_deref().unwrap_or_default();
         left = vec![name.strip_prefix("node/").unwrap_or(name)];
@@ -101,14 +101,16 @@ async fn observe(cluster: &Cluster) -> Result<Snapshot, ClientError> {
     let client = &cluster.client;
     Ok(Snapshot {
         // Nodes come first, so that everything else is newer than their boot IDs.
-        nodes: cluster.list(Kind::Node, None, &all).await?,
+        nodes: cluster.list_as(Kind::Node, None, &all).await?,
         status: client.json(Request::get(protocol::CLUSTER_STATUS)).await?,
         view: client
             .json(Request::get(protocol::UPGRADE_PROCESSES))
             .await?,
-        volumes: cluster.list(Kind::PersistentVolume, None, &all).await?,
-        budgets: cluster.list(Kind::PodDisruptionBudget, None, &all).await?,
-        pods: cluster.list(Kind::Pod, None, &all).await?,
+        volumes: cluster.list_as(Kind::PersistentVolume, None, &all).await?,
+        budgets: cluster
+            .list_as(Kind::PodDisruptionBudget, None, &all)
+            .await?,
+        pods: cluster.list_as(Kind::Pod, None, &all).await?,
     })
 }
 

@@ -3,9 +3,10 @@
 
 use serde_json::{Value, json};
 use skiff_api::volume::replicated::Record;
-use skiff_api::{Key, Kind, fence, protocol, volume};
+use skiff_api::{Key, Kind, protocol, volume};
 use skiff_client::{DeleteOptions, ListOptions, Request};
 use skiff_engine::policy::backup::points::{self, Point};
+use skiff_objects::{Node, PersistentVolume, Pod, settings};
 use skiff_operations::data::catalog;
 
 use super::remove_server;
@@ -26,7 +27,7 @@ pub(super) async fn run(cluster: &Cluster, args: &RemoveNodeArgs) -> Result<(), 
         return Box::pin(remove_host(cluster, name, args)).await;
     }
     let key = Key::cluster(Kind::Node, name);
-    let node: Value = cluster.client.get(&key).await?;
+    let node: Node = cluster.client.get(&key).await?;
     let mut pods = Box::pin(describe(cluster, name)).await?;
     // A user who may delete nodes need not be allowed to see the servers.
     let status = cluster_status(cluster).await.unwrap_or_default();
@@ -58,7 +59,7 @@ pub(super) async fn run(cluster: &Cluster, args: &RemoveNodeArgs) -> Result<(), 
 /// Removes the server and the node of one host.
 async fn remove_host(cluster: &Cluster, name: &str, args: &RemoveNodeArgs) -> Result<(), CliError> {
     let key = Key::cluster(Kind::Node, name);
-    let node: Option<Value> = cluster.client.get_opt(&key).await?;
+    let node: Option<Node> = cluster.client.get_opt(&key).await?;
     let status = cluster_status(cluster).await?;
     let server = remove_server::find(&status, name, node.as_ref());
     if node.is_none() && server.is_none() {
@@ -114,9 +115,9 @@ async fn cluster_status(cluster: &Cluster) -> Result<Value, CliError> {
 /// Describes what happens to the pods and volumes of a removed node.
 async fn describe(cluster: &Cluster, node: &str) -> Result<String, CliError> {
     let options = ListOptions::field(format!("spec.nodeName={node}"));
-    let pods = cluster.list(Kind::Pod, None, &options).await?;
+    let pods = cluster.list_as(Kind::Pod, None, &options).await?;
     let (kind, all) = (Kind::PersistentVolume, ListOptions::default());
-    let volumes = cluster.list(kind, None, &all).await.unwrap_or_default();
+    let volumes = cluster.list_as(kind, None, &all).await.unwrap_or_default();
     let mut text = consequences(&pods) + &data_left(&volumes, node) + &copies_lost(&volumes, node);
     if let Ok(catalog) = catalog::read(&cluster.client, None).await {
         text += &restores(&volumes, catalog.points, node);
@@ -125,17 +126,18 @@ async fn describe(cluster: &Cluster, node: &str) -> Result<String, CliError> {
 }
 
 /// Says how to restore each claim that loses its data with the node.
-fn restores(volumes: &[Value], mut points: Vec<Point>, node: &str) -> String {
+fn restores(volumes: &[PersistentVolume], mut points: Vec<Point>, node: &str) -> String {
     points::lose_nodes(&mut points, |other| other == node);
-    let is_lost = |one: &&Value| match Record::of(one) {
+    let is_lost = |one: &&PersistentVolume| match Record::of(one) {
         Some(record) => record.placement.in_sync().eq([node]),
         None => volume::node(one) == Some(node) && volume::directory(one).is_some(),
     };
-    let bound = volumes
-        .iter()
-        .filter(|one| json::text(one, "/status/phase") == "Bound");
+    let bound = volumes.iter().filter(|one| one.status().phase() == "Bound");
     let mut text = String::new();
-    for claim in bound.filter(is_lost).filter_map(volume::claim_ref) {
+    for claim in bound
+        .filter(is_lost)
+        .filter_map(|one| volume::claim_ref(one))
+    {
         text += &format!(
             "  without the node, {}\n",
             points::advice_from(&points, &claim)
@@ -145,17 +147,14 @@ fn restores(volumes: &[Value], mut points: Vec<Point>, node: &str) -> String {
 }
 
 /// Describes the replicated claims that have a copy on a removed node.
-fn copies_lost(volumes: &[Value], node: &str) -> String {
+fn copies_lost(volumes: &[PersistentVolume], node: &str) -> String {
     let (mut rebuilt, mut last) = (Vec::new(), Vec::new());
-    for one in volumes
-        .iter()
-        .filter(|one| json::text(one, "/status/phase") == "Bound")
-    {
+    for one in volumes.iter().filter(|one| one.status().phase() == "Bound") {
         if let Some(record) = Record::of(one).filter(|record| record.nodes().any(|own| own == node))
         {
             let has_other = record.placement.in_sync().any(|other| other != node);
             let list = if has_other { &mut rebuilt } else { &mut last };
-            list.push(json::at(one, "/spec/claimRef"));
+            list.push(one.spec().claim_ref());
         }
     }
     let outcomes = [
@@ -172,25 +171,25 @@ fn copies_lost(volumes: &[Value], node: &str) -> String {
             format!(
                 "  {} replicated claim(s) lose {what} ({})\n",
                 claims.len(),
-                names(claims.iter().copied(), "")
+                names(claims.iter().map(|one| (one.namespace(), one.name())))
             )
         });
     lines.collect()
 }
 
 /// Describes the volumes whose data is on a removed node.
-fn data_left(volumes: &[Value], node: &str) -> String {
+fn data_left(volumes: &[PersistentVolume], node: &str) -> String {
     let here = volumes.iter().filter(|one| volume::node(one) == Some(node));
-    let (bound, others): (Vec<&Value>, Vec<&Value>) =
-        here.partition(|one| json::text(one, "/status/phase") == "Bound");
+    let (bound, others): (Vec<&PersistentVolume>, Vec<_>) =
+        here.partition(|one| one.status().phase() == "Bound");
     let mut text = String::new();
     if !bound.is_empty() {
-        let claims = bound.iter().map(|one| json::at(one, "/spec/claimRef"));
+        let claims = bound.iter().map(|one| one.spec().claim_ref());
         text += &format!(
             "  the data of {} claim(s) stays on {node}, and their pods wait ({}); use `skiff volume move` while \
              the node runs\n",
             bound.len(),
-            names(claims, "")
+            names(claims.map(|one| (one.namespace(), one.name())))
         );
     }
     if !others.is_empty() {
@@ -201,27 +200,26 @@ fn data_left(volumes: &[Value], node: &str) -> String {
 }
 
 /// Lists `NAMESPACE/NAME` of the first objects. `at` points to the field that holds both.
-fn names<'a>(objects: impl ExactSizeIterator<Item = &'a Value>, at: &str) -> String {
+fn names<'a>(objects: impl ExactSizeIterator<Item = (&'a str, &'a str)>) -> String {
     let more = if objects.len() > NAMED_MAX {
         ", …"
     } else {
         ""
     };
-    let named = objects.take(NAMED_MAX).map(|object| {
-        let text = |field| json::text(json::at(object, at), field);
-        format!("{}/{}", text("/namespace"), text("/name"))
-    });
+    let named = objects
+        .take(NAMED_MAX)
+        .map(|(namespace, name)| format!("{namespace}/{name}"));
     named.collect::<Vec<_>>().join(", ") + more
 }
 
 /// Describes what happens to the pods of a removed node, one line per outcome.
-fn consequences(pods: &[Value]) -> String {
-    let is_active = |pod: &&Value| {
-        let phase = json::text(pod, "/status/phase");
+fn consequences(pods: &[Pod]) -> String {
+    let is_active = |pod: &&Pod| {
+        let phase = pod.status().phase();
         !matches!(phase, "Succeeded" | "Failed")
     };
     let running = pods.iter().filter(is_active);
-    let (owned, alone): (Vec<&Value>, Vec<&Value>) =
+    let (owned, alone): (Vec<&Pod>, Vec<_>) =
         running.partition(|pod| json::controller(pod).is_some());
     let mut text = String::new();
     if !owned.is_empty() {
@@ -231,10 +229,14 @@ fn consequences(pods: &[Value]) -> String {
         text += &format!(
             "  lost, because no controller recreates them: {} ({})\n",
             count(alone.len()),
-            names(alone.iter().copied(), "/metadata")
+            names(
+                alone
+                    .iter()
+                    .map(|pod| (json::namespace(pod), json::name(pod)))
+            )
         );
     }
-    let is_fenced = |pod: &&Value| json::annotation(pod, fence::FENCED) == "true";
+    let is_fenced = |pod: &&Pod| settings::FENCED.of(pod);
     let fenced = owned.iter().copied().filter(is_fenced).count();
     if fenced > 0 {
         text += &format!(
@@ -268,6 +270,7 @@ mod tests {
             volume("a", "Released"),
             volume("b", "Bound"),
         ];
+        let all = all.map(PersistentVolume);
         let text = data_left(&all, "a");
         assert!(text.contains("1 claim(s) stays on a"), "{text}");
         assert!(
@@ -280,7 +283,11 @@ mod tests {
         managed["spec"]["local"] = json!({"path": "volumes/db"});
         let backup = |node, taken| json!({"claim": "d/db", "location": "schedule/s", "role": "backup", "taken": taken, "node": node, "standing": "eligible"});
         let points = json!([backup("a", "today"), backup("b", "yesterday")]);
-        let text = restores(&[managed], serde_json::from_value(points).unwrap(), "a");
+        let text = restores(
+            &[skiff_objects::PersistentVolume(managed)],
+            serde_json::from_value(points).unwrap(),
+            "a",
+        );
         assert!(
             text.contains("restore db -n d` for the backup of yesterday"),
             "{text}"
@@ -301,6 +308,7 @@ mod tests {
             pod("solo", false, "Running"),
             pod("done", false, "Succeeded"),
         ];
+        let pods = pods.map(Pod);
         assert_eq!(
             consequences(&pods),
             "  replaced on other nodes: 2 pods\n  \

@@ -2,33 +2,32 @@
 //! host still runs. Pure.
 
 use serde_json::Value;
+use skiff_objects::{AnyObject as _, Node};
 use skiff_util::dial::host_of;
 
 use crate::json;
 
 /// The member of the cluster status that runs on the host `name`: the server with that name, or else the only one at
 /// the node's address.
-pub(super) fn find<'a>(status: &'a Value, name: &str, node: Option<&Value>) -> Option<&'a Value> {
+pub(super) fn find<'a>(status: &'a Value, name: &str, node: Option<&Node>) -> Option<&'a Value> {
     let members = json::items(status, "/members");
     let named = members.iter().find(|one| json::text(one, "/name") == name);
     named.or_else(|| {
-        let addresses = json::items(node?, "/status/addresses");
+        let addresses = node?.status().addresses();
         let mut there = members.iter().filter(|member| {
             let host = host_of(json::text(member, "/address"));
-            addresses
-                .iter()
-                .any(|at| json::text(at, "/address") == host)
+            addresses.iter().any(|at| at.address() == host)
         });
         there.next().filter(|_| there.next().is_none())
     })
 }
 
 /// What shows that the host still runs, if anything does.
-pub(super) fn sign_of_life(server: Option<&Value>, node: Option<&Value>) -> Option<&'static str> {
-    let ready = node.and_then(|node| json::condition(node, "Ready"));
+pub(super) fn sign_of_life(server: Option<&Value>, node: Option<&Node>) -> Option<&'static str> {
+    let ready = node.and_then(|node| node.condition("Ready"));
     if server.is_some_and(|server| json::flag(server, "/active")) {
         Some("its server is running")
-    } else if ready.is_some_and(|ready| json::text(ready, "/status") == "True") {
+    } else if ready.is_some_and(|ready| ready.status() == "True") {
         Some("its node is Ready")
     } else {
         None
@@ -56,7 +55,7 @@ mod tests {
             ("neither", "x", None, None),
         ];
         for (case, name, ip, expected) in cases {
-            let node = ip.map(|ip| json!({"status": {"addresses": [{"address": ip}]}}));
+            let node = ip.map(|ip| Node(json!({"status": {"addresses": [{"address": ip}]}})));
             let found = find(&status, name, node.as_ref());
             let found = found.map(|member| json::text(member, "/name"));
             assert_eq!(found, expected, "{case}");

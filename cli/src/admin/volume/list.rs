@@ -1,13 +1,14 @@
 //! `skiff volume ls`: lists claims, their copies, the trash, unknown data and any warnings.
 
 use serde_json::Value;
-use skiff_api::json::{self, annotation, text};
-use skiff_api::volume::inventory::{self, FORMER_ROLE, PURGE_AFTER, Role};
+use skiff_api::Kind;
+use skiff_api::json::{self, annotation};
+use skiff_api::volume::inventory::{self, FORMER_ROLE, Role};
 use skiff_api::volume::replicated::Record;
 use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, COPY_OF, TAKEN};
-use skiff_api::{Kind, Millis};
 use skiff_client::ListOptions;
 use skiff_engine::policy::backup::points::{Point, SCHEDULE, Standing};
+use skiff_objects::{AnyObject as _, PersistentVolume, PersistentVolumeClaim, settings};
 use skiff_operations::data::catalog::{self, Catalog};
 
 use crate::client::connect::Cluster;
@@ -32,10 +33,14 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
     ]);
     for claim in &claims {
         let bound = volumes.iter().find(|one| volume::are_bound(claim, one));
-        table.row(row(claim, bound.unwrap_or(&Value::Null), &points));
+        table.row(row(
+            PersistentVolumeClaim::of(claim),
+            bound.unwrap_or(&PersistentVolume::default()),
+            &points,
+        ));
     }
     print::text(&table.text(true))?;
-    let is_shown = |one: &&Value| {
+    let is_shown = |one: &&PersistentVolume| {
         let of = annotation(one, COPY_OF).split_once('/');
         of.is_some_and(|(of, _)| namespace.is_none_or(|only| only == of))
     };
@@ -46,10 +51,11 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
         print::text(&format!("\n{}", table.text(true)))?;
     }
     for claim in &claims {
-        if let Some(condition) =
-            json::condition(claim, "NeedsAttention").filter(|one| text(one, "/status") == "True")
+        if let Some(condition) = claim
+            .condition("NeedsAttention")
+            .filter(|one| one.status() == "True")
         {
-            let message = text(condition, "/message");
+            let message = condition.message();
             print::warning(&format!("{}: {message}", json::name(claim)));
         }
     }
@@ -58,7 +64,10 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
 }
 
 /// The tables of copies, of the trash and of unknown data.
-fn unclaimed<'a>(volumes: impl Iterator<Item = &'a Value>, points: &[Point]) -> [Table; 3] {
+fn unclaimed<'a>(
+    volumes: impl Iterator<Item = &'a PersistentVolume>,
+    points: &[Point],
+) -> [Table; 3] {
     let mut copies = Table::new(&["COPY", "OF", "NODE", "AGE", "DIRECTORY"]);
     let mut trash = Table::new(&[
         "TRASH",
@@ -71,7 +80,7 @@ fn unclaimed<'a>(volumes: impl Iterator<Item = &'a Value>, points: &[Point]) -> 
     ]);
     let mut unknown = Table::new(&["UNKNOWN", "OF", "NODE", "AGE", "WAS", "DIRECTORY"]);
     for one in volumes {
-        let expiry = Millis::parse(annotation(one, PURGE_AFTER));
+        let expiry = settings::PURGE_AFTER.given(one);
         let left = expiry.map_or("never".into(), |expiry| {
             age::human(expiry.since(age::now()))
         });
@@ -82,7 +91,7 @@ fn unclaimed<'a>(volumes: impl Iterator<Item = &'a Value>, points: &[Point]) -> 
         } else {
             (&mut copies, Vec::new())
         };
-        let age = match text(one, "/metadata/deletionTimestamp") {
+        let age = match one.metadata().deletion_timestamp_text() {
             "" if inventory::is_missing(one) => "missing".into(),
             "" if volume::is_incomplete(one) => "incomplete".into(),
             "" => age::since(annotation(one, TAKEN), age::now()),
@@ -125,14 +134,14 @@ fn used(volume: &Value) -> String {
     })
 }
 
-fn row(claim: &Value, bound: &Value, points: &[Point]) -> Vec<String> {
+fn row(claim: &PersistentVolumeClaim, bound: &PersistentVolume, points: &[Point]) -> Vec<String> {
     let name = format!("{}/{}", json::namespace(claim), json::name(claim));
     let is_backup = |point: &&Point| point.claim == name && point.role == Role::Backup;
     let backups = Vec::from_iter(points.iter().filter(is_backup));
     let newest = backups
         .iter()
         .find(|point| point.standing != Standing::OnRequest);
-    let phase = text(claim, "/status/phase");
+    let phase = claim.status().phase();
     vec![
         name,
         Record::of(bound).map_or_else(
@@ -141,7 +150,7 @@ fn row(claim: &Value, bound: &Value, points: &[Point]) -> Vec<String> {
         ),
         skiff_operations::data::nodes_of(bound).unwrap_or_else(|| "-".into()),
         used(bound),
-        non_empty_or(text(bound, "/spec/capacity/storage"), "-").into(),
+        non_empty_or(bound.spec().capacity().text("storage"), "-").into(),
         newest.map_or("-".into(), |point| age::since(&point.taken, age::now())),
         non_empty_or(&schedules(bound, &backups).join(", "), "-").into(),
     ]
@@ -180,8 +189,23 @@ mod tests {
             node: None,
             standing: Standing::Eligible,
         });
-        let shown = row(&claim, &bound, &points).pop().unwrap();
+        let shown = row(
+            skiff_objects::PersistentVolumeClaim::of(&claim),
+            skiff_objects::PersistentVolume::of(&bound),
+            &points,
+        )
+        .pop()
+        .unwrap();
         assert_eq!(shown, "every 1h to node/n, schedule/daily, schedule/weekly");
-        assert_eq!(row(&claim, &Value::Null, &[]).pop().unwrap(), "-");
+        assert_eq!(
+            row(
+                skiff_objects::PersistentVolumeClaim::of(&claim),
+                skiff_objects::PersistentVolume::of(&Value::Null),
+                &[]
+            )
+            .pop()
+            .unwrap(),
+            "-"
+        );
     }
 }

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skiff_api::quantity::size;
 use skiff_api::volume::replicated::{CopyState, Health, Operation, Record};
-use skiff_api::{Key, protocol, quantity};
+use skiff_api::{Key, protocol};
 use tokio::time::{Instant, sleep};
 
 use super::{Claim, volume_key};
@@ -18,10 +19,6 @@ const STALL_MAX: Duration = Duration::from_secs(90);
 
 fn node_name(argument: &str) -> String {
     argument.strip_prefix("node/").unwrap_or(argument).into()
-}
-
-fn size(bytes: u64) -> String {
-    quantity::format_bytes(bytes.try_into().unwrap_or(i64::MAX))
 }
 
 /// What a rebuild is doing, if one is running.

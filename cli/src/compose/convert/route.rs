@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 use skiff_api::gateway::ACME;
 use skiff_node_contract::answer::PORT as HTTP;
+use skiff_objects::ContainerPort;
 use skiff_operations::release::CHECK;
 
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};
 use super::ports::Port;
 use super::{Context, names, text};
-use crate::json;
 
 /// Top-level domains for which no public CA issues certificates.
 const PRIVATE: [&str; 10] = [
@@ -193,11 +193,11 @@ impl Route {
         let Some(number) = self.port else {
             return;
         };
-        let is_it = |port: &&mut Value| {
-            json::int(port, "/containerPort") == i64::from(number) && port.get("protocol").is_none()
+        let is_it = |port: &&mut ContainerPort| {
+            port.container_port() == i64::from(number) && !port.has_protocol()
         };
-        match ports.iter_mut().find(is_it).and_then(Value::as_object_mut) {
-            Some(port) => drop(port.insert("name".into(), HTTP.into())),
+        match ports.iter_mut().map(ContainerPort::of_mut).find(is_it) {
+            Some(port) => port.set_name(HTTP),
             None => ports.push(json!({"name": HTTP, "containerPort": number})),
         }
     }

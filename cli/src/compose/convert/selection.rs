@@ -1,5 +1,6 @@
 //! Narrows a project to the services that `up` names, and those that they depend on.
 
+use skiff_objects::AnyObject as _;
 use std::collections::BTreeSet;
 
 use skiff_engine::object::references::config_references;
@@ -42,7 +43,7 @@ pub(super) fn narrow(
         used.extend(references.map(|(_, pointer)| json::text(pod, &pointer)));
     }
     conversion.shared.retain(|object| {
-        let is_config = matches!(json::text(object, "/kind"), "ConfigMap" | "Secret");
+        let is_config = matches!(object.kind(), "ConfigMap" | "Secret");
         !is_config || used.contains(json::name(object))
     });
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use skiff_api::{Kind, quantity};
 use skiff_node_contract::compose::VolumeOptions;
+use skiff_objects::{Volume, VolumeMount};
 
 use super::anonymous::{self, Life};
 use super::build::ObjectBuilder;
@@ -15,7 +16,6 @@ use super::files::PathEntry;
 use super::mount::{Mount, Source};
 use super::volumes::Place;
 use super::{Context, Draft, Shared, content, text};
-use crate::json;
 
 /// Paths that every node has. Reading them does not tie a service to the node of the project's data.
 const SYSTEM_PATHS: [&str; 6] = [
@@ -194,7 +194,7 @@ impl Storage {
         if self
             .mounts
             .iter()
-            .any(|other| json::text(other, "/mountPath") == target)
+            .any(|other| VolumeMount::of(other).mount_path() == target)
         {
             return mount
                 .item
@@ -204,7 +204,7 @@ impl Storage {
         let is_free = |name: &String| {
             self.volumes
                 .iter()
-                .all(|one| json::text(one, "/name") != name)
+                .all(|one| Volume::of(one).name() != name)
         };
         let numbered = (2..).map(|number| text::distinct_name(&format!("{base}-{number}")));
         let name = std::iter::once(base.clone())

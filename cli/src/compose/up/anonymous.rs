@@ -11,6 +11,7 @@ use skiff_client::{ListOptions, Patch, Request, WriteOptions};
 use skiff_engine::policy::anonymous::{CARRIED_FROM, REPLACE, Replacement, has_files};
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::inspection::KEEP_VOLUMES;
+use skiff_objects::Workload;
 use skiff_operations::release::Stored;
 use skiff_operations::release::view::{Template, claim};
 
@@ -186,7 +187,7 @@ impl Service<'_> {
 
     fn starts_first(&self) -> bool {
         let workload = self.step.unit.objects.first();
-        workload.is_some_and(|one| json::text(one, "/spec/strategy/type") == "RollingUpdate")
+        workload.is_some_and(|one| Workload::of(one).spec().strategy().type_() == "RollingUpdate")
     }
 
     fn stop_first(&mut self) {

@@ -1,8 +1,9 @@
 //! Keeps a deployment into a clone from acting on the original.
 
 use skiff_api::k8s_openapi::api::core::v1::Namespace;
-use skiff_api::{Key, Kind, Reason, json};
+use skiff_api::{Key, Kind, Reason};
 use skiff_engine::policy::backup::clones::{CloneHosts, shared};
+use skiff_objects::Pod;
 use skiff_operations::release::{Target, view};
 
 use crate::client::connect::Cluster;
@@ -22,7 +23,7 @@ pub(super) async fn hosts(cluster: &Cluster) -> Result<Option<CloneHosts>, CliEr
 pub(super) fn check(namespace: &str, target: &Target) -> Result<(), CliError> {
     for service in &target.services {
         let pod = service.workload().map(|one| view::pod(&one.value));
-        if let Some(cause) = pod.and_then(|pod| shared(json::at(pod, "/spec"))) {
+        if let Some(cause) = pod.and_then(|pod| shared(Pod::of(pod).spec())) {
             return Err(CliError::Usage(format!(
                 "{namespace} is a clone, and {} could change what the original uses, because {cause}; \
                  use a named volume or a read-only mount, or pass --force if the original does not use it",

@@ -6,6 +6,7 @@ use serde_json::Value;
 use skiff_api::image::ImageName;
 use skiff_api::image::record::{Catalog, Delivery, Outcome, Record};
 use skiff_engine::policy::release;
+use skiff_objects::Container;
 use skiff_operations::release::Basis;
 
 use super::docker::{LocalImage, is_build_of};
@@ -185,7 +186,7 @@ impl<'a, 'b> Images<'a, 'b> {
         let released = kept.or(self.released(service));
         image.ports = Vec::from_iter(released.and_then(|one| one.port));
         let pulls = |workload: &Value| {
-            json::text(marks::container(workload), "/imagePullPolicy") == "Always"
+            Container::of(marks::container(workload)).image_pull_policy() == "Always"
         };
         if let Some(kept) = kept
             && !step.unit.objects.first().is_some_and(pulls)

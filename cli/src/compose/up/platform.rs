@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use skiff_api::{Key, Kind, Reason};
 use skiff_engine::policy::volume::SELECTED_NODE;
+use skiff_objects::{AnyObject as _, Pod};
 
 use crate::client::connect::Cluster;
 use crate::compose::marks;
@@ -90,8 +91,8 @@ pub(super) fn architecture(workload: &Value) -> Option<&str> {
 }
 
 fn selected<'a>(workload: &'a Value, label: &str) -> Option<&'a str> {
-    let selector = json::at(marks::pod(workload), "/spec/nodeSelector");
-    selector.get(label)?.as_str()
+    let selector = Pod::of(marks::pod(workload)).spec().node_selector();
+    selector.get(label)
 }
 
 /// The architecture of the node to which a host path or a claim ties a workload. `shared` has the project's claims, of
@@ -102,16 +103,14 @@ pub(super) async fn of_data(
     shared: &[Value],
 ) -> Result<Option<String>, CliError> {
     let mut nodes = Vec::from_iter(selected(workload, "kubernetes.io/hostname").map(str::to_owned));
-    for volume in json::items(marks::pod(workload), "/spec/volumes") {
-        let Some(name) = json::at(volume, "/persistentVolumeClaim/claimName").as_str() else {
+    for volume in Pod::of(marks::pod(workload)).spec().volumes() {
+        let Some(name) = volume.persistent_volume_claim().claim_name_opt() else {
             continue;
         };
         let key = Key::new(Kind::PersistentVolumeClaim, &cluster.namespace, name);
         let stored = visible(cluster, &key).await?;
-        let is_it = |one: &&Value| {
-            json::text(one, "/kind") == key.kind.info().name
-                && json::text(one, "/metadata/name") == name
-        };
+        let is_it =
+            |one: &&Value| one.kind() == key.kind.info().name && one.metadata().name() == name;
         let claim = stored.as_ref().or_else(|| shared.iter().find(is_it));
         nodes.extend(claim.map(|claim| json::annotation(claim, SELECTED_NODE).to_owned()));
     }

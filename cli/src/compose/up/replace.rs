@@ -7,6 +7,7 @@ use serde_json::Value;
 use skiff_api::{Key, Kind};
 use skiff_client::ListOptions;
 use skiff_node_contract::alias::ALIASES;
+use skiff_objects::AnyObject as _;
 use skiff_operations::objects::delete;
 use skiff_operations::objects::write::Desired;
 use skiff_operations::release::view::service_of;
@@ -122,7 +123,7 @@ pub(super) async fn remove_old_variables(
     existing: &[Stored],
 ) -> Option<()> {
     let mut old = Vec::from_iter(existing.iter().filter(|(_, object)| {
-        let created = skiff_api::Millis::parse(json::text(object, "/metadata/creationTimestamp"));
+        let created = object.metadata().creation_timestamp();
         marks::label(object, VARIABLES).is_some()
             && created.is_some_and(|at| age::now().since(at) > VARIABLES_AGE_MIN)
     }));

@@ -10,6 +10,7 @@ use skiff_api::k8s_openapi::api::core::v1::ConfigMap;
 use skiff_api::{Key, Kind, Reason, protocol};
 use skiff_client::{ListOptions, Patch, Request, WriteOptions};
 use skiff_engine::policy::host_names;
+use skiff_objects::{AnyObject as _, Event, Ingress, IngressRule};
 use skiff_operations::objects::{POLL_INTERVAL, blocking};
 use skiff_operations::release::{Basis, view};
 use tokio::time::{Instant, sleep};
@@ -171,13 +172,10 @@ async fn check_hosts(
         routes.any(|route| route.served.name == name || route.redirected.name == name)
     };
     for ingress in all.iter().filter(|one| !is_own(one)) {
-        let has_root = |rule: &&Value| {
-            json::items(rule, "/http/paths")
-                .iter()
-                .any(|path| json::text(path, "/path") == "/")
-        };
-        let rules = json::items(ingress, "/spec/rules").iter().filter(has_root);
-        taken.extend(rules.map(|rule| (json::text(rule, "/host"), json::name(ingress))));
+        let has_root =
+            |rule: &&IngressRule| rule.http().paths().iter().any(|path| path.path() == "/");
+        let rules = Ingress::of(ingress).spec().rules().iter().filter(has_root);
+        taken.extend(rules.map(|rule| (rule.host(), json::name(ingress))));
     }
     for site in sites(steps) {
         for host in &site.hosts {
@@ -280,8 +278,12 @@ async fn until_served(
     let key = cluster.key(Kind::Ingress, &site.name);
     let ingress = until_addressed(cluster, &key).await?;
     check_owner(cluster, &key, site).await?;
-    let gateways = json::items(&ingress, "/status/loadBalancer/ingress").iter();
-    let addresses = Vec::from_iter(gateways.map(|one| json::text(one, "/ip")));
+    let gateways = Ingress::of(&ingress)
+        .status()
+        .load_balancer()
+        .ingress()
+        .iter();
+    let addresses = Vec::from_iter(gateways.map(|one| one.ip()));
     let hosts = site.hosts.join(" and ");
     print::note(&format!(
         "DNS must lead {hosts} to {}",
@@ -306,9 +308,9 @@ async fn until_served(
 async fn until_addressed(cluster: &Cluster, key: &Key) -> Result<Value, CliError> {
     let deadline = Instant::now() + ADDRESS_WAIT;
     while Instant::now() < deadline {
-        let ingress: Value = cluster.client.get(key).await?;
-        if json::len(&ingress, "/status/loadBalancer/ingress") > 0 {
-            return Ok(ingress);
+        let ingress: Ingress = cluster.client.get(key).await?;
+        if !ingress.status().load_balancer().ingress().is_empty() {
+            return Ok(ingress.into());
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -352,7 +354,7 @@ async fn until_certified(
     let key = cluster.key(Kind::Secret, &site.secret());
     let failures = ListOptions::field(format!(
         "reason=CertificateFailed,involvedObject.uid={}",
-        json::text(ingress, "/metadata/uid")
+        ingress.metadata().uid()
     ));
     let began = Instant::now();
     let mut progress = print::Progress::default();
@@ -378,11 +380,11 @@ async fn until_certified(
                 .unwrap_or_default();
             if let Some(event) = events
                 .iter()
-                .max_by_key(|one| json::text(one, "/lastTimestamp"))
+                .max_by_key(|one| Event::of(one).last_timestamp_text())
             {
                 return Err(CliError::Failed(format!(
                     "{message}: {}",
-                    json::text(event, "/message")
+                    Event::of(event).message()
                 )));
             }
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skiff_api::{Key, Kind, LabelSelector, Labels, Scope};
 use skiff_client::{DeleteOptions, ListOptions, Propagation};
+use skiff_objects::AnyObject as _;
 use skiff_operations::objects::merge;
 
 use crate::args::{DryRun, Pruning};
@@ -40,7 +41,7 @@ pub(crate) fn select(args: &Pruning, manifests: &mut Vec<Manifest>) -> Result<()
     let selector =
         LabelSelector::parse(text).map_err(|why| CliError::Usage(format!("--selector: {why}")))?;
     manifests.retain(|manifest| {
-        let labels = json::entries(&manifest.value, "/metadata/labels");
+        let labels = manifest.value.metadata().labels().entries();
         selector.matches(&Labels::from_iter(
             labels.map(|(key, value)| (key, json::text(value, ""))),
         ))
@@ -81,12 +82,9 @@ pub(crate) async fn obsolete(
             let scope = Some(*namespace).filter(|name| !name.is_empty());
             let found = cluster.list(kind, scope, &options).await?;
             let applied = found.iter().filter(|object| was_applied(object));
-            all.extend(applied.map(|object| {
-                (
-                    json::key(kind, object),
-                    json::text(object, "/metadata/uid").to_owned(),
-                )
-            }));
+            all.extend(
+                applied.map(|object| (json::key(kind, object), object.metadata().uid().to_owned())),
+            );
         }
     }
     all.retain(|(key, _)| manifests.iter().all(|one| one.key != *key));
@@ -107,7 +105,10 @@ fn kind(word: &str) -> Result<Kind, CliError> {
 fn was_applied(object: &Value) -> bool {
     !json::annotation(object, merge::LAST_APPLIED).is_empty()
         && json::controller(object).is_none()
-        && json::entries(object, "/metadata/labels")
+        && object
+            .metadata()
+            .labels()
+            .entries()
             .all(|(key, _)| !key.starts_with("compose.skiff.io/"))
 }
 

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skiff_api::Kind;
 use skiff_client::ListOptions;
+use skiff_objects::{PersistentVolumeClaim, Pod, Volume};
 
 use super::sheet::Sheet;
 use crate::client::connect::Cluster;
@@ -11,19 +12,22 @@ use crate::json;
 /// The pods that mount a claim; `None` if they cannot be listed.
 pub(super) async fn users(cluster: &Cluster, claim: &Value) -> Option<Vec<String>> {
     let (namespace, all) = (Some(json::namespace(claim)), ListOptions::default());
-    let pods = cluster.list(Kind::Pod, namespace, &all).await.ok()?;
-    let mounts = |pod: &&Value| {
-        let named = |volume: &Value| {
-            json::text(volume, "/persistentVolumeClaim/claimName") == json::name(claim)
-        };
+    let pods = cluster.list_as(Kind::Pod, namespace, &all).await.ok()?;
+    let mounts = |pod: &&Pod| {
+        let named =
+            |volume: &Volume| volume.persistent_volume_claim().claim_name() == json::name(claim);
         // Also count a pod that owns the claim, because pods own the claims of their ephemeral volumes.
-        json::items(pod, "/spec/volumes").iter().any(named) || json::controls(pod, claim)
+        pod.spec().volumes().iter().any(named) || json::controls(pod, claim)
     };
     let users = pods.iter().filter(mounts);
     Some(users.map(|pod| json::name(pod).to_owned()).collect())
 }
 
-pub(super) fn describe(claim: &Value, users: Option<Vec<String>>, sheet: &mut Sheet) {
+pub(super) fn describe(
+    claim: &PersistentVolumeClaim,
+    users: Option<Vec<String>>,
+    sheet: &mut Sheet,
+) {
     let text = |pointer: &str| json::text(claim, pointer);
     sheet.field(0, "Name", json::name(claim));
     sheet.field(0, "Namespace", json::namespace(claim));
@@ -35,11 +39,11 @@ pub(super) fn describe(claim: &Value, users: Option<Vec<String>>, sheet: &mut Sh
     sheet.field(0, "Volume", text("/spec/volumeName"));
     sheet.map("Labels", claim, "/metadata/labels", "=");
     sheet.map("Annotations", claim, "/metadata/annotations", ": ");
-    let finalizers = json::texts(claim, "/metadata/finalizers");
+    let finalizers = claim.metadata().finalizers().iter();
     sheet.list(0, "Finalizers", finalizers.map(str::to_owned).collect());
     sheet.field(0, "Requested", text("/spec/resources/requests/storage"));
     sheet.field(0, "Capacity", text("/status/capacity/storage"));
-    let modes = json::texts(claim, "/spec/accessModes").map(|mode| match mode {
+    let modes = claim.spec().access_modes().iter().map(|mode| match mode {
         "ReadWriteOnce" => "RWO",
         "ReadOnlyMany" => "ROX",
         "ReadWriteMany" => "RWX",

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skiff_api::Kind;
 use skiff_client::ListOptions;
+use skiff_objects::{EndpointSlice, Ingress, IngressBackend, IngressClass, Service};
 
 use super::network::{backends, balancer, slices};
 use super::sheet::{Sheet, joined};
@@ -13,8 +14,8 @@ use crate::output::table::non_empty_or;
 
 /// The Services and EndpointSlices needed to resolve an Ingress's backends.
 pub(super) struct IngressBackends {
-    services: Vec<Value>,
-    slices: Vec<Value>,
+    services: Vec<Service>,
+    slices: Vec<EndpointSlice>,
 }
 
 /// Fetches the Services and EndpointSlices in an Ingress's namespace.
@@ -25,29 +26,35 @@ pub(super) async fn targets(
     let namespace = json::namespace(ingress);
     let all = ListOptions::default();
     Ok(IngressBackends {
-        services: cluster.list(Kind::Service, Some(namespace), &all).await?,
+        services: cluster
+            .list_as(Kind::Service, Some(namespace), &all)
+            .await?,
         slices: slices(cluster, namespace, None).await?,
     })
 }
 
 /// Describes an Ingress.
-pub(super) fn ingress(object: &Value, behind: &IngressBackends, sheet: &mut Sheet) {
+pub(super) fn ingress(object: &Ingress, behind: &IngressBackends, sheet: &mut Sheet) {
     sheet.field(0, "Name", json::name(object));
     sheet.map("Labels", object, "/metadata/labels", "=");
     sheet.field(0, "Namespace", json::namespace(object));
-    sheet.list(0, "Address", vec![balancer(object)]);
-    let class = json::text(object, "/spec/ingressClassName");
+    sheet.list(
+        0,
+        "Address",
+        vec![balancer(object.status().load_balancer())],
+    );
+    let class = object.spec().ingress_class_name();
     sheet.field(0, "Ingress Class", class);
-    let fallback = object.pointer("/spec/defaultBackend");
+    let fallback = Some(object.spec().default_backend()).filter(|one| one.exists());
     let fallback = fallback.map_or_else(|| "<default>".to_owned(), |one| backend(one, behind));
     sheet.field(0, "Default backend", &fallback);
-    let tls = json::items(object, "/spec/tls");
+    let tls = object.spec().tls();
     if !tls.is_empty() {
         sheet.heading(0, "TLS");
     }
     for one in tls {
         let hosts = joined(one, "/hosts", ",");
-        let text = match json::text(one, "/secretName") {
+        let text = match one.secret_name() {
             "" => format!("SNI routes {hosts}"),
             secret => format!("{secret} terminates {hosts}"),
         };
@@ -55,12 +62,12 @@ pub(super) fn ingress(object: &Value, behind: &IngressBackends, sheet: &mut Shee
     }
     sheet.heading(0, "Rules");
     let mut rows = Vec::new();
-    for rule in json::items(object, "/spec/rules") {
-        let host = non_empty_or(json::text(rule, "/host"), "*");
+    for rule in object.spec().rules() {
+        let host = non_empty_or(rule.host(), "*");
         rows.push(vec![host.to_owned(), String::new(), String::new()]);
-        for path in json::items(rule, "/http/paths") {
-            let to = path.pointer("/backend").unwrap_or(&Value::Null);
-            let path = json::text(path, "/path").to_owned();
+        for path in rule.http().paths() {
+            let to = path.backend();
+            let path = path.path().to_owned();
             rows.push(vec![String::new(), path, backend(to, behind)]);
         }
     }
@@ -69,28 +76,30 @@ pub(super) fn ingress(object: &Value, behind: &IngressBackends, sheet: &mut Shee
 }
 
 /// Formats a backend and its endpoints, as in `cart:80 (10.42.0.7:8080)`.
-fn backend(backend: &Value, behind: &IngressBackends) -> String {
-    let name = json::text(backend, "/service/name");
-    let port = match json::text(backend, "/service/port/name") {
-        "" => json::int(backend, "/service/port/number").to_string(),
+fn backend(backend: &IngressBackend, behind: &IngressBackends) -> String {
+    let name = backend.service().name();
+    let port = match backend.service().port().name() {
+        "" => backend.service().port().number().to_string(),
         word => word.to_owned(),
     };
     let Some(service) = behind.services.iter().find(|one| json::name(one) == name) else {
         return format!("{name}:{port} (<error: services \"{name}\" not found>)");
     };
-    let found = json::items(service, "/spec/ports").iter().find(|one| {
-        json::text(one, "/name") == port || json::int(one, "/port").to_string() == port
-    });
+    let found = service
+        .spec()
+        .ports()
+        .iter()
+        .find(|one| one.name() == port || one.port().to_string() == port);
     let served = found.map_or_else(String::new, |one| {
-        backends(&behind.slices, name, json::text(one, "/name"))
+        backends(&behind.slices, name, one.name())
     });
     format!("{name}:{port} ({served})")
 }
 
 /// Describes an IngressClass.
-pub(super) fn class(object: &Value, sheet: &mut Sheet) {
+pub(super) fn class(object: &IngressClass, sheet: &mut Sheet) {
     sheet.metadata(object);
-    sheet.field(0, "Controller", json::text(object, "/spec/controller"));
+    sheet.field(0, "Controller", object.spec().controller());
     let parameter = |field: &str| json::text(object, &format!("/spec/parameters/{field}"));
     if !parameter("kind").is_empty() {
         sheet.heading(0, "Parameters");

@@ -1,8 +1,10 @@
 //! `skiff describe` for Services, Endpoints and EndpointSlices.
 
-use serde_json::Value;
 use skiff_api::Kind;
 use skiff_client::ListOptions;
+use skiff_objects::{
+    Endpoint, EndpointPort, EndpointSlice, Endpoints, LoadBalancerStatus, Service,
+};
 
 use super::sheet::{Sheet, joined, shown_at};
 use crate::client::connect::Cluster;
@@ -22,33 +24,32 @@ pub(super) async fn slices(
     cluster: &Cluster,
     namespace: &str,
     service: Option<&str>,
-) -> Result<Vec<Value>, CliError> {
+) -> Result<Vec<EndpointSlice>, CliError> {
     let labels = match service {
         Some(name) => format!("{SERVICE_NAME}={name}"),
         None => SERVICE_NAME.to_owned(),
     };
     let (kind, options) = (Kind::EndpointSlice, ListOptions::labels(labels));
-    Ok(cluster.list(kind, Some(namespace), &options).await?)
+    Ok(cluster.list_as(kind, Some(namespace), &options).await?)
 }
 
 /// Formats the ready endpoints of the Service port named `port`.
-pub(super) fn backends(slices: &[Value], service: &str, port: &str) -> String {
+pub(super) fn backends(slices: &[EndpointSlice], service: &str, port: &str) -> String {
     let mut all = Vec::new();
-    let of = |slice: &&Value| {
-        let label = json::at(slice, "/metadata/labels").get(SERVICE_NAME);
+    let of = |slice: &&EndpointSlice| {
+        let label = slice.metadata().labels().get(SERVICE_NAME);
         label.is_some_and(|name| name == service)
     };
     for slice in slices.iter().filter(of) {
-        let ports = json::items(slice, "/ports");
+        let ports = slice.ports();
         let numbers: Vec<i64> = ports
             .iter()
-            .filter(|found| json::text(found, "/name") == port)
-            .map(|found| json::int(found, "/port"))
+            .filter(|found| found.name() == port)
+            .map(|found| found.port())
             .collect();
-        let ready = |one: &&Value| json::at(one, "/conditions/ready").as_bool() != Some(false);
-        for endpoint in json::items(slice, "/endpoints").iter().filter(ready) {
-            for address in json::items(endpoint, "/addresses") {
-                let address = shown(address);
+        let ready = |one: &&Endpoint| one.conditions().ready_opt() != Some(false);
+        for endpoint in slice.endpoints().iter().filter(ready) {
+            for address in endpoint.addresses().iter() {
                 all.extend(numbers.iter().map(|port| format!("{address}:{port}")));
             }
         }
@@ -62,11 +63,11 @@ pub(super) fn backends(slices: &[Value], service: &str, port: &str) -> String {
 }
 
 /// Describes a Service and its endpoints.
-pub(super) fn service(object: &Value, slices: &[Value], sheet: &mut Sheet) {
+pub(super) fn service(object: &Service, slices: &[EndpointSlice], sheet: &mut Sheet) {
     let text = |field: &str| json::text(object, &format!("/spec/{field}"));
     let joined = |field: &str| joined(object, &format!("/spec/{field}"), ",");
     sheet.metadata(object);
-    let selector = json::entries(object, "/spec/selector");
+    let selector = object.spec().selector().entries();
     let selector = selector.map(|(key, value)| format!("{key}={}", shown(value)));
     sheet.field(0, "Selector", &selector.collect::<Vec<_>>().join(","));
     sheet.field(0, "Type", text("type"));
@@ -76,15 +77,20 @@ pub(super) fn service(object: &Value, slices: &[Value], sheet: &mut Sheet) {
     sheet.field(0, "IPs", &joined("clusterIPs"));
     sheet.field_opt(0, "External IPs", &joined("externalIPs"));
     sheet.field_opt(0, "External Name", text("externalName"));
-    sheet.field_opt(0, "LoadBalancer Ingress", &balancer(object));
-    for port in json::items(object, "/spec/ports") {
-        let (name, protocol) = (json::text(port, "/name"), json::text(port, "/protocol"));
+    sheet.field_opt(
+        0,
+        "LoadBalancer Ingress",
+        &balancer(object.status().load_balancer()),
+    );
+    for port in object.spec().ports() {
+        let name = port.name();
+        let protocol = port.protocol();
         let label = non_empty_or(name, "<unset>");
-        let number = json::int(port, "/port");
+        let number = port.port();
         sheet.field(0, "Port", &format!("{label}  {number}/{protocol}"));
         let target = shown_at(port, "/targetPort");
         sheet.field(0, "TargetPort", &format!("{target}/{protocol}"));
-        let outer = json::int(port, "/nodePort");
+        let outer = port.node_port();
         if outer != 0 {
             sheet.field(0, "NodePort", &format!("{label}  {outer}/{protocol}"));
         }
@@ -97,19 +103,17 @@ pub(super) fn service(object: &Value, slices: &[Value], sheet: &mut Sheet) {
 }
 
 /// The IP addresses and hostnames in `status.loadBalancer`.
-pub(super) fn balancer(object: &Value) -> String {
-    let all = json::items(object, "/status/loadBalancer/ingress");
-    let all = all
-        .iter()
-        .map(|one| non_empty_or(json::text(one, "/ip"), json::text(one, "/hostname")));
+pub(super) fn balancer(status: &LoadBalancerStatus) -> String {
+    let all = status.ingress();
+    let all = all.iter().map(|one| non_empty_or(one.ip(), one.hostname()));
     all.collect::<Vec<_>>().join(", ")
 }
 
 /// Describes an Endpoints object.
-pub(super) fn endpoints(object: &Value, sheet: &mut Sheet) {
+pub(super) fn endpoints(object: &Endpoints, sheet: &mut Sheet) {
     sheet.metadata(object);
     sheet.heading(0, "Subsets");
-    for subset in json::items(object, "/subsets") {
+    for subset in object.subsets() {
         for (name, field) in [
             ("Addresses", "/addresses"),
             ("NotReadyAddresses", "/notReadyAddresses"),
@@ -118,16 +122,16 @@ pub(super) fn endpoints(object: &Value, sheet: &mut Sheet) {
             let all: Vec<&str> = all.map(|one| json::text(one, "/ip")).collect();
             sheet.field(1, name, &all.join(","));
         }
-        ports(subset, 1, sheet);
+        ports(subset.ports(), 1, sheet);
     }
 }
 
 /// Describes an EndpointSlice.
-pub(super) fn slice(object: &Value, sheet: &mut Sheet) {
+pub(super) fn slice(object: &EndpointSlice, sheet: &mut Sheet) {
     sheet.metadata(object);
-    sheet.field(0, "AddressType", json::text(object, "/addressType"));
-    ports(object, 0, sheet);
-    let all = json::items(object, "/endpoints");
+    sheet.field(0, "AddressType", object.address_type());
+    ports(object.ports(), 0, sheet);
+    let all = object.endpoints();
     if all.is_empty() {
         sheet.field(0, "Endpoints", "");
         return;
@@ -153,20 +157,19 @@ pub(super) fn slice(object: &Value, sheet: &mut Sheet) {
     }
 }
 
-fn ports(object: &Value, level: usize, sheet: &mut Sheet) {
-    let all = json::items(object, "/ports");
+fn ports(all: &[EndpointPort], level: usize, sheet: &mut Sheet) {
     if all.is_empty() {
         sheet.field(level, "Ports", "<unset>");
         return;
     }
     sheet.heading(level, "Ports");
-    let row = |port: &Value| {
-        let name = non_empty_or(json::text(port, "/name"), "<unset>");
-        let number = port.pointer("/port").map(shown);
+    let row = |port: &EndpointPort| {
+        let name = non_empty_or(port.name(), "<unset>");
+        let number = port.port_opt().map(|number| number.to_string());
         vec![
             name.to_owned(),
             number.unwrap_or_else(|| "<unset>".to_owned()),
-            json::text(port, "/protocol").to_owned(),
+            port.protocol().to_owned(),
         ]
     };
     let headings = ["Name", "Port", "Protocol"];

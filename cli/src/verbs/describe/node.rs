@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skiff_api::{Kind, Requests, quantity};
 use skiff_client::ListOptions;
+use skiff_objects::{AnyObject as _, Node, Pod};
 
 use super::sheet::Sheet;
 use crate::client::connect::Cluster;
@@ -19,18 +20,18 @@ pub(super) async fn pods(cluster: &Cluster, node: &Value) -> Result<Vec<Value>, 
     Ok(cluster.list(Kind::Pod, None, &options).await?)
 }
 
-pub(super) fn describe(node: &Value, pods: &[Value], sheet: &mut Sheet) {
+pub(super) fn describe(node: &Node, pods: &[Value], sheet: &mut Sheet) {
     sheet.metadata(node);
-    let created = json::text(node, "/metadata/creationTimestamp");
+    let created = node.metadata().creation_timestamp_text();
     sheet.field(0, "CreationTimestamp", created);
-    let taints = json::items(node, "/spec/taints").iter().map(|taint| {
+    let taints = node.spec().taints().iter().map(|taint| {
         let at = |pointer: &str| json::text(taint, pointer);
         let value = at("/value");
         let equals = if value.is_empty() { "" } else { "=" };
         format!("{}{equals}{value}:{}", at("/key"), at("/effect"))
     });
     sheet.list(0, "Taints", taints.collect());
-    let is_cordoned = json::flag(node, "/spec/unschedulable");
+    let is_cordoned = node.spec().unschedulable();
     sheet.field(0, "Unschedulable", &is_cordoned.to_string());
     let columns = [
         ("Type", "type"),
@@ -42,7 +43,7 @@ pub(super) fn describe(node: &Value, pods: &[Value], sheet: &mut Sheet) {
     ];
     sheet.conditions(node, &columns);
     sheet.heading(0, "Addresses");
-    for address in json::items(node, "/status/addresses") {
+    for address in node.status().addresses() {
         let at = |pointer| json::text(address, pointer);
         sheet.field(1, at("/type"), at("/address"));
     }
@@ -59,7 +60,7 @@ pub(super) fn describe(node: &Value, pods: &[Value], sheet: &mut Sheet) {
     for (name, value) in json::entries(node, "/status/nodeInfo") {
         sheet.field(1, name, &shown(value));
     }
-    sheet.field_opt(0, "PodCIDR", json::text(node, "/spec/podCIDR"));
+    sheet.field_opt(0, "PodCIDR", node.spec().pod_cidr());
     allocation(node, pods, sheet);
 }
 
@@ -72,22 +73,21 @@ fn amount(amounts: &Value, resource: &str) -> Option<i64> {
 }
 
 /// A pod's `requests` or `limits` of a resource, with its init containers, sidecars and overhead.
-fn effective(pod: &Value, part: &str, resource: &str) -> i64 {
-    let spec = json::at(pod, "/spec");
+fn effective(pod: &Pod, part: &str, resource: &str) -> i64 {
+    let spec = pod.spec();
     let of = |owner: &Value| amount(owner.get("resources")?.get(part)?, resource);
     let sum = of(spec).unwrap_or_else(|| Requests::peak(spec, |one| of(one).unwrap_or(0)));
-    let overhead =
-        amount(json::at(spec, "/overhead"), resource).filter(|_| sum > 0 || part == "requests");
+    let overhead = amount(spec.overhead(), resource).filter(|_| sum > 0 || part == "requests");
     sum.saturating_add(overhead.unwrap_or(0))
 }
 
 /// The requests and the limits of some pods, each with its share of the node.
-fn shares(node: &Value, pods: &[Value], resource: &str) -> [String; 2] {
-    let whole = amount(json::at(node, "/status/allocatable"), resource).unwrap_or(0);
+fn shares(node: &Node, pods: &[Value], resource: &str) -> [String; 2] {
+    let whole = amount(node.status().allocatable(), resource).unwrap_or(0);
     ["requests", "limits"].map(|part| {
         let sum = pods
             .iter()
-            .map(|pod| effective(pod, part, resource))
+            .map(|pod| effective(Pod::of(pod), part, resource))
             .fold(0, i64::saturating_add);
         let text = match resource {
             "cpu" => quantity::format_millicores(sum),
@@ -100,7 +100,7 @@ fn shares(node: &Value, pods: &[Value], resource: &str) -> [String; 2] {
     })
 }
 
-fn allocation(node: &Value, pods: &[Value], sheet: &mut Sheet) {
+fn allocation(node: &Node, pods: &[Value], sheet: &mut Sheet) {
     sheet.heading(0, "Non-terminated Pods");
     let now = age::now();
     let mut rows = Vec::new();
@@ -109,10 +109,7 @@ fn allocation(node: &Value, pods: &[Value], sheet: &mut Sheet) {
         let mut row = vec![json::namespace(pod).to_owned(), json::name(pod).to_owned()];
         row.extend(shares(node, one, "cpu"));
         row.extend(shares(node, one, "memory"));
-        row.push(age::since(
-            json::text(pod, "/metadata/creationTimestamp"),
-            now,
-        ));
+        row.push(age::since(pod.metadata().creation_timestamp_text(), now));
         rows.push(row);
     }
     let headings = [
@@ -147,7 +144,11 @@ mod tests {
         let spec = json!({"initContainers": [container("250m", "Always"), container("500m", "")], "containers": [container("100m", "")]});
         let node = json!({"status": {"allocatable": {"cpu": "1"}}});
         assert_eq!(
-            super::shares(&node, &[json!({"spec": spec})], "cpu"),
+            super::shares(
+                skiff_objects::Node::of(&node),
+                &[json!({"spec": spec})],
+                "cpu"
+            ),
             ["750m (75%)", "0 (0%)"]
         );
     }

@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use skiff_api::jsonpath::shown;
+use skiff_objects::{ConfigMap, ResourceQuota, Role, Secret};
 
 use super::sheet::{Sheet, joined};
 use crate::json;
@@ -91,11 +92,11 @@ pub(super) fn fields(map: &Value, skipped: &[&str], level: usize, sheet: &mut Sh
 }
 
 /// Describes a Secret. Prints only the size of each value, never the value.
-pub(super) fn secret(object: &Value, sheet: &mut Sheet) {
+pub(super) fn secret(object: &Secret, sheet: &mut Sheet) {
     sheet.metadata(object);
-    sheet.field(0, "Type", json::text(object, "/type"));
+    sheet.field(0, "Type", object.type_());
     sheet.heading(0, "Data");
-    for (key, value) in json::entries(object, "/data") {
+    for (key, value) in object.data().entries() {
         let length = STANDARD
             .decode(value.as_str().unwrap_or_default())
             .map_or(0, |data| data.len());
@@ -103,13 +104,13 @@ pub(super) fn secret(object: &Value, sheet: &mut Sheet) {
     }
 }
 
-pub(super) fn config_map(object: &Value, sheet: &mut Sheet) {
+pub(super) fn config_map(object: &ConfigMap, sheet: &mut Sheet) {
     sheet.metadata(object);
     sheet.heading(0, "Data");
-    for (key, value) in json::entries(object, "/data") {
+    for (key, value) in object.data().entries() {
         sheet.list(1, key, shown(value).lines().map(str::to_owned).collect());
     }
-    for (key, value) in json::entries(object, "/binaryData") {
+    for (key, value) in object.binary_data().entries() {
         sheet.field(
             1,
             key,
@@ -121,12 +122,14 @@ pub(super) fn config_map(object: &Value, sheet: &mut Sheet) {
     }
 }
 
-pub(super) fn role(object: &Value, sheet: &mut Sheet) {
+pub(super) fn role(object: &Role, sheet: &mut Sheet) {
     sheet.metadata(object);
     sheet.heading(0, "PolicyRule");
-    let rows = json::items(object, "/rules").iter().flat_map(|rule| {
-        let resources =
-            json::texts(rule, "/resources").chain(json::texts(rule, "/nonResourceURLs"));
+    let rows = object.rules().iter().flat_map(|rule| {
+        let resources = rule
+            .resources()
+            .iter()
+            .chain(rule.non_resource_urls().iter());
         resources.map(|resource| {
             std::iter::once(resource.to_owned())
                 .chain(
@@ -143,16 +146,14 @@ pub(super) fn role(object: &Value, sheet: &mut Sheet) {
     );
 }
 
-pub(super) fn quota(object: &Value, sheet: &mut Sheet) {
+pub(super) fn quota(object: &ResourceQuota, sheet: &mut Sheet) {
     sheet.metadata(object);
-    fields(json::at(object, "/spec"), &["hard"], 0, sheet);
-    let used = |name: &str| {
-        json::at(object, "/status/used")
-            .get(name)
-            .map(shown)
-            .unwrap_or_default()
-    };
-    let rows = json::entries(object, "/spec/hard")
+    fields(object.spec(), &["hard"], 0, sheet);
+    let used = |name: &str| object.status().used().text(name).to_owned();
+    let rows = object
+        .spec()
+        .hard()
+        .entries()
         .map(|(name, hard)| vec![name.to_owned(), used(name), shown(hard)]);
     sheet.table(0, &["Resource", "Used", "Hard"], rows.collect());
 }

@@ -1,6 +1,6 @@
 //! `skiff describe` for pods.
 
-use serde_json::Value;
+use skiff_objects::{Pod, Toleration};
 
 use super::sheet::Sheet;
 use super::template;
@@ -8,7 +8,7 @@ use crate::json;
 use crate::output::table::non_empty_or;
 
 /// Formats a toleration, as in `key=value:NoExecute for 300s`.
-fn toleration(item: &Value) -> String {
+fn toleration(item: &Toleration) -> String {
     let at = |pointer: &str| json::text(item, pointer);
     let (key, value, effect) = (at("/key"), at("/value"), at("/effect"));
     let mut text = key.to_owned();
@@ -21,13 +21,13 @@ fn toleration(item: &Value) -> String {
     if at("/operator") == "Exists" {
         text.push_str(" op=Exists");
     }
-    if let Some(seconds) = item.pointer("/tolerationSeconds").and_then(Value::as_i64) {
+    if let Some(seconds) = item.toleration_seconds_opt() {
         text.push_str(&format!(" for {seconds}s"));
     }
     text
 }
 
-pub(super) fn describe(pod: &Value, sheet: &mut Sheet) {
+pub(super) fn describe(pod: &Pod, sheet: &mut Sheet) {
     let at = |pointer: &str| json::text(pod, pointer);
     sheet.field(0, "Name", json::name(pod));
     sheet.field(0, "Namespace", json::namespace(pod));
@@ -44,7 +44,7 @@ pub(super) fn describe(pod: &Value, sheet: &mut Sheet) {
     if deleted.is_empty() {
         sheet.field(0, "Status", at("/status/phase"));
     } else {
-        let grace = json::int(pod, "/metadata/deletionGracePeriodSeconds");
+        let grace = pod.metadata().deletion_grace_period_seconds();
         sheet.field(0, "Status", &format!("Terminating (by {deleted})"));
         sheet.field(0, "Termination Grace Period", &format!("{grace}s"));
     }
@@ -54,13 +54,13 @@ pub(super) fn describe(pod: &Value, sheet: &mut Sheet) {
     if let Some((kind, name)) = json::controller(pod) {
         sheet.field(0, "Controlled By", &format!("{kind}/{name}"));
     }
-    let spec = json::at(pod, "/spec");
-    template::containers(spec, json::at(pod, "/status"), 0, sheet);
+    let spec = pod.spec();
+    template::containers(spec, pod.status(), 0, sheet);
     sheet.conditions(pod, &super::workload::CONDITIONS);
     template::volumes(spec, 0, sheet);
     sheet.field(0, "QoS Class", at("/status/qosClass"));
     sheet.map("Node-Selectors", pod, "/spec/nodeSelector", "=");
-    let tolerations = json::items(pod, "/spec/tolerations").iter().map(toleration);
+    let tolerations = pod.spec().tolerations().iter().map(toleration);
     sheet.list(0, "Tolerations", tolerations.collect());
 }
 
@@ -97,7 +97,7 @@ mod tests {
             "lastTimestamp": "2026-11-23T01:00:00Z", "source": {"component": "skiff-agent"}}),
         ];
         let mut sheet = Sheet::default();
-        describe(&pod, &mut sheet);
+        describe(skiff_objects::Pod::of(&pod), &mut sheet);
         sheet.events(&events, Millis::parse("2026-11-23T01:01:00Z").unwrap());
         assert_data_eq!(
             sheet.text(),

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use skiff_api::LabelSelector;
+use skiff_objects::{NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPort};
 
 use super::sheet::{Sheet, joined};
 use crate::json;
@@ -38,20 +39,25 @@ const DIRECTIONS: [Direction; 2] = [
     },
 ];
 
-pub(super) fn describe(object: &Value, sheet: &mut Sheet) {
+pub(super) fn describe(object: &NetworkPolicy, sheet: &mut Sheet) {
     sheet.field(0, "Name", json::name(object));
     sheet.field(0, "Namespace", json::namespace(object));
-    let created = json::text(object, "/metadata/creationTimestamp");
+    let created = object.metadata().creation_timestamp_text();
     sheet.field(0, "Created on", created);
     sheet.map("Labels", object, "/metadata/labels", "=");
     sheet.map("Annotations", object, "/metadata/annotations", ": ");
     sheet.heading(0, "Spec");
-    let pods = selector(json::at(object, "/spec/podSelector"));
+    let pods = selector(object.spec().pod_selector());
     let all_pods = "<none> (Allowing the specific traffic to all pods in this namespace)";
     let pods = non_empty_or(&pods, all_pods);
     sheet.line(1, &format!("PodSelector:     {pods}"));
     for direction in &DIRECTIONS {
-        if json::texts(object, "/spec/policyTypes").any(|word| word == direction.word) {
+        if object
+            .spec()
+            .policy_types()
+            .iter()
+            .any(|word| word == direction.word)
+        {
             sheet.line(1, &format!("Allowing {} traffic:", direction.field));
             rules(object, direction, sheet);
         } else {
@@ -73,7 +79,7 @@ fn rules(object: &Value, direction: &Direction, sheet: &mut Sheet) {
         if index > 0 {
             sheet.line(2, "----------");
         }
-        let ports = json::items(rule, "/ports");
+        let ports = NetworkPolicyIngressRule::of(rule).ports();
         if ports.is_empty() {
             sheet.line(2, "To Port: <any> (traffic allowed to all ports)");
         }
@@ -94,12 +100,12 @@ fn rules(object: &Value, direction: &Direction, sheet: &mut Sheet) {
 }
 
 /// Formats a port, as in `80/TCP`, `8000-8010/TCP` or `<any>/UDP`.
-fn port(port: &Value) -> String {
+fn port(port: &NetworkPolicyPort) -> String {
     let first = port.pointer("/port").map(shown);
     let first = first.unwrap_or_else(|| "<any>".to_owned());
     let last = port.pointer("/endPort").map(shown);
     let last = last.map_or_else(String::new, |last| format!("-{last}"));
-    format!("{first}{last}/{}", json::text(port, "/protocol"))
+    format!("{first}{last}/{}", port.protocol())
 }
 
 fn peer(peer: &Value, sheet: &mut Sheet) {

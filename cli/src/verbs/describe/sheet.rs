@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skiff_api::Millis;
 use skiff_api::jsonpath::shown;
+use skiff_objects::{Event, Typed as _};
 
 use crate::json;
 use crate::output::table::{Table, non_empty_or};
@@ -128,19 +129,19 @@ impl Sheet {
             return;
         }
         self.heading(0, "Events");
-        let row = |event: &Value| {
-            let from = json::text(event, "/source/component");
-            let from = non_empty_or(from, json::text(event, "/reportingComponent"));
+        let row = |event: &Event| {
+            let from = event.source().component();
+            let from = non_empty_or(from, event.reporting_component());
             vec![
-                json::text(event, "/type").to_owned(),
-                json::text(event, "/reason").to_owned(),
+                event.type_().to_owned(),
+                event.reason().to_owned(),
                 events::seen(event, now),
                 from.to_owned(),
-                json::text(event, "/message").trim().replace('\n', " "),
+                event.message().trim().replace('\n', " "),
             ]
         };
         let headings = ["Type", "Reason", "Age", "From", "Message"];
-        self.table(1, &headings, found.iter().map(row).collect());
+        self.table(1, &headings, Event::all(found).iter().map(row).collect());
     }
 
     /// Renders the output. Within consecutive fields, values on the same level are aligned.

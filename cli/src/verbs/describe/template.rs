@@ -1,6 +1,7 @@
 //! Describes the parts common to pods and pod templates: containers and volumes.
 
 use serde_json::Value;
+use skiff_objects::{Container, ContainerStateTerminated, ContainerStatus, HTTPGetAction, PodSpec};
 
 use super::sheet::{Sheet, joined, shown_at};
 use crate::json;
@@ -25,22 +26,26 @@ pub(super) fn containers(spec: &Value, statuses: &Value, level: usize, sheet: &m
             let name = json::text(item, "/name");
             let status = statuses.iter().find(|one| json::text(one, "/name") == name);
             sheet.heading(level + 1, name);
-            container(item, status, level + 2, sheet);
+            container(Container::of(item), status, level + 2, sheet);
         }
     }
 }
 
-fn container(item: &Value, status: Option<&Value>, level: usize, sheet: &mut Sheet) {
+fn container(item: &Container, status: Option<&Value>, level: usize, sheet: &mut Sheet) {
     if let Some(status) = status {
-        sheet.field(level, "Container ID", json::text(status, "/containerID"));
+        sheet.field(
+            level,
+            "Container ID",
+            ContainerStatus::of(status).container_id(),
+        );
     }
-    sheet.field(level, "Image", json::text(item, "/image"));
+    sheet.field(level, "Image", item.image());
     if let Some(status) = status {
-        sheet.field(level, "Image ID", json::text(status, "/imageID"));
+        sheet.field(level, "Image ID", ContainerStatus::of(status).image_id());
     }
     let ports = |field: &str| {
-        let each = json::items(item, "/ports").iter().map(|port| {
-            let protocol = non_empty_or(json::text(port, "/protocol"), "TCP");
+        let each = item.ports().iter().map(|port| {
+            let protocol = non_empty_or(port.protocol(), "TCP");
             format!("{}/{protocol}", json::int(port, field))
         });
         each.collect::<Vec<_>>().join(", ")
@@ -54,7 +59,7 @@ fn container(item: &Value, status: Option<&Value>, level: usize, sheet: &mut She
         }
     }
     if let Some(status) = status {
-        states(status, level, sheet);
+        states(ContainerStatus::of(status), level, sheet);
     }
     for (name, pointer) in [
         ("Limits", "/resources/limits"),
@@ -77,21 +82,22 @@ fn container(item: &Value, status: Option<&Value>, level: usize, sheet: &mut She
         }
     }
     sheet.list(level, "Environment", environment(item));
-    let mounts = json::items(item, "/volumeMounts").iter().map(|mount| {
-        let is_read_only = json::flag(mount, "/readOnly");
+    let mounts = item.volume_mounts().iter().map(|mount| {
+        let is_read_only = mount.read_only();
         let mode = if is_read_only { "ro" } else { "rw" };
-        let (path, from) = (json::text(mount, "/mountPath"), json::text(mount, "/name"));
+        let path = mount.mount_path();
+        let from = mount.name();
         format!("{path} from {from} ({mode})")
     });
     sheet.list(level, "Mounts", mounts.collect());
 }
 
-fn states(status: &Value, level: usize, sheet: &mut Sheet) {
-    state("State", json::at(status, "/state"), level, sheet);
+fn states(status: &ContainerStatus, level: usize, sheet: &mut Sheet) {
+    state("State", status.state(), level, sheet);
     if json::entries(status, "/lastState").next().is_some() {
-        state("Last State", json::at(status, "/lastState"), level, sheet);
+        state("Last State", status.last_state(), level, sheet);
     }
-    let is_ready = json::flag(status, "/ready");
+    let is_ready = status.ready();
     sheet.field(level, "Ready", if is_ready { "True" } else { "False" });
     sheet.number(level, "Restart Count", status, "/restartCount");
 }
@@ -101,27 +107,30 @@ fn state(name: &str, state: &Value, level: usize, sheet: &mut Sheet) {
         sheet.field(level, name, "Waiting");
         return;
     };
+    let detail = ContainerStateTerminated::of(detail);
     let title = match kind {
         "running" => "Running",
         "terminated" => "Terminated",
         _ => "Waiting",
     };
     sheet.field(level, name, title);
-    sheet.field_opt(level + 1, "Reason", json::text(detail, "/reason"));
-    sheet.field_opt(level + 1, "Message", json::text(detail, "/message").trim());
+    sheet.field_opt(level + 1, "Reason", detail.reason());
+    sheet.field_opt(level + 1, "Message", detail.message().trim());
     if kind == "terminated" {
         sheet.number(level + 1, "Exit Code", detail, "/exitCode");
     }
-    sheet.field_opt(level + 1, "Started", json::text(detail, "/startedAt"));
-    sheet.field_opt(level + 1, "Finished", json::text(detail, "/finishedAt"));
+    sheet.field_opt(level + 1, "Started", detail.started_at_text());
+    sheet.field_opt(level + 1, "Finished", detail.finished_at_text());
 }
 
 /// Formats a probe, as in `http-get http://:8080/healthz delay=0s timeout=1s period=10s #success=1 #failure=3`.
 fn probe(probe: &Value) -> String {
     let port = |pointer| shown_at(probe, pointer);
     let what = if let Some(http) = probe.get("httpGet") {
-        let scheme = non_empty_or(json::text(http, "/scheme"), "http").to_lowercase();
-        let (host, path) = (json::text(http, "/host"), json::text(http, "/path"));
+        let http = HTTPGetAction::of(http);
+        let scheme = non_empty_or(http.scheme(), "http").to_lowercase();
+        let host = http.host();
+        let path = http.path();
         format!("http-get {scheme}://{host}:{}{path}", port("/httpGet/port"))
     } else if let Some(tcp) = probe.get("tcpSocket") {
         let host = json::text(tcp, "/host");
@@ -143,17 +152,17 @@ fn probe(probe: &Value) -> String {
     )
 }
 
-fn environment(container: &Value) -> Vec<String> {
-    let from = json::items(container, "/envFrom").iter().map(|source| {
+fn environment(container: &Container) -> Vec<String> {
+    let from = container.env_from().iter().map(|source| {
         let (kind, name) = if source.get("secretRef").is_some() {
-            ("Secret", json::text(source, "/secretRef/name"))
+            ("Secret", source.secret_ref().name())
         } else {
-            ("ConfigMap", json::text(source, "/configMapRef/name"))
+            ("ConfigMap", source.config_map_ref().name())
         };
         format!("all of {kind} {name}")
     });
-    let single = json::items(container, "/env").iter().map(|variable| {
-        let name = json::text(variable, "/name");
+    let single = container.env().iter().map(|variable| {
+        let name = variable.name();
         format!("{name}: {}", variable_value(variable))
     });
     from.chain(single).collect()
@@ -179,14 +188,14 @@ fn variable_value(variable: &Value) -> String {
 }
 
 /// Describes the volumes of a pod spec: name, type and source fields.
-pub(super) fn volumes(spec: &Value, level: usize, sheet: &mut Sheet) {
-    let volumes = json::items(spec, "/volumes");
+pub(super) fn volumes(spec: &PodSpec, level: usize, sheet: &mut Sheet) {
+    let volumes = spec.volumes();
     if volumes.is_empty() {
         return;
     }
     sheet.heading(level, "Volumes");
     for volume in volumes {
-        sheet.heading(level + 1, json::text(volume, "/name"));
+        sheet.heading(level + 1, volume.name());
         for (kind, detail) in json::entries(volume, "").filter(|(key, _)| *key != "name") {
             sheet.field(level + 2, "Type", kind);
             for (key, value) in json::entries(detail, "") {

@@ -3,11 +3,11 @@
 use serde_json::Value;
 use skiff_api::Kind;
 use skiff_client::{Event, ListOptions, Watcher};
+use skiff_objects::AnyObject as _;
 
 use super::{TABLE, View, formatted};
 use crate::args::OutputFormat;
 use crate::client::resource::{self, Target};
-use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
 use crate::verbs::events::next_event;
@@ -59,7 +59,7 @@ async fn rows(view: &View<'_>, target: &Target, options: ListOptions) -> Result<
         return outcome;
     };
     show(&table)?;
-    let revision = json::text(&table, "/metadata/resourceVersion").to_owned();
+    let revision = table.metadata().resource_version().to_owned();
     let mut watcher = watcher(view, target.kind, options)
         .accept(TABLE)
         .from_revision(revision);

@@ -3,12 +3,12 @@
 use skiff_api::logs::{DeletedPod, DeletedPods, KeptRun};
 use skiff_api::{Key, Kind, Millis, protocol};
 use skiff_client::Request;
+use skiff_objects::AnyObject as _;
 
 use super::select::{Group, Target};
 use super::{Source, print_each, request};
 use crate::args::LogsArgs;
 use crate::client::connect::Cluster;
-use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
 
@@ -46,7 +46,7 @@ pub(super) fn substitutes(
     group: Option<&Group>,
 ) -> Vec<DeletedPod> {
     let owner = group.and_then(|group| group.owner.as_ref());
-    let created = owner.map(|(_, owner)| json::text(owner, "/metadata/creationTimestamp"));
+    let created = owner.map(|(_, owner)| owner.metadata().creation_timestamp_text());
     let created = created.and_then(Millis::parse).unwrap_or_default();
     pods.retain(|one| one.pod.created_millis >= created.0);
     match args.all_pods {

@@ -4,6 +4,7 @@
 use serde_json::Value;
 use skiff_api::{Kind, Reason};
 use skiff_client::{ClientError, Event, ListOptions, Request, Watcher};
+use skiff_objects::AnyObject as _;
 use tokio::task::JoinSet;
 
 use super::pods::Pods;
@@ -145,9 +146,9 @@ async fn next_event(watch: &mut Option<Watcher>) -> Result<Event, ClientError> {
 /// Whether the event shows that the workload starts no more pods: it was deleted, or it is a Job that has finished.
 fn ends_owner(event: &Event) -> bool {
     let has_finished = |owner: &Value| {
-        let conditions = ["Complete", "Failed"].map(|kind| json::condition(owner, kind));
+        let conditions = ["Complete", "Failed"].map(|kind| owner.condition(kind));
         let mut conditions = conditions.into_iter().flatten();
-        conditions.any(|condition| json::text(condition, "/status") == "True")
+        conditions.any(|condition| condition.status() == "True")
     };
     match event {
         Event::Applied(owner) => has_finished(owner),

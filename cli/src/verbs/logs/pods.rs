@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use skiff_api::Kind;
 use skiff_client::Event;
+use skiff_objects::{AnyObject as _, ContainerStatus, Pod};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +35,7 @@ pub(super) struct Pods<'a> {
 }
 
 struct Followed {
-    pod: Value,
+    pod: Pod,
     is_deleted: bool,
     ended: CancellationToken,
     logs: Vec<Log>,
@@ -68,8 +69,12 @@ impl<'a> Pods<'a> {
             has_seen_finished: false,
         };
         for pod in first {
-            let names = containers(&pod, args.container.as_deref(), args.all_containers)?;
-            let mut followed = Followed::new(pod, names);
+            let names = containers(
+                Pod::of(&pod),
+                args.container.as_deref(),
+                args.all_containers,
+            )?;
+            let mut followed = Followed::new(Pod(pod), names);
             for log in &mut followed.logs {
                 let current = current_run(&followed.pod, &log.container);
                 (log.next, log.is_initial) = (current.unwrap_or(0), current.is_some());
@@ -115,7 +120,7 @@ impl<'a> Pods<'a> {
                     container: log.container.clone(),
                 },
                 uid: uid(pod),
-                node: json::text(pod, "/spec/nodeName").to_owned(),
+                node: pod.spec().node_name().to_owned(),
                 restart_count,
                 initial: std::mem::take(&mut log.is_initial).then_some(began),
                 is_unconfirmed: current.is_none(),
@@ -143,21 +148,22 @@ impl<'a> Pods<'a> {
 
     pub(super) fn apply(&mut self, event: Event) {
         match event {
-            Event::Applied(pod) => self.update(pod, false),
-            Event::Deleted(pod) => self.update(pod, true),
+            Event::Applied(pod) => self.update(Pod(pod), false),
+            Event::Deleted(pod) => self.update(Pod(pod), true),
             Event::Restarted(all) => {
                 for known in self.pods.values_mut() {
                     known.is_deleted = true;
                 }
-                all.into_iter().for_each(|pod| self.update(pod, false));
+                all.into_iter().for_each(|pod| self.update(Pod(pod), false));
             }
         }
         self.note_ends();
     }
 
-    fn update(&mut self, pod: Value, is_deleted: bool) {
+    fn update(&mut self, pod: Pod, is_deleted: bool) {
         if let Some(known) = self.pods.get_mut(&uid(&pod)) {
-            (known.pod, known.is_deleted) = (pod, is_deleted);
+            known.pod = pod;
+            known.is_deleted = is_deleted;
         } else if !is_deleted && self.group.includes(&pod) {
             let args = self.args;
             let names = containers(&pod, args.container.as_deref(), args.all_containers);
@@ -187,15 +193,16 @@ impl Log {
     /// Tells the reader if the run before `next` is no longer running.
     fn note_end(&self, pod: &Value) {
         let status = container_status(pod, &self.container).unwrap_or(&Value::Null);
-        let is_current = json::int(status, "/restartCount") < self.next;
-        if !(is_current && json::at(status, "/state/running").is_object()) {
+        let status = ContainerStatus::of(status);
+        let is_current = status.restart_count() < self.next;
+        if !(is_current && status.state().has_running()) {
             self.run_ended.cancel();
         }
     }
 }
 
 impl Followed {
-    fn new(pod: Value, containers: Vec<String>) -> Self {
+    fn new(pod: Pod, containers: Vec<String>) -> Self {
         let logs = containers.into_iter().map(|container| Log {
             container,
             next: 0,
@@ -213,7 +220,7 @@ impl Followed {
 
     fn is_due(&self, log: &Log) -> bool {
         // A pod can run and be deleted before its status shows it.
-        let may_have_run = self.is_deleted && !json::text(&self.pod, "/spec/nodeName").is_empty();
+        let may_have_run = self.is_deleted && !self.pod.spec().node_name().is_empty();
         let last = current_run(&self.pod, &log.container).or(may_have_run.then_some(0));
         log.position.is_some() && last.is_some_and(|last| last >= log.next)
     }
@@ -229,14 +236,14 @@ impl Followed {
     }
 }
 
-fn is_terminal(pod: &Value) -> bool {
-    matches!(json::text(pod, "/status/phase"), "Succeeded" | "Failed")
+fn is_terminal(pod: &Pod) -> bool {
+    matches!(pod.status().phase(), "Succeeded" | "Failed")
 }
 
 fn container_status<'a>(pod: &'a Value, container: &str) -> Option<&'a Value> {
     let lists = ["initContainer", "container", "ephemeralContainer"].into_iter();
     let mut statuses = lists.flat_map(|list| json::items(pod, &format!("/status/{list}Statuses")));
-    statuses.find(|status| json::text(status, "/name") == container)
+    statuses.find(|status| ContainerStatus::of(status).name() == container)
 }
 
 /// The restart count of a container; `None` while it has no log.
@@ -244,9 +251,9 @@ fn current_run(pod: &Value, container: &str) -> Option<i64> {
     let status = container_status(pod, container)?;
     let has = |state| json::at(status, state).is_object();
     let has_log = has("/state/running") || has("/state/terminated") || has("/lastState/terminated");
-    has_log.then(|| json::int(status, "/restartCount").max(0))
+    has_log.then(|| ContainerStatus::of(status).restart_count().max(0))
 }
 
 fn uid(pod: &Value) -> String {
-    json::text(pod, "/metadata/uid").to_owned()
+    pod.metadata().uid().to_owned()
 }

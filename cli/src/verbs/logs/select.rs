@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skiff_api::{Kind, LabelSelector};
 use skiff_client::ListOptions;
+use skiff_objects::Workload;
 
 use crate::args::LogsArgs;
 use crate::client::connect::Cluster;
@@ -51,7 +52,9 @@ impl Target {
             Self::Object(Kind::Pod, name) => {
                 return Ok((vec![cluster.get(Kind::Pod, name).await?], None));
             }
-            Self::Object(kind, name) => Group::of(*kind, cluster.get(*kind, name).await?)?,
+            Self::Object(kind, name) => {
+                Group::of(*kind, Workload(cluster.get(*kind, name).await?))?
+            }
             Self::Selector(selector) => Group {
                 owner: None,
                 selector: selector.clone(),
@@ -62,8 +65,8 @@ impl Target {
 }
 
 impl Group {
-    fn of(kind: Kind, object: Value) -> Result<Self, CliError> {
-        let selector = match (kind, json::at(&object, "/spec/selector")) {
+    fn of(kind: Kind, object: Workload) -> Result<Self, CliError> {
+        let selector = match (kind, object.spec().selector()) {
             (Kind::CronJob, _) => {
                 serde_json::json!({"matchExpressions": [{"key": JOB_LABEL, "operator": "Exists"}]})
             }
@@ -76,12 +79,12 @@ impl Group {
             (Kind::Service | Kind::ReplicationController, labels) => {
                 serde_json::json!({"matchLabels": labels})
             }
-            (_, selector) => selector.clone(),
+            (_, selector) => selector.clone().into(),
         };
         let selector = LabelSelector::from_json(&selector)
             .map_err(|error| CliError::Usage(format!("invalid selector: {error}")))?;
         Ok(Self {
-            owner: Some((kind, object)),
+            owner: Some((kind, object.into())),
             selector: selector.to_string(),
         })
     }
@@ -123,7 +126,11 @@ mod tests {
 
     #[test]
     fn a_cron_job_includes_only_the_pods_of_its_jobs() {
-        let group = Group::of(Kind::CronJob, json!({"metadata": {"name": "sum"}})).unwrap();
+        let group = Group::of(
+            Kind::CronJob,
+            skiff_objects::Workload(json!({"metadata": {"name": "sum"}})),
+        )
+        .unwrap();
         assert_eq!(group.selector, JOB_LABEL);
         let cases = [
             ("sum-2991", true),

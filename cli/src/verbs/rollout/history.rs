@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 use skiff_api::{Key, Kind, LabelSelector};
 use skiff_client::{ListOptions, Patch, WriteOptions};
+use skiff_objects::{ControllerRevision, Pod, Workload};
 
 use super::{MANAGER, workloads};
 use crate::args::UndoArgs;
@@ -38,7 +39,7 @@ const TEMPLATE_HASH: &str = "pod-template-hash";
 
 pub(super) async fn show(cluster: &Cluster, args: &UndoArgs) -> Result<(), CliError> {
     for key in workloads(cluster, &args.target.resources)? {
-        let workload: Value = cluster.client.get(&key).await?;
+        let workload: Workload = cluster.client.get(&key).await?;
         let revisions = revisions(cluster, &workload).await?;
         let name = resource::display(key.kind, &key.name);
         if let Some(number) = args.to_revision {
@@ -69,9 +70,9 @@ pub(super) async fn undo(cluster: &Cluster, args: &UndoArgs) -> Result<(), CliEr
 }
 
 async fn undo_one(cluster: &Cluster, key: &Key, to: Option<u64>) -> Result<(), CliError> {
-    let workload: Value = cluster.client.get(key).await?;
+    let workload: Workload = cluster.client.get(key).await?;
     let name = resource::display(key.kind, &key.name);
-    if json::flag(&workload, "/spec/paused") {
+    if workload.spec().paused() {
         return Err(CliError::Usage(format!(
             "you cannot rollback a paused deployment; resume it first with \
              'skiff rollout resume {name}' and try again"
@@ -87,7 +88,7 @@ async fn undo_one(cluster: &Cluster, key: &Key, to: Option<u64>) -> Result<(), C
     };
     let template = template(set);
     if workload.pointer("/spec/template") == Some(&template) {
-        let current = number(set).unwrap_or_default();
+        let current = number(ControllerRevision::of(set)).unwrap_or_default();
         return print::line(&format!(
             "{name} skipped rollback (current template already matches revision {current})"
         ));
@@ -95,33 +96,39 @@ async fn undo_one(cluster: &Cluster, key: &Key, to: Option<u64>) -> Result<(), C
     // Replace the template and annotations entirely; a merge would keep fields that the old revision did not have.
     let patch = json!([
         {"op": "replace", "path": "/spec/template", "value": template},
-        {"op": "add", "path": "/metadata/annotations", "value": annotations(&workload, set)},
+        {"op": "add", "path": "/metadata/annotations", "value": annotations(&workload, Workload::of(set))},
     ]);
     let (patch, options) = (Patch::Json(patch), WriteOptions::by(MANAGER));
     let _: Value = cluster.client.patch(key, None, &patch, &options).await?;
     print::line(&format!("{name} rolled back"))
 }
 
-fn number(revision: &Value) -> Option<u64> {
-    revision["revision"]
+fn number(revision: &ControllerRevision) -> Option<u64> {
+    revision
+        .revision_json()
         .as_u64()
         .or_else(|| json::annotation(revision, REVISION).parse().ok())
 }
 
 /// A workload's revisions, keyed by revision number.
-async fn revisions(cluster: &Cluster, workload: &Value) -> Result<BTreeMap<u64, Value>, CliError> {
-    let selector = LabelSelector::from_json(json::at(workload, "/spec/selector"))
+async fn revisions(
+    cluster: &Cluster,
+    workload: &Workload,
+) -> Result<BTreeMap<u64, Value>, CliError> {
+    let selector = LabelSelector::from_json(workload.spec().selector())
         .map_err(|error| CliError::Usage(format!("invalid workload selector: {error}")))?;
     let options = ListOptions::labels(selector.to_string());
     let namespace = Some(json::namespace(workload));
-    let kind = if workload["kind"] == "Deployment" {
+    let kind = if workload.kind() == "Deployment" {
         Kind::ReplicaSet
     } else {
         Kind::ControllerRevision
     };
     let sets = cluster.list(kind, namespace, &options).await?;
     let owned = sets.into_iter().filter(|set| json::controls(workload, set));
-    Ok(owned.filter_map(|set| Some((number(&set)?, set))).collect())
+    Ok(owned
+        .filter_map(|set| Some((number(ControllerRevision::of(&set))?, set)))
+        .collect())
 }
 
 fn find(revisions: &BTreeMap<u64, Value>, number: u64) -> Result<&Value, CliError> {
@@ -136,10 +143,10 @@ fn find(revisions: &BTreeMap<u64, Value>, number: u64) -> Result<&Value, CliErro
 
 /// The workload's annotations after a rollback to the ReplicaSet or ControllerRevision `set`. That revision's
 /// annotations, such as its change cause, are restored.
-fn annotations(workload: &Value, set: &Value) -> Map<String, Value> {
+fn annotations(workload: &Value, set: &Workload) -> Map<String, Value> {
     const ANNOTATIONS: &str = "/metadata/annotations";
     let own = json::entries(workload, ANNOTATIONS)
-        .filter(|(key, _)| DEPLOYMENT_ANNOTATIONS.contains(key) || set["kind"] != "ReplicaSet");
+        .filter(|(key, _)| DEPLOYMENT_ANNOTATIONS.contains(key) || set.kind() != "ReplicaSet");
     let inherited =
         json::entries(set, ANNOTATIONS).filter(|(key, _)| !DEPLOYMENT_ANNOTATIONS.contains(key));
     own.chain(inherited)
@@ -149,12 +156,15 @@ fn annotations(workload: &Value, set: &Value) -> Map<String, Value> {
 
 /// A revision's pod template, without the fields that the controller added.
 fn template(set: &Value) -> Value {
-    let mut template = json::at(set.get("data").unwrap_or(set), "/spec/template").clone();
-    if let Value::Object(fields) = &mut template {
+    let mut template = Workload::of(set.get("data").unwrap_or(set))
+        .spec()
+        .template()
+        .clone();
+    if let Pod(Value::Object(fields)) = &mut template {
         fields.remove("$patch");
     }
     if let Some(Value::Object(labels)) = template.pointer_mut("/metadata/labels") {
         labels.remove(TEMPLATE_HASH);
     }
-    template
+    template.into()
 }

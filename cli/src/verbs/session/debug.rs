@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::json::{self as field, at, items, text};
+use skiff_api::json::{self as field};
 use skiff_api::{Kind, Subresource};
 use skiff_client::request::object_path;
 use skiff_client::{DeleteOptions, Patch, Request, WriteOptions};
+use skiff_objects::{ContainerStatus, Pod};
 
 use super::{Container, exec, pick};
 use crate::args::{DebugArgs, Profile};
@@ -35,7 +36,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &DebugArgs) -> Result<(), CliEr
         .find(|name| pick::entry(&old, "/spec", name).is_null());
     let name = args.stdio.container.clone().or(free).unwrap_or_default();
     let (key, debugger) = (field::key(Kind::Pod, &old), debugger(args, &name));
-    let pod: Value = match (named.0, &args.copy_to) {
+    let pod: Pod = match (named.0, &args.copy_to) {
         (Kind::Node, None) if args.target.is_none() => {
             create(on_node(field::name(&named.1), args.profile, debugger)).await?
         }
@@ -44,7 +45,14 @@ pub(crate) async fn run(cluster: &Cluster, args: &DebugArgs) -> Result<(), CliEr
                 "--copy-to and --target cannot be used with a node",
             ));
         }
-        (_, Some(_)) => create(copy(&old, args, debugger)?).await?,
+        (_, Some(_)) => {
+            create(copy(
+                Pod::of(&old),
+                args,
+                skiff_objects::Container(debugger),
+            )?)
+            .await?
+        }
         (_, None) => {
             let patch = Patch::Strategic(json!({"spec": {"ephemeralContainers": [debugger]}}));
             let part = Some(Subresource::EphemeralContainers);
@@ -116,12 +124,16 @@ fn on_node(node: &str, profile: Profile, mut debugger: Value) -> Value {
 
 /// Builds a copy of a pod for debugging. The container spec `debugger` is merged into the container of the same name,
 /// or else added as a new container.
-fn copy(pod: &Value, args: &DebugArgs, debugger: Value) -> Result<Value, CliError> {
-    let mut containers = items(pod, "/spec/containers").to_vec();
+fn copy(
+    pod: &Pod,
+    args: &DebugArgs,
+    debugger: skiff_objects::Container,
+) -> Result<Value, CliError> {
+    let mut containers = pod.spec().containers().to_vec();
     for (name, image) in &args.set_image {
         let mut named = containers
             .iter_mut()
-            .filter(|one| name == "*" || text(one, "/name") == name)
+            .filter(|one| name == "*" || one.name() == name)
             .peekable();
         named
             .peek()
@@ -144,7 +156,7 @@ fn copy(pod: &Value, args: &DebugArgs, debugger: Value) -> Result<Value, CliErro
                 (false, false) => &["command", "args"],
             };
             remove(one, replaced);
-            overlay(one, debugger);
+            overlay(one, debugger.into());
         }
         None if args.image.is_some() => containers.push(debugger),
         None if is_described => {
@@ -154,8 +166,8 @@ fn copy(pod: &Value, args: &DebugArgs, debugger: Value) -> Result<Value, CliErro
         }
         None => {}
     }
-    let mut spec = at(pod, "/spec").clone();
-    let node = args.same_node.then(|| at(pod, "/spec/nodeName"));
+    let mut spec = pod.spec().clone();
+    let node = args.same_node.then(|| pod.spec().node_name_json());
     let shares = args.share_processes && !field::flag(&spec, "/hostPID");
     remove(
         &mut spec,
@@ -215,18 +227,19 @@ async fn attach(container: &Container<'_>, pod: &Value, args: &DebugArgs) -> Res
 async fn started(container: &Container<'_>) -> Result<bool, CliError> {
     let mut told = String::new();
     loop {
-        let pod: Value = container.client.get(&container.pod).await?;
+        let pod: Pod = container.client.get(&container.pod).await?;
         let status = pick::entry(&pod, "/status", &container.name);
-        if !text(status, "/containerID").is_empty() {
-            return Ok(!at(status, "/state/running").is_null());
+        let status = ContainerStatus::of(status);
+        if !status.container_id().is_empty() {
+            return Ok(status.state().has_running());
         }
-        if matches!(text(&pod, "/status/phase"), "Succeeded" | "Failed") {
+        if matches!(pod.status().phase(), "Succeeded" | "Failed") {
             return Err(CliError::process(
                 "the debug container did not start",
                 "its pod has terminated; debug a copy of the pod with --copy-to NAME",
             ));
         }
-        let why = text(status, "/state/waiting/message");
+        let why = status.state().waiting().message();
         if !why.is_empty() && why != told {
             print::warning(why);
             why.clone_into(&mut told);

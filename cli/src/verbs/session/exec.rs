@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use serde_json::Value;
+use skiff_objects::Pod;
 use skiff_streams::websocket::Side;
 use skiff_streams::{Connection, Input, Sink, Size};
 use tokio::signal::unix::{SignalKind, signal};
@@ -23,7 +24,12 @@ pub(crate) async fn run(
 ) -> Result<(), CliError> {
     let pod = pick::pod(cluster, &args.pod, &pick::named(cluster, &args.pod).await?).await?;
     let stdio = &args.stdio;
-    let container = pick::container(cluster, &pod, stdio.container.as_deref(), stdio.quiet)?;
+    let container = pick::container(
+        cluster,
+        Pod::of(&pod),
+        stdio.container.as_deref(),
+        stdio.quiet,
+    )?;
     join(&container, &pod, stdio, command).await
 }
 

@@ -9,6 +9,7 @@ use serde_json::Value;
 use skiff_api::{Key, Kind, Subresource};
 use skiff_client::request::object_path;
 use skiff_client::{Client, Request};
+use skiff_objects::{Pod, Service};
 use skiff_streams::websocket::Side;
 use skiff_streams::{Connection, Input, read_some};
 use tokio::io::AsyncWriteExt as _;
@@ -29,15 +30,17 @@ const CONNECTIONS_MAX: usize = 256;
 pub(crate) async fn run(cluster: &Cluster, args: &ForwardArgs) -> Result<(), CliError> {
     let named = pick::named(cluster, &args.pod).await?;
     let pod = pick::pod(cluster, &args.pod, &named).await?;
-    if json::text(&pod, "/status/phase") != "Running" {
+    let pod = Pod::of(&pod);
+    if pod.status().phase() != "Running" {
         return Err(CliError::process(
             "cannot forward a port",
             "the pod is not running",
         ));
     }
-    let (key, mut serving) = (json::key(Kind::Pod, &pod), Vec::new());
+    let key = json::key(Kind::Pod, pod);
+    let mut serving = Vec::new();
     for text in &args.ports {
-        let found = ports(text, &pod, (named.0 == Kind::Service).then_some(&named.1));
+        let found = ports(text, pod, (named.0 == Kind::Service).then_some(&named.1));
         let (local, remote) = found.ok_or_else(|| {
             CliError::Usage(format!("{text:?} is not a port of {}", args.pod.pod))
         })?;
@@ -52,22 +55,22 @@ pub(crate) async fn run(cluster: &Cluster, args: &ForwardArgs) -> Result<(), Cli
 }
 
 /// Resolves `[LOCAL:]PORT` to a local port and a pod port.
-fn ports(text: &str, pod: &Value, service: Option<&Value>) -> Option<(u16, u16)> {
+fn ports(text: &str, pod: &Pod, service: Option<&Value>) -> Option<(u16, u16)> {
     let (local, wanted) = text
         .split_once(':')
         .map_or((None, text), |(local, port)| (Some(local), port));
     let number = |port: &Value, field| u16::try_from(json::at(port, field).as_u64()?).ok();
     let by_name = |name: &str| {
-        let containers = json::items(pod, "/spec/containers").iter();
-        let mut all = containers.flat_map(|one| json::items(one, "/ports"));
-        let port = all.find(|port| json::at(port, "/name") == name)?;
+        let containers = pod.spec().containers().iter();
+        let mut all = containers.flat_map(|one| one.ports());
+        let port = all.find(|port| port.name_json() == name)?;
         number(port, "/containerPort")
     };
     let (usual, remote) = match service {
         Some(service) => {
-            let mut all = json::items(service, "/spec/ports").iter();
+            let mut all = Service::of(service).spec().ports().iter();
             let port = all.find(|port| {
-                json::at(port, "/name") == wanted || number(port, "/port") == wanted.parse().ok()
+                port.name_json() == wanted || number(port, "/port") == wanted.parse().ok()
             })?;
             (
                 number(port, "/port"),
@@ -185,7 +188,11 @@ mod tests {
             ("8080", Some(&service), None),
         ];
         for (text, service, expected) in cases {
-            assert_eq!(ports(text, &pod, service), expected, "{text}");
+            assert_eq!(
+                ports(text, skiff_objects::Pod::of(&pod), service),
+                expected,
+                "{text}"
+            );
         }
     }
 }

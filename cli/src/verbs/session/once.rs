@@ -5,7 +5,6 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::time::Duration;
 
-use serde_json::Value;
 use skiff_api::k8s_openapi::api::core::v1::{ContainerState, Pod};
 use skiff_api::{Kind, Subresource};
 use skiff_client::request::object_path;
@@ -30,7 +29,7 @@ pub(crate) async fn run(cluster: &Cluster, pod: &Pod, timeout: Duration) -> Resu
     let client = &cluster.client;
     let options = WriteOptions::default();
     let scope = Some(cluster.namespace.as_str());
-    let created: Value = client
+    let created: skiff_objects::Pod = client
         .create(Kind::Pod, scope, &serde_json::json!(pod), &options)
         .await?;
     let container = pick::container(cluster, &created, None, true)?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::Kind;
 use skiff_client::ListOptions;
+use skiff_objects::{Pod, Workload};
 use skiff_operations::objects::pods;
 use tokio::time::{Instant, sleep};
 
@@ -36,7 +37,7 @@ pub(super) async fn pod(
     if *kind == Kind::Pod {
         return Ok(object.clone());
     }
-    let selector = pods::selector(*kind, object);
+    let selector = pods::selector(*kind, Workload::of(object));
     let selector =
         selector.ok_or_else(|| CliError::Usage(format!("{} selects no pods", args.pod)))?;
     let scope = Some(cluster.namespace.as_str());
@@ -63,7 +64,7 @@ pub(super) async fn pod(
 /// The named container of a pod, or its default one.
 pub(super) fn container<'a>(
     cluster: &'a Cluster,
-    pod: &Value,
+    pod: &Pod,
     name: Option<&str>,
     is_quiet: bool,
 ) -> Result<Container<'a>, CliError> {

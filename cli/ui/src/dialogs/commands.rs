@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use maud::{Markup, html};
-use skiff_api::volume::inventory::parse_retention;
 use skiff_api::{Key, Kind, Millis};
+use skiff_objects::settings;
 use skiff_operations::data::drill::{self, Runner};
 use skiff_operations::data::recover::{self, Recovery};
 use skiff_operations::data::restore::clone::{self, Purpose};
@@ -118,8 +118,8 @@ impl Task {
             Command::Restore => restore(key()?, form)?,
             Command::Clone => {
                 let at = given(form, "at").map(|at| Millis::parse(&at).ok_or(Invalid::NoObject));
-                let ttl = parse_retention(form.get("ttl"))
-                    .ok()
+                let ttl = settings::CLONE_TTL
+                    .parse(form.get("ttl"))
                     .filter(|ttl| !ttl.is_zero());
                 Self::Clone(clone::Request {
                     original: key()?.name.to_string(),

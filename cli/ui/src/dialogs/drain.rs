@@ -6,6 +6,7 @@ use http::Method;
 use serde_json::{Value, json};
 use skiff_api::{Kind, Reason, Subresource, json as read};
 use skiff_client::{Client, ListOptions, Request, request::object_path};
+use skiff_objects::AnyObject as _;
 
 use super::Outcome;
 use crate::api::{Items, listing};
@@ -26,7 +27,7 @@ pub(super) async fn evict_all(client: &Client, node: &str) -> Outcome<()> {
         .retain(|pod| read::controller(pod).is_none_or(|(kind, _)| kind != "DaemonSet"));
     for pod in &pods.items {
         let key = read::key(Kind::Pod, pod);
-        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": key.name}, "deleteOptions": {"preconditions": {"uid": read::text(pod, "/metadata/uid")}}});
+        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": key.name}, "deleteOptions": {"preconditions": {"uid": pod.metadata().uid()}}});
         let request = Request::new(Method::POST, object_path(&key, Some(Subresource::Eviction)))
             .json("application/json", &eviction)?;
         loop {
@@ -48,11 +49,12 @@ pub(super) async fn evict_all(client: &Client, node: &str) -> Outcome<()> {
         }
     }
     for pod in &pods.items {
-        let (key, uid) = (read::key(Kind::Pod, pod), read::text(pod, "/metadata/uid"));
+        let key = read::key(Kind::Pod, pod);
+        let uid = pod.metadata().uid();
         while client
             .get_opt::<Value>(&key)
             .await?
-            .is_some_and(|now| read::text(&now, "/metadata/uid") == uid)
+            .is_some_and(|now| now.metadata().uid() == uid)
         {
             if began.elapsed() > DRAIN_TIMEOUT {
                 return Err(format!("pod {} has not stopped yet", key.name).into());

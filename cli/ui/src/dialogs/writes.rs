@@ -9,6 +9,7 @@ use skiff_client::{Request, discovery};
 use skiff_diagnosis::plan::{self, Plan, Question};
 use skiff_diagnosis::why::Explanation;
 use skiff_engine::object::diff;
+use skiff_objects::{CronJob, Scale};
 
 use super::{Dialog, Invalid, Outcome, close, drain, editor};
 use crate::action::Write;
@@ -33,10 +34,10 @@ pub(super) async fn prefill(api: &Api, write: Write, form: &Link) -> Outcome<Lin
     }
     let (key, object) = current(api, form).await?;
     if write == Write::Scale {
-        let scale: Value = api
+        let scale: Scale = api
             .get(Request::get(object_path(&key, Some(Subresource::Scale))))
             .await?;
-        return Ok(form.with("replicas", &read::int(&scale, "/spec/replicas").to_string()));
+        return Ok(form.with("replicas", &scale.spec().replicas().to_string()));
     }
     let object = editor::editable(object);
     Ok(form
@@ -94,21 +95,23 @@ async fn creations(api: &Api, form: &Link) -> Outcome<Vec<plan::Request>> {
 }
 
 /// A run of a CronJob, as `kubectl create job --from` makes it.
-fn manual_job(key: &Key, cron_job: &Value) -> Value {
-    let template = read::at(cron_job, "/spec/jobTemplate");
-    let mut annotations = read::at(template, "/metadata/annotations")
+fn manual_job(key: &Key, cron_job: &CronJob) -> Value {
+    let template = cron_job.spec().job_template();
+    let mut annotations = template
+        .metadata()
+        .annotations()
         .as_object()
         .cloned()
         .unwrap_or_default();
     annotations.insert("cronjob.kubernetes.io/instantiate".into(), "manual".into());
-    let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": &*key.name, "uid": read::at(cron_job, "/metadata/uid"), "controller": true});
+    let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": &*key.name, "uid": cron_job.metadata().uid_json(), "controller": true});
     let metadata = json!({
         "generateName": format!("{:.48}-manual-", key.name),
-        "labels": read::at(template, "/metadata/labels"),
+        "labels": template.metadata().labels(),
         "annotations": annotations,
         "ownerReferences": [owner],
     });
-    json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": read::at(template, "/spec")})
+    json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": template.spec()})
 }
 
 /// The object with the user's changes, and with those that others have made since the editor was opened.
@@ -177,7 +180,11 @@ async fn requests(
         }
         Write::Run => {
             let (key, object) = current(api, form).await?;
-            post(Kind::Job, &key.namespace, &manual_job(&key, &object))
+            post(
+                Kind::Job,
+                &key.namespace,
+                &manual_job(&key, CronJob::of(&object)),
+            )
         }
         Write::Edit => {
             let (key, object) = current(api, form).await?;

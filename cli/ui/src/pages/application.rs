@@ -7,7 +7,6 @@ use futures_util::future::try_join_all;
 use maud::{Markup, html};
 use serde_json::Value;
 use skiff_api::finding::Reference;
-use skiff_api::json::{int, text};
 use skiff_api::{Key, Kind, Subresource, protocol};
 use skiff_client::{Request, request::about};
 use skiff_diagnosis::applications::{Application, Applications, pod_count};
@@ -15,6 +14,7 @@ use skiff_diagnosis::{status::Status, why::Explanation};
 use skiff_engine::journal::CommandView;
 use skiff_engine::object::owners::WORKLOADS;
 use skiff_engine::policy::release;
+use skiff_objects::HorizontalPodAutoscaler;
 
 use super::{backups, data, logs, overview, releases};
 use crate::action::Write;
@@ -245,11 +245,14 @@ fn controllers(
     for (key, object) in workloads {
         let count = pod_count(key.kind, object);
         let autoscaler = autoscalers.iter().find(|(_, one)| {
-            text(one, "/spec/scaleTargetRef/name") == &*key.name
-                && text(one, "/spec/scaleTargetRef/kind") == key.kind.info().name
+            let one = HorizontalPodAutoscaler::of(one);
+            one.spec().scale_target_ref().name() == &*key.name
+                && one.spec().scale_target_ref().kind() == key.kind.info().name
         });
         let range = |(key, one): &(Key, Value)| {
-            let range = html! { (int(one, "/spec/minReplicas")) " to " (int(one, "/spec/maxReplicas")) " pods" };
+            let one = HorizontalPodAutoscaler::of(one);
+            let range =
+                html! { (one.spec().min_replicas()) " to " (one.spec().max_replicas()) " pods" };
             widgets::linked(view, Some(key), &range)
         };
         table.row(key, [

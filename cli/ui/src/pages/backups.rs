@@ -6,13 +6,13 @@ use std::time::Duration;
 use maud::{Markup, html};
 use serde_json::Value;
 use skiff_api::finding::{Cause, Report};
-use skiff_api::json::{self, annotation, at, entries, text, texts};
-use skiff_api::volume::inventory::parse_retention;
+use skiff_api::json::{self, at, entries, text, texts};
 use skiff_api::{Key, Kind, Millis, protocol};
 use skiff_backup::wire::{Catalog, Operation};
 use skiff_client::{ListOptions, Request};
 use skiff_engine::policy::backup::catalog::{Backup, Coverage};
 use skiff_engine::policy::backup::{self as policy, clones, drill};
+use skiff_objects::{AnyObject as _, ConfigMap};
 use skiff_operations::data::{Repository, Session};
 
 use crate::action::{Command, Write};
@@ -235,17 +235,9 @@ async fn clone_table(view: View<'_>, only: Option<&str>) -> Fetched<Table<'stati
     let mut table = Table::new(&["Clone", "Of", "Created", "Expires", ""]);
     for clone in &all {
         let key = json::key(Kind::Namespace, clone);
-        let original = at(clone, "/metadata/labels")
-            .get(clones::CLONE_OF)
-            .and_then(Value::as_str)
-            .unwrap_or_default();
-        let created = text(clone, "/metadata/creationTimestamp");
-        let ttl = parse_retention(annotation(clone, clones::TTL))
-            .ok()
-            .filter(|ttl| !ttl.is_zero());
-        let expiry = Millis::parse(created)
-            .zip(ttl)
-            .map(|(created, ttl)| created.after(ttl).rfc3339());
+        let original = clone.metadata().labels().text(clones::CLONE_OF);
+        let created = clone.metadata().creation_timestamp_text();
+        let expiry = clones::expiry(clone).map(Millis::rfc3339);
         if only.is_none_or(|only| [original, &key.name].contains(&only)) {
             table.row(
                 &key,
@@ -279,7 +271,7 @@ async fn drill_table(view: View<'_>) -> Fetched<Table<'static>> {
         else {
             continue;
         };
-        let drill = drill::Drill::read(config).ok();
+        let drill = drill::Drill::read(ConfigMap::of(config)).ok();
         let result = drill.as_ref().and_then(|drill| drill.result.as_ref());
         table.row(
             namespace,

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::Value;
-use skiff_api::json::{self, annotation, text};
+use skiff_api::json::{self, annotation};
 use skiff_api::volume::inventory::{NO_CLAIM, PURGE_AFTER, Role, holders};
 use skiff_api::volume::{self, replicated::Record};
 use skiff_api::{Key, Kind, protocol};
@@ -11,6 +11,7 @@ use skiff_client::{ListOptions, Request};
 use skiff_diagnosis::status::Status;
 use skiff_engine::policy::backup::points::{Point, Standing, name_of};
 use skiff_engine::policy::backup::release_points;
+use skiff_objects::PersistentVolumeClaim;
 
 use crate::action::Command;
 use crate::api::{Api, Fetched, Items, key_named, listing, status_of};
@@ -68,7 +69,7 @@ impl Catalog {
             let bound = self.items.iter().find(|one| volume::are_bound(claim, one));
             table.row(&key, [
                 linked(view, Some(&key), &html! { span.muted { (&*key.namespace) "/" } (&*key.name) }),
-                html! { (widgets::badge(text(claim, "/status/phase"))) @if let Some(found) = problems.about(&(&key).into()) { " " (findings::badge(found)) } },
+                html! { (widgets::badge(PersistentVolumeClaim::of(claim).status().phase())) @if let Some(found) = problems.about(&(&key).into()) { " " (findings::badge(found)) } },
                 html! { @if let Some(bound) = bound { (holders(bound).join(", ")) @if let Some(record) = Record::of(bound) { span.muted { " (" (record.summary()) ")" } } } },
                 bound.map(usage).unwrap_or_default(),
                 self.last_backup(&key),

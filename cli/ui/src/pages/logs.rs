@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use serde_json::Value;
 use skiff_api::{Key, Kind, Millis, Subresource, json};
 use skiff_client::{Request, request::object_path};
+use skiff_objects::Pod;
 
 use super::application;
 use crate::api::{Api, Fetched, container_names, now};
@@ -141,7 +142,7 @@ impl Merged {
         let pods = api.pods(workloads).await?;
         let mut containers = Vec::new();
         for pod in &pods {
-            containers.extend(container_names(pod).map(|name| (pod, name)));
+            containers.extend(container_names(Pod::of(pod)).map(|name| (pod, name)));
         }
         let mut merged = Self::default();
         if range

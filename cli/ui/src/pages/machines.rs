@@ -12,6 +12,7 @@ use skiff_api::volume::inventory::Role;
 use skiff_api::{Key, Kind, protocol, quantity};
 use skiff_client::{ListOptions, Request};
 use skiff_diagnosis::status::Status;
+use skiff_objects::{AnyObject as _, Node, TextMap};
 
 use crate::api::{Fetched, key_named, listing, status_of};
 use crate::memo::Slow;
@@ -50,10 +51,8 @@ impl Cluster {
     }
 
     /// The role of the server on a node's machine.
-    fn server_on(&self, node: &Value) -> Option<&str> {
-        let addresses = items(node, "/status/addresses")
-            .iter()
-            .map(|one| text(one, "/address"));
+    fn server_on(&self, node: &Node) -> Option<&str> {
+        let addresses = node.status().addresses().iter().map(|one| one.address());
         let names = Vec::from_iter(
             addresses
                 .filter(|one| !one.starts_with("127."))
@@ -68,9 +67,9 @@ impl Cluster {
         server.map(|member| text(member, "/role"))
     }
 
-    fn badges(&self, node: &Value) -> Markup {
+    fn badges(&self, node: &Node) -> Markup {
         let key = json::key(Kind::Node, node);
-        let is_ready = json::condition(node, "Ready").is_some_and(|one| one["status"] == "True");
+        let is_ready = node.is("Ready");
         let is_gateway = self
             .gateways
             .gateways
@@ -85,7 +84,7 @@ impl Cluster {
         ];
         html! {
             (widgets::badge(if is_ready { "Ready" } else { "NotReady" }))
-            @if flag(node, "/spec/unschedulable") { (widgets::badge("Cordoned")) }
+            @if node.spec().unschedulable() { (widgets::badge("Cordoned")) }
             @if let Some(found) = Problems::of(&self.status).about(&(&key).into()) { (findings::badge(found)) }
             @for (role, _) in roles.iter().filter(|(_, has)| *has) { span.badge.plain.role { (role) } }
         }
@@ -109,16 +108,16 @@ impl Cluster {
 }
 
 /// The millicores and bytes in a map of resources.
-fn amounts(resources: &Value) -> [f64; 2] {
+fn amounts(resources: &TextMap) -> [f64; 2] {
     let parsed = [
-        quantity::millicores(text(resources, "/cpu")),
-        quantity::units(text(resources, "/memory")),
+        quantity::millicores(resources.text("cpu")),
+        quantity::units(resources.text("memory")),
     ];
     parsed.map(|amount| amount.unwrap_or(0) as f64)
 }
 
 fn total<'a>(all: impl Iterator<Item = &'a Value>, pointer: &str) -> [f64; 2] {
-    all.map(|one| amounts(json::at(one, pointer)))
+    all.map(|one| amounts(TextMap::of(json::at(one, pointer))))
         .fold([0.0; 2], |[cpu, memory], more| {
             [cpu + more[0], memory + more[1]]
         })
@@ -143,7 +142,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
         let cards = Vec::from_iter(
             nodes
                 .iter()
-                .map(|node| Box::pin(card(view, &cluster, node, false))),
+                .map(|node| Box::pin(card(view, &cluster, Node::of(node), false))),
         );
         let cards = join_all(cards).await;
         html! { @for one in cards { (one) } }
@@ -260,7 +259,7 @@ async fn disks(view: View<'_>, node: &str, most: usize) -> Markup {
 pub(super) async fn card(
     view: View<'_>,
     cluster: &Cluster,
-    node: &Value,
+    node: &Node,
     is_own_page: bool,
 ) -> Markup {
     let key = json::key(Kind::Node, node);
@@ -276,9 +275,10 @@ pub(super) async fn card(
             .slow::<Value>(metrics("pods", format!("spec.nodeName={}", key.name))),
         Box::pin(disks(view, &key.name, most)),
     );
-    let usage = usage
-        .ready()
-        .and_then(|list| list.pointer("/items/0/usage").map(amounts));
+    let usage = usage.ready().and_then(|list| {
+        list.pointer("/items/0/usage")
+            .map(|one| amounts(TextMap::of(one)))
+    });
     let pods = pods.ready().unwrap_or_default();
     let pods = items(&pods, "/items").iter().map(|pod| {
         (
@@ -287,7 +287,7 @@ pub(super) async fn card(
         )
     });
     let mut pods = Vec::from_iter(pods);
-    let capacity = amounts(json::at(node, "/status/capacity"));
+    let capacity = amounts(node.status().capacity());
     let mut resource = |title, pick: fn([f64; 2]) -> f64, show: fn(f64) -> String| {
         pods.sort_by(|one, other| pick(other.1).total_cmp(&pick(one.1)));
         let name = |pod: &Key| {

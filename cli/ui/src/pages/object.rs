@@ -3,11 +3,12 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
-use skiff_api::json::{self, entries, flag, items, text};
+use skiff_api::json::{self, entries, items, text};
 use skiff_api::{Key, Kind, Subresource, manifest, protocol};
 use skiff_client::request::{about, object_path};
 use skiff_client::{ListOptions, Request};
 use skiff_engine::journal::{EditView, Verb};
+use skiff_objects::{Node, Pod, Workload};
 
 use super::{application, logs, specifics};
 use crate::action::Write;
@@ -39,8 +40,8 @@ pub(super) async fn render(view: View<'_>, key: &Key) -> Fetched<Markup> {
 
 fn frame(view: View<'_>, key: &Key, object: &Value, content: &Markup) -> Markup {
     let own = view.link.to_object(key);
-    let has_pods =
-        key.kind == Kind::CronJob || (key.kind != Kind::Node && pods_of(key, object).is_some());
+    let has_pods = key.kind == Kind::CronJob
+        || (key.kind != Kind::Node && pods_of(key, Workload::of(object)).is_some());
     let pods = Key::new(Kind::Pod, &key.namespace, "");
     let tabs = [
         ("Summary", "", true),
@@ -63,7 +64,7 @@ fn frame(view: View<'_>, key: &Key, object: &Value, content: &Markup) -> Markup 
         (Write::Restart, workload::has_rollouts(key.kind)),
         (Write::Run, key.kind == Kind::CronJob),
         (Write::Drain, key.kind == Kind::Node),
-        (Write::Uncordon, flag(object, "/spec/unschedulable")),
+        (Write::Uncordon, Node::of(object).spec().unschedulable()),
         (Write::Edit, true),
         // `skiff node remove` also takes care of a node's data and of its server.
         (Write::Delete, key.kind != Kind::Node),
@@ -111,7 +112,7 @@ fn for_display(kind: Kind, mut object: Value) -> Value {
 /// A link never starts a shell by itself: the user chooses a container.
 fn terminal(link: &Link, pods: &[Value]) -> Markup {
     html! {
-        div.actions { @for pod in pods.iter().filter(|pod| text(pod, "/status/phase") == "Running") { @for container in container_names(pod) {
+        div.actions { @for pod in pods.iter().filter(|pod| Pod::of(pod).status().phase() == "Running") { @for container in container_names(Pod::of(pod)) {
             button type="button" data-terminal=(link.to_object(&json::key(Kind::Pod, pod)).with("container", container)) { (json::name(pod)) "/" (container) }
         } } }
         div #terminal .console data-key="terminal" data-keep tabindex="0" role="application" aria-label="Terminal" { "Choose a running container to open a shell. Shift+Tab leaves the terminal." }
@@ -135,7 +136,7 @@ async fn summary(view: View<'_>, key: &Key, object: &Value) -> Fetched<Markup> {
     if !object.is_null() {
         parts.push(Box::pin(specifics::render(view, key, object)).await?);
     }
-    if key.kind != Kind::Pod && pods_of(key, object).is_some() {
+    if key.kind != Kind::Pod && pods_of(key, Workload::of(object)).is_some() {
         let pods = Box::pin(api.pods(&[(key.clone(), object.clone())])).await?;
         parts.push(card("Pods", &workload::pods(view, &pods)));
     }

@@ -3,12 +3,13 @@
 use maud::{Markup, html};
 use serde_json::Value;
 use skiff_api::gateway::Heard;
-use skiff_api::json::{self, entries, text};
+use skiff_api::json::{self, text};
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::Request;
 use skiff_diagnosis::applications::routes;
 use skiff_engine::object::owners::WORKLOADS;
 use skiff_engine::policy::backup::points::name_of;
+use skiff_objects::{AnyObject as _, ConfigMap, Ingress, Node};
 
 use super::{data, machines};
 use crate::api::Fetched;
@@ -24,12 +25,12 @@ pub(super) async fn render(view: View<'_>, key: &Key, object: &Value) -> Fetched
     let own = std::slice::from_ref(key);
     Ok(match key.kind {
         Kind::ConfigMap | Kind::Secret => card("Data", &values(key.kind, object)),
-        Kind::Ingress => Box::pin(paths(view, key, object)).await?,
+        Kind::Ingress => Box::pin(paths(view, key, Ingress::of(object))).await?,
         Kind::Service => chart::traffic(view.api, Some(own)).await?,
         Kind::Namespace => chart::usage(view.api, Some(own), chart::Capacity::default()).await?,
         Kind::Node => {
             let cluster = Box::pin(machines::Cluster::read(view)).await;
-            let meters = Box::pin(machines::card(view, &cluster, object, true)).await;
+            let meters = Box::pin(machines::card(view, &cluster, Node::of(object), true)).await;
             let capacity = machines::capacity([object].into_iter());
             let usage = chart::usage(view.api, Some(own), capacity).await?;
             html! { (meters) (usage) }
@@ -47,15 +48,16 @@ pub(super) async fn render(view: View<'_>, key: &Key, object: &Value) -> Fetched
 }
 
 fn values(kind: Kind, object: &Value) -> Markup {
+    let object = ConfigMap::of(object);
     let mut table = Table::new(&["Key", "Value"]);
-    for (name, value) in entries(object, "/data") {
+    for (name, value) in object.data().entries() {
         let value = text(value, "");
         let shown = html! { @if kind == Kind::Secret { span.muted { "(hidden)" } } @else {
             pre { (String::from_iter(value.chars().take(VALUE_MAX))) @if value.chars().nth(VALUE_MAX).is_some() { "…" } }
         } };
         table.row(name, [html! { code { (name) } }, wrap(&shown)]);
     }
-    for (name, _) in entries(object, "/binaryData") {
+    for (name, _) in object.binary_data().entries() {
         table.row(
             name,
             [
@@ -67,7 +69,7 @@ fn values(kind: Kind, object: &Value) -> Markup {
     table.or("It has no data.")
 }
 
-async fn paths(view: View<'_>, key: &Key, ingress: &Value) -> Fetched<Markup> {
+async fn paths(view: View<'_>, key: &Key, ingress: &Ingress) -> Fetched<Markup> {
     let heard: Option<Heard> = view
         .api
         .optional(Request::get(protocol::NETWORK_GATEWAYS))
@@ -86,8 +88,7 @@ async fn paths(view: View<'_>, key: &Key, ingress: &Value) -> Fetched<Markup> {
 async fn runs(view: View<'_>, key: &Key, cron_job: &Value) -> Fetched<Markup> {
     let mut table = Table::new(&["Job", "Status", "Started", "Ended"]);
     for job in view.api.jobs(key, cron_job).await?.iter().take(RUNS_SHOWN) {
-        let has =
-            |kind: &&str| json::condition(job, kind).is_some_and(|one| one["status"] == "True");
+        let has = |kind: &&str| job.is(kind);
         let state = ["Complete", "Failed", "Suspended"]
             .into_iter()
             .find(has)

@@ -236,7 +236,7 @@ mod tests {
                 Some(100.0),
                 "1 core",
             ),
-            ("memory", Unit::Bytes, 3e8, None, "512 MiB"),
+            ("memory", Unit::Bytes, 3e8, None, "512.0 MiB"),
             (
                 "all requests fail",
                 Unit::ErrorPercent,

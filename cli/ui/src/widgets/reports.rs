@@ -2,13 +2,14 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
-use skiff_api::json::{int, text};
+use skiff_api::json::text;
 use skiff_api::{Key, finding::Reference};
 use skiff_diagnosis::plan::Plan;
 use skiff_diagnosis::why::Explanation;
 use skiff_diagnosis::{Problem, Repair};
 use skiff_engine::journal::{CommandView, EditView, Verb};
 use skiff_engine::object::diff::FieldChange;
+use skiff_objects::Event;
 
 use super::table::{Table, wrap};
 use super::{button, reference, when};
@@ -126,21 +127,24 @@ pub(crate) fn plan(plan: &Plan) -> Markup {
 
 /// The newest Events.
 pub(crate) fn events(view: View<'_>, mut all: Vec<Value>, most: usize) -> Markup {
-    fn time(event: &Value) -> &str {
-        text(event, "/lastTimestamp").max(text(event, "/metadata/creationTimestamp"))
+    fn time(event: &Event) -> &str {
+        event
+            .last_timestamp_text()
+            .max(event.metadata().creation_timestamp_text())
     }
-    all.sort_by(|one, other| time(other).cmp(time(one)));
+    all.sort_by(|one, other| time(Event::of(other)).cmp(time(Event::of(one))));
     let mut table = Table::new(&["When", "Reason", "Object and message"]);
     for event in all.iter().take(most) {
+        let event = Event::of(event);
         let [kind, namespace, name] = ["kind", "namespace", "name"]
             .map(|field| text(event, &format!("/involvedObject/{field}")).to_owned());
-        let count = int(event, "/count");
-        table.row(text(event, "/metadata/uid"), [
+        let count = event.count();
+        table.row(event.metadata().uid(), [
             when(time(event)),
-            html! { span.badge.(if text(event, "/type") == "Normal" { "plain" } else { "warn" }) { (text(event, "/reason")) } },
+            html! { span.badge.(if event.type_() == "Normal" { "plain" } else { "warn" }) { (event.reason()) } },
             wrap(&html! {
                 div { (reference(view, &Reference { kind, namespace, name })) }
-                (text(event, "/message")) @if count > 1 { span.muted { " ×" (count) } }
+                (event.message()) @if count > 1 { span.muted { " ×" (count) } }
             }),
         ]);
     }

@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use serde_json::Value;
-use skiff_api::json::{self, at, entries, flag, int, items, text};
+use skiff_api::json::{self, at, entries, int, text};
 use skiff_api::{Key, Kind, quantity};
 use skiff_diagnosis::applications::{pod_count, template_of};
+use skiff_objects::{ConfigMap, Container, Pod, SecretKeySelector, Workload};
 
 use super::chart::Capacity;
 use super::table::{Table, wrap};
@@ -19,8 +20,10 @@ const PODS_SHOWN: usize = 50;
 
 pub(crate) type Workloads = [(Key, Value)];
 
-fn containers<'a>(key: &Key, workload: &'a Value) -> &'a [Value] {
-    items(at(workload, template_of(key.kind)), "/spec/containers")
+fn containers<'a>(key: &Key, workload: &'a Value) -> &'a [Container] {
+    Pod::of(at(workload, template_of(key.kind)))
+        .spec()
+        .containers()
 }
 
 /// The sum of the limits of all pods, where every container has one.
@@ -57,12 +60,12 @@ pub(crate) fn limits(workloads: &Workloads) -> Table<'static> {
     ]);
     for (key, workload) in workloads {
         for container in containers(key, workload) {
-            let own = text(container, "/name");
+            let own = container.name();
             table.row(
                 format!("{key}/{own}"),
                 [
                     html! { span.muted { (&*key.name) "/" } (own) },
-                    wrap(&html! { (text(container, "/image")) }),
+                    wrap(&html! { (container.image()) }),
                     amounts(container, "cpu"),
                     amounts(container, "memory"),
                 ],
@@ -86,39 +89,40 @@ pub(crate) fn variables(
             .into_iter()
             .find_map(|(kind, word)| {
                 let reference = field.get(format!("{word}{suffix}"))?;
-                let source = Key::new(kind, &key.namespace, text(reference, "/name"));
+                let reference = SecretKeySelector::of(reference);
+                let source = Key::new(kind, &key.namespace, reference.name());
                 let found = configs
                     .iter()
                     .find(|(own, _)| *own == source)
-                    .map_or(&Value::Null, |(_, object)| at(object, "/data"));
-                Some((source, found, text(reference, "/key").to_owned()))
+                    .map_or(&Value::Null, |(_, object)| ConfigMap::of(object).data());
+                Some((source, found, reference.key().to_owned()))
             })
     };
-    let mut add = |container: &Value, variable: &str, value: &Value, source: Option<&Key>| {
+    let mut add = |container: &Container, variable: &str, value: &Value, source: Option<&Key>| {
         let is_secret = source.is_some_and(|source| source.kind == Kind::Secret);
-        table.row(format!("{}/{variable}", text(container, "/name")), [
+        table.row(format!("{}/{variable}", container.name()), [
             html! { code { (variable) } },
             wrap(&html! { @if is_secret { span.muted { "(hidden)" } } @else { code { (text(value, "")) } } }),
-            html! { @match source { Some(source) => (reference(view, &source.into())), None => span.muted { "container " (text(container, "/name")) } } },
+            html! { @match source { Some(source) => (reference(view, &source.into())), None => span.muted { "container " (container.name()) } } },
         ]);
     };
     for container in containers(key, workload) {
-        for field in items(container, "/envFrom") {
+        for field in container.env_from() {
             let Some((source, data, _)) = source(field, "Ref") else {
                 continue;
             };
             for (name, value) in entries(data, "").chain(data.is_null().then_some(("*", data))) {
                 add(
                     container,
-                    &format!("{}{name}", text(field, "/prefix")),
+                    &format!("{}{name}", field.prefix()),
                     value,
                     Some(&source),
                 );
             }
         }
-        for variable in items(container, "/env") {
-            let name = text(variable, "/name");
-            match source(at(variable, "/valueFrom"), "KeyRef") {
+        for variable in container.env() {
+            let name = variable.name();
+            match source(variable.value_from(), "KeyRef") {
                 Some((source, data, entry)) => add(
                     container,
                     name,
@@ -140,17 +144,19 @@ pub(crate) fn variables(
     table
 }
 
-fn state_of(pod: &Value) -> &str {
-    let reasons = items(pod, "/status/containerStatuses")
+fn state_of(pod: &Pod) -> &str {
+    let reasons = pod
+        .status()
+        .container_statuses()
         .iter()
-        .map(|one| text(one, "/state/waiting/reason"));
-    let is_deleted = !text(pod, "/metadata/deletionTimestamp").is_empty();
+        .map(|one| one.state().waiting().reason());
+    let is_deleted = pod.metadata().has_deletion_timestamp();
     let all = is_deleted
         .then_some("Terminating")
         .into_iter()
         .chain(reasons);
     match all
-        .chain([text(pod, "/status/reason"), text(pod, "/status/phase")])
+        .chain([pod.status().reason(), pod.status().phase()])
         .find(|word| !word.is_empty())
     {
         Some("Succeeded") => "Completed",
@@ -161,16 +167,17 @@ fn state_of(pod: &Value) -> &str {
 pub(crate) fn pods(view: View<'_>, pods: &[Value]) -> Markup {
     let mut table = Table::new(&["Pod", "Status", "Ready", "Restarts", "Node", "Created"]);
     for pod in pods.iter().take(PODS_SHOWN) {
+        let pod = Pod::of(pod);
         let key = json::key(Kind::Pod, pod);
-        let statuses = items(pod, "/status/containerStatuses");
-        let node = text(pod, "/spec/nodeName");
+        let statuses = pod.status().container_statuses();
+        let node = pod.spec().node_name();
         table.row(&key, [
             html! { @if !["", view.link.get("in")].contains(&&*key.namespace) { span.muted { (&*key.namespace) "/" } } (name(view, &key)) },
             badge(state_of(pod)),
-            html! { (statuses.iter().filter(|one| flag(one, "/ready")).count()) "/" (json::len(pod, "/spec/containers")) },
-            html! { (statuses.iter().map(|one| int(one, "/restartCount")).fold(0, i64::saturating_add)) },
+            html! { (statuses.iter().filter(|one| one.ready()).count()) "/" (pod.spec().containers().len()) },
+            html! { (statuses.iter().map(|one| one.restart_count()).fold(0, i64::saturating_add)) },
             html! { @if !node.is_empty() { (name(view, &Key::cluster(Kind::Node, node))) } },
-            when(text(pod, "/metadata/creationTimestamp")),
+            when(pod.metadata().creation_timestamp_text()),
         ]);
     }
     html! { (table.or("No pods found.")) @if pods.len() > PODS_SHOWN { p.empty { "These are the " (PODS_SHOWN) " newest of those that were read." } } }
@@ -182,7 +189,8 @@ pub(crate) fn has_rollouts(kind: Kind) -> bool {
 
 /// The progress of a rollout, and a Deployment's newest revisions; `None` for a kind without rollouts.
 pub(crate) async fn rollout(view: View<'_>, key: &Key, object: &Value) -> Fetched<Option<Markup>> {
-    let Some(selector) = pods_of(key, object).filter(|_| has_rollouts(key.kind)) else {
+    let Some(selector) = pods_of(key, Workload::of(object)).filter(|_| has_rollouts(key.kind))
+    else {
         return Ok(None);
     };
     let mut sets = view
@@ -213,11 +221,12 @@ pub(crate) async fn rollout(view: View<'_>, key: &Key, object: &Value) -> Fetche
     sets.sort_by_key(|set| Reverse(revision(set)));
     let mut table = Table::new(&["Revision", "Ready", "Images", "Created"]);
     for set in sets.iter().take(REVISIONS_SHOWN) {
+        let set = Workload::of(set);
         table.row(json::name(set), [
             html! { (revision(set)) },
-            badge(&format!("{}/{}", int(set, "/status/readyReplicas"), int(set, "/spec/replicas"))),
-            wrap(&html! { @for container in items(set, "/spec/template/spec/containers") { (text(container, "/image")) " " } }),
-            when(text(set, "/metadata/creationTimestamp")),
+            badge(&format!("{}/{}", set.status().ready_replicas(), set.spec().replicas())),
+            wrap(&html! { @for container in set.spec().template().spec().containers() { (container.image()) " " } }),
+            when(set.metadata().creation_timestamp_text()),
         ]);
     }
     Ok(Some(html! {

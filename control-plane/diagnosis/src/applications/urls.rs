@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::gateway::Known;
-use skiff_api::json::{self, at, int, items, text, texts};
+use skiff_api::json;
+use skiff_objects::{Ingress, IngressBackend, Service, ServicePort};
 
 /// One way into a Service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,8 +17,12 @@ pub struct Route {
 
 /// The first address in an object's status, as a part of a URL.
 fn address(object: &Value) -> Option<String> {
-    let first = at(object, "/status/loadBalancer/ingress/0");
-    let found = [text(first, "/hostname"), text(first, "/ip")]
+    let first = Service::of(object)
+        .status()
+        .load_balancer()
+        .ingress()
+        .first()?;
+    let found = [first.hostname(), first.ip()]
         .into_iter()
         .find(|one| !one.is_empty())?;
     Some(if found.contains(':') {
@@ -47,13 +52,15 @@ fn covers(name: &str, host: &str) -> bool {
 
 /// The routes of an Ingress, with the ports of the first gateway.
 #[must_use]
-pub fn routes(ingress: &Value, gateways: &[Known]) -> Vec<Route> {
+pub fn routes(ingress: &Ingress, gateways: &[Known]) -> Vec<Route> {
     let gateway = gateways.first().map(|known| &known.gateway);
     let any_host = address(ingress).unwrap_or_else(|| "*".into());
-    let route = |host: &str, path: &str, backend: &Value| {
-        let mut secured = items(ingress, "/spec/tls")
+    let route = |host: &str, path: &str, backend: &IngressBackend| {
+        let mut secured = ingress
+            .spec()
+            .tls()
             .iter()
-            .flat_map(|one| texts(one, "/hosts"));
+            .flat_map(|one| one.hosts().iter());
         let is_secure = secured.any(|name| covers(name, host));
         let listener = gateway.and_then(|one| if is_secure { one.https } else { Some(one.http) });
         let host = if host.is_empty() { &any_host } else { host };
@@ -62,37 +69,31 @@ pub fn routes(ingress: &Value, gateways: &[Known]) -> Vec<Route> {
         let path = Some(path).filter(|path| path.starts_with('/') && path.len() > 1);
         Route {
             url: origin + path.unwrap_or_default(),
-            service: text(backend, "/service/name").into(),
+            service: backend.service().name().into(),
         }
     };
     let mut all = Vec::new();
-    for rule in items(ingress, "/spec/rules") {
-        for path in items(rule, "/http/paths") {
-            all.push(route(
-                text(rule, "/host"),
-                text(path, "/path"),
-                at(path, "/backend"),
-            ));
+    for rule in ingress.spec().rules() {
+        for path in rule.http().paths() {
+            all.push(route(rule.host(), path.path(), path.backend()));
         }
     }
     all.extend(
         ingress
             .pointer("/spec/defaultBackend")
-            .map(|backend| route("", "", backend)),
+            .map(|backend| route("", "", IngressBackend::of(backend))),
     );
     all
 }
 
 /// The ports of a LoadBalancer Service that has an address.
-pub(super) fn of_balancer(service: &Value) -> Vec<Route> {
+pub(super) fn of_balancer(service: &Service) -> Vec<Route> {
     let Some(host) = address(service) else {
         return Vec::new();
     };
-    let route = |port: &Value| {
-        let number = int(port, "/port");
-        let is = |protocol: &str| {
-            text(port, "/name") == protocol || text(port, "/appProtocol") == protocol
-        };
+    let route = |port: &ServicePort| {
+        let number = port.port();
+        let is = |protocol: &str| port.name() == protocol || port.app_protocol() == protocol;
         let url = match number {
             _ if number == 443 || is("https") => origin(true, &host, Some(number)),
             _ if number == 80 || is("http") => origin(false, &host, Some(number)),
@@ -103,5 +104,5 @@ pub(super) fn of_balancer(service: &Value) -> Vec<Route> {
             service: json::name(service).into(),
         }
     };
-    items(service, "/spec/ports").iter().map(route).collect()
+    service.spec().ports().iter().map(route).collect()
 }

@@ -2,6 +2,7 @@
 
 use skiff_api::json::{self, at, items, text};
 use skiff_api::{Key, Kind, volume};
+use skiff_objects::{KeyToPath, VolumeMount};
 
 use super::{Content, Reader, each, named};
 
@@ -84,10 +85,11 @@ fn backing(reader: Reader<'_>, pointer: &str) -> Backing {
 impl Mount {
     fn read(reader: Reader<'_>, pointer: String) -> Option<Self> {
         let spec = at(reader.pod, &pointer);
-        let volume = named(reader.pod, "/spec/volumes", text(spec, "/name"))?;
+        let spec = VolumeMount::of(spec);
+        let volume = named(reader.pod, "/spec/volumes", spec.name())?;
         let mut mount = Self::unmounted(reader, &volume);
-        mount.path = format!("/{}", text(spec, "/mountPath").trim_matches('/'));
-        mount.sub_path = text(spec, "/subPath").trim_matches('/').to_owned();
+        mount.path = format!("/{}", spec.mount_path().trim_matches('/'));
+        mount.sub_path = spec.sub_path().trim_matches('/').to_owned();
         mount.is_partial |= spec.get("subPathExpr").is_some();
         mount.pointer = pointer;
         let root = format!("/{}", mount.sub_path);
@@ -145,14 +147,19 @@ impl Mount {
         };
         let chosen = items(reader.pod, &format!("{source}/items"));
         for (entry, content) in all {
-            let item = chosen.iter().find(|item| item["key"] == *entry);
+            let item = chosen
+                .iter()
+                .find(|item| KeyToPath::of(item).key() == entry);
             if item.is_none() && !chosen.is_empty() {
                 self.omitted.push(entry);
                 continue;
             }
             self.files.push(File {
-                path: format!("/{}", item.map_or(&*entry, |item| text(item, "/path"))),
-                has_own_mode: item.is_some_and(|item| item["mode"].is_number()),
+                path: format!(
+                    "/{}",
+                    item.map_or(&*entry, |item| KeyToPath::of(item).path())
+                ),
+                has_own_mode: item.is_some_and(|item| KeyToPath::of(item).has_mode()),
                 object: object.clone(),
                 entry,
                 content,

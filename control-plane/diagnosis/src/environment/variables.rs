@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use skiff_api::Kind;
 use skiff_api::json::{at, text};
+use skiff_objects::{EnvVar, Parse as _, Secret};
 
 use super::{Content, Environment, Gap, Origin, Reader, each};
 
@@ -143,11 +144,11 @@ impl Environment {
                 self.variables.values_mut().for_each(|one| one.value = None);
             }
             Content::Entries(all) => {
-                let stored = reader.state.get(&object)?.to_value();
+                let stored = reader.state.get(&object)?.parse::<Secret>();
                 // `binaryData` sets no variables.
                 for (entry, bytes) in all
                     .into_iter()
-                    .filter(|(entry, _)| at(&stored, "/data").get(entry).is_some())
+                    .filter(|(entry, _)| stored.data().get(entry).is_some())
                 {
                     let name = format!("{prefix}{entry}");
                     let origin = Origin::Entry(object.clone(), entry);
@@ -161,15 +162,14 @@ impl Environment {
 
     fn read_single(&mut self, reader: Reader<'_>, pointer: &str) {
         let spec = at(reader.pod, pointer);
-        let name = text(spec, "/name").to_owned();
+        let spec = EnvVar::of(spec);
+        let name = spec.name().to_owned();
         let source = SOURCES.iter().find_map(|(kind, word)| {
             let reference = format!("{pointer}/valueFrom/{word}KeyRef");
             Some((reader.key(*kind, &format!("{reference}/name"))?, reference))
         });
         let Some((object, reference)) = source else {
-            let value = self
-                .expand(text(spec, "/value"))
-                .filter(|_| spec["valueFrom"].is_null());
+            let value = self.expand(spec.value()).filter(|_| !spec.has_value_from());
             self.define(name, value, Origin::Pod(format!("{pointer}/value")));
             return;
         };

@@ -1,21 +1,18 @@
 //! The agents of a forecast: a deleted pod stops at once, and a bound pod becomes ready at once, unless its
 //! configuration or image is missing. A pod that was already on a node keeps its condition.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "JSON indexing: a missing field reads as null and is created on write"
-)]
 
 use serde_json::Value;
 use skiff_api::image::ImageName;
-use skiff_api::json::{at, text};
+use skiff_api::json::at;
 use skiff_api::{Kind, Object, Phase};
 use skiff_engine::admit::deletion::{self, DeletionMode};
 use skiff_engine::object::condition::{self, Condition};
-use skiff_engine::object::references::{mentions, missing_config};
+use skiff_engine::object::references::missing_config;
 use skiff_engine::policy::images;
 use skiff_engine::policy::replicated::record_of;
 use skiff_engine::policy::volume::{claims_of, is_ready};
 use skiff_engine::{Draft, Write};
+use skiff_objects::{Container, Pod, may_contain};
 
 use super::simulation::Simulation;
 use crate::environment::containers;
@@ -89,8 +86,9 @@ impl Simulation<'_> {
         let node = pod.pod()?.node.as_ref()?;
         containers(value).find_map(|pointer| {
             let spec = at(value, &pointer);
-            let image = text(spec, "/image");
-            let why = self.unobtainable(image, text(spec, "/imagePullPolicy"))?;
+            let spec = Container::of(spec);
+            let image = spec.image();
+            let why = self.unobtainable(image, spec.image_pull_policy())?;
             let answers = self
                 .observer
                 .answer(&[Inquiry::Image(node.clone(), image.to_owned())]);
@@ -106,7 +104,7 @@ impl Simulation<'_> {
         }
         let name = ImageName::parse(image);
         let similar =
-            images::objects(self.base).filter(|one| mentions(one, name.tag.unwrap_or("latest")));
+            images::objects(self.base).filter(|one| may_contain(one, name.tag.unwrap_or("latest")));
         let mut records = similar.filter_map(images::parse);
         let Some(record) = records.find(|record| record.canonical() == name.canonical()) else {
             return (policy == "Never").then_some("imagePullPolicy is Never");
@@ -146,9 +144,11 @@ impl Simulation<'_> {
         } else {
             "False"
         };
-        draft.value["status"]["phase"] = phase.word().into();
+        Pod::of_mut(&mut draft.value)
+            .status_mut()
+            .set_phase(phase.word());
         condition::set(
-            &mut draft.value["status"],
+            Pod::of_mut(&mut draft.value).status_mut(),
             &Condition {
                 kind: "Ready",
                 status,

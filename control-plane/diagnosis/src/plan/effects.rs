@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use skiff_api::json::{self, annotation, int, text};
+use skiff_api::json::annotation;
 use skiff_api::volume::{self, inventory::PURGE_AFTER};
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::controllers::UNREACHABLE_AFTER;
 use skiff_engine::controllers::storage::trash::CLAIM_UID;
 use skiff_engine::journal::Verb;
-use skiff_engine::object::references::mentions;
 use skiff_engine::object::{diff, owners};
 use skiff_engine::policy::backup::contents::is_derived;
 use skiff_engine::{Fork, Viewer};
+use skiff_objects::{AnyObject as _, Event, Parse as _, Pod, Volume, Workload, WorkloadSpec};
 
 use super::simulation::Simulation;
 use super::tally::{Touched, active_on, is_ready};
 use super::{Availability, ObjectChange, Plan, Pods, Remark};
-use crate::text::size;
+use skiff_api::quantity::size;
 
 fn remark(key: &Key, message: impl Into<String>) -> Remark {
     Remark {
@@ -173,11 +173,11 @@ impl Report<'_> {
     /// Notes what is lost with a pod that stops.
     fn losses(&mut self, pod: &Touched, node: &str) {
         let scenario = self.run.scenario;
-        if pod
+        let first = pod
             .first
             .as_ref()
-            .is_some_and(|first| mentions(first, "\"emptyDir\":"))
-        {
+            .and_then(|first| first.parse_if::<Pod>("emptyDir"));
+        if first.is_some_and(|first| first.spec().volumes().iter().any(Volume::has_empty_dir)) {
             self.plan.data.push(remark(
                 &pod.workload,
                 "The emptyDir volumes of the stopped pods are deleted.",
@@ -219,14 +219,14 @@ impl Report<'_> {
             .filter(|key| key.kind == Kind::Event)
             .filter_map(|key| state.get(key));
         let uncreated = events
-            .filter(|event| mentions(event, "\"FailedCreate\""))
-            .filter_map(|event| {
-                let value = event.to_value();
-                let kind = Kind::by_name(text(&value, "/involvedObject/kind"))?;
+            .filter_map(|event| event.parse_if::<Event>("FailedCreate"))
+            .filter(|event| event.reason() == "FailedCreate")
+            .filter_map(|value| {
+                let kind = Kind::by_name(value.involved_object().kind())?;
                 let owner = state.get(&Key::new(
                     kind,
-                    &event.key().namespace,
-                    text(&value, "/involvedObject/name"),
+                    value.metadata().namespace(),
+                    value.involved_object().name(),
                 ))?;
                 let (spec, active) = (
                     owner.to_value(),
@@ -234,16 +234,14 @@ impl Report<'_> {
                         .filter_map(|pod| active_on(Some(pod)))
                         .count(),
                 );
-                let wanted = [
-                    "/spec/replicas",
-                    "/spec/parallelism",
-                    "/status/desiredNumberScheduled",
-                ]
-                .iter()
-                .map(|field| int(&spec, field))
-                .max()?;
-                (i64::try_from(active).ok()? < wanted)
-                    .then(|| (owner, text(&value, "/message").to_owned()))
+                let wanted = {
+                    let workload = Workload::of(&spec);
+                    workload
+                        .pod_counts(owner.kind())
+                        .wanted
+                        .max(workload.spec().parallelism())
+                };
+                (i64::try_from(active).ok()? < wanted).then(|| (owner, value.message().to_owned()))
             });
         let found = BTreeMap::from_iter(
             unevicted
@@ -291,7 +289,8 @@ impl Report<'_> {
                     .filter(|_| before + lowest == 0)
                     .map_or(0, |time| (detection + *time).as_secs()),
             };
-            let wanted = int(&now.to_value(), "/spec/replicas");
+            let spec = now.parse_spec::<WorkloadSpec>();
+            let wanted = spec.replicas();
             let mut explained = self
                 .plan
                 .pending
@@ -302,8 +301,9 @@ impl Report<'_> {
                 && now.meta().deletion.is_none()
                 && !explained.any(|one| *one == found.workload)
             {
-                let reason = match key.kind == Kind::StatefulSet || mentions(now, "\"claimName\":")
-                {
+                let volumes = spec.template().spec().volumes();
+                let has_claim = volumes.iter().any(Volume::has_persistent_volume_claim);
+                let reason = match key.kind == Kind::StatefulSet || has_claim {
                     _ if !self.run.has_quorum => " Without a quorum, none is replaced.",
                     true => " A pod with a fixed identity or local data waits for its node.",
                     false => "",
@@ -436,9 +436,8 @@ impl Report<'_> {
 }
 
 fn unscheduled(pod: &Object) -> String {
-    json::condition(&pod.to_value(), "PodScheduled")
-        .map_or("no scheduler has handled it", |found| {
-            text(found, "/message")
-        })
+    pod.to_value()
+        .condition("PodScheduled")
+        .map_or("no scheduler has handled it", |found| found.message())
         .to_owned()
 }

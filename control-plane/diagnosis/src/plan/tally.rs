@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use skiff_api::{Key, Kind, Object, Uid};
 use skiff_engine::object::owners;
-use skiff_engine::object::references::mentions;
 use skiff_engine::{Change, State};
+use skiff_objects::Parse as _;
 
 /// What a forecast has touched.
 #[derive(Default)]
@@ -69,8 +69,10 @@ impl Tally {
                 is_preempted: false,
             });
         pod.last.clone_from(&change.now);
-        pod.is_preempted |=
-            object.meta().deletion.is_some() && mentions(object, "\"PreemptionByScheduler\"");
+        pod.is_preempted |= object.meta().deletion.is_some()
+            && object
+                .parse_condition("DisruptionTarget")
+                .is_some_and(|target| target.reason() == "PreemptionByScheduler");
         let [was, now] =
             [&change.was, &change.now].map(|side| i64::from(side.as_ref().is_some_and(is_ready)));
         if was != now {

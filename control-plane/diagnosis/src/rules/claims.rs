@@ -5,11 +5,14 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::fault::Fault;
 use skiff_api::finding::Cause;
-use skiff_api::json::{self, text, texts};
+use skiff_api::json;
 use skiff_api::{Key, Kind, Object, quantity, volume};
-use skiff_engine::object::references::mentions;
 use skiff_engine::policy::backup::points;
 use skiff_engine::policy::volume::{bound_claim, claims_of};
+use skiff_objects::{
+    AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus,
+    Pod, TextList,
+};
 
 use super::{Classifier, holds};
 use crate::edit::Edit;
@@ -28,16 +31,11 @@ pub(super) fn enlargement(claim: &Object) -> Edit {
     )
 }
 
-/// The class, size, access modes and node of a volume or claim.
-fn terms(object: &Value, bytes: i64) -> String {
-    let class = text(object, "/spec/storageClassName");
-    let place = volume::node(object)
-        .map(|node| format!(", on node {node}"))
-        .unwrap_or_default();
+fn terms(bytes: i64, modes: &TextList, class: &str) -> String {
     format!(
-        "{}, {}, class {class:?}{place}",
+        "{}, {}, class {class:?}",
         quantity::format_bytes(bytes),
-        listed(texts(object, "/spec/accessModes"))
+        listed(modes.iter())
     )
 }
 
@@ -50,7 +48,7 @@ impl<'a> Classifier<'a> {
 
     pub(super) fn claim(&self, claim: &Object) -> Vec<Problem> {
         let key = claim.key();
-        let value = claim.to_value();
+        let value = claim.parse::<PersistentVolumeClaim>();
         let mut found = self.findings_about(&key.into());
         for full in found
             .iter_mut()
@@ -61,9 +59,9 @@ impl<'a> Classifier<'a> {
             full.candidates.extend(enlargement(claim).testable());
         }
         let report = holds(&value, "NeedsAttention", "True");
-        let reason = report.map_or("", |one| text(one, "/reason"));
-        let message = report.map_or("", |one| text(one, "/message"));
-        match (text(&value, "/status/phase"), reason) {
+        let reason = report.map_or("", |one| one.reason());
+        let message = report.map_or("", |one| one.message());
+        match (value.status().phase(), reason) {
             ("Bound", "NodeNotReady" | "NodeGone" | "DataMissing" | "DataSuperseded")
             | ("Lost", _) => {
                 let summary = format!("The data of claim {} is not available.", key.name);
@@ -85,7 +83,7 @@ impl<'a> Classifier<'a> {
                 Some(problem) => found.insert(0, problem),
                 None => self.checked(format!(
                     "It is bound to {}. {message}",
-                    text(&value, "/spec/volumeName")
+                    value.spec().volume_name()
                 )),
             },
             (_, "") => found.extend(self.waiting_claim(claim)),
@@ -108,12 +106,12 @@ impl<'a> Classifier<'a> {
             let Fault::DataUnusable { volume: name } = Fault::of(&latest)? else {
                 return None;
             };
-            let pod = pod.to_value();
-            let volumes = json::items(&pod, "/spec/volumes");
-            let failed = volumes.iter().find(|one| text(one, "/name") == name)?;
+            let pod = pod.parse::<Pod>();
+            let volumes = pod.spec().volumes();
+            let failed = volumes.iter().find(|one| one.name() == name)?;
             (volume::claim_name(&pod, failed)? == *key.name).then(|| {
-                let problem = self.unusable_claim(key, text(&pod, "/spec/nodeName"));
-                problem.seen(text(&latest, "/message"))
+                let problem = self.unusable_claim(key, pod.spec().node_name());
+                problem.seen(latest.message())
             })
         })
     }
@@ -140,11 +138,18 @@ impl<'a> Classifier<'a> {
         if !found.is_empty() {
             return found;
         }
-        let reference = format!(r#""claimName":"{}""#, key.name);
+        let mounts_it = |workload: &Object| {
+            let value = workload.to_value();
+            let mut volumes = value
+                .pod(workload.kind())
+                .into_iter()
+                .flat_map(|pod| pod.spec().volumes());
+            volumes.any(|volume| volume.persistent_volume_claim().claim_name() == &*key.name)
+        };
         if let Some(user) = self
             .templates(&key.namespace)
             .iter()
-            .find(|one| mentions(&one.workload, &reference))
+            .find(|one| mounts_it(&one.workload))
         {
             self.checked(format!(
                 "It will be bound when {} starts a pod.",
@@ -162,27 +167,26 @@ impl<'a> Classifier<'a> {
     }
 
     /// Why no volume fits a claim.
-    pub(super) fn unbound(&self, claim: &Object, value: &Value) -> Problem {
+    pub(super) fn unbound(&self, claim: &Object, value: &PersistentVolumeClaim) -> Problem {
         let key = claim.key();
-        let class = text(value, "/spec/storageClassName");
-        let wanted = text(value, "/spec/volumeName");
+        let class = value.spec().storage_class_name();
+        let wanted = value.spec().volume_name();
         let mut related = Vec::from_iter(
             self.state
                 .list(Kind::PersistentVolume, None)
-                .map(|one| (one, one.to_value())),
+                .map(|one| (one, one.parse::<PersistentVolume>())),
         );
         let is_own = |one: &Value| volume::claim_ref(one).as_ref() == Some(key);
         related.retain(|(_, one)| match wanted {
             _ if !json::annotation(one, volume::COPY_OF).is_empty() => false,
-            "" => text(one, "/spec/storageClassName") == class,
+            "" => one.spec().storage_class_name() == class,
             name => json::name(one) == name,
         });
         related.sort_by_key(|(_, one)| (!is_own(one), volume::claim_ref(one).is_some()));
         let visible = related
             .first()
             .filter(|(one, _)| self.viewer.may_get(one.key()));
-        if let Some((object, found)) =
-            visible.filter(|(_, one)| one["status"]["phase"] == "Released")
+        if let Some((object, found)) = visible.filter(|(_, one)| one.status().phase() == "Released")
         {
             return released(
                 object,
@@ -206,7 +210,7 @@ impl<'a> Classifier<'a> {
             format!("The claim {} has no volume{why}.", key.name),
         );
         problem
-            .seen(format!("It asks for {}.", terms(value, volume::request(value))))
+            .seen(format!("It asks for {}.", terms(volume::request(value), value.spec().access_modes(), class)))
             .seen_all(visible.map(|(_, found)| offer(found)).or_else(|| self.free_volumes()))
             .fix("Have an administrator provide or release a volume that fits, or use a claim of the class local.")
     }
@@ -215,8 +219,8 @@ impl<'a> Classifier<'a> {
         let free = self
             .list(Kind::PersistentVolume, "")
             .into_iter()
-            .find(|one| mentions(one, r#""phase":"Available""#));
-        Some(offer(&free?.to_value()))
+            .find(|one| one.parse_status::<PersistentVolumeStatus>().phase() == "Available");
+        Some(offer(&free?.parse()))
     }
 
     fn missing_class(&self, key: &Key, class: &str) -> Problem {
@@ -229,15 +233,16 @@ impl<'a> Classifier<'a> {
     }
 
     pub(super) fn volume(&self, object: &Object) -> Vec<Problem> {
-        let value = object.to_value();
+        let value = object.parse::<PersistentVolume>();
         if let Some(claim) = bound_claim(self.state, &value) {
             self.checked(format!("It is bound to claim {}.", claim.key().name));
             return self.follow(claim);
         }
-        let phase = text(&value, "/status/phase");
+        let phase = value.status().phase();
         if phase == "Released" && json::annotation(&value, volume::COPY_OF).is_empty() {
             let successor = volume::claim_ref(&value).and_then(|key| self.get(&key));
-            let is_awaited = successor.is_some_and(|claim| !mentions(claim, r#""phase":"Bound""#));
+            let is_awaited =
+                successor.is_some_and(|claim| !skiff_engine::policy::volume::is_bound(claim));
             return vec![released(object, &value, rebinding(object)).info_if(!is_awaited)];
         }
         self.checked(format!("No claim uses it. Its phase is {phase}."));
@@ -245,17 +250,22 @@ impl<'a> Classifier<'a> {
     }
 }
 
-fn offer(found: &Value) -> String {
-    format!(
-        "Volume {} has {}.",
-        json::name(found),
-        terms(found, volume::capacity(found))
-    )
+fn offer(found: &PersistentVolume) -> String {
+    let spec = found.spec();
+    let terms = terms(
+        volume::capacity(found),
+        spec.access_modes(),
+        spec.storage_class_name(),
+    );
+    let place = volume::node(found)
+        .map(|node| format!(", on node {node}"))
+        .unwrap_or_default();
+    format!("Volume {} has {terms}{place}.", json::name(found))
 }
 
 /// The claim's field that keeps it from a volume, and the end of a sentence that says so.
-fn mismatch(claim: &Value, found: &Value) -> (&'static str, String) {
-    let has_mode = |mode: &str| texts(found, "/spec/accessModes").any(|own| own == mode);
+fn mismatch(claim: &PersistentVolumeClaim, found: &PersistentVolume) -> (&'static str, String) {
+    let has_mode = |mode: &str| found.spec().access_modes().contains(mode);
     let (field, why) = if volume::claim_ref(found)
         .is_some_and(|key| key != json::key(Kind::PersistentVolumeClaim, claim))
     {
@@ -265,11 +275,11 @@ fn mismatch(claim: &Value, found: &Value) -> (&'static str, String) {
             "spec.resources.requests.storage",
             "is smaller than its request",
         )
-    } else if !texts(claim, "/spec/accessModes").all(has_mode) {
+    } else if !claim.spec().access_modes().iter().all(has_mode) {
         ("spec.accessModes", "lacks its access mode")
-    } else if text(claim, "/spec/storageClassName") != text(found, "/spec/storageClassName") {
+    } else if claim.spec().storage_class_name() != found.spec().storage_class_name() {
         ("spec.storageClassName", "has another storage class")
-    } else if claim["spec"]["selector"].is_object() {
+    } else if claim.spec().has_selector() {
         ("spec.selector", "does not match its selector")
     } else {
         ("", "cannot be used on its pod's node")
@@ -282,9 +292,9 @@ fn rebinding(object: &Object) -> Option<Repair> {
     Edit::of(object).set("/spec/claimRef/uid", ()).testable()
 }
 
-fn released(object: &Object, value: &Value, rebinding: Option<Repair>) -> Problem {
+fn released(object: &Object, value: &PersistentVolume, rebinding: Option<Repair>) -> Problem {
     let key = object.key();
-    let former = text(value, "/spec/claimRef/name");
+    let former = value.spec().claim_ref().name();
     let summary = format!(
         "Volume {} keeps the data of the deleted claim {former}, and its claimRef lets no new claim bind it.",
         key.name

@@ -10,6 +10,7 @@ mod images;
 mod machines;
 mod releases;
 mod replication;
+mod settings;
 mod storage;
 
 use std::cell::OnceCell;
@@ -20,7 +21,7 @@ use skiff_api::gateway::APPROVED;
 use skiff_api::observation::NodeHealth;
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::controllers::Panicked;
-use skiff_engine::object::references::mentions;
+use skiff_objects::Parse as _;
 
 use super::Classifier;
 use crate::alerts;
@@ -45,6 +46,7 @@ impl Classifier<'_> {
             all.extend(backups::find(state, self.now));
             all.extend(drills::find(state, self.now));
             all.extend(releases::find(state, self.now));
+            all.extend(settings::find(state));
             all.extend(alerts::failing(state));
             all.extend(certificates::of_users(state, self.now));
             all.extend(machines::quorum(state, self.observed));
@@ -256,7 +258,7 @@ impl Classifier<'_> {
 }
 
 fn runs_gateway(node: &Object) -> bool {
-    mentions(node, "\"network.skiff.io/gateway\":")
+    node.annotation("network.skiff.io/gateway").is_some()
 }
 
 /// The problem of a node whose gateway no administrator has approved.

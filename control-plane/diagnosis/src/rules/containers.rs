@@ -18,10 +18,10 @@ use serde_json::Value;
 use skiff_api::Millis;
 use skiff_api::fault::Fault;
 use skiff_api::finding::{Cause, Finding};
-use skiff_api::json::{at, items, text};
+use skiff_api::json::{at, items};
+use skiff_objects::{ContainerStatus, Event};
 
 use super::pods::{PATIENCE, Pod, are_siblings};
-use super::time;
 use crate::edit::Edit;
 use crate::environment::{self, Environment};
 use crate::observe::Run;
@@ -32,8 +32,8 @@ use skiff_engine::object::owners;
 
 pub(super) struct Container<'a> {
     pod: &'a Pod<'a>,
-    spec: &'a Value,
-    status: &'a Value,
+    spec: &'a skiff_objects::Container,
+    status: &'a ContainerStatus,
     name: &'a str,
     pointer: String,
     /// An init container that must finish, unlike a sidecar.
@@ -45,6 +45,7 @@ impl Pod<'_> {
     fn containers(&self) -> impl Iterator<Item = Container<'_>> {
         environment::containers(&self.value).map(|pointer| {
             let spec = at(&self.value, &pointer);
+            let spec = skiff_objects::Container::of(spec);
             let is_early = pointer.starts_with("/spec/init");
             let list = if is_early {
                 "/status/initContainerStatuses"
@@ -53,13 +54,13 @@ impl Pod<'_> {
             };
             let status = items(&self.value, list)
                 .iter()
-                .find(|one| one["name"] == spec["name"]);
+                .find(|one| ContainerStatus::of(one).name() == spec.name());
             Container {
                 pod: self,
                 spec,
-                status: status.unwrap_or(&Value::Null),
-                name: text(spec, "/name"),
-                is_init: is_early && spec["restartPolicy"] != "Always",
+                status: ContainerStatus::of(status.unwrap_or(&Value::Null)),
+                name: spec.name(),
+                is_init: is_early && spec.restart_policy() != "Always",
                 pointer,
                 environment: OnceCell::new(),
             }
@@ -72,7 +73,7 @@ impl Pod<'_> {
         let has_ended = self.object.pod()?.phase.is_terminal();
         let all = Vec::from_iter(
             self.containers()
-                .filter(|one| !has_ended || one.spec["restartPolicy"] != "Always"),
+                .filter(|one| !has_ended || one.spec.restart_policy() != "Always"),
         );
         let failure = all
             .iter()
@@ -127,9 +128,9 @@ impl Pod<'_> {
             .filter(|one| one.pointer.starts_with("/spec/containers"));
         let (done, at) = ordinary
             .clone()
-            .find_map(|one| Some((one, time(one.status, "/state/terminated/finishedAt")?)))?;
+            .find_map(|one| Some((one, one.status.state().terminated().finished_at()?)))?;
         let running = ordinary.find(|one| {
-            one.running_since().is_some() && self.value["spec"]["restartPolicy"] != "Always"
+            one.running_since().is_some() && self.value.spec().restart_policy() != "Always"
         })?;
         let waited = self.rules.now.since(at);
         let what = format!(
@@ -137,7 +138,7 @@ impl Pod<'_> {
             human(waited),
             done.name
         );
-        let is_helper = done.pointer.ends_with("/0") || running.spec["ports"].is_array();
+        let is_helper = done.pointer.ends_with("/0") || running.spec.has_ports();
         let problem = running
             .at(Cause::JobStuck, "", &what)
             .info_if(!is_helper || waited < 2 * PATIENCE);
@@ -252,25 +253,26 @@ impl Container<'_> {
     }
 
     fn running_since(&self) -> Option<Millis> {
-        time(self.status, "/state/running/startedAt")
+        self.status.state().running().started_at()
     }
 
     fn declared_ports(&self) -> impl Iterator<Item = u16> {
-        items(self.spec, "/ports")
+        self.spec
+            .ports()
             .iter()
-            .filter_map(|one| u16::try_from(one["containerPort"].as_u64()?).ok())
+            .filter_map(|one| u16::try_from(one.container_port_json().as_u64()?).ok())
     }
 
     /// The container's Events, newest first.
-    fn events(&self) -> impl Iterator<Item = &Value> {
+    fn events(&self) -> impl Iterator<Item = &Event> {
         let suffix = format!("{{{}}}", self.name);
         self.pod
             .events()
             .iter()
-            .filter(move |event| text(event, "/involvedObject/fieldPath").ends_with(&suffix))
+            .filter(move |event| event.involved_object().field_path().ends_with(&suffix))
     }
 
-    fn faults(&self) -> impl Iterator<Item = (Fault, &Value)> {
+    fn faults(&self) -> impl Iterator<Item = (Fault, &Event)> {
         self.events()
             .filter_map(|event| Some((Fault::of(event)?, event)))
     }

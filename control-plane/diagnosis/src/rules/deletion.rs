@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
 use skiff_api::finding::{Cause, Reference};
-use skiff_api::json::{items, text};
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_engine::journal::{EditView, Verb};
 use skiff_engine::object::owners;
 use skiff_engine::policy::volume::CLAIM_PROTECTION;
+use skiff_objects::{Event, Pod};
 
 use super::Classifier;
 use crate::environment::template_of;
@@ -24,8 +23,8 @@ const AWAITED_MAX: usize = 50;
 
 impl<'a> Classifier<'a> {
     pub(super) fn absent(&self, key: &Key) -> Problem {
-        let is_own = |event: &Value| {
-            event["reason"] == "Preempted" && text(event, "/involvedObject/name") == &*key.name
+        let is_own = |event: &Event| {
+            event.reason() == "Preempted" && event.involved_object().name() == &*key.name
         };
         if key.kind == Kind::Pod
             && let Some(event) = self.events_near(key).into_iter().find(is_own)
@@ -84,8 +83,8 @@ impl<'a> Classifier<'a> {
     }
 
     /// The message of a `Preempted` Event, with the other pod's name for its UID if the user may read that pod.
-    pub(super) fn preemption(&self, event: &Value) -> String {
-        let message = text(event, "/message");
+    pub(super) fn preemption(&self, event: &Event) -> String {
+        let message = event.message();
         let mut pods = message.split(' ').flat_map(|word| self.state.pods_on(word));
         match pods
             .find(|pod| message.contains(pod.meta().uid.as_str()) && self.viewer.may_get(pod.key()))
@@ -145,6 +144,7 @@ impl<'a> Classifier<'a> {
         let key = object.key();
         let meta = object.meta();
         let value = object.to_value();
+        let value = Pod::of(&value);
         let name = Reference::from(key);
         let due = meta.deletion.map_or(self.now, |deletion| deletion.due);
         let is_in_time = self.now.since(due) < DELETION_MAX;
@@ -152,9 +152,11 @@ impl<'a> Classifier<'a> {
             return self.long_grace(object, due);
         }
         if meta.finalizers.is_empty() || self.now < due {
-            let conditions = items(&value, "/status/conditions")
+            let conditions = value
+                .status()
+                .conditions()
                 .iter()
-                .filter(|one| one["status"] == "True");
+                .filter(|one| one.status() == "True");
             let advice = match is_in_time {
                 true => "Wait for its grace period to end.",
                 false => {
@@ -167,7 +169,7 @@ impl<'a> Classifier<'a> {
                 "",
                 format!("{name} is being deleted."),
             )
-            .seen_all(conditions.map(|one| text(one, "/message").to_owned()))
+            .seen_all(conditions.map(|one| one.message().to_owned()))
             .info_if(is_in_time)
             .fix(advice);
         }
@@ -189,7 +191,7 @@ impl<'a> Classifier<'a> {
         };
         let problem = Problem::new(Cause::Finalizer, key, "metadata.finalizers", summary);
         problem
-            .seen(text(&value, "/status/message"))
+            .seen(value.status().message())
             .info_if(is_in_time || key.kind == Kind::PersistentVolume)
             .fix(advice)
     }

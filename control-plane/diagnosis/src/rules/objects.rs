@@ -4,14 +4,18 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::finding::{Cause, Reference};
-use skiff_api::json::{int, items, text};
+use skiff_api::json::{int, items};
 use skiff_api::{Key, Kind, LabelSelector, Object};
 use skiff_engine::object::owners::WORKLOADS;
-use skiff_engine::object::references::mentions;
 use skiff_engine::policy::volume::find_node;
+use skiff_objects::{
+    Condition, HorizontalPodAutoscaler, Parse as _, Pod, PodDisruptionBudget, PodStatus,
+    RoleBinding, Secret, Typed as _, ValidatingWebhook, ValidatingWebhookConfiguration,
+    may_contain,
+};
 
 use super::network::Client;
-use super::{Classifier, Purpose, time};
+use super::{Classifier, Purpose};
 use crate::problem::{Problem, edit};
 use crate::text::{command, field_of};
 
@@ -38,15 +42,17 @@ impl Classifier<'_> {
         let mut found = self.findings_about(&key.into());
         match key.kind {
             Kind::RoleBinding | Kind::ClusterRoleBinding => {
-                found.extend(self.binding(object, &value))
+                found.extend(self.binding(object, RoleBinding::of(&value)))
             }
-            Kind::HorizontalPodAutoscaler => found.extend(self.autoscaler(object, &value)),
+            Kind::HorizontalPodAutoscaler => {
+                found.extend(self.autoscaler(object, HorizontalPodAutoscaler::of(&value)))
+            }
             Kind::ValidatingWebhookConfiguration | Kind::MutatingWebhookConfiguration => {
                 found.extend(self.webhooks(object, None))
             }
             Kind::PodDisruptionBudget => found.extend(
                 self.idle_selector(key, &value, "/spec/selector")
-                    .or_else(|| self.budget(key, &value)),
+                    .or_else(|| self.budget(key, PodDisruptionBudget::of(&value))),
             ),
             Kind::NetworkPolicy => {
                 found.extend(self.idle_selector(key, &value, "/spec/podSelector"));
@@ -64,7 +70,7 @@ impl Classifier<'_> {
             | Kind::Role
             | Kind::ResourceQuota
             | Kind::LimitRange => {
-                if value["type"] == "kubernetes.io/tls" {
+                if Secret::of(&value).type_() == "kubernetes.io/tls" {
                     found.extend(self.expiry(object));
                 }
                 found.extend(self.effects_of(key));
@@ -87,7 +93,7 @@ impl Classifier<'_> {
             .map(|one| &one.workload)
             .chain(routes.into_iter().flatten());
         let users = all.filter(|one| {
-            !matches!(key.kind, Kind::Secret | Kind::ConfigMap) || mentions(one, &key.name)
+            !matches!(key.kind, Kind::Secret | Kind::ConfigMap) || may_contain(one, &key.name)
         });
         let mut found = Vec::from_iter(users.flat_map(|one| self.follow(one)));
         found.retain(|one| one.sources.contains(key));
@@ -116,7 +122,7 @@ impl Classifier<'_> {
         if !found.is_empty() || self.purpose != Purpose::Question {
             return found;
         }
-        match parts.is_empty() && all_conditions(value).next().is_none() {
+        match parts.is_empty() && all_conditions(Pod::of(value).status()).next().is_none() {
             true => self.unchecked(
                 "whether it works; it reports no conditions, and Skiff has no checks for its kind"
                     .into(),
@@ -131,25 +137,20 @@ impl Classifier<'_> {
 
     /// The first condition that reports a failure.
     pub(super) fn conditions(&self, object: &Object, value: &Value) -> Option<Problem> {
-        let is_bad = |one: &&Value| match one["status"] == "True" {
-            true => BAD.contains(&text(one, "/type")),
-            false => GOOD.contains(&text(one, "/type")),
-        };
-        let (summary, report) = match all_conditions(value).find(is_bad) {
+        let status = Pod::of(value).status();
+        let (summary, report) = match bad_condition(status) {
             Some(found) => (
-                format!(
-                    "Its condition {} is {}.",
-                    text(found, "/type"),
-                    text(found, "/status")
-                ),
+                format!("Its condition {} is {}.", found.type_(), found.status()),
                 found,
             ),
-            None if value["status"]["phase"] == "Failed" => {
-                ("It has failed.".to_owned(), &value["status"])
+            None if status.phase() == "Failed" => {
+                ("It has failed.".to_owned(), Condition::of(status))
             }
             None => return None,
         };
-        let since = time(report, "/lastTransitionTime").unwrap_or(object.meta().created);
+        let since = report
+            .last_transition_time()
+            .unwrap_or(object.meta().created);
         let advice = format!(
             "Correct what the message names. For its Events: {}",
             command("describe", object.key())
@@ -157,8 +158,8 @@ impl Classifier<'_> {
         let problem = Problem::new(Cause::NotReady, object.key(), "", summary).fix(advice);
         Some(
             problem
-                .seen(text(report, "/reason"))
-                .seen(text(report, "/message"))
+                .seen(report.reason())
+                .seen(report.message())
                 .info_if(self.now.since(since) < SETTLING_MAX),
         )
     }
@@ -182,16 +183,16 @@ impl Classifier<'_> {
         Some(self.with_near_labels(problem, key, &format!("{pointer}/matchLabels")))
     }
 
-    fn budget(&self, key: &Key, value: &Value) -> Option<Problem> {
+    fn budget(&self, key: &Key, value: &PodDisruptionBudget) -> Option<Problem> {
         let [allowed, expected, needed] = ["disruptionsAllowed", "expectedPods", "desiredHealthy"]
-            .map(|field| int(&value["status"][field], ""));
+            .map(|field| int(&value.status()[field], ""));
         if allowed > 0 || expected == 0 {
             self.checked(format!(
                 "It allows {allowed} of its {expected} pod(s) to be evicted."
             ));
             return None;
         }
-        let selector = LabelSelector::from_json(&value["spec"]["selector"]).ok()?;
+        let selector = LabelSelector::from_json(value.spec().selector()).ok()?;
         let pods = self.selected(&key.namespace, &|labels| selector.matches(labels));
         if needed < expected {
             return self.sample(pods.into_iter()).into_iter().next();
@@ -199,7 +200,7 @@ impl Classifier<'_> {
         let mut nodes = pods
             .iter()
             .filter_map(|pod| find_node(self.state, pod.pod()?.node.as_ref()?)?.node());
-        let field = if value["spec"]["minAvailable"].is_null() {
+        let field = if !value.spec().has_min_available() {
             "spec.maxUnavailable"
         } else {
             "spec.minAvailable"
@@ -218,9 +219,9 @@ impl Classifier<'_> {
 
     /// Checks the backends of all webhooks, or of one that is known to fail.
     pub(super) fn webhooks(&self, configuration: &Object, failing: Option<&str>) -> Vec<Problem> {
-        let value = configuration.to_value();
-        let hooks = items(&value, "/webhooks").iter().enumerate();
-        let hooks = hooks.filter(|(_, hook)| failing.is_none_or(|name| hook["name"] == name));
+        let value = configuration.parse::<ValidatingWebhookConfiguration>();
+        let hooks = value.webhooks().iter().enumerate();
+        let hooks = hooks.filter(|(_, hook)| failing.is_none_or(|name| hook.name() == name));
         hooks
             .filter_map(|(index, hook)| self.webhook(configuration.key(), index, hook, failing))
             .collect()
@@ -230,10 +231,10 @@ impl Classifier<'_> {
         &self,
         key: &Key,
         index: usize,
-        hook: &Value,
+        hook: &ValidatingWebhook,
         failing: Option<&str>,
     ) -> Option<Problem> {
-        let name = text(hook, "/name");
+        let name = hook.name();
         let own = |field: &str, summary: String| {
             Problem::new(
                 Cause::WebhookUnavailable,
@@ -241,16 +242,16 @@ impl Classifier<'_> {
                 &format!("webhooks[{index}].clientConfig{field}"),
                 summary,
             )
-            .info_if(hook["failurePolicy"] == "Ignore")
+            .info_if(hook.failure_policy() == "Ignore")
             .fix(format!(
                 "Repair its backend, or remove it: {}",
                 command("delete", key)
             ))
         };
-        let reference = &hook["clientConfig"]["service"];
-        let service = reference["name"]
-            .as_str()
-            .map(|name| Key::new(Kind::Service, text(reference, "/namespace"), name));
+        let reference = hook.client_config().service();
+        let service = reference
+            .name_opt()
+            .map(|name| Key::new(Kind::Service, reference.namespace(), name));
         if let Some(service) = service.as_ref().filter(|key| self.is_missing(key)) {
             let summary = format!(
                 "The webhook {name} has no backend: {} does not exist.",
@@ -275,9 +276,24 @@ impl Classifier<'_> {
     }
 }
 
-fn all_conditions(value: &Value) -> impl Iterator<Item = &Value> {
-    let of_parents = items(value, "/status/parents")
-        .iter()
-        .flat_map(|parent| items(parent, "/conditions"));
-    items(value, "/status/conditions").iter().chain(of_parents)
+/// Whether the status of an object of any kind has a bad condition or the phase `Failed`.
+pub(super) fn reports_trouble(status: &Value) -> bool {
+    let status = PodStatus::of(status);
+    bad_condition(status).is_some() || status.phase() == "Failed"
+}
+
+/// The conditions of the object itself, and those of a route's `parents`.
+fn all_conditions(status: &PodStatus) -> impl Iterator<Item = &Condition> {
+    let parents = PodStatus::all(items(status, "/parents"));
+    [status]
+        .into_iter()
+        .chain(parents)
+        .flat_map(PodStatus::conditions)
+}
+
+fn bad_condition(status: &PodStatus) -> Option<&Condition> {
+    all_conditions(status).find(|one| match one.status() {
+        "True" => BAD.contains(&one.type_()),
+        _ => GOOD.contains(&one.type_()),
+    })
 }

@@ -18,11 +18,12 @@ use skiff_api::{Key, Kind, Object, Phase};
 use skiff_engine::object::owners;
 use skiff_engine::policy::token_volume;
 use skiff_engine::policy::volume::{claims_of, is_ready};
+use skiff_objects::{ContainerStatus, Event, PodReadinessGate, Rejection, Volume};
 
 pub(super) use self::symptoms::{are_siblings, workload_of};
 use super::scope::is_suspect;
 
-use super::{Classifier, Purpose, holds, time};
+use super::{Classifier, Purpose, holds};
 
 use crate::environment::{Reader, containers, each, named};
 use crate::problem::Problem;
@@ -39,11 +40,11 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 pub(super) struct Pod<'a> {
     pub(super) rules: &'a Classifier<'a>,
     pub(super) object: &'a Object,
-    pub(super) value: Value,
+    pub(super) value: skiff_objects::Pod,
     /// The object in which the user edits the pod's spec.
     pub(super) source: &'a Object,
     template: OnceCell<Value>,
-    events: OnceCell<Vec<Value>>,
+    events: OnceCell<Vec<Event>>,
 }
 
 impl Classifier<'_> {
@@ -61,7 +62,7 @@ impl Classifier<'_> {
         Pod {
             rules: self,
             object,
-            value,
+            value: skiff_objects::Pod(value),
             source,
             template: OnceCell::new(),
             events: OnceCell::new(),
@@ -118,7 +119,10 @@ impl Classifier<'_> {
         let Some(node) = &view.node else {
             return pod.waiting_for(pod.unscheduled());
         };
-        if view.phase == Phase::Failed && !text(&pod.value, "/status/reason").is_empty() {
+        if let Some(rejection) = Rejection::of_reason(pod.value.status().reason()) {
+            return vec![pod.rejected(rejection)];
+        }
+        if view.phase == Phase::Failed && !pod.value.status().reason().is_empty() {
             return vec![pod.evicted()];
         }
         // The status of a pod on a failed node is outdated.
@@ -202,12 +206,12 @@ impl Pod<'_> {
     }
 
     /// Newest first.
-    pub(super) fn events(&self) -> &[Value] {
+    pub(super) fn events(&self) -> &[Event] {
         self.events.get_or_init(|| self.rules.events(self.object))
     }
 
     /// The coded Events, newest first.
-    pub(super) fn faults(&self) -> impl Iterator<Item = (Fault, &Value)> {
+    pub(super) fn faults(&self) -> impl Iterator<Item = (Fault, &Event)> {
         self.events()
             .iter()
             .filter_map(|event| Some((Fault::of(event)?, event)))
@@ -238,6 +242,23 @@ impl Pod<'_> {
             .collect()
     }
 
+    fn rejected(&self, rejection: Rejection) -> Problem {
+        let (field, advice) = match rejection {
+            Rejection::Sysctl => (
+                "/spec/securityContext/sysctls",
+                "Allow the sysctl on the nodes, or remove it",
+            ),
+            Rejection::AppArmor => ("", "Enable AppArmor on the nodes, or remove the profile"),
+            Rejection::OperatingSystem => {
+                ("/spec/os", "Use an image for Linux, and remove the field")
+            }
+            Rejection::Field => ("", "Remove the field that the message names"),
+        };
+        self.at(Cause::CannotStart, field, "The node has refused the pod.")
+            .seen(self.value.status().message())
+            .fix(self.advise(advice))
+    }
+
     fn evicted(&self) -> Problem {
         if let Some((Fault::Shortage { resource }, _)) = self
             .faults()
@@ -247,10 +268,10 @@ impl Pod<'_> {
             let advice = format!("Use less, or set resources.requests.{resource} to what it needs");
             return self
                 .at(Cause::PodFailed, "", summary)
-                .seen(text(&self.value, "/status/message"))
+                .seen(self.value.status().message())
                 .fix(self.advise(&advice));
         }
-        let reason = text(&self.value, "/status/reason");
+        let reason = self.value.status().reason();
         let limit = self.faults().find_map(|(fault, _)| {
             if let Fault::StorageLimit(limit) = fault {
                 self.storage_limit(&limit)
@@ -280,7 +301,7 @@ impl Pod<'_> {
             ),
         };
         problem
-            .seen(text(&self.value, "/status/message"))
+            .seen(self.value.status().message())
             .fix(self.advise("Raise the limit that the message names, or use less"))
     }
 
@@ -315,23 +336,23 @@ impl Pod<'_> {
         if !claims.is_empty() {
             return claims;
         }
-        let latest = self.events().first().unwrap_or(&Value::Null);
+        let latest = self.events().first().unwrap_or(Event::of(&Value::Null));
         let statuses = ["/status/initContainerStatuses", "/status/containerStatuses"]
             .map(|list| items(&self.value, list));
         let mut messages = statuses
             .iter()
             .copied()
             .flatten()
-            .map(|one| text(one, "/state/waiting/message"));
+            .map(|one| ContainerStatus::of(one).state().waiting().message());
         let message = messages
             .find(|one| !one.is_empty())
-            .unwrap_or(text(latest, "/message"));
-        let is_pending = self.value["status"]["phase"] != "Running";
+            .unwrap_or(latest.message());
+        let is_pending = self.value.status().phase() != "Running";
         let waited = self.rules.now.since(self.unready_since());
         let describe = format!("See its Events: {}", command("describe", self.object.key()));
         let problem = if let Some(problem) = self.closed_gate() {
             return vec![problem];
-        } else if latest["reason"] == "FailedMount" {
+        } else if latest.reason() == "FailedMount" {
             self.failed_mount(latest)
         } else if let Some((Fault::Start(skiff_api::fault::StartFault::HostPortTaken), _)) =
             self.faults().next()
@@ -342,8 +363,8 @@ impl Pod<'_> {
                 "A program outside the cluster uses its host port on the node.",
             )
             .fix(self.advise("Stop that program, or use another hostPort"))
-        } else if latest["type"] == "Warning"
-            && !["FailedScheduling", "WaitingForPredecessor"].contains(&text(latest, "/reason"))
+        } else if latest.type_() == "Warning"
+            && !["FailedScheduling", "WaitingForPredecessor"].contains(&latest.reason())
             && is_pending
         {
             self.at(Cause::CannotStart, "", "The node cannot start the pod.")
@@ -373,11 +394,8 @@ impl Pod<'_> {
     }
 
     fn closed_gate(&self) -> Option<Problem> {
-        let since = time(
-            holds(&self.value, "ContainersReady", "True")?,
-            "/lastTransitionTime",
-        )?;
-        let condition = |gate: &str| text(at(&self.value, gate), "/conditionType");
+        let since = holds(&self.value, "ContainersReady", "True")?.last_transition_time()?;
+        let condition = |gate: &str| PodReadinessGate::of(at(&self.value, gate)).condition_type();
         let gate = each(&self.value, "/spec/readinessGates")
             .find(|gate| holds(&self.value, condition(gate), "True").is_none())?;
         let summary = format!(
@@ -404,18 +422,19 @@ impl Pod<'_> {
         };
         let pointer = volume.unwrap_or_else(|| "/spec/volumes".to_owned());
         let spec = at(&self.value, &pointer);
+        let spec = Volume::of(spec);
         if let Some(Fault::DataUnusable { .. }) = Fault::of(event)
             && let Some(claim) = skiff_api::volume::claim_name(&self.value, spec)
         {
             let key = self.key_of(Kind::PersistentVolumeClaim, &claim);
             return self
                 .rules
-                .unusable_claim(&key, text(&self.value, "/spec/nodeName"));
+                .unusable_claim(&key, self.value.spec().node_name());
         }
-        let summary = match (spec["name"].as_str(), spec["hostPath"]["path"].as_str()) {
+        let summary = match (spec.name_opt(), spec.host_path().path_opt()) {
             (_, Some(path)) => format!(
                 "The hostPath {path} cannot be mounted on node {}.",
-                text(&self.value, "/spec/nodeName")
+                self.value.spec().node_name()
             ),
             (Some(name), None) => format!("The volume {name} cannot be mounted."),
             (None, None) => "A volume cannot be mounted.".to_owned(),

@@ -3,9 +3,10 @@
 
 use serde_json::Value;
 use skiff_api::finding::{Cause, Reference};
-use skiff_api::json::{items, text, texts};
+use skiff_api::json::texts;
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::rbac::{Action, Subject};
+use skiff_objects::{Parse as _, Role, RoleBinding};
 
 use super::pods::Pod;
 use super::{Classifier, Purpose};
@@ -16,35 +17,36 @@ use crate::text::resembles;
 /// How many bindings a problem describes.
 const BINDINGS_SHOWN: usize = 3;
 
-fn role_of(binding: &Key, value: &Value) -> Key {
-    let name = text(value, "/roleRef/name");
-    match text(value, "/roleRef/kind") {
+fn role_of(binding: &Key, value: &RoleBinding) -> Key {
+    let name = value.role_ref().name();
+    match value.role_ref().kind() {
         "Role" => Key::new(Kind::Role, &binding.namespace, name),
         _ => Key::cluster(Kind::ClusterRole, name),
     }
 }
 
-fn accounts_of(binding: &Key, value: &Value) -> Vec<Key> {
-    let accounts = items(value, "/subjects")
+fn accounts_of(binding: &Key, value: &RoleBinding) -> Vec<Key> {
+    let accounts = value
+        .subjects()
         .iter()
-        .filter(|one| one["kind"] == "ServiceAccount");
+        .filter(|one| one.kind() == "ServiceAccount");
     accounts
         .map(|one| {
             Key::new(
                 Kind::ServiceAccount,
-                one["namespace"].as_str().unwrap_or(&binding.namespace),
-                text(one, "/name"),
+                one.namespace_opt().unwrap_or(&binding.namespace),
+                one.name(),
             )
         })
         .collect()
 }
 
 impl Classifier<'_> {
-    pub(super) fn binding(&self, binding: &Object, value: &Value) -> Option<Problem> {
+    pub(super) fn binding(&self, binding: &Object, value: &RoleBinding) -> Option<Problem> {
         let key = binding.key();
         let role = role_of(key, value);
         let accounts = accounts_of(key, value);
-        let lacks_all = accounts.len() == items(value, "/subjects").len()
+        let lacks_all = accounts.len() == value.subjects().len()
             && accounts.iter().all(|one| self.is_missing(one));
         let missing = self
             .is_missing(&role)
@@ -69,14 +71,18 @@ impl Classifier<'_> {
     /// Why a binding does not give an account the right that it was denied; `None` if the binding is unrelated.
     fn near_miss(&self, binding: &Object, account: &Key, denial: &Denial) -> Option<String> {
         let [verb, group, resource, subresource, namespace, _] = &denial.request;
-        let value = binding.to_value();
+        let value = binding.parse::<RoleBinding>();
         let title = Reference::from(binding.key());
         let accounts = accounts_of(binding.key(), &value);
         let role = role_of(binding.key(), &value);
-        let content = self.get(&role).map(Object::to_value).unwrap_or_default();
-        let rule = items(&content, "/rules")
+        let content = self
+            .get(&role)
+            .map(Object::parse::<Role>)
+            .unwrap_or_default();
+        let rule = content
+            .rules()
             .iter()
-            .find(|rule| texts(rule, "/resources").any(|one| resembles(one, resource)));
+            .find(|rule| rule.resources().iter().any(|one| resembles(one, resource)));
         if !accounts.contains(account) {
             let is_local = binding.key().namespace == account.namespace;
             let is_near = |one: &&Key| {
@@ -99,7 +105,7 @@ impl Classifier<'_> {
             None => format!("has no rule for {resource}"),
             Some(rule) if !has(rule, "/apiGroups", group) => format!(
                 "names the API groups {} instead of {group:?}",
-                rule["apiGroups"]
+                rule.api_groups()
             ),
             Some(rule) if !has(rule, "/verbs", verb) => format!("lacks the verb {verb}"),
             Some(_) if !["", namespace].contains(&&*binding.key().namespace) => {

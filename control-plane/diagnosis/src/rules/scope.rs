@@ -6,9 +6,9 @@ use std::time::Duration;
 use skiff_api::finding::Count;
 use skiff_api::{Key, Kind, Millis, Object, Phase};
 use skiff_engine::object::owners::{self, WORKLOADS};
-use skiff_engine::object::references::mentions;
 use skiff_engine::policy::volume::is_ready;
 use skiff_engine::{State, Viewer};
+use skiff_objects::{EndpointSlice, Parse as _, Secret, WorkloadStatus};
 
 use super::Purpose;
 
@@ -43,19 +43,32 @@ pub(crate) fn is_suspect(pod: &Object, now: Millis) -> bool {
         .is_some_and(|view| view.phase != Phase::Succeeded && (!view.ready || has_exited()))
 }
 
+const TLS: &str = "kubernetes.io/tls";
+
 /// Whether an object shows trouble or is cheap to examine. `None` if it is examined only through others.
 fn is_required(state: &State, object: &Object) -> Option<bool> {
-    let has = |text: &str| mentions(object, text);
     match object.kind() {
         _ if object.meta().deletion.is_some() => Some(true),
         kind if WORKLOADS.contains(&kind) && owners::parent(state, object).is_some() => None,
-        Kind::Deployment => Some(has(r#""unavailableReplicas":"#) || has(r#""status":"False""#)),
-        Kind::Job => (!has(r#""type":"Complete""#)).then_some(true),
+        Kind::Deployment => {
+            let status = object.parse_status::<WorkloadStatus>();
+            let has_failure = status
+                .conditions()
+                .iter()
+                .any(|one| one.status() == "False");
+            Some(status.has_unavailable_replicas() || has_failure)
+        }
+        Kind::Job => (!object.has_condition("Complete")).then_some(true),
         Kind::Service => {
             let mut slices = state.owned_by(&object.meta().uid);
-            Some(object.has_balancer() || !slices.any(|one| mentions(one, r#""ready":true"#)))
+            let has_ready =
+                |slice: EndpointSlice| slice.endpoints().iter().any(|one| one.conditions().ready());
+            Some(object.has_balancer() || !slices.any(|one| has_ready(one.parse())))
         }
-        Kind::Secret => has(r#""kubernetes.io/tls""#).then_some(true),
+        Kind::Secret => {
+            let secret = object.parse_if::<Secret>(TLS)?;
+            (secret.type_() == TLS).then_some(true)
+        }
         Kind::Node
         | Kind::Ingress
         | Kind::PersistentVolumeClaim
@@ -66,8 +79,13 @@ fn is_required(state: &State, object: &Object) -> Option<bool> {
         | Kind::ClusterRoleBinding
         | Kind::ValidatingWebhookConfiguration
         | Kind::MutatingWebhookConfiguration => Some(true),
-        kind => (WORKLOADS.contains(&kind) || (kind.is_custom() && has(r#""status":{"#)))
-            .then(|| !kind.is_custom() || has(r#""status":"False""#) || has(r#""Failed""#)),
+        kind if kind.is_custom() => {
+            let status = object.status();
+            status
+                .is_object()
+                .then(|| super::objects::reports_trouble(&status))
+        }
+        kind => WORKLOADS.contains(&kind).then_some(true),
     }
 }
 

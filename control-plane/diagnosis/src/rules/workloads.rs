@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::finding::Cause;
-use skiff_api::json::{at, flag, int};
+use skiff_api::json::at;
 use skiff_api::{Kind, Object, Phase};
 use skiff_engine::controllers::next_pod;
 use skiff_engine::object::owners;
-use skiff_engine::object::references::mentions;
 use skiff_engine::object::timestamp::is_recent;
+use skiff_objects::{CronJob, Parse as _, Workload};
 
 pub(crate) use self::autoscalers::autoscaler_of;
 pub(super) use self::rollouts::{blocked_surge, without_surge};
@@ -30,31 +30,15 @@ const EVICTION_COUNTS_FOR: Duration = Duration::from_secs(120);
 
 /// The wanted, ready and updated pods.
 fn counts(kind: Kind, value: &Value) -> [i64; 3] {
-    let fields = match kind {
-        Kind::DaemonSet => [
-            "/status/desiredNumberScheduled",
-            "/status/numberReady",
-            "/status/updatedNumberScheduled",
-        ],
-        Kind::Deployment | Kind::StatefulSet => [
-            "/spec/replicas",
-            "/status/readyReplicas",
-            "/status/updatedReplicas",
-        ],
-        _ => [
-            "/spec/replicas",
-            "/status/readyReplicas",
-            "/status/replicas",
-        ],
-    };
-    fields.map(|field| int(value, field))
+    let counts = Workload::of(value).pod_counts(kind);
+    [counts.wanted, counts.ready, counts.updated]
 }
 
 impl Classifier<'_> {
     pub(super) fn workload(&self, object: &Object) -> Vec<Problem> {
         let key = object.key();
-        let value = object.to_value();
-        if flag(&value, "/spec/suspend") {
+        let value = object.parse::<Workload>();
+        if value.spec().suspend() {
             let advice = format!(
                 r#"{} --type merge -p '{{"spec":{{"suspend":false}}}}'"#,
                 command("patch", key)
@@ -74,7 +58,7 @@ impl Classifier<'_> {
         }
         let mut found = match key.kind {
             Kind::Job => return self.job(object, &value),
-            Kind::CronJob => self.cron_job(object, &value),
+            Kind::CronJob => self.cron_job(object, CronJob::of(&value.0)),
             kind if counts(kind, &value)[0] == 0 => {
                 return Vec::from_iter(self.without_replicas(object, &value));
             }
@@ -98,15 +82,16 @@ impl Classifier<'_> {
     /// A workload's template, as a pod.
     fn open_template<'p>(&'p self, object: &'p Object, value: &Value) -> Pod<'p> {
         let template = at(value, template_of(object.kind()));
-        let metadata = serde_json::json!({"namespace": &*object.key().namespace, "labels": template["metadata"]["labels"]});
+        let template = skiff_objects::Pod::of(template);
+        let metadata = serde_json::json!({"namespace": &*object.key().namespace, "labels": template.metadata().labels()});
         self.open_as(
             object,
-            serde_json::json!({"metadata": metadata, "spec": template["spec"]}),
+            serde_json::json!({"metadata": metadata, "spec": template.spec()}),
         )
     }
 
     /// What would keep the workload's next pod from starting.
-    fn next_pod(&self, object: &Object, value: &Value) -> Option<Problem> {
+    fn next_pod(&self, object: &Object, value: &Workload) -> Option<Problem> {
         let pod = self.open_template(object, value);
         let template = at(value, template_of(object.kind()));
         // A mutating webhook may make the pod acceptable.
@@ -115,23 +100,26 @@ impl Classifier<'_> {
             .list(Kind::MutatingWebhookConfiguration, None)
             .next()
             .is_none();
-        if let Err(refused) = next_pod(self.state, &object.key().namespace, template)
-            && (is_final || refusals::is_missing_reference(&refused.code))
+        if let Err(refused) = next_pod(
+            self.state,
+            &object.key().namespace,
+            skiff_objects::Pod::of(template),
+        ) && (is_final || refusals::is_missing_reference(&refused.code))
         {
             return Some(pod.refused(&refused.code).seen(refused.message));
         }
         // A StatefulSet's claim templates replace the volumes of the same name.
-        let has_templates = value["spec"]["volumeClaimTemplates"].is_array();
+        let has_templates = value.spec().has_volume_claim_templates();
         pod.missing_config()
             .or_else(|| pod.missing_claim().filter(|_| !has_templates))
             .or_else(|| pod.over_quota())
             .or_else(|| pod.lost_nodes())
     }
 
-    fn replicas(&self, object: &Object, value: &Value) -> Vec<Problem> {
+    fn replicas(&self, object: &Object, value: &Workload) -> Vec<Problem> {
         let [wanted, ready, updated] = counts(object.kind(), value);
-        let has_old = object.kind() == Kind::Deployment && int(value, "/status/replicas") > updated;
-        let is_observed = int(value, "/status/observedGeneration") >= object.meta().generation;
+        let has_old = object.kind() == Kind::Deployment && value.status().replicas() > updated;
+        let is_observed = value.status().observed_generation() >= object.meta().generation;
         let is_complete = ready >= wanted && updated >= wanted && is_observed && !has_old;
         let pods = Vec::from_iter(owners::pods(self.state, object));
         let is_live = |pod: &Object| {
@@ -194,7 +182,7 @@ impl Classifier<'_> {
         }
         let autoscaler = autoscaler_of(self.state, key);
         if owners::parent(self.state, object).is_some()
-            || autoscaler.is_some_and(|one| mentions(one, skiff_api::usage::ZERO_AFTER))
+            || autoscaler.is_some_and(|one| one.annotation(skiff_api::usage::ZERO_AFTER).is_some())
         {
             self.checked("Its controller has scaled it to zero.");
             return None;

@@ -233,3 +233,43 @@ fn a_similar_name_is_a_guess_and_no_fix() {
         assert!(problem.candidates.is_empty() && !problem.summary.contains(meant));
     }
 }
+
+#[test]
+fn a_stored_setting_that_is_invalid_is_a_finding() {
+    let mut world = World::new();
+    for (name, ttl) in [("valid", "1d12h"), ("invalid", "1 week")] {
+        let metadata = json!({"annotations": {"skiff.io/clone-ttl": ttl}});
+        world.put(Kind::Namespace, name, json!({"metadata": metadata}));
+    }
+    let report = status::survey(world.context(), None);
+    let [entry] = &report.findings[..] else {
+        panic!("{:?}", report.findings)
+    };
+    assert_eq!(entry.finding.cause, Cause::InvalidSetting);
+    assert_eq!(entry.finding.object.name, "invalid");
+}
+
+#[test]
+fn a_pod_that_its_node_has_refused_is_not_told_to_use_less() {
+    let mut world = World::new();
+    let status =
+        json!({"phase": "Failed", "reason": "SysctlForbidden", "message": "Pod was rejected"});
+    let spec = json!({"nodeName": "n1", "containers": [{"name": "c", "image": "i:1"}]});
+    world.put(Kind::Pod, "p", json!({"spec": spec, "status": status}));
+    let report = status::survey(world.context(), None);
+    let causes = report.findings.iter().map(|entry| entry.finding.cause);
+    assert_eq!(Vec::from_iter(causes), [Cause::CannotStart]);
+}
+
+#[test]
+fn a_pod_without_a_workload_does_not_survive_its_machine() {
+    let mut world = World::new();
+    let spec = json!({"nodeName": "n1", "containers": [{"name": "c", "image": "i:1"}]});
+    world.apply(Kind::Pod, "p", json!({"spec": spec}));
+    let risks = crate::risks::assess(world.context(), None, &world.limits());
+    let mut losses = risks.losses.iter();
+    let loss = losses
+        .find(|one| one.machine.as_deref() == Some("n1"))
+        .unwrap();
+    assert_eq!(loss.downtime, crate::risks::Downtime::UntilRepaired);
+}

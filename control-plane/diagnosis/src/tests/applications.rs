@@ -93,7 +93,7 @@ fn objects_are_grouped_by_mark_owner_selector_and_reference() {
         ("Helm", vec![deployment("a", helm()), (Kind::PersistentVolumeClaim, "c", json!({"metadata": helm()}))], "Helm shop: Deployment/a PersistentVolumeClaim/c"),
         ("an operator", vec![deployment("a", owned()), (Kind::Pod, "p", json!({"metadata": owned()}))], "Boat ark: Deployment/a Pod/p"),
         ("a StatefulSet", vec![(Kind::StatefulSet, "db", set), claim("data-db-0"), claim("data-db-old-0")], "StatefulSet db: PersistentVolumeClaim/data-db-0 StatefulSet/db"),
-        ("a finished Job", vec![(Kind::Job, "j", json!({"status": {"conditions": [{"type": "Complete"}]}}))], ""),
+        ("a finished Job", vec![(Kind::Job, "j", json!({"status": {"conditions": [{"type": "Complete", "status": "True"}]}}))], ""),
     ];
     for (name, objects, expected) in cases {
         assert_eq!(listed(&world(objects)), expected, "{name}");

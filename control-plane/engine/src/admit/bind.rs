@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use skiff_api::runtime_class::HANDLER;
 use skiff_api::{Kind, Object, Status};
+use skiff_objects::{Parse as _, Pod};
 
 use super::identity::check_same_instance;
 use super::{Request, finish};
@@ -38,7 +39,7 @@ pub fn bind(pod: &Object, binding: &Value, request: &Request<'_>) -> Result<Obje
         let why = format!("pod {} is already assigned to node {bound:?}", key.name);
         return Err(Status::conflict(Kind::Pod, &key.name, &why));
     }
-    let mut value = pod.to_value();
+    let mut value = pod.parse::<Pod>();
     entry(&mut value, "spec").insert("nodeName".into(), node.text().into());
     let meta = at.field("metadata");
     let given = meta.field("annotations").entries();
@@ -48,7 +49,7 @@ pub fn bind(pod: &Object, binding: &Value, request: &Request<'_>) -> Result<Obje
     }
     scheduled(&mut value, request);
     node_admission::fail_if_unfit(request.state, &[], &mut value);
-    finish(Kind::Pod, value)
+    finish(Kind::Pod, value.into())
 }
 
 /// Sets the condition `PodScheduled`.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use skiff_api::{Key, Kind, LabelSelector, Millis, Object, Phase};
+use skiff_objects::{Parse as _, PodDisruptionBudget, Workload};
 
 use crate::admit::deletion::disrupted;
 use crate::object::share::{Round, scaled};
@@ -42,22 +43,22 @@ impl Budget {
         object: &Object,
         has_expired: impl Fn(Millis) -> bool,
     ) -> Self {
-        let value = object.to_value();
-        let spec = &value["spec"];
+        let value = object.parse::<PodDisruptionBudget>();
+        let spec = value.spec();
         let selector = selector(spec);
         let pods: Vec<&Object> = state
             .list(Kind::Pod, Some(&object.key().namespace))
             .filter(|pod| selects(selector.as_ref(), pod))
             .collect();
         let expected = expected(state, &pods);
-        let needed = match (&spec["minAvailable"], &spec["maxUnavailable"]) {
+        let needed = match (spec.min_available(), spec.max_unavailable()) {
             (Value::Null, Value::Null) => 0,
             (Value::Null, most) => (expected - scaled(most, expected, Round::Up)).max(0),
             (least, _) => scaled(least, expected, Round::Up),
         };
         let disruption = |pod: &&Object| {
             let name = &pod.key().name;
-            let at = Millis::parse(value["status"]["disruptedPods"][&**name].as_str()?)?;
+            let at = Millis::parse(value.status().disrupted_pods()[&**name].as_str()?)?;
             // An earlier entry is about a predecessor of the same name.
             let is_pending = pod.meta().deletion.is_none() && pod.meta().created <= at;
             (is_pending && !has_expired(at)).then(|| (name.clone(), at))
@@ -66,7 +67,7 @@ impl Budget {
         Self {
             object: object.clone(),
             selector,
-            frees_unhealthy: spec["unhealthyPodEvictionPolicy"] == "AlwaysAllow",
+            frees_unhealthy: spec.unhealthy_pod_eviction_policy() == "AlwaysAllow",
             expected,
             healthy: pods.iter().map(|pod| weight(pod, &disrupted)).sum(),
             needed,
@@ -121,12 +122,9 @@ fn expected(state: &State, pods: &[&Object]) -> i64 {
         workloads.entry(top.key()).or_insert((top, 0)).1 += i64::from(!has_ended);
     }
     let wanted = |(workload, pods): (&Object, i64)| {
-        let value = workload.to_value();
-        let daemons = value["status"]["desiredNumberScheduled"].as_i64();
-        value["spec"]["replicas"]
-            .as_i64()
-            .or(daemons)
-            .unwrap_or(pods)
+        let value = workload.parse::<Workload>();
+        let daemons = value.status().desired_number_scheduled_opt();
+        value.spec().replicas_opt().or(daemons).unwrap_or(pods)
     };
     workloads.into_values().map(wanted).sum()
 }

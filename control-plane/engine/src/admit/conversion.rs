@@ -2,9 +2,10 @@
 //! calls a webhook; the control plane does. Of an object's metadata, a webhook can change only labels and annotations.
 
 use serde_json::{Value, json};
-use skiff_api::json::{at, text};
+use skiff_api::json::text;
 use skiff_api::webhook::Conversion;
 use skiff_api::{Object, Resource, Status};
+use skiff_objects::AnyObject as _;
 
 use super::{WITH_STATUS_MAX, finish_within};
 use crate::kinds::metadata;
@@ -97,7 +98,7 @@ impl Review<'_> {
                 .map_err(|wrong| wrong.to_string())?;
             custom.structure.complete(object);
         }
-        let returned = map(object).insert("metadata".into(), at(sent, "/metadata").clone());
+        let returned = map(object).insert("metadata".into(), sent.metadata().clone().into());
         for field in ["labels", "annotations"] {
             let value = returned.as_ref().and_then(|meta| meta.get(field));
             set_or_remove(entry(object, "metadata"), field, value);
@@ -108,7 +109,7 @@ impl Review<'_> {
             metadata::labels(&root.field("metadata").field("labels"), &mut errors);
             metadata::annotations(&root.field("metadata").field("annotations"), &mut errors);
         }
-        let checked = errors.into_result(self.to.kind(), text(sent, "/metadata/name"));
+        let checked = errors.into_result(self.to.kind(), sent.metadata().name());
         checked.map_err(|status| status.message)
     }
 }

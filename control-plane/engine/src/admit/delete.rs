@@ -2,8 +2,8 @@
 //! finalizers. In those cases it is first marked with `deletionTimestamp`.
 
 use serde_json::Value;
-use skiff_api::json::{at, items};
 use skiff_api::{Kind, Millis, Object, Reason, Status};
+use skiff_objects::{Namespace, Pod};
 
 use super::identity::check_preconditions;
 use super::{Request, finish};
@@ -145,7 +145,7 @@ pub fn delete(
     {
         finalizers.push(CLEANUP.into());
     }
-    let grace = grace_seconds(old, &value, options);
+    let grace = grace_seconds(old, Pod::of(&value), options);
     if grace == 0 && finalizers.is_empty() && !holds_namespace(key.kind, &value) {
         return Ok(Deletion::Now);
     }
@@ -197,11 +197,11 @@ pub fn is_removable(object: &Object) -> bool {
 
 /// Whether the object is a namespace whose `spec.finalizers` still block its removal.
 fn holds_namespace(kind: Kind, value: &Value) -> bool {
-    kind == Kind::Namespace && !items(value, "/spec/finalizers").is_empty()
+    kind == Kind::Namespace && !Namespace::of(value).spec().finalizers().is_empty()
 }
 
 /// The effective grace period. It is zero except for pods that may be running on a node.
-fn grace_seconds(old: &Object, value: &Value, options: &DeleteOptions) -> i64 {
+fn grace_seconds(old: &Object, value: &Pod, options: &DeleteOptions) -> i64 {
     let Some(pod) = old.pod() else { return 0 };
     if pod.node.is_none() || pod.phase.is_terminal() {
         return 0;
@@ -214,7 +214,7 @@ fn grace_seconds(old: &Object, value: &Value, options: &DeleteOptions) -> i64 {
         return asked.unwrap_or(left);
     }
     asked.unwrap_or_else(|| {
-        let own = at(value, "/spec/terminationGracePeriodSeconds").as_i64();
+        let own = value.spec().termination_grace_period_seconds_opt();
         // Fenced pods (which must never run twice at once) and StatefulSet pods get a grace period of at least 1 s.
         // With 0, a replacement could start before the node confirms that the old pod has stopped.
         let controller = old

@@ -1,9 +1,5 @@
 //! Deletion helpers for controllers. They follow the same rules as a user's request (`admit::delete`), so running pods
 //! terminate gracefully and finalizers are respected.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing JSON does not panic here: a missing field reads as null and is created on write"
-)]
 
 use skiff_api::{Millis, Object};
 
@@ -72,7 +68,7 @@ pub(crate) fn disrupted(deletion: Write, reason: &str, message: &str, now: Milli
         message,
     };
     let generation = object.meta().generation;
-    condition::set_observed(&mut pod.value["status"], &target, generation, now);
+    condition::set_observed(pod.status_mut(), &target, generation, now);
     Write::Put {
         expect,
         object: pod.object(),

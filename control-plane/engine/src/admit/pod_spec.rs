@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 use skiff_api::{Kind, Object, Resource, Status, Subresource};
+use skiff_objects::Pod;
 
 use super::identity::check_same;
 use super::{OBJECT_MAX, Request, finish_with, finish_within, security};
@@ -18,7 +19,7 @@ use crate::object::field::{At, Errors};
 /// quantities or any other change to the spec. 403 if a LimitRange is violated.
 pub fn resize(old: &Object, value: Value, request: &Request<'_>) -> Result<Object, Status> {
     let (new, owners) = change(old, value, request, Subresource::Resize, validate_resize)?;
-    limits::admit(request.state, &old.key().namespace, &new)
+    limits::admit(request.state, &old.key().namespace, Pod::of(&new))
         .map_err(|why| why.status(Kind::Pod, &old.key().name))?;
     finish_with(Kind::Pod, new, owners)
 }

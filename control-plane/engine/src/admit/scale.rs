@@ -1,8 +1,8 @@
 //! The `scale` subresource: the replica count of a workload as an `autoscaling/v1 Scale`.
 
 use serde_json::{Value, json};
-use skiff_api::json::{entries, items, texts};
 use skiff_api::{Cause, Kind, Object, Reason, Resource, Revision, Status, Subresource};
+use skiff_objects::{LabelSelector, Workload};
 
 use super::identity::check_same_instance;
 use super::{Request, finish_with, text_field};
@@ -34,8 +34,8 @@ pub fn read_scale(of: &Resource, object: &Object) -> Value {
         "status": {
             "replicas": count(&paths.status_replicas_path),
             "selector": match object.kind() {
-                Kind::ReplicationController => selector_text(&pod_selector(&value)),
-                _ => selector.map(selector_text).unwrap_or_default(),
+                Kind::ReplicationController => selector_text(LabelSelector::of(&pod_selector(Workload::of(&value)))),
+                _ => selector.map(|one| selector_text(LabelSelector::of(one))).unwrap_or_default(),
             },
         },
     })
@@ -106,17 +106,17 @@ fn negative(name: &str, replicas: i64) -> Status {
 
 /// Formats a `metav1.LabelSelector` as a selector string: `app=web,tier in (a,b)`. Custom resources already store a
 /// string.
-fn selector_text(selector: &Value) -> String {
+fn selector_text(selector: &LabelSelector) -> String {
     if let Some(text) = selector.as_str() {
         return text.to_owned();
     }
-    let labels = entries(selector, "/matchLabels");
+    let labels = selector.match_labels().entries();
     let labels =
         labels.map(|(key, value)| (key, format!("{key}={}", value.as_str().unwrap_or(""))));
     let mut parts: Vec<(&str, String)> = labels.collect();
-    for expression in items(selector, "/matchExpressions") {
+    for expression in selector.match_expressions() {
         let key = text_field(expression, "key");
-        let mut values: Vec<&str> = texts(expression, "/values").collect();
+        let mut values: Vec<&str> = expression.values().iter().collect();
         values.sort_unstable();
         let values = values.join(",");
         let text = match text_field(expression, "operator") {

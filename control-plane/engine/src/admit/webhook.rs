@@ -8,6 +8,7 @@ mod verdict;
 use serde_json::{Value, json};
 use skiff_api::webhook::Webhook;
 use skiff_api::{Key, Kind, LabelSelector, Labels, Object, Resource, Subresource, View, json};
+use skiff_objects::AnyObject as _;
 
 use crate::State;
 
@@ -119,7 +120,7 @@ impl Attempt<'_> {
         old: &Value,
         new: &Value,
     ) -> bool {
-        let labels = |object: &Value| Labels::from_json(Some(json::at(object, "/metadata/labels")));
+        let labels = |object: &Value| Labels::from_json(Some(object.metadata().labels()));
         let mut objects = [new, old].into_iter().filter(|one| !one.is_null());
         let in_namespace = match self.of.kind() {
             Kind::Namespace => objects

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use skiff_api::finding::Reference;
-use skiff_api::json::text;
 use skiff_api::{Key, Kind, Object, Reason, Revision, Status};
+use skiff_objects::{ConfigMap, Parse as _};
 
 use super::{Entry, Past};
 use crate::object::diff;
@@ -54,11 +54,11 @@ impl Erasures {
     /// It is damaged.
     pub fn of(state: &State) -> Result<Self, Status> {
         let mut erasures = Self::default();
-        let Some(list) = state.get(&list_key()).map(Object::to_value) else {
+        let Some(list) = state.get(&list_key()).map(Object::parse::<ConfigMap>) else {
             return Ok(erasures);
         };
         let all: Vec<Erasure> =
-            serde_json::from_str(text(&list, "/data/versions")).map_err(|error| {
+            serde_json::from_str(list.data().text("versions")).map_err(|error| {
                 let list = Reference::from(&list_key());
                 Status::failure(
                     Reason::InternalError,

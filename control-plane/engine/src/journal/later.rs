@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skiff_api::finding::Reference;
-use skiff_api::json::text;
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{AnyObject as _, HorizontalPodAutoscaler, Parse as _, Workload};
 
 use super::undo::is_undo;
 use super::{Edit, Verb};
@@ -54,7 +54,7 @@ impl<'a> Later<'a> {
 
     /// Whether `current` is a different object than `old`, and not one that an undo has brought back.
     pub(super) fn is_replacement(&self, old: &Object, current: &Value) -> bool {
-        text(current, "/metadata/uid") != old.meta().uid.as_str()
+        current.metadata().uid() != old.meta().uid.as_str()
             && self
                 .last(Verb::Create)
                 .is_none_or(|edit| !is_undo(&edit.author))
@@ -80,7 +80,7 @@ impl<'a> Later<'a> {
     /// The controller that owns a field in which two versions differ. `None` if a client has changed it.
     pub(super) fn controller_of(&self, field: &str, versions: [&Value; 2]) -> Option<String> {
         // An autoscaler neither stops a workload nor starts one that has no replicas.
-        let is_running = |one: &&Value| skiff_api::json::int(one, "/spec/replicas") > 0;
+        let is_running = |one: &&Value| Workload::of(one).spec().replicas() > 0;
         if field == "spec.replicas"
             && versions.iter().all(is_running)
             && let Some(autoscaler) = self.autoscaler()
@@ -100,9 +100,9 @@ impl<'a> Later<'a> {
             .state
             .list(Kind::HorizontalPodAutoscaler, Some(&self.key.namespace));
         let found = all.find(|one| {
-            let value = one.to_value();
-            text(&value, "/spec/scaleTargetRef/kind") == self.key.kind.info().name
-                && text(&value, "/spec/scaleTargetRef/name") == &*self.key.name
+            let value = one.parse::<HorizontalPodAutoscaler>();
+            value.spec().scale_target_ref().kind() == self.key.kind.info().name
+                && value.spec().scale_target_ref().name() == &*self.key.name
         });
         found.map(Object::key)
     }

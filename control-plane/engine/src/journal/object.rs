@@ -2,14 +2,13 @@
 //! have changed since. It never overwrites what controllers own.
 
 use skiff_api::finding::Reference;
-use skiff_api::json::text;
 use skiff_api::{Key, Kind, Millis, Object, Reason, Revision, Status};
+use skiff_objects::{Parse as _, PersistentVolumeClaim, WorkloadSpec};
 
 use super::later::Later;
 use super::undo::{Inverse, Step};
 use super::{Edit, LOADED_BYTES_MAX, Past};
 use crate::object::diff;
-use crate::object::references::mentions;
 use crate::policy::backup::contents::is_derived;
 
 /// Fields that the cluster assigns to each new object, so they do not pass to another one of the same name.
@@ -66,7 +65,7 @@ impl Past<'_> {
             (Some(then), None) => {
                 let value = then.to_value();
                 if key.kind == Kind::PersistentVolumeClaim
-                    && text(&value, "/status/phase") != "Bound"
+                    && PersistentVolumeClaim::of(&value).status().phase() != "Bound"
                 {
                     inverse.note(format!(
                         "Claim {} comes back EMPTY: it had no volume at that time.",
@@ -78,7 +77,7 @@ impl Past<'_> {
             }
             (Some(then), Some(now)) => {
                 self.restore_fields(then, now, &mut inverse)?;
-                owners.extend(mentions(now, r#""whenScaled":"Delete""#).then(|| now.clone()));
+                owners.extend(deletes_claims_when_scaled(now).then(|| now.clone()));
             }
         }
         let keys = std::slice::from_ref(key);
@@ -125,4 +124,13 @@ impl Past<'_> {
         }
         Ok(())
     }
+}
+
+pub(super) fn deletes_claims_when_scaled(set: &Object) -> bool {
+    let spec = set.parse_spec::<WorkloadSpec>();
+    set.kind() == Kind::StatefulSet
+        && spec
+            .persistent_volume_claim_retention_policy()
+            .when_scaled()
+            == "Delete"
 }

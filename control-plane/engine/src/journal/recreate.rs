@@ -1,29 +1,28 @@
 //! Prepares deleted objects to be created again. They get new UIDs, so tokens that were bound to them stay invalid.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "JSON indexing: a missing field reads as null and is created on write"
-)]
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use skiff_api::json::{self, annotation, items, text};
+use skiff_api::json::{self, annotation};
 use skiff_api::volume::{self, COPY_OF, inventory};
 use skiff_api::{Key, Kind, Object, Reason, Status};
+use skiff_objects::{
+    AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec,
+    Secret, Service, Workload, may_contain,
+};
 
 use super::Edit;
 use super::undo::Step;
 use crate::controllers::storage::trash;
 use crate::object::edit::{entry, map};
-use crate::object::references::mentions;
 use crate::policy::volume::{SELECTED_NODE, bind};
 use crate::{Draft, Fork, Stamper, State};
 
 pub(super) fn is_finished_job(object: &Object) -> bool {
     object.kind() == Kind::Job
-        && ["Complete", "Failed"].iter().any(|kind| {
-            json::condition(&object.to_value(), kind).is_some_and(|one| one["status"] == "True")
-        })
+        && ["Complete", "Failed"]
+            .iter()
+            .any(|kind| object.has_condition(kind))
 }
 
 /// Whether an edit is to a volume that follows its claim.
@@ -31,18 +30,27 @@ pub(super) fn is_provisioned(edit: &Edit) -> bool {
     let is_deletion = edit.verb() == super::Verb::Delete;
     let mut sides = edit.was.iter().chain(&edit.now);
     edit.key.kind == Kind::PersistentVolume
-        && sides
-            .any(|one| (!is_deletion && mentions(one, "\"claimRef\"")) || mentions(one, COPY_OF))
+        && sides.any(|one| {
+            (!is_deletion && one.parse_spec::<PersistentVolumeSpec>().has_claim_ref())
+                || one.annotation(COPY_OF).is_some()
+        })
 }
 
 /// Orders steps so that each finds what it needs, and is not judged by rules that the undo itself brings back.
 pub(super) fn sort(steps: &mut [(Key, Step)]) {
-    let owners = BTreeMap::from_iter(steps.iter().filter_map(|(_, step)| match step {
-        Step::Create(value) => Some((
-            text(value, "/metadata/uid").to_owned(),
-            text(value, "/metadata/ownerReferences/0/uid").to_owned(),
-        )),
-        Step::Update(_) | Step::Delete => None,
+    let owners = BTreeMap::from_iter(steps.iter().filter_map(|(_, step)| {
+        match step {
+            Step::Create(value) => Some((
+                value.metadata().uid().to_owned(),
+                value
+                    .metadata()
+                    .owner_references()
+                    .first()
+                    .map_or("", |owner| owner.uid())
+                    .to_owned(),
+            )),
+            Step::Update(_) | Step::Delete => None,
+        }
     }));
     steps.sort_by_cached_key(|(key, step)| {
         let Step::Create(value) = step else {
@@ -58,9 +66,8 @@ pub(super) fn sort(steps: &mut [(Key, Step)]) {
             kind if kind.info().group == "admissionregistration.k8s.io" => 5,
             _ => 2,
         };
-        let ancestors = std::iter::successors(owners.get(text(value, "/metadata/uid")), |uid| {
-            owners.get(*uid)
-        });
+        let ancestors =
+            std::iter::successors(owners.get(value.metadata().uid()), |uid| owners.get(*uid));
         (
             rank,
             ancestors.take(owners.len()).count(),
@@ -81,26 +88,35 @@ pub fn recreated(state: &State, key: &Key, last: &Value, notes: &mut Vec<String>
     let mut value = without_identity(state, key, last);
     match key.kind {
         Kind::Pod => {
-            let is_pinned = last["metadata"]["managedFields"]
+            let is_pinned = last
+                .metadata()
+                .managed_fields_json()
                 .to_string()
                 .contains("\"f:nodeName\"");
             entry(&mut value, "spec").retain(|name, _| {
                 name != "ephemeralContainers" && (is_pinned || name != "nodeName")
             });
         }
-        Kind::Job if last["spec"]["manualSelector"] != true => {
+        Kind::Job if !Workload::of(last).spec().manual_selector() => {
             entry(&mut value, "spec").remove("selector");
             let keep = |name: &String, _: &mut Value| !name.ends_with("controller-uid");
-            entry(&mut value["metadata"], "labels").retain(keep);
-            entry(&mut value["spec"]["template"]["metadata"], "labels").retain(keep);
+            entry(Workload::of_mut(&mut value).metadata_mut(), "labels").retain(keep);
+            entry(
+                Workload::of_mut(&mut value)
+                    .spec_mut()
+                    .template_mut()
+                    .metadata_mut(),
+                "labels",
+            )
+            .retain(keep);
         }
-        Kind::Secret if last["type"] == "kubernetes.io/service-account-token" => {
+        Kind::Secret if Secret::of(last).type_() == "kubernetes.io/service-account-token" => {
             map(&mut value).remove("data");
-            entry(&mut value["metadata"], "annotations")
+            entry(Workload::of_mut(&mut value).metadata_mut(), "annotations")
                 .remove("kubernetes.io/service-account.uid");
             notes.push(format!("Secret {} gets a new token.", key.name));
         }
-        Kind::Service if is_address_taken(state, text(last, "/spec/clusterIP")) => {
+        Kind::Service if is_address_taken(state, Service::of(last).spec().cluster_ip()) => {
             entry(&mut value, "spec").retain(|name, _| !name.starts_with("clusterIP"));
             notes.push(format!(
                 "Service {} gets a new cluster IP, because its old one is in use.",
@@ -108,10 +124,11 @@ pub fn recreated(state: &State, key: &Key, last: &Value, notes: &mut Vec<String>
             ));
         }
         Kind::PersistentVolumeClaim
-            if last["status"]["phase"] == "Bound" && kept_data(state, key, last).is_none() =>
+            if PersistentVolumeClaim::of(last).status().phase() == "Bound"
+                && kept_data(state, key, PersistentVolumeClaim::of(last)).is_none() =>
         {
             entry(&mut value, "spec").remove("volumeName");
-            entry(&mut value["metadata"], "annotations")
+            entry(Workload::of_mut(&mut value).metadata_mut(), "annotations")
                 .retain(|name, _| name != SELECTED_NODE && !name.starts_with("pv.kubernetes.io/"));
             notes.push(format!(
                 "Claim {} comes back EMPTY: its data is no longer in the trash.",
@@ -130,20 +147,24 @@ fn without_identity(state: &State, key: &Key, last: &Value) -> Value {
     if !key.kind.is_custom() {
         map(&mut value).remove("status");
     }
-    let owners = Vec::from_iter(items(last, "/metadata/ownerReferences").iter().filter_map(
-        |owner| {
-            let group = text(owner, "/apiVersion")
-                .split_once('/')
-                .map_or("", |(group, _)| group);
-            let kind = state.kinds().find(|kind| {
-                kind.info().name == text(owner, "/kind") && kind.info().group == group
-            })?;
-            let found = state.get(&Key::new(kind, &key.namespace, text(owner, "/name")))?;
-            let mut owner = owner.clone();
-            owner["uid"] = found.meta().uid.as_str().into();
-            Some(owner)
-        },
-    ));
+    let owners = Vec::from_iter(
+        last.metadata()
+            .owner_references()
+            .iter()
+            .filter_map(|owner| {
+                let group = owner
+                    .api_version()
+                    .split_once('/')
+                    .map_or("", |(group, _)| group);
+                let kind = state
+                    .kinds()
+                    .find(|kind| kind.info().name == owner.kind() && kind.info().group == group)?;
+                let found = state.get(&Key::new(kind, &key.namespace, owner.name()))?;
+                let mut owner = owner.clone();
+                owner.set_uid(found.meta().uid.as_str());
+                Some(owner)
+            }),
+    );
     let meta = entry(&mut value, "metadata");
     meta.retain(|name, _| {
         !crate::kinds::metadata::SERVER_OWNED.contains(&name.as_str())
@@ -161,13 +182,13 @@ fn is_address_taken(state: &State, address: &str) -> bool {
 }
 
 /// The volume that still has a deleted claim's data: in the trash, or retained.
-fn kept_data<'a>(state: &'a State, key: &Key, claim: &Value) -> Option<&'a Object> {
+fn kept_data<'a>(state: &'a State, key: &Key, claim: &PersistentVolumeClaim) -> Option<&'a Object> {
     // The volume's name identifies the data. The claim's UID changes with each undo.
-    let name = Some(text(claim, "/spec/volumeName"))
-        .filter(|name| !name.is_empty() && claim["status"]["phase"] == "Bound")?;
+    let name = Some(claim.spec().volume_name())
+        .filter(|name| !name.is_empty() && claim.status().phase() == "Bound")?;
     let volumes = state
         .list(Kind::PersistentVolume, None)
-        .filter(|one| one.meta().deletion.is_none() && mentions(one, name));
+        .filter(|one| one.meta().deletion.is_none() && may_contain(one, name));
     let own = volumes.filter(|one| {
         let value = one.to_value();
         match inventory::Role::of(&value) == inventory::Role::Deleted {
@@ -178,10 +199,12 @@ fn kept_data<'a>(state: &'a State, key: &Key, claim: &Value) -> Option<&'a Objec
         }
     });
     own.max_by_key(|one| {
-        (
-            mentions(one, text(claim, "/metadata/uid")),
-            one.meta().created,
-        )
+        let volume = one.parse::<PersistentVolume>();
+        let uids = [
+            volume.spec().claim_ref().uid(),
+            annotation(&volume, crate::controllers::storage::trash::CLAIM_UID),
+        ];
+        (uids.contains(&claim.metadata().uid()), one.meta().created)
     })
 }
 
@@ -190,7 +213,7 @@ pub(super) fn is_in_trash(state: &State, step: &Step) -> bool {
     let Step::Create(value) = step else {
         return false;
     };
-    let data = inventory::data_name(value).filter(|_| value["kind"] == "PersistentVolume");
+    let data = inventory::data_name(value).filter(|_| value.kind() == "PersistentVolume");
     data.is_some_and(|data| {
         state
             .list(Kind::PersistentVolume, None)
@@ -204,12 +227,14 @@ pub(super) fn claims_of_set<'a>(
     set: &'a Object,
 ) -> impl Iterator<Item = &'a Object> {
     let value = if set.kind() == Kind::StatefulSet {
-        set.to_value()
+        set.parse::<Workload>()
     } else {
-        Value::Null
+        Workload(Value::Null)
     };
     let prefixes = Vec::from_iter(
-        items(&value, "/spec/volumeClaimTemplates")
+        value
+            .spec()
+            .volume_claim_templates()
             .iter()
             .map(|one| format!("{}-{}", json::name(one), set.key().name)),
     );
@@ -232,7 +257,7 @@ pub(super) fn claims_of_set<'a>(
 pub fn reattach_data(
     fork: &mut Fork,
     key: &Key,
-    last: &Value,
+    last: &PersistentVolumeClaim,
     stamper: &mut Stamper,
 ) -> Result<bool, Status> {
     let found = fork
@@ -246,7 +271,10 @@ pub fn reattach_data(
     };
     let (mut claim, mut volume) = (Draft::of(claim), Draft::of(kept));
     let writes = if annotation(&volume.value, COPY_OF).is_empty() {
-        bind(&mut claim.value, &mut volume.value);
+        bind(
+            PersistentVolumeClaim::of_mut(&mut claim.value),
+            PersistentVolume::of_mut(&mut volume.value),
+        );
         claim.write().into_iter().chain(volume.write()).collect()
     } else {
         let restore = inventory::Operation::Restore {

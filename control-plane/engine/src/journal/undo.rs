@@ -202,9 +202,10 @@ impl Past<'_> {
             };
             let found = contents(&before, &owner)
                 .into_iter()
-                .chain(claims_of_set(&before, &owner).filter(|_| {
-                    crate::object::references::mentions(&owner, r#""whenScaled":"Delete""#)
-                }))
+                .chain(
+                    claims_of_set(&before, &owner)
+                        .filter(|_| super::object::deletes_claims_when_scaled(&owner)),
+                )
                 .chain(before.owned_by(&owner.meta().uid).filter(is_in_scope));
             for object in found.filter(|one| {
                 !is_derived(&before, one)
@@ -394,9 +395,7 @@ impl Inverse {
                 let value = diff::carry_over(&current, &wanted, &current).unwrap_or(wanted);
                 self.steps.push((key.clone(), Step::Update(value)));
                 return stored
-                    .filter(|one| {
-                        crate::object::references::mentions(one, r#""whenScaled":"Delete""#)
-                    })
+                    .filter(|one| super::object::deletes_claims_when_scaled(one))
                     .cloned();
             }
             (None, Some(_), Some(_)) if stored.is_some() => self.still_deleting(key),

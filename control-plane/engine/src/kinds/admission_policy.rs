@@ -6,7 +6,7 @@ pub(super) mod mutating;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use skiff_api::json::{at, len, text};
+use skiff_objects::{AnyObject as _, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding};
 
 use self::mutating::PatchType;
 use super::column::{AGE, Column, NAME};
@@ -32,7 +32,11 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::number("Validations", |policy, _| {
-            len(policy, "/spec/validations").into()
+            ValidatingAdmissionPolicy::of(policy)
+                .spec()
+                .validations()
+                .len()
+                .into()
         }),
         PARAM_KIND,
         AGE,
@@ -40,12 +44,14 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-const PARAM_KIND: Column = Column::text("ParamKind", |policy, _| {
-    match at(policy, "/spec/paramKind") {
-        kind if kind.is_null() => "<unset>".into(),
-        kind => format!("{}/{}", text(kind, "/apiVersion"), text(kind, "/kind")).into(),
-    }
-});
+const PARAM_KIND: Column =
+    Column::text(
+        "ParamKind",
+        |policy, _| match &ValidatingAdmissionPolicy::of(policy).spec().param_kind().0 {
+            kind if kind.is_null() => "<unset>".into(),
+            kind => format!("{}/{}", kind.api_version(), kind.kind()).into(),
+        },
+    );
 
 pub(super) static BINDING_RULES: Rules = Rules {
     validate: |binding, errors| {
@@ -67,10 +73,12 @@ const BINDING: Rules = Rules {
         NAME,
         Column::text_at("PolicyName", "/spec/policyName"),
         Column::text("ParamRef", |binding, _| {
-            let params = at(binding, "/spec/paramRef");
-            match (text(params, "/namespace"), text(params, "/name")) {
+            let params = ValidatingAdmissionPolicyBinding::of(binding)
+                .spec()
+                .param_ref();
+            match (params.namespace(), params.name()) {
                 _ if params.is_null() => "<unset>".into(),
-                (_, "") => at(params, "/selector").to_string().into(),
+                (_, "") => params.selector().to_string().into(),
                 ("", name) => format!("*/{name}").into(),
                 (namespace, name) => format!("{namespace}/{name}").into(),
             }

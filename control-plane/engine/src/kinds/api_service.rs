@@ -1,8 +1,9 @@
 //! APIServices: defaults, validation and columns. An APIService cannot take over a group that Skiff serves itself.
 
 use serde_json::{Value, json};
-use skiff_api::json::{condition, text};
+use skiff_api::json::text;
 use skiff_api::usage;
+use skiff_objects::AnyObject as _;
 
 use super::column::{AGE, Column, NAME};
 use super::warnings::Warnings;
@@ -95,7 +96,10 @@ fn service(object: &Value) -> String {
 }
 
 fn available(object: &Value) -> String {
-    match condition(object, AVAILABLE).map(|one| (text(one, "/status"), text(one, "/reason"))) {
+    match object
+        .condition(AVAILABLE)
+        .map(|one| (one.status(), one.reason()))
+    {
         None => "Unknown".to_owned(),
         Some((status @ "True", _) | (status, "")) => status.to_owned(),
         Some((status, reason)) => format!("{status} ({reason})"),

@@ -4,9 +4,10 @@ use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
 use skiff_api::autoscaler::{V2_FIELDS, utilization};
-use skiff_api::json::{at, int, items, text};
+use skiff_api::json::{at, text};
+use skiff_api::quantity;
 use skiff_api::usage::{LATENCY, REQUESTS, ZERO_AFTER};
-use skiff_api::{duration, quantity};
+use skiff_objects::{HorizontalPodAutoscaler, ObjectMetricSource};
 
 use super::column::{AGE, Column, NAME, or_none};
 use super::{PLAIN, Rules};
@@ -26,12 +27,20 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Reference", |object, _| {
-            let target = at(object, "/spec/scaleTargetRef");
-            format!("{}/{}", text(target, "/kind"), text(target, "/name")).into()
+            let target = HorizontalPodAutoscaler::of(object)
+                .spec()
+                .scale_target_ref();
+            format!("{}/{}", target.kind(), target.name()).into()
         }),
-        Column::text("Targets", |object, _| or_none(&targets(object)).into()),
+        Column::text("Targets", |object, _| {
+            or_none(&targets(HorizontalPodAutoscaler::of(object))).into()
+        }),
         Column::text("MinPods", |object, _| {
-            int(object, "/spec/minReplicas").to_string().into()
+            HorizontalPodAutoscaler::of(object)
+                .spec()
+                .min_replicas()
+                .to_string()
+                .into()
         }),
         Column {
             of: "string",
@@ -47,7 +56,8 @@ pub(super) static RULES: Rules = Rules {
 };
 
 fn default(value: &mut Value) {
-    let has_metrics = !items(value, "/spec/metrics").is_empty();
+    let value = HorizontalPodAutoscaler::of_mut(value);
+    let has_metrics = !value.spec().metrics().is_empty();
     let spec = entry(value, "spec");
     fill(spec, "minReplicas", 1);
     if !has_metrics {
@@ -86,9 +96,11 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     for direction in ["scaleUp", "scaleDown"] {
         rules(&spec.field("behavior").field(direction), errors);
     }
-    let has_service = metrics
-        .each()
-        .any(|one| one.field("object").value().is_some_and(is_from_gateways));
+    let has_service = metrics.each().any(|one| {
+        one.field("object")
+            .value()
+            .is_some_and(|one| is_from_gateways(ObjectMetricSource::of(one)))
+    });
     annotations(
         &object.field("metadata").field("annotations"),
         has_service,
@@ -110,14 +122,10 @@ fn annotations(all: &At<'_, '_>, has_service: bool, errors: &mut Errors) {
         }
     }
     let after = all.key(ZERO_AFTER);
-    match duration::parse(after.text()) {
-        _ if !after.exists() => {}
-        Err(why) => errors.invalid(&after, &why),
-        Ok(_) if has_service => {}
-        Ok(_) => errors.forbidden(
+    if after.exists() && !has_service {
+        errors.forbidden(
             &after,
-            "scaling to zero requires an Object metric requests-per-second or latency-seconds of a Service, whose requests scale the pods up again",
-        ),
+            "scaling to zero requires an Object metric requests-per-second or latency-seconds of a Service, whose requests scale the pods up again", );
     }
 }
 
@@ -137,7 +145,11 @@ fn metric(metric: &At<'_, '_>, errors: &mut Errors) {
     }
     let source = metric.field(field);
     match field {
-        "object" if source.value().is_some_and(is_from_gateways) => {
+        "object"
+            if source
+                .value()
+                .is_some_and(|one| is_from_gateways(ObjectMetricSource::of(one))) =>
+        {
             return service_metric(&source, errors);
         }
         "object" | "pods" | "external" => return adapter_metric(field, &source, errors),
@@ -155,10 +167,10 @@ fn metric(metric: &At<'_, '_>, errors: &mut Errors) {
 }
 
 /// Whether the source of an `Object` metric is one that gateways measure. All others come from an adapter.
-pub(crate) fn is_from_gateways(source: &Value) -> bool {
-    text(source, "/describedObject/kind") == "Service"
-        && matches!(text(source, "/describedObject/apiVersion"), "" | "v1")
-        && matches!(text(source, "/metric/name"), REQUESTS | LATENCY)
+pub(crate) fn is_from_gateways(source: &ObjectMetricSource) -> bool {
+    source.described_object().kind() == "Service"
+        && matches!(source.described_object().api_version(), "" | "v1")
+        && matches!(source.metric().name(), REQUESTS | LATENCY)
 }
 
 /// The names become path segments of a request to the adapter.
@@ -283,7 +295,7 @@ fn between(at: &At<'_, '_>, range: RangeInclusive<i64>, errors: &mut Errors) {
 }
 
 /// The `Targets` column, as current/target: `cpu: 12%/80%, requests-per-second: 7/50`.
-fn targets(object: &Value) -> String {
+fn targets(object: &HorizontalPodAutoscaler) -> String {
     let amount = |of: &Value| match (
         of.get("averageUtilization"),
         of.get("averageValue").or(of.get("value")),
@@ -294,9 +306,9 @@ fn targets(object: &Value) -> String {
             .unwrap_or("<unknown>")
             .to_owned(),
     };
-    let metrics = items(object, "/spec/metrics").iter().enumerate();
+    let metrics = object.spec().metrics().iter().enumerate();
     let cells = metrics.filter_map(|(index, metric)| {
-        let field = source_field(text(metric, "/type"))?;
+        let field = source_field(metric.type_())?;
         let source = metric.get(field)?;
         let name = text(source.get("metric").unwrap_or(source), "/name");
         let current = at(

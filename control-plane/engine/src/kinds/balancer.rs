@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use serde_json::Value;
-use skiff_api::json::{items, text};
+use skiff_objects::Service;
 
 use super::address;
 use crate::object::field::{At, Errors};
@@ -36,10 +35,10 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
 }
 
 /// The load balancer's addresses, formatted for `kubectl get`.
-pub(super) fn addresses(object: &Value) -> String {
-    let all = items(object, "/status/loadBalancer/ingress").iter();
-    let all = all.map(|one| match text(one, "/ip") {
-        "" => text(one, "/hostname"),
+pub(super) fn addresses(object: &Service) -> String {
+    let all = object.status().load_balancer().ingress().iter();
+    let all = all.map(|one| match one.ip() {
+        "" => one.hostname(),
         ip => ip,
     });
     let all: BTreeSet<&str> = all.filter(|entry| !entry.is_empty()).collect();

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use skiff_api::{LabelSelector, Millis, json};
+use skiff_objects::AnyObject as _;
 
 use super::age;
 
@@ -99,7 +100,7 @@ impl Column {
 pub(super) const NAME: Column = Column::text("Name", |object, _| json::name(object).into());
 
 pub(super) const AGE: Column = Column::text("Age", |object, now| {
-    age::since(json::at(object, "/metadata/creationTimestamp"), now).into()
+    age::since(object.metadata().creation_timestamp_json(), now).into()
 });
 
 pub(super) const CREATED_AT: Column = Column::new(

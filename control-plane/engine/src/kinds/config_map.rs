@@ -1,6 +1,6 @@
 //! ConfigMaps: validation of keys, total size and immutability.
 
-use skiff_api::json::len;
+use skiff_objects::ConfigMap;
 
 use super::column::{AGE, Column, NAME};
 use super::data::{BYTES_MAX, decoded_len, validate_immutable};
@@ -17,7 +17,8 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Data", |map, _| {
-            (len(map, "/data") + len(map, "/binaryData")).into()
+            let map = ConfigMap::of(map);
+            (map.data().len() + map.binary_data().len()).into()
         }),
         AGE,
     ],

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 use skiff_api::Millis;
-use skiff_api::json::{annotation, at, flag, len, text};
+use skiff_api::json::{annotation, at};
+use skiff_objects::CronJob;
 
 use super::column::{AGE, Column, NAME, or_none, selector};
 use super::workload::{self, each};
@@ -42,12 +43,12 @@ pub(super) static RULES: Rules = Rules {
         NAME,
         Column::text_at("Schedule", "/spec/schedule"),
         Column::text("Timezone", |cron, _| {
-            or_none(text(cron, "/spec/timeZone")).into()
+            or_none(CronJob::of(cron).spec().time_zone()).into()
         }),
         Column {
             of: "boolean",
             ..Column::text("Suspend", |cron, _| {
-                if flag(cron, "/spec/suspend") {
+                if CronJob::of(cron).spec().suspend() {
                     "True"
                 } else {
                     "False"
@@ -55,7 +56,9 @@ pub(super) static RULES: Rules = Rules {
                 .into()
             })
         },
-        Column::number("Active", |cron, _| len(cron, "/status/active").into()),
+        Column::number("Active", |cron, _| {
+            CronJob::of(cron).status().active().len().into()
+        }),
         Column::text("Last Schedule", |cron, now| {
             let last = cron
                 .pointer("/status/lastScheduleTime")
@@ -64,15 +67,15 @@ pub(super) static RULES: Rules = Rules {
         }),
         AGE,
         Column::text("Containers", |cron, _| {
-            each(at(cron, "/spec/jobTemplate"), "/name").into()
+            each(CronJob::of(cron).spec().job_template(), "/name").into()
         })
         .wide(),
         Column::text("Images", |cron, _| {
-            each(at(cron, "/spec/jobTemplate"), "/image").into()
+            each(CronJob::of(cron).spec().job_template(), "/image").into()
         })
         .wide(),
         Column::text("Selector", |cron, _| {
-            selector(at(cron, "/spec/jobTemplate/spec/selector")).into()
+            selector(CronJob::of(cron).spec().job_template().spec().selector()).into()
         })
         .wide(),
     ],

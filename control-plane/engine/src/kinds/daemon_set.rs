@@ -1,7 +1,8 @@
 //! DaemonSets: defaults, validation and table columns.
 
 use serde_json::{Value, json};
-use skiff_api::json::{annotation, at};
+use skiff_api::json::annotation;
+use skiff_objects::Workload;
 
 use super::Rules;
 use super::column::{AGE, Column, NAME, selector};
@@ -43,7 +44,10 @@ pub(super) static RULES: Rules = Rules {
         Column::number_at("Up-to-date", "/status/updatedNumberScheduled"),
         Column::number_at("Available", "/status/numberAvailable"),
         Column::text("Node Selector", |set, _| {
-            selector(&json!({"matchLabels": at(set, "/spec/template/spec/nodeSelector")})).into()
+            selector(
+                &json!({"matchLabels": Workload::of(set).spec().template().spec().node_selector()}),
+            )
+            .into()
         }),
         AGE,
         CONTAINERS,
@@ -55,12 +59,13 @@ pub(super) static RULES: Rules = Rules {
 
 /// Maintains the annotation that counts changes to the template. A set without it gets it at the next change.
 fn count_template_generation(old: Option<&Value>, set: &mut Value) {
+    let set = Workload::of_mut(set);
     const ANNOTATION: &str = "deprecated.daemonset.template.generation";
     let known: i64 = annotation(old.unwrap_or(set), ANNOTATION)
         .parse()
         .unwrap_or(0);
     let generation = old.map_or(known.max(1), |old| {
-        known.saturating_add((at(old, "/spec/template") != at(set, "/spec/template")).into())
+        known.saturating_add((Workload::of(old).spec().template() != set.spec().template()).into())
     });
     if generation > 0 {
         child(entry(set, "metadata"), "annotations")

@@ -1,7 +1,7 @@
 //! Deployments: defaults and validation of the strategy and deadlines, and table columns.
 
 use serde_json::{Value, json};
-use skiff_api::json::int;
+use skiff_objects::Workload;
 
 use super::Rules;
 use super::column::{AGE, Column, NAME};
@@ -17,14 +17,15 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Ready", |object, _| {
-            let ready = int(object, "/status/readyReplicas");
+            let object = Workload::of(object);
+            let ready = object.status().ready_replicas();
             format!("{ready}/{}", workload::desired(object)).into()
         }),
         Column::text("Up-to-date", |object, _| {
-            int(object, "/status/updatedReplicas").into()
+            Workload::of(object).status().updated_replicas().into()
         }),
         Column::text("Available", |object, _| {
-            int(object, "/status/availableReplicas").into()
+            Workload::of(object).status().available_replicas().into()
         }),
         AGE,
         CONTAINERS,

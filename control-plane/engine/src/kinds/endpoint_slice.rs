@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skiff_api::json::{items, text};
+use skiff_api::json::items;
+use skiff_objects::EndpointSlice;
 
 use super::column::{AGE, Column, NAME, some_of};
 use super::port::{each, port_number, protocol};
@@ -36,8 +37,10 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text_at("AddressType", "/addressType"),
-        Column::text("Ports", |slice, _| ports(slice).into()),
-        Column::text("Endpoints", |slice, _| addresses(slice).into()),
+        Column::text("Ports", |slice, _| ports(EndpointSlice::of(slice)).into()),
+        Column::text("Endpoints", |slice, _| {
+            addresses(EndpointSlice::of(slice)).into()
+        }),
         AGE,
     ],
     ..PLAIN
@@ -133,18 +136,18 @@ fn slice_ports(ports: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-fn ports(slice: &Value) -> String {
-    let ports = items(slice, "/ports").iter();
+fn ports(slice: &EndpointSlice) -> String {
+    let ports = slice.ports().iter();
     let ports = ports.map(|port| match port.get("port").and_then(Value::as_i64) {
         Some(number) => number.to_string(),
-        None if !text(port, "/name").is_empty() => text(port, "/name").to_owned(),
+        None if !port.name().is_empty() => port.name().to_owned(),
         None => "*".to_owned(),
     });
     some_of(ports.collect(), "<unset>")
 }
 
-fn addresses(slice: &Value) -> String {
-    let endpoints = items(slice, "/endpoints").iter();
+fn addresses(slice: &EndpointSlice) -> String {
+    let endpoints = slice.endpoints().iter();
     let addresses = endpoints.flat_map(|one| items(one, "/addresses"));
     let addresses = addresses.filter_map(Value::as_str).map(str::to_owned);
     some_of(addresses.collect(), "<unset>")

@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 
 use serde_json::Value;
-use skiff_api::json::{int, items, text};
+use skiff_api::json::int;
+use skiff_objects::Endpoints;
 
 use super::column::{AGE, Column, NAME, some_of};
 use super::port::{each, port_number, protocol};
@@ -17,7 +18,9 @@ pub(super) static RULES: Rules = Rules {
     validate,
     columns: &[
         NAME,
-        Column::text("Endpoints", |endpoints, _| shown(endpoints).into()),
+        Column::text("Endpoints", |endpoints, _| {
+            shown(Endpoints::of(endpoints)).into()
+        }),
         AGE,
     ],
     ..PLAIN
@@ -64,11 +67,12 @@ fn endpoint_address(at: &At<'_, '_>, errors: &mut Errors) {
 }
 
 /// The `Endpoints` column: each ready address with each of its ports.
-fn shown(endpoints: &Value) -> String {
+fn shown(endpoints: &Endpoints) -> String {
     let mut all = Vec::new();
-    for subset in items(endpoints, "/subsets") {
-        let (addresses, ports) = (items(subset, "/addresses"), items(subset, "/ports"));
-        let addresses = || addresses.iter().map(|address| text(address, "/ip"));
+    for subset in endpoints.subsets() {
+        let addresses = subset.addresses();
+        let ports = subset.ports();
+        let addresses = || addresses.iter().map(|address| address.ip());
         if ports.is_empty() {
             all.extend(addresses().map(str::to_owned));
         }

@@ -1,8 +1,9 @@
 //! Events: validation, table columns and selectable fields.
 
 use serde_json::Value;
-use skiff_api::json::{at, int, text};
+use skiff_api::json::{at, text};
 use skiff_api::{Object, Resource, Status};
+use skiff_objects::{AnyObject as _, Event};
 
 use super::column::Column;
 use super::{PLAIN, Rules, age};
@@ -23,15 +24,17 @@ pub(super) static RULES: Rules = Rules {
         }),
         Column::text_at("Type", "/type"),
         Column::text_at("Reason", "/reason"),
-        Column::text("Object", |event, _| about(event).into()),
+        Column::text("Object", |event, _| about(Event::of(event)).into()),
         Column::text_at("Subobject", "/involvedObject/fieldPath").wide(),
-        Column::text("Source", |event, _| source(event).into()).wide(),
-        Column::text("Message", |event, _| text(event, "/message").trim().into()),
+        Column::text("Source", |event, _| source(Event::of(event)).into()).wide(),
+        Column::text("Message", |event, _| {
+            Event::of(event).message().trim().into()
+        }),
         Column::text("First Seen", |event, now| {
             age::since(first(event), now).into()
         })
         .wide(),
-        Column::text("Count", |event, _| count(event).into()).wide(),
+        Column::text("Count", |event, _| count(Event::of(event)).into()).wide(),
         Column::text_at("Name", "/metadata/name").wide(),
     ],
     selectable: &[
@@ -100,7 +103,7 @@ pub(crate) fn validate_events_v1(
         errors.non_empty(&event.field("eventTime"));
         errors.one_of(&event.field("type"), &["Normal", "Warning"]);
     }
-    errors.into_result(of.kind(), text(value, "/metadata/name"))
+    errors.into_result(of.kind(), value.metadata().name())
 }
 
 fn validate_series(event: &At<'_, '_>, errors: &mut Errors) {
@@ -133,23 +136,23 @@ fn last(event: &Value) -> &Value {
     first_present(event, &pointers)
 }
 
-fn count(event: &Value) -> i64 {
-    match int(event, "/series/count") {
-        0 => int(event, "/count").max(1),
+fn count(event: &Event) -> i64 {
+    match event.series().count() {
+        0 => event.count().max(1),
         count => count,
     }
 }
 
-fn about(event: &Value) -> String {
-    let kind = text(event, "/involvedObject/kind").to_lowercase();
-    match text(event, "/involvedObject/name") {
+fn about(event: &Event) -> String {
+    let kind = event.involved_object().kind().to_lowercase();
+    match event.involved_object().name() {
         "" => kind,
         name => format!("{kind}/{name}"),
     }
 }
 
-fn source(event: &Value) -> String {
-    let parts = match text(event, "/source/component") {
+fn source(event: &Event) -> String {
+    let parts = match event.source().component() {
         "" => ["/reportingComponent", "/reportingInstance"],
         _ => ["/source/component", "/source/host"],
     };

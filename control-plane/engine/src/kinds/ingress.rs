@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde_json::{Value, json};
 use skiff_api::Object;
 use skiff_api::gateway::ACME;
-use skiff_api::json::{items, text};
+use skiff_objects::{Ingress, Service};
 
 use super::column::{AGE, Column, NAME, or_none, some_of};
 use super::port::{port, port_number};
@@ -32,12 +32,14 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Class", |ingress, _| {
-            or_none(text(ingress, "/spec/ingressClassName")).into()
+            or_none(Ingress::of(ingress).spec().ingress_class_name()).into()
         }),
-        Column::text("Hosts", |ingress, _| hosts(ingress).into()),
-        Column::text("Address", |ingress, _| balancer::addresses(ingress).into()),
+        Column::text("Hosts", |ingress, _| hosts(Ingress::of(ingress)).into()),
+        Column::text("Address", |ingress, _| {
+            balancer::addresses(Service::of(ingress)).into()
+        }),
         Column::text("Ports", |ingress, _| {
-            let is_encrypted = !items(ingress, "/spec/tls").is_empty();
+            let is_encrypted = !Ingress::of(ingress).spec().tls().is_empty();
             if is_encrypted { "80, 443" } else { "80" }.into()
         }),
         AGE,
@@ -179,9 +181,9 @@ fn service_backend(at: &At<'_, '_>, service: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-fn hosts(ingress: &Value) -> String {
-    let hosts = items(ingress, "/spec/rules").iter();
-    let hosts = hosts.map(|rule| text(rule, "/host"));
+fn hosts(ingress: &Ingress) -> String {
+    let hosts = ingress.spec().rules().iter();
+    let hosts = hosts.map(|rule| rule.host());
     let hosts = hosts.filter(|host| !host.is_empty()).map(str::to_owned);
     some_of(hosts.collect(), "*")
 }

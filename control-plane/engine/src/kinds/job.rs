@@ -4,7 +4,8 @@ mod policies;
 
 use serde_json::{Value, json};
 use skiff_api::Millis;
-use skiff_api::json::{at, condition, flag, int, name, text};
+use skiff_api::json::name;
+use skiff_objects::{AnyObject as _, Workload};
 
 use super::column::{AGE, Column, NAME};
 use super::ingress_class::controller;
@@ -28,7 +29,9 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Status", |job, _| status(job).into()),
-        Column::text("Completions", |job, _| completions(job).into()),
+        Column::text("Completions", |job, _| {
+            completions(Workload::of(job)).into()
+        }),
         Column::text("Duration", |job, now| {
             duration(job, now).unwrap_or_default().into()
         }),
@@ -49,7 +52,7 @@ pub(crate) fn status(job: &Value) -> String {
         "FailureTarget",
         "SuccessCriteriaMet",
     ];
-    let holds = |word: &&str| condition(job, word).is_some_and(|found| found["status"] == "True");
+    let holds = |word: &&str| job.is(word);
     let word = words.into_iter().find(holds).unwrap_or("Running");
     let Some(wait) = Wait::of(job).filter(|_| word == QUEUED) else {
         return word.to_owned();
@@ -65,20 +68,17 @@ pub(crate) fn status(job: &Value) -> String {
     }
 }
 
-fn completions(job: &Value) -> String {
-    let done = int(job, "/status/succeeded");
-    match (
-        at(job, "/spec/completions").as_i64(),
-        int(job, "/spec/parallelism"),
-    ) {
+fn completions(job: &Workload) -> String {
+    let done = job.status().succeeded();
+    match (job.spec().completions_opt(), job.spec().parallelism()) {
         (None, pods @ 2..) => format!("{done}/1 of {pods}"),
         (all, _) => format!("{done}/{}", all.unwrap_or(1)),
     }
 }
 
 fn duration(job: &Value, now: Millis) -> Option<String> {
-    let end = condition(job, "Complete").or(condition(job, "Failed"));
-    let end = end.and_then(|end| Millis::parse(text(end, "/lastTransitionTime")));
+    let end = job.condition("Complete").or(job.condition("Failed"));
+    let end = end.and_then(|end| end.last_transition_time());
     Some(age::since(
         job.pointer("/status/startTime")?,
         end.unwrap_or(now),
@@ -91,6 +91,7 @@ pub(super) fn warn(job: &At<'_, '_>, found: &mut Warnings) {
 }
 
 fn default(job: &mut Value) {
+    let job = Workload::of_mut(job);
     workload::default_template(job);
     let spec = entry(job, "spec");
     if !spec.contains_key("parallelism") {
@@ -117,9 +118,10 @@ fn default(job: &mut Value) {
 
 /// Generates the selector and template labels from the Job's UID. Skipped if there is no UID yet, or with
 /// `manualSelector`.
-fn generate_selector(job: &mut Value) {
-    let (uid, name) = (text(job, "/metadata/uid").to_owned(), name(job).to_owned());
-    if uid.is_empty() || flag(job, "/spec/manualSelector") {
+fn generate_selector(job: &mut Workload) {
+    let uid = job.metadata().uid().to_owned();
+    let name = name(job).to_owned();
+    if uid.is_empty() || job.spec().manual_selector() {
         return;
     }
     let spec = entry(job, "spec");

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use skiff_api::Kind;
-use skiff_api::json::text;
+use skiff_objects::AnyObject as _;
 
 use super::column::{AGE, Column, NAME};
 use super::{PLAIN, Rules, metadata};
@@ -15,6 +15,7 @@ pub(super) static RULES: Rules = Rules {
     name: names::dns_label,
     default,
     first_status: |_| Some(json!({"phase": "Active"})),
+    derive: crate::policy::backup::clones::admit_ttl,
     keep: keep_finalizers,
     validate: |namespace, errors| {
         metadata::finalizers(
@@ -37,13 +38,13 @@ pub(super) static RULES: Rules = Rules {
 };
 
 fn default(value: &mut Value) {
-    let name = text(value, "/metadata/name").to_owned();
+    let name = value.metadata().name().to_owned();
     if !name.is_empty() {
         let labels = child(entry(value, "metadata"), "labels");
         labels.insert(NAME_LABEL.into(), name.into());
     }
     // Only a namespace that is being deleted may lack the finalizer.
-    let deleting = value.pointer("/metadata/deletionTimestamp").is_some();
+    let deleting = value.metadata().has_deletion_timestamp();
     let spec = entry(value, "spec");
     if !deleting
         && let Value::Array(all) = spec.entry("finalizers").or_insert(json!([]))

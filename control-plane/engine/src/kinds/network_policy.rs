@@ -1,7 +1,7 @@
 //! NetworkPolicies: defaults, validation and table columns.
 
 use serde_json::{Value, json};
-use skiff_api::json::at;
+use skiff_objects::NetworkPolicy;
 
 use super::column::{AGE, Column, NAME, selector};
 use super::port::{each, port, port_number};
@@ -20,7 +20,7 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Pod-Selector", |policy, _| {
-            selector(at(policy, "/spec/podSelector")).into()
+            selector(NetworkPolicy::of(policy).spec().pod_selector()).into()
         }),
         AGE,
     ],

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skiff_api::OLD_LABELS;
 use skiff_api::identity::{CERTIFIED_BY, PUBLIC_KEY};
-use skiff_api::json::{annotation, at, condition, entries, flag, items, text};
+use skiff_api::json::{annotation, text};
+use skiff_objects::{AnyObject as _, Node};
 
 use super::column::{AGE, Column, NAME, or_none};
 use super::{PLAIN, Rules, quantities};
@@ -28,19 +29,28 @@ pub(super) static RULES: Rules = Rules {
     },
     columns: &[
         NAME,
-        Column::text("Status", |node, _| status(node).into()),
+        Column::text("Status", |node, _| status(Node::of(node)).into()),
         Column::text("Roles", |node, _| or_none(&roles(node)).into()),
         AGE,
         Column::text_at("Version", "/status/nodeInfo/kubeletVersion"),
-        Column::text("Internal-IP", |node, _| address(node, "InternalIP").into()).wide(),
-        Column::text("External-IP", |node, _| address(node, "ExternalIP").into()).wide(),
-        Column::text("OS-Image", |node, _| known(node, "osImage").into()).wide(),
+        Column::text("Internal-IP", |node, _| {
+            address(Node::of(node), "InternalIP").into()
+        })
+        .wide(),
+        Column::text("External-IP", |node, _| {
+            address(Node::of(node), "ExternalIP").into()
+        })
+        .wide(),
+        Column::text("OS-Image", |node, _| {
+            known(Node::of(node), "osImage").into()
+        })
+        .wide(),
         Column::text("Kernel-Version", |node, _| {
-            known(node, "kernelVersion").into()
+            known(Node::of(node), "kernelVersion").into()
         })
         .wide(),
         Column::text("Container-Runtime", |node, _| {
-            known(node, "containerRuntimeVersion").into()
+            known(Node::of(node), "containerRuntimeVersion").into()
         })
         .wide(),
     ],
@@ -122,15 +132,14 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-fn status(node: &Value) -> String {
-    let ready = match condition(node, "Ready").map(|condition| text(condition, "/status")) {
+fn status(node: &Node) -> String {
+    let ready = match node.condition("Ready").map(|condition| condition.status()) {
         Some("True") => "Ready",
         Some(_) => "NotReady",
         None => "Unknown",
     };
-    let cordoned = flag(node, "/spec/unschedulable");
-    let degraded = condition(node, "NetworkDegraded");
-    let degraded = degraded.is_some_and(|condition| text(condition, "/status") == "True");
+    let cordoned = node.spec().unschedulable();
+    let degraded = node.is("NetworkDegraded");
     format!(
         "{ready}{}{}",
         if degraded { ",NetworkDegraded" } else { "" },
@@ -145,19 +154,19 @@ fn roles(node: &Value) -> String {
             Some(role) => Some(role.to_owned()),
             None => (key == "kubernetes.io/role").then(|| value.as_str().unwrap_or("").to_owned()),
         };
-    let roles = entries(node, "/metadata/labels").filter_map(role);
+    let roles = node.metadata().labels().entries().filter_map(role);
     let roles: BTreeSet<String> = roles.filter(|role| !role.is_empty()).collect();
     roles.into_iter().collect::<Vec<_>>().join(",")
 }
 
-fn address<'a>(node: &'a Value, of: &str) -> &'a str {
-    let mut all = items(node, "/status/addresses").iter();
-    let found = all.find(|address| text(address, "/type") == of);
-    or_none(found.map_or("", |address| text(address, "/address")))
+fn address<'a>(node: &'a Node, of: &str) -> &'a str {
+    let mut all = node.status().addresses().iter();
+    let found = all.find(|address| address.type_() == of);
+    or_none(found.map_or("", |address| address.address()))
 }
 
-fn known<'a>(node: &'a Value, field: &str) -> &'a str {
-    match text(at(node, "/status/nodeInfo"), &format!("/{field}")) {
+fn known<'a>(node: &'a Node, field: &str) -> &'a str {
+    match text(node.status().node_info(), &format!("/{field}")) {
         "" => "<unknown>",
         text => text,
     }

@@ -26,6 +26,7 @@ mod volume;
 mod warnings;
 
 use serde_json::{Value, json};
+use skiff_objects::Pod;
 
 use super::{PLAIN, Rules};
 use crate::State;
@@ -55,9 +56,9 @@ pub(super) static RULES: Rules = Rules {
     },
     first_status: |pod| Some(first_status(pod)),
     keep: |old, new| {
-        priority::keep(old, new);
+        priority::keep(Pod::of(old), new);
         runtime_class::keep(old, new);
-        token_volume::keep(old, new);
+        token_volume::keep(Pod::of(old), new);
     },
     validate: spec::pod,
     validate_update: update::validate_update,
@@ -112,6 +113,7 @@ fn first_status(pod: &Value) -> Value {
 /// Completes a pod that a controller built from a template: applies the pod-only defaults, its LimitRanges,
 /// PriorityClass, RuntimeClass and ServiceAccount, and sets the initial generation and status.
 pub fn complete(state: &State, namespace: &str, value: &mut Value) {
+    let value = Pod::of_mut(value);
     entry(value, "metadata").insert("generation".into(), 1.into());
     default(value);
     limits::complete(state, namespace, value);

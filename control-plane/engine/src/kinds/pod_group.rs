@@ -1,7 +1,7 @@
 //! PodGroups (gang scheduling): pods that are scheduled together or not at all. The scheduler writes the status.
 
 use serde_json::json;
-use skiff_api::json::{at, condition, text};
+use skiff_objects::{AnyObject as _, PodGroup};
 
 use super::column::{AGE, Column, NAME};
 use super::{PLAIN, Rules};
@@ -34,13 +34,13 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Policy", |group, _| {
-            let is_gang = at(group, "/spec/schedulingPolicy/gang").is_object();
+            let is_gang = PodGroup::of(group).spec().scheduling_policy().has_gang();
             if is_gang { "Gang" } else { "Basic" }.into()
         }),
         Column::text("Status", |group, _| {
-            let scheduled = condition(group, GROUP_SCHEDULED);
+            let scheduled = group.condition(GROUP_SCHEDULED);
             scheduled
-                .map_or("Pending", |scheduled| text(scheduled, "/reason"))
+                .map_or("Pending", |scheduled| scheduled.reason())
                 .into()
         }),
         AGE,

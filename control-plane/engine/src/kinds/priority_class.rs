@@ -1,6 +1,6 @@
 //! PriorityClasses: defaults, validation and table columns.
 
-use skiff_api::json::{flag, int, text};
+use skiff_objects::{Parse as _, PriorityClass};
 
 use super::column::{AGE, Column, NAME};
 use super::{PLAIN, Rules};
@@ -22,12 +22,12 @@ pub(super) static RULES: Rules = Rules {
     validate_update,
     validate_among: |state, old, class, errors| {
         let marked = class.field("globalDefault");
-        let was_marked = old.is_some_and(|old| flag(&old.to_value(), "/globalDefault"));
+        let was_marked = old.is_some_and(|old| old.parse::<PriorityClass>().global_default());
         if marked.is_true()
             && !was_marked
             && let Some(other) = priority::global_default(state)
         {
-            let other = text(&other, "/metadata/name");
+            let other = other.metadata().name();
             errors.forbidden(
                 &marked,
                 &format!("PriorityClass {other} is already marked as default"),
@@ -41,7 +41,7 @@ pub(super) static RULES: Rules = Rules {
         Column {
             of: "boolean",
             ..Column::text("Global-Default", |class, _| {
-                flag(class, "/globalDefault").into()
+                PriorityClass::of(class).global_default().into()
             })
         },
         AGE,
@@ -67,7 +67,11 @@ fn validate(class: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
-    let value = |class: &At<'_, '_>| class.value().map_or(0, |class| int(class, "/value"));
+    let value = |class: &At<'_, '_>| {
+        class
+            .value()
+            .map_or(0, |class| PriorityClass::of(class).value())
+    };
     if value(old) != value(new) {
         errors.forbidden(&new.field("value"), IMMUTABLE);
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use skiff_api::Kind;
-use skiff_api::json::{at, entries, text};
+use skiff_api::json::text;
+use skiff_objects::ResourceQuota;
 
 use super::column::{AGE, Column, NAME};
 use super::{PLAIN, Rules, quantities};
@@ -20,19 +21,25 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Request", |quota, _| {
-            usage(quota, |name| !name.starts_with("limits."))
+            usage(ResourceQuota::of(quota), |name| {
+                !name.starts_with("limits.")
+            })
         }),
         Column::text("Limit", |quota, _| {
-            usage(quota, |name| name.starts_with("limits."))
+            usage(ResourceQuota::of(quota), |name| name.starts_with("limits."))
         }),
         AGE,
     ],
     ..PLAIN
 };
 
-fn usage(quota: &Value, is_shown: fn(&str) -> bool) -> Value {
-    let limits = entries(quota, "/status/hard").filter(|(name, _)| is_shown(name));
-    let used = |name: &str| at(quota, "/status/used")[name].as_str().unwrap_or("0");
+fn usage(quota: &ResourceQuota, is_shown: fn(&str) -> bool) -> Value {
+    let limits = quota
+        .status()
+        .hard()
+        .entries()
+        .filter(|(name, _)| is_shown(name));
+    let used = |name: &str| quota.status().used()[name].as_str().unwrap_or("0");
     let parts: Vec<String> = limits
         .map(|(name, hard)| format!("{name}: {}/{}", used(name), text(hard, "")))
         .collect();

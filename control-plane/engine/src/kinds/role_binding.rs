@@ -1,11 +1,11 @@
 //! RoleBindings and ClusterRoleBindings.
 
 use serde_json::Value;
-use skiff_api::json::{items, text};
+use skiff_api::json::text;
+use skiff_objects::RoleBinding;
 
 use super::column::{AGE, Column, NAME};
 use super::{PLAIN, Rules};
-use crate::object::edit::{entry, map};
 use crate::object::field::{At, Errors};
 use crate::object::names;
 use crate::state::rbac::GROUP;
@@ -31,32 +31,39 @@ pub(super) static RULES: Rules = Rules {
                 .into()
         }),
         AGE,
-        Column::text("Users", |binding, _| subjects(binding, "User")).wide(),
-        Column::text("Groups", |binding, _| subjects(binding, "Group")).wide(),
-        Column::text("ServiceAccounts", |binding, _| subjects(binding, ACCOUNT)).wide(),
+        Column::text("Users", |binding, _| {
+            subjects(RoleBinding::of(binding), "User")
+        })
+        .wide(),
+        Column::text("Groups", |binding, _| {
+            subjects(RoleBinding::of(binding), "Group")
+        })
+        .wide(),
+        Column::text("ServiceAccounts", |binding, _| {
+            subjects(RoleBinding::of(binding), ACCOUNT)
+        })
+        .wide(),
     ],
     ..PLAIN
 };
 
-fn subjects(binding: &Value, kind: &str) -> Value {
-    let of_kind = items(binding, "/subjects")
-        .iter()
-        .filter(|one| text(one, "/kind") == kind);
+fn subjects(binding: &RoleBinding, kind: &str) -> Value {
+    let of_kind = binding.subjects().iter().filter(|one| one.kind() == kind);
     let names = of_kind.map(|one| match kind {
-        ACCOUNT => format!("{}/{}", text(one, "/namespace"), text(one, "/name")),
-        _ => text(one, "/name").to_owned(),
+        ACCOUNT => format!("{}/{}", one.namespace(), one.name()),
+        _ => one.name().to_owned(),
     });
     names.collect::<Vec<_>>().join(", ").into()
 }
 
 fn default(binding: &mut Value) {
-    if text(binding, "/roleRef/apiGroup").is_empty() {
-        entry(binding, "roleRef").insert("apiGroup".into(), GROUP.into());
+    let binding = RoleBinding::of_mut(binding);
+    if binding.role_ref().api_group().is_empty() {
+        binding.role_ref_mut().set_api_group(GROUP);
     }
-    let subjects = binding.get_mut("subjects").and_then(Value::as_array_mut);
-    for subject in subjects.into_iter().flatten() {
-        if text(subject, "/kind") != ACCOUNT && text(subject, "/apiGroup").is_empty() {
-            map(subject).insert("apiGroup".into(), GROUP.into());
+    for subject in binding.subjects_mut() {
+        if subject.kind() != ACCOUNT && subject.api_group().is_empty() {
+            subject.set_api_group(GROUP);
         }
     }
 }

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use skiff_api::json::len;
+use skiff_objects::Secret;
 
 use super::column::{AGE, Column, NAME};
 use super::data::{BYTES_MAX, decoded_len, validate_immutable};
@@ -20,7 +20,7 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text_at("Type", "/type"),
-        Column::text("Data", |secret, _| len(secret, "/data").into()),
+        Column::text("Data", |secret, _| Secret::of(secret).data().len().into()),
         AGE,
     ],
     selectable: &["type"],

@@ -5,7 +5,7 @@ mod rules;
 mod update;
 
 use serde_json::{Map, Value, json};
-use skiff_api::json::text;
+use skiff_objects::Service;
 
 use super::column::{AGE, Column, NAME};
 use super::port::each;
@@ -25,11 +25,20 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text_at("Type", "/spec/type"),
-        Column::text("Cluster-IP", |service, _| cells::address(service).into()),
-        Column::text("External-IP", |service, _| cells::external(service).into()),
-        Column::text("Port(s)", |service, _| cells::ports(service).into()),
+        Column::text("Cluster-IP", |service, _| {
+            cells::address(Service::of(service)).into()
+        }),
+        Column::text("External-IP", |service, _| {
+            cells::external(Service::of(service)).into()
+        }),
+        Column::text("Port(s)", |service, _| {
+            cells::ports(Service::of(service)).into()
+        }),
         AGE,
-        Column::text("Selector", |service, _| cells::selector(service).into()).wide(),
+        Column::text("Selector", |service, _| {
+            cells::selector(Service::of(service)).into()
+        })
+        .wide(),
     ],
     selectable: &["spec.clusterIP", "spec.type"],
     ..PLAIN
@@ -53,8 +62,8 @@ pub(super) enum Type {
 
 impl Type {
     /// The type of a Service; `None` if it is invalid.
-    pub(super) fn of(object: &Value) -> Option<Self> {
-        match text(object, "/spec/type") {
+    pub(super) fn of(object: &Service) -> Option<Self> {
+        match object.spec().type_() {
             "" | "ClusterIP" => Some(Self::ClusterIp),
             "NodePort" => Some(Self::NodePort),
             "LoadBalancer" => Some(Self::LoadBalancer),
@@ -71,7 +80,7 @@ impl Type {
 
 /// Applies defaults. Idempotent.
 fn default(value: &mut Value) {
-    let of = Type::of(value);
+    let of = Type::of(Service::of(value));
     let spec = entry(value, "spec");
     blank(spec, "type", "ClusterIP");
     blank(spec, "sessionAffinity", "None");

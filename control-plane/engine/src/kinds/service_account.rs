@@ -1,6 +1,6 @@
 //! ServiceAccounts: table columns.
 
-use skiff_api::json::len;
+use skiff_objects::ServiceAccount;
 
 use super::column::{AGE, Column, NAME};
 use super::{PLAIN, Rules};
@@ -8,7 +8,9 @@ use super::{PLAIN, Rules};
 pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
-        Column::text("Secrets", |account, _| len(account, "/secrets").into()),
+        Column::text("Secrets", |account, _| {
+            ServiceAccount::of(account).secrets().len().into()
+        }),
         AGE,
     ],
     ..PLAIN

@@ -1,6 +1,7 @@
 //! ServiceCIDRs and IPAddresses: table columns. The API server derives their objects, and never stores one.
 
-use skiff_api::json::{text, texts};
+use skiff_api::json::text;
+use skiff_objects::ServiceCIDR;
 
 use super::column::{AGE, Column, NAME};
 use super::{PLAIN, Rules};
@@ -16,7 +17,7 @@ pub(super) static ADDRESS_RULES: Rules = Rules {
 };
 
 const RANGES: Column = Column::text("CIDRs", |object, _| {
-    let ranges: Vec<&str> = texts(object, "/spec/cidrs").collect();
+    let ranges: Vec<&str> = ServiceCIDR::of(object).spec().cidrs().iter().collect();
     ranges.join(",").into()
 });
 

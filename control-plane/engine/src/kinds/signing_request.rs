@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use skiff_api::Object;
-use skiff_api::json::{at, items, text};
+use skiff_api::json::at;
+use skiff_objects::{CertificateSigningRequest, Parse as _};
 
 use super::column::{AGE, Column, NAME};
 use super::{PLAIN, Rules, age};
@@ -46,12 +47,16 @@ pub(super) static RULES: Rules = Rules {
         Column::text_at("SignerName", "/spec/signerName"),
         Column::text_at("Requestor", "/spec/username"),
         Column::text("RequestedDuration", |request, _| {
-            let seconds = at(request, "/spec/expirationSeconds").as_i64();
+            let seconds = CertificateSigningRequest::of(request)
+                .spec()
+                .expiration_seconds_opt();
             seconds.map_or("<none>".into(), |seconds| {
                 age::human(seconds.saturating_mul(1000)).into()
             })
         }),
-        Column::text("Condition", |request, _| condition(request).into()),
+        Column::text("Condition", |request, _| {
+            condition(CertificateSigningRequest::of(request)).into()
+        }),
     ],
     selectable: &["spec.signerName"],
     ..PLAIN
@@ -59,13 +64,15 @@ pub(super) static RULES: Rules = Rules {
 
 /// Whether the request has a condition of this type: `Approved`, `Denied` or `Failed`.
 #[must_use]
-pub fn has_verdict(request: &Value, verdict: &str) -> bool {
-    items(request, "/status/conditions")
+pub fn has_verdict(request: &CertificateSigningRequest, verdict: &str) -> bool {
+    request
+        .status()
+        .conditions()
         .iter()
-        .any(|one| text(one, "/type") == verdict)
+        .any(|one| one.type_() == verdict)
 }
 
-fn condition(request: &Value) -> String {
+fn condition(request: &CertificateSigningRequest) -> String {
     let mut words: Vec<&str> = VERDICTS
         .into_iter()
         .filter(|verdict| has_verdict(request, verdict))
@@ -73,7 +80,7 @@ fn condition(request: &Value) -> String {
     if words.is_empty() {
         words.push("Pending");
     }
-    if !text(request, "/status/certificate").is_empty() {
+    if !request.status().certificate().is_empty() {
         words.push("Issued");
     }
     words.join(",")
@@ -110,7 +117,10 @@ fn validate(request: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn validate_status(old: Option<&Object>, request: &At<'_, '_>, errors: &mut Errors) {
-    let (Some(old), Some(new)) = (old.map(Object::to_value), request.value()) else {
+    let (Some(old), Some(new)) = (
+        old.map(Object::parse::<CertificateSigningRequest>),
+        request.value(),
+    ) else {
         return;
     };
     let status = request.field("status");
@@ -121,20 +131,22 @@ fn validate_status(old: Option<&Object>, request: &At<'_, '_>, errors: &mut Erro
         }
     }
     for verdict in VERDICTS {
-        if has_verdict(&old, verdict) && !has_verdict(new, verdict) {
+        if has_verdict(&old, verdict) && !has_verdict(CertificateSigningRequest::of(new), verdict) {
             errors.forbidden(
                 &conditions,
                 &format!("updates may not remove a condition of type {verdict:?}"),
             );
         }
     }
-    if has_verdict(new, "Approved") && has_verdict(new, "Denied") {
+    if has_verdict(CertificateSigningRequest::of(new), "Approved")
+        && has_verdict(CertificateSigningRequest::of(new), "Denied")
+    {
         errors.forbidden(
             &conditions,
             "Approved and Denied conditions are mutually exclusive",
         );
     }
-    let issued = text(&old, "/status/certificate");
+    let issued = old.status().certificate();
     if !issued.is_empty() && issued != certificate.text() {
         errors.forbidden(
             &certificate,

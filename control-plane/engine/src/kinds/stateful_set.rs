@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 use skiff_api::Kind;
-use skiff_api::json::{int, items, name};
+use skiff_api::json::name;
+use skiff_objects::{Pod, Volume, Workload, WorkloadSpec};
 
 use super::column::{AGE, Column, NAME};
 use super::workload::{self, CONTAINERS, IMAGES};
@@ -52,9 +53,10 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Ready", |set, _| {
+            let set = Workload::of(set);
             format!(
                 "{}/{}",
-                int(set, "/status/readyReplicas"),
+                set.status().ready_replicas(),
                 workload::desired(set)
             )
             .into()
@@ -99,11 +101,11 @@ fn default(set: &mut Value) {
 }
 
 /// Adds a volume to a pod or template for each of the set's `volumeClaimTemplates`.
-pub(crate) fn mount_claims(spec: &Value, pod: &mut Value, pod_name: &str) {
-    for claim in items(spec, "/volumeClaimTemplates").iter().map(name) {
-        let mut volumes = items(pod, "/spec/volumes").to_vec();
-        volumes.retain(|volume| volume["name"] != claim);
-        volumes.push(json!({"name": claim, "persistentVolumeClaim": {"claimName": format!("{claim}-{pod_name}")}}));
+pub(crate) fn mount_claims(spec: &WorkloadSpec, pod: &mut Pod, pod_name: &str) {
+    for claim in spec.volume_claim_templates().iter().map(|one| name(one)) {
+        let mut volumes = pod.spec().volumes().to_vec();
+        volumes.retain(|volume| volume.name() != claim);
+        volumes.push(Volume(json!({"name": claim, "persistentVolumeClaim": {"claimName": format!("{claim}-{pod_name}")}})));
         entry(pod, "spec").insert("volumes".into(), volumes.into());
     }
 }
@@ -117,7 +119,7 @@ fn validate(set: &At<'_, '_>, errors: &mut Errors) {
         return errors.forbidden(&claims, &format!("must have at most {CLAIMS_MAX} items"));
     }
     if let Some((spec, template)) = spec.value().zip(mounted.pointer_mut("/spec/template")) {
-        mount_claims(spec, template, "0");
+        mount_claims(WorkloadSpec::of(spec), Pod::of_mut(template), "0");
     }
     workload::validate(&At::root(&mounted), errors);
     workload::short_name(set, errors);

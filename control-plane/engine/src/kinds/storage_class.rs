@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skiff_api::json::{self, flag};
+use skiff_api::json;
 use skiff_api::volume::DOCKER;
 use skiff_api::volume::replicated::DRIVER;
+use skiff_objects::StorageClass;
 
 use super::column::{AGE, Column};
 use super::volume::POLICIES;
@@ -30,7 +31,10 @@ pub(super) static RULES: Rules = Rules {
         Column::text_at("ReclaimPolicy", "/reclaimPolicy"),
         Column::text_at("VolumeBindingMode", "/volumeBindingMode"),
         Column::text("AllowVolumeExpansion", |class, _| {
-            flag(class, "/allowVolumeExpansion").to_string().into()
+            StorageClass::of(class)
+                .allow_volume_expansion()
+                .to_string()
+                .into()
         }),
         AGE,
     ],
@@ -43,8 +47,6 @@ fn default(class: &mut Value) {
 }
 
 fn validate(class: &At<'_, '_>, errors: &mut Errors) {
-    super::volume::validate_annotations(class, errors);
-    crate::policy::replicated::validate_settings(class, errors);
     errors.check_required(&class.field("provisioner"), |name| {
         names::qualified(&name.to_ascii_lowercase())
     });

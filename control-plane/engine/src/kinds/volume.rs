@@ -1,10 +1,11 @@
 //! PersistentVolumes: defaults, validation and table columns. Sources that Skiff cannot mount cause a warning.
 
 use serde_json::{Value, json};
-use skiff_api::json::{annotation, text, texts};
+use skiff_api::json::{annotation, texts};
 use skiff_api::volume::replicated::{DRIVER, RECORD, Record, image};
 use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, DOCKER};
-use skiff_api::{LabelSelector, Object, duration, quantity};
+use skiff_api::{LabelSelector, Object, quantity};
+use skiff_objects::{AnyObject as _, PersistentVolume};
 
 use super::column::{AGE, Column, NAME};
 use super::warnings::Warnings;
@@ -27,8 +28,9 @@ const MODES: [(&str, &str); 4] = [
 ];
 
 pub(super) const STATUS: Column = Column::text("Status", |object, _| {
-    match text(object, "/metadata/deletionTimestamp") {
-        "" => text(object, "/status/phase").into(),
+    let object = PersistentVolume::of(object);
+    match object.metadata().deletion_timestamp_text() {
+        "" => object.status().phase().into(),
         _ => "Terminating".into(),
     }
 });
@@ -123,7 +125,6 @@ pub(super) fn validate_terms(spec: &At<'_, '_>, size: &At<'_, '_>, errors: &mut 
 }
 
 fn validate(object: &At<'_, '_>, errors: &mut Errors) {
-    validate_annotations(object, errors);
     let spec = object.field("spec");
     validate_terms(&spec, &spec.field("capacity").key("storage"), errors);
     let policy = spec.field("persistentVolumeReclaimPolicy");
@@ -177,7 +178,8 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
 /// Checks that exactly the replicated volumes have a record, that no client changes it, and that no two share an image.
 fn validate_record(state: &State, old: Option<&Object>, at: &At<'_, '_>, errors: &mut Errors) {
     let Some(volume) = at.value() else { return };
-    let is_ours = text(volume, "/spec/csi/driver") == DRIVER;
+    let volume = PersistentVolume::of(volume);
+    let is_ours = volume.spec().csi().driver() == DRIVER;
     let record = image(volume).and(Record::of(volume));
     let why = match old {
         Some(old) if Record::of(&old.to_value()) != Record::of(volume) => {
@@ -189,8 +191,7 @@ fn validate_record(state: &State, old: Option<&Object>, at: &At<'_, '_>, errors:
             "only Skiff provisions replicated volumes; create a claim of the class replicated"
         }
         None if replicated::volumes(state).any(|(_, other, _)| {
-            image(&other) == image(volume)
-                && text(&other, "/metadata/name") != text(volume, "/metadata/name")
+            image(&other) == image(volume) && other.metadata().name() != volume.metadata().name()
         }) =>
         {
             "another PersistentVolume has the same volumeHandle"
@@ -227,32 +228,6 @@ fn validate_affinity(spec: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Checks the annotations for the trash and for backups, on a volume, claim or class.
-pub(super) fn validate_annotations(object: &At<'_, '_>, errors: &mut Errors) {
-    let meta = object.field("metadata");
-    let annotations = meta.field("annotations");
-    let retention = annotations.key(volume::inventory::RETENTION);
-    if retention.exists()
-        && let Err(why) = volume::inventory::parse_retention(retention.text())
-    {
-        errors.invalid(&retention, why);
-    }
-    let expiry = annotations.key(volume::inventory::PURGE_AFTER);
-    if expiry.exists() && skiff_api::Millis::parse(expiry.text()).is_none() {
-        errors.invalid(&expiry, "must be a time like 2030-01-31T12:00:00Z");
-    }
-    let pause = annotations.key(volume::MAX_PAUSE);
-    if pause.exists()
-        && (pause.text().starts_with('-')
-            || duration::parse_go(pause.text()).is_none_or(|pause| pause.as_secs() > 3600))
-    {
-        errors.invalid(
-            &pause,
-            "must be a duration like 30s, at most 1h, or 0 for no pause",
-        );
-    }
-}
-
 fn validate_schedule(annotations: &At<'_, '_>, is_managed: bool, errors: &mut Errors) {
     let (every, to) = (annotations.key(BACKUP_EVERY), annotations.key(BACKUP_TO));
     if !every.exists() && !to.exists() {
@@ -264,8 +239,8 @@ fn validate_schedule(annotations: &At<'_, '_>, is_managed: bool, errors: &mut Er
             "backups are only supported for local volumes provisioned by Skiff",
         );
     }
-    if let Err(why) = duration::parse(every.text()) {
-        errors.invalid(&every, &why);
+    if !every.exists() {
+        errors.required(&every, "");
     }
     if !["node/", "s3://"]
         .iter()
@@ -294,7 +269,10 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
 
 fn warn(volume: &At<'_, '_>, found: &mut Warnings) {
     let spec = volume.field("spec");
-    if let Some(why) = volume.value().and_then(unsupported) {
+    if let Some(why) = volume
+        .value()
+        .and_then(|one| unsupported(PersistentVolume::of(one)))
+    {
         return found.add(&spec, &why);
     }
     let policy = spec.field("persistentVolumeReclaimPolicy");

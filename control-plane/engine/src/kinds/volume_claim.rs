@@ -1,9 +1,9 @@
 //! PersistentVolumeClaims: defaults, validation and table columns. Once a claim is bound, only its size can change.
 
-use serde_json::{Value, json};
-use skiff_api::json::flag;
+use serde_json::json;
+use skiff_api::Object;
 use skiff_api::volume::{capacity, directory, replicated::image, request};
-use skiff_api::{Object, duration};
+use skiff_objects::{PersistentVolumeClaim, settings};
 
 use super::column::{AGE, Column, NAME};
 use super::volume::{ATTRIBUTES_CLASS, CLASS, MODE, STATUS, modes, validate_terms};
@@ -11,7 +11,7 @@ use super::{PLAIN, Rules, pod};
 use crate::State;
 use crate::object::edit::{entry, fill};
 use crate::object::field::{At, Errors};
-use crate::policy::replicated::{self, REBUILD_AFTER};
+use crate::policy::replicated;
 use crate::policy::volume::{bound_volume, class_of};
 
 pub(super) static RULES: Rules = Rules {
@@ -52,20 +52,13 @@ pub(super) static RULES: Rules = Rules {
 
 /// Validates a claim or a claim template.
 pub(super) fn validate(claim: &At<'_, '_>, errors: &mut Errors) {
-    super::volume::validate_annotations(claim, errors);
     let spec = claim.field("spec");
     validate_terms(
         &spec,
         &spec.field("resources").field("requests").key("storage"),
         errors,
     );
-    let metadata = claim.field("metadata");
-    let annotations = metadata.field("annotations");
-    let delay = annotations.key(REBUILD_AFTER);
-    if let (true, Err(why)) = (delay.exists(), duration::parse(delay.text())) {
-        errors.invalid(&delay, &why);
-    }
-    replicated::validate_settings(claim, errors);
+
     pod::selector_problems(&spec.field("selector"), errors);
     for source in [spec.field("dataSource"), spec.field("dataSourceRef")] {
         errors.forbidden_if_set(
@@ -91,8 +84,10 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
 pub(super) fn validate_modes(state: &State, at: &At<'_, '_>, errors: &mut Errors) {
     let claim = at
         .value()
-        .filter(|claim| replicated::is_wanted(state, claim));
-    if let Some(why) = claim.and_then(replicated::mode_refusal) {
+        .filter(|claim| replicated::is_wanted(state, PersistentVolumeClaim::of(claim)));
+    if let Some(why) =
+        claim.and_then(|one| replicated::mode_refusal(PersistentVolumeClaim::of(one)))
+    {
         errors.forbidden(&at.field("spec").field("accessModes"), &why);
     }
 }
@@ -106,21 +101,27 @@ fn validate_among(state: &State, old: Option<&Object>, at: &At<'_, '_>, errors: 
     if before == Some(request(claim)) {
         return;
     }
-    if let Some(why) = before.and_then(|before| resize_refusal(state, claim, before)) {
+    if let Some(why) =
+        before.and_then(|before| resize_refusal(state, PersistentVolumeClaim::of(claim), before))
+    {
         let spec = at.field("spec");
         let resources = spec.field("resources");
         errors.forbidden(&resources.field("requests").key("storage"), why);
     }
 }
 
-fn resize_refusal(state: &State, claim: &Value, before: i64) -> Option<&'static str> {
+fn resize_refusal(
+    state: &State,
+    claim: &PersistentVolumeClaim,
+    before: i64,
+) -> Option<&'static str> {
     let volume = bound_volume(state, claim)?.to_value();
     let is_replicated = image(&volume).is_some();
     // An expansion that the disks have no room for can be withdrawn.
     let least = if is_replicated {
         before.min(capacity(&volume))
     } else if directory(&volume).is_some()
-        && !skiff_api::json::annotation(claim, crate::policy::replicated::COPIES).is_empty()
+        && !skiff_api::json::annotation(claim, settings::COPIES.key).is_empty()
     {
         // A directory has no size of its own. This claim is about to get an image of the size that it requests.
         0
@@ -130,8 +131,7 @@ fn resize_refusal(state: &State, claim: &Value, before: i64) -> Option<&'static 
     if request(claim) < least {
         return Some("field can not be less than previous value");
     }
-    let is_allowed =
-        class_of(state, claim).is_some_and(|class| flag(&class, "/allowVolumeExpansion"));
+    let is_allowed = class_of(state, claim).is_some_and(|class| class.allow_volume_expansion());
     let fits = request(claim) <= capacity(&volume)
         || (is_allowed && (is_replicated || directory(&volume).is_some()));
     (!fits).then_some(

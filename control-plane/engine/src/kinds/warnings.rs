@@ -18,6 +18,7 @@ const WARNINGS_MAX: usize = 32;
 pub fn warnings(kind: Kind, value: &Value) -> Vec<String> {
     let mut found = Warnings::default();
     (rules(kind).warn)(&At::root(value), &mut found);
+    super::settings::warn(kind, &At::root(value), &mut found);
     for warning in kind.schema().size_warnings(value) {
         found.push(warning);
     }

@@ -1,18 +1,14 @@
 //! Rules shared by workload kinds: a replica count, a pod template, and a selector that matches the template.
 
 use serde_json::{Map, Value, json};
-use skiff_api::json::{at, items, text};
+use skiff_api::json::text;
 use skiff_api::{Kind, LabelSelector, Labels};
+use skiff_objects::Workload;
 
 use super::column::{Column, selector};
 use super::{PLAIN, Rules, Warnings, pod};
 use crate::object::edit::{entry, fill, map};
 use crate::object::field::{At, Errors};
-
-/// Annotation that triggers a rollout when a referenced ConfigMap or Secret changes.
-pub(crate) const RELOAD: &str = "skiff.io/reload";
-/// Annotation that enables automatic rollback of a failed rollout.
-pub(crate) const AUTO_ROLLBACK: &str = "skiff.io/auto-rollback";
 
 /// The base rules of all workload kinds.
 pub(super) const RULES: Rules = Rules {
@@ -26,33 +22,37 @@ pub(super) const RULES: Rules = Rules {
     ..PLAIN
 };
 
-pub(super) const CONTAINERS: Column =
-    Column::text("Containers", |object, _| each(object, "/name").into()).wide();
-pub(super) const IMAGES: Column =
-    Column::text("Images", |object, _| each(object, "/image").into()).wide();
+pub(super) const CONTAINERS: Column = Column::text("Containers", |object, _| {
+    each(Workload::of(object), "/name").into()
+})
+.wide();
+pub(super) const IMAGES: Column = Column::text("Images", |object, _| {
+    each(Workload::of(object), "/image").into()
+})
+.wide();
 pub(super) const SELECTOR: Column = Column::text("Selector", |object, _| {
-    selector(&pod_selector(object)).into()
+    selector(&pod_selector(Workload::of(object))).into()
 })
 .wide();
 
-pub(super) fn each(object: &Value, field: &str) -> String {
-    let containers = items(object, "/spec/template/spec/containers").iter();
+pub(super) fn each(object: &Workload, field: &str) -> String {
+    let containers = object.spec().template().spec().containers().iter();
     let texts: Vec<&str> = containers.map(|container| text(container, field)).collect();
     texts.join(",")
 }
 
 /// The desired replica count.
-pub(super) fn desired(object: &Value) -> i64 {
-    at(object, "/spec/replicas").as_i64().unwrap_or(1)
+pub(super) fn desired(object: &Workload) -> i64 {
+    object.spec().replicas_opt().unwrap_or(1)
 }
 
 /// A workload's selector as a `metav1.LabelSelector`. Converts a ReplicationController's plain label map.
-pub(crate) fn pod_selector(workload: &Value) -> Value {
-    match at(workload, "/spec/selector") {
-        labels if text(workload, "/kind") == "ReplicationController" => {
+pub(crate) fn pod_selector(workload: &Workload) -> Value {
+    match workload.spec().selector() {
+        labels if workload.kind() == "ReplicationController" => {
             json!({"matchLabels": labels})
         }
-        selector => selector.clone(),
+        selector => selector.clone().into(),
     }
 }
 
@@ -93,21 +93,6 @@ pub(super) fn default_strategy(
 
 pub(super) fn warn(object: &At<'_, '_>, found: &mut Warnings) {
     pod::warn(&object.field("spec").field("template"), found);
-    let (meta, kind) = (object.field("metadata"), object.field("kind").text());
-    let annotations = meta.field("annotations");
-    for (key, kinds) in [
-        (AUTO_ROLLBACK, "Deployment"),
-        (RELOAD, "Deployment, StatefulSet, DaemonSet"),
-    ] {
-        let word = annotations.key(key);
-        if !matches!(word.text(), "" | "false") && (word.text() != "true" || !kinds.contains(kind))
-        {
-            found.add(
-                &word,
-                &format!("this annotation only takes effect with the value \"true\" and on these kinds: {kinds}"),
-            );
-        }
-    }
 }
 
 /// Rejects changes to these fields of `spec`.
@@ -177,6 +162,7 @@ pub(super) fn select_template(object: &At<'_, '_>, errors: &mut Errors) {
     let Some(value) = object.value().filter(|_| selector.exists()) else {
         return errors.required(selector, "");
     };
+    let value = Workload::of(value);
     pod::selector_problems(selector, errors);
     let Ok(parsed) = LabelSelector::from_json(&pod_selector(value)) else {
         return errors.invalid(selector, "invalid label selector");
@@ -184,13 +170,13 @@ pub(super) fn select_template(object: &At<'_, '_>, errors: &mut Errors) {
     if parsed.is_empty() {
         return errors.invalid(selector, "empty selector is invalid for deployment");
     }
-    let own = match text(value, "/kind") {
+    let own = match value.kind() {
         "Deployment" => "pod-template-hash",
         "StatefulSet" | "DaemonSet" => "controller-revision-hash",
         _ => "",
     };
-    let mut terms = items(value, "/spec/selector/matchExpressions").iter();
-    if selector.field("matchLabels").key(own).exists() || terms.any(|term| term["key"] == own) {
+    let mut terms = value.spec().selector().match_expressions().iter();
+    if selector.field("matchLabels").key(own).exists() || terms.any(|term| term.key() == own) {
         errors.forbidden(
             selector,
             &format!("must not use the label {own}, which the controller sets"),

@@ -1,11 +1,8 @@
 //! Finds, sets and removes entries of `status.conditions` by Kubernetes' conventions.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing JSON does not panic here: a missing field reads as null and is created on write"
-)]
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skiff_api::Millis;
+use skiff_objects::{Condition as Entry, PodStatus};
 
 /// The condition type set on a ReplicaSet, and on its Deployment, when pods cannot be created.
 pub(crate) const REPLICA_FAILURE: &str = "ReplicaFailure";
@@ -23,39 +20,32 @@ pub struct Condition<'a> {
     pub message: &'a str,
 }
 
-/// Finds the condition of type `kind` in an object's status.
-pub(crate) fn find<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
-    let conditions = status["conditions"].as_array()?;
-    conditions
-        .iter()
-        .find(|condition| condition["type"] == kind)
+/// Finds the condition of type `kind` in the status of an object of any kind.
+pub(crate) fn find<'a>(status: &'a Value, kind: &str) -> Option<&'a Entry> {
+    let mut conditions = PodStatus::of(status).conditions().iter();
+    conditions.find(|condition| condition.type_() == kind)
 }
 
 /// Sets a condition. `lastTransitionTime` is updated only if the condition's `status` changes. Other existing fields
 /// are kept.
 pub fn set(status: &mut Value, condition: &Condition<'_>, now: Millis) {
-    let old = find(status, condition.kind);
-    let same = old.is_some_and(|old| old["status"] == condition.status);
-    let mut entry = old
-        .cloned()
-        .unwrap_or_else(|| json!({"type": condition.kind}));
-    entry["status"] = condition.status.into();
-    if !same || !entry["lastTransitionTime"].is_string() {
-        entry["lastTransitionTime"] = now.rfc3339().into();
+    let mut entry = find(status, condition.kind).cloned().unwrap_or_default();
+    if entry.status() != condition.status || !entry.has_last_transition_time() {
+        entry.set_last_transition_time(now);
     }
-    for (field, text) in [("reason", condition.reason), ("message", condition.message)] {
-        if !text.is_empty() {
-            entry[field] = text.into();
-        } else if let Some(fields) = entry.as_object_mut() {
-            fields.remove(field);
-        }
+    entry.set_type(condition.kind);
+    entry.set_status(condition.status);
+    match condition.reason {
+        "" => entry.remove_reason(),
+        reason => entry.set_reason(reason),
+    }
+    match condition.message {
+        "" => entry.remove_message(),
+        message => entry.set_message(message),
     }
     match find_mut(status, condition.kind) {
         Some(old) => *old = entry,
-        None => match status["conditions"].as_array_mut() {
-            Some(conditions) => conditions.push(entry),
-            None => status["conditions"] = json!([entry]),
-        },
+        None => PodStatus::of_mut(status).push_conditions(entry),
     }
 }
 
@@ -68,31 +58,21 @@ pub(crate) fn set_observed(
 ) {
     set(status, condition, now);
     if let Some(entry) = find_mut(status, condition.kind).filter(|_| generation > 0) {
-        entry["observedGeneration"] = generation.into();
+        entry.set_observed_generation(generation);
     }
 }
 
 /// Like [`find`], but returns a mutable reference.
-pub(crate) fn find_mut<'a>(status: &'a mut Value, kind: &str) -> Option<&'a mut Value> {
-    let conditions = status.get_mut("conditions")?.as_array_mut()?;
-    conditions
-        .iter_mut()
-        .find(|condition| condition["type"] == kind)
+pub(crate) fn find_mut<'a>(status: &'a mut Value, kind: &str) -> Option<&'a mut Entry> {
+    let mut conditions = PodStatus::of_mut(status).conditions_mut().iter_mut();
+    conditions.find(|condition| condition.type_() == kind)
 }
 
 /// Removes the condition of type `kind`.
 pub(crate) fn remove(status: &mut Value, kind: &str) {
-    if let Some(conditions) = status.get_mut("conditions").and_then(Value::as_array_mut) {
-        conditions.retain(|condition| condition["type"] != kind);
-        if conditions.is_empty()
-            && let Some(fields) = status.as_object_mut()
-        {
-            fields.remove("conditions");
-        }
+    let status = PodStatus::of_mut(status);
+    status.retain_conditions(|condition| condition.type_() != kind);
+    if status.conditions().is_empty() {
+        status.remove_conditions();
     }
-}
-
-/// Parses a timestamp field of a condition.
-pub(crate) fn time(condition: &Value, field: &str) -> Option<Millis> {
-    Millis::parse(condition[field].as_str()?)
 }

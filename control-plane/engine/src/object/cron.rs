@@ -32,7 +32,8 @@ pub fn zone(name: &str) -> Option<TimeZone> {
 fn period(schedule: &str) -> Option<Result<Duration, String>> {
     let text = schedule.strip_prefix("@every ")?.trim();
     // Also accept a bare number of seconds, which older versions allowed.
-    let period = duration::parse_go(text).or_else(|| duration::parse(text).ok());
+    let period = duration::parse_go(text)
+        .or_else(|| duration::parse(text).ok().filter(|_| !text.contains('d')));
     Some(period.ok_or_else(|| format!("{text:?} is not a duration such as 90m, 1h30m or 48h")))
 }
 

@@ -4,16 +4,12 @@
 //! one. Controllers must only record state changes: a controller that records an Event on every pass would never stop
 //! writing.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "JSON indexing: a missing field reads as null and is created on write"
-)]
-
 use std::time::Duration;
 
 use serde_json::json;
 use skiff_api::fault::{self, Fault};
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{Event, ObjectReference, Parse as _};
 
 use crate::state::State;
 use crate::state::command::Write;
@@ -82,9 +78,9 @@ pub(crate) fn record_coded(
     let now = stamper.at().rfc3339();
     if let Some(object) = state.get(&key) {
         let mut draft = Draft::of(object);
-        let count = draft.value["count"].as_i64().unwrap_or(1);
-        draft.value["count"] = count.saturating_add(1).into();
-        draft.value["lastTimestamp"] = now.as_str().into();
+        let count = draft.get::<Event>().count_opt().unwrap_or(1);
+        draft.edit::<Event>().set_count(count.saturating_add(1));
+        draft.edit::<Event>().set_last_timestamp(stamper.at());
         if let Some(write) = coded(draft).write() {
             return write;
         }
@@ -98,7 +94,7 @@ pub(crate) fn record_coded(
         "resourceVersion": note.about.revision().to_string(),
     });
     if !about.namespace.is_empty() {
-        involved["namespace"] = about.namespace.as_ref().into();
+        ObjectReference::of_mut(&mut involved).set_namespace(&*about.namespace);
     }
     let draft = Draft::new(Kind::Event, &key.namespace, &key.name, stamper)
         .with("involvedObject", involved)
@@ -129,8 +125,8 @@ pub(crate) fn needs_renewal(state: &State, note: &Note<'_>, fault: &Fault, now: 
 /// When an identical Event was last recorded, if that Event still exists.
 #[must_use]
 pub fn last_recorded(state: &State, note: &Note<'_>) -> Option<Millis> {
-    let event = state.get(&key_of(note))?.to_value();
-    Millis::parse(event["lastTimestamp"].as_str()?)
+    let event = state.get(&key_of(note))?.parse::<Event>();
+    event.last_timestamp()
 }
 
 /// The Event's key, derived from its content. Events about cluster-scoped objects are stored in `default`, as in

@@ -180,7 +180,7 @@ impl Errors {
     /// stored before a rule existed can thus still be updated.
     pub(crate) fn ratchet(
         &mut self,
-        validate: fn(&At<'_, '_>, &mut Self),
+        validate: impl Fn(&At<'_, '_>, &mut Self),
         stored: Option<&Value>,
         new: &At<'_, '_>,
     ) {

@@ -3,7 +3,8 @@
 
 use serde_json::Value;
 use skiff_api::identity::TOKEN_VOLUME;
-use skiff_api::{Kind, Object, json};
+use skiff_api::{Kind, json};
+use skiff_objects::{Pod, Volume};
 
 /// JSON pointers to all fields of a pod or template that reference a ConfigMap or a Secret, excluding
 /// `imagePullSecrets` and the token volume, whose ConfigMap the cluster provides.
@@ -15,8 +16,7 @@ pub fn config_references(pod: &Value) -> Vec<(Kind, String)> {
         (Kind::ConfigMap, "configMap", "name"),
         (Kind::Secret, "secret", "secretName"),
     ] {
-        let is_written =
-            |volume: &String| json::text(json::at(pod, volume), "/name") != TOKEN_VOLUME;
+        let is_written = |volume: &String| Volume::of(json::at(pod, volume)).name() != TOKEN_VOLUME;
         for volume in each("/spec/volumes".into()).filter(is_written) {
             found.push((kind, format!("{volume}/{word}/{name}")));
             let sources = each(format!("{volume}/projected/sources"));
@@ -39,17 +39,12 @@ pub fn config_references(pod: &Value) -> Vec<(Kind, String)> {
 
 /// Whether a pod's spec references this ConfigMap or Secret, including as an image pull secret.
 #[must_use]
-pub fn names_config(pod: &Value, kind: Kind, name: &str) -> bool {
-    let mut pull_secrets = json::items(pod, "/spec/imagePullSecrets").iter();
+pub fn names_config(pod: &Pod, kind: Kind, name: &str) -> bool {
+    let mut pull_secrets = pod.spec().image_pull_secrets().iter();
     config_references(pod)
         .iter()
         .any(|(of, at)| *of == kind && json::text(pod, at) == name)
-        || (kind == Kind::Secret && pull_secrets.any(|secret| secret["name"] == name))
-}
-
-/// Whether `text` occurs in the object's JSON: a cheap filter that avoids parsing most objects.
-pub fn mentions(object: &Object, text: &str) -> bool {
-    std::str::from_utf8(object.body()).is_ok_and(|body| body.contains(text))
+        || (kind == Kind::Secret && pull_secrets.any(|secret| secret.name() == name))
 }
 
 /// A required ConfigMap or Secret, or a key in one, that does not exist.

@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
-use skiff_api::json::{at, int, items, text};
 use skiff_api::{Key, Kind, Uid};
+use skiff_objects::{Endpoint, EndpointSlice, Parse as _, Service};
 
 use crate::State;
 
@@ -37,29 +36,27 @@ pub fn backends(state: &State, key: &Key, port: u16) -> Result<Vec<Backend>, Str
     let service = state
         .get(key)
         .ok_or_else(|| format!("service {name:?} not found"))?
-        .to_value();
-    if text(&service, "/spec/type") == "ExternalName" {
-        let host = text(&service, "/spec/externalName");
+        .parse::<Service>();
+    if service.spec().type_() == "ExternalName" {
+        let host = service.spec().external_name();
         return Ok(vec![Backend::Host(host.to_owned(), port)]);
     }
-    let mut ports = items(&service, "/spec/ports").iter();
-    let found =
-        ports.find(|one| int(one, "/port") == i64::from(port) && text(one, "/protocol") == "TCP");
+    let mut ports = service.spec().ports().iter();
+    let found = ports.find(|one| one.port() == i64::from(port) && one.protocol() == "TCP");
     let found =
         found.ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
     let slices = state.list(Kind::EndpointSlice, Some(&key.namespace));
     let mut backends = Vec::new();
     for slice in slices.filter(|slice| slice.meta().labels.get(SERVICE_NAME) == Some(name)) {
-        let slice = slice.to_value();
-        let target = items(&slice, "/ports")
-            .iter()
-            .find(|one| text(one, "/name") == text(found, "/name"));
-        let Some(port) = target.and_then(|one| u16::try_from(int(one, "/port")).ok()) else {
+        let slice = slice.parse::<EndpointSlice>();
+        let target = slice.ports().iter().find(|one| one.name() == found.name());
+        let Some(port) = target.and_then(|one| u16::try_from(one.port()).ok()) else {
             continue;
         };
-        let ready = items(&slice, "/endpoints")
+        let ready = slice
+            .endpoints()
             .iter()
-            .filter(|one| at(one, "/conditions/ready") != false);
+            .filter(|one| one.conditions().ready_opt() != Some(false));
         backends.extend(ready.filter_map(|one| backend(state, &key.namespace, one, port)));
     }
     if backends.is_empty() {
@@ -68,12 +65,12 @@ pub fn backends(state: &State, key: &Key, port: u16) -> Result<Vec<Backend>, Str
     Ok(backends)
 }
 
-fn backend(state: &State, namespace: &str, endpoint: &Value, port: u16) -> Option<Backend> {
-    if text(endpoint, "/targetRef/kind") != "Pod" {
-        let host = text(endpoint, "/addresses/0");
+fn backend(state: &State, namespace: &str, endpoint: &Endpoint, port: u16) -> Option<Backend> {
+    if endpoint.target_ref().kind() != "Pod" {
+        let host = endpoint.addresses().iter().next().unwrap_or_default();
         return Some(Backend::Host(host.to_owned(), port));
     }
-    let name = text(endpoint, "/targetRef/name");
+    let name = endpoint.target_ref().name();
     let pod = state.get(&Key::new(Kind::Pod, namespace, name))?;
     let (node, uid) = (pod.pod()?.node.clone()?, pod.meta().uid.clone());
     Some(Backend::Pod { node, uid, port })

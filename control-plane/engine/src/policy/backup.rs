@@ -18,9 +18,9 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
-use skiff_api::json::text;
+use serde_json::json;
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{Parse as _, Secret};
 
 use crate::object::field::{At, Errors};
 use crate::object::timestamp::is_future;
@@ -94,10 +94,10 @@ pub fn password(bytes: &[u8]) -> Result<String, &'static str> {
 ///
 /// # Errors
 /// Why there is none.
-pub fn password_in(secret: &Value) -> Result<String, &'static str> {
+pub fn password_in(secret: &Secret) -> Result<String, &'static str> {
     password(
         &STANDARD
-            .decode(text(secret, "/data/password"))
+            .decode(secret.data().text("password"))
             .unwrap_or_default(),
     )
 }
@@ -120,7 +120,7 @@ pub(crate) fn validate_schedule(object: &At<'_, '_>, errors: &mut Errors) {
 pub(crate) fn validate_password(object: &At<'_, '_>, errors: &mut Errors) {
     if let Some(Err(why)) = suffix(object, PASSWORD)
         .and(object.value())
-        .map(password_in)
+        .map(|one| password_in(Secret::of(one)))
     {
         errors.invalid_as(
             &object.field("data").key("password"),
@@ -157,7 +157,7 @@ impl Stored {
                 .any(|owner| owner.uid == object.meta().uid)
         };
         let secret = state.get(&status_key(name)).filter(is_its);
-        let mut status = match secret.map(|secret| Status::read(&secret.to_value())) {
+        let mut status = match secret.map(|secret| Status::read(&secret.parse())) {
             None => Status::default(),
             Some(Ok(status)) => status,
             Some(Err(Damaged)) => Status {
@@ -298,7 +298,7 @@ pub fn restores(
     named(state, RESTORE)
         .into_iter()
         .filter_map(move |(_, config)| {
-            let record = RestoreRecord::read(&config.to_value(), now);
+            let record = RestoreRecord::read(&config.parse(), now);
             Some((config.key(), record.transpose()?))
         })
 }

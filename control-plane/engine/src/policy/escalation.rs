@@ -2,6 +2,7 @@
 //! the role.
 
 use skiff_api::{Object, Status};
+use skiff_objects::{Role, RoleBinding};
 
 use crate::state::rbac::{Action, GROUP, Policy, Rule, Subject, is_role, role_of};
 
@@ -38,7 +39,7 @@ pub fn escalation(
     };
     let (verb, role) = match is_role(key.kind) {
         true => ("escalate", key.clone()),
-        false => ("bind", role_of(&value, &key.namespace)),
+        false => ("bind", role_of(RoleBinding::of(&value), &key.namespace)),
     };
     // A create request has no resource name, so `escalate` on one named role does not allow creating that role.
     let name = (verb == "bind" || old.is_some()).then_some(&*role.name);
@@ -59,7 +60,7 @@ pub fn escalation(
         ));
     }
     let granted = match is_role(key.kind) {
-        true => Rule::all(&value).into(),
+        true => Rule::all(Role::of(&value)).into(),
         false => policy
             .roles
             .get(&role)

@@ -2,9 +2,9 @@
 //! authenticate Skiff. A group that Skiff serves itself is never assigned.
 
 use serde_json::json;
-use skiff_api::json::{at, condition, flag, int, text};
 use skiff_api::webhook::ClientConfig;
 use skiff_api::{Key, Kind, Object, Resource, usage};
+use skiff_objects::{APIService, AnyObject as _, ConfigMap, Parse as _};
 
 use crate::{Draft, Stamper, State, Write};
 
@@ -55,26 +55,24 @@ impl ExtensionApi {
     /// Parses an APIService; `None` if Skiff serves its requests itself.
     #[must_use]
     pub fn read(object: &Object) -> Option<Self> {
-        let value = object.to_value();
-        let spec = at(&value, "/spec");
-        let (group, client) = (text(spec, "/group"), ClientConfig::read(spec));
+        let value = object.parse::<APIService>();
+        let spec = value.spec();
+        let group = spec.group();
+        let client = ClientConfig::read(spec);
         Some(Self {
             object: object.clone(),
             service: client.service.filter(|_| !is_built_in(group))?,
-            port: int(spec, "/service/port").try_into().ok()?,
+            port: spec.service().port().try_into().ok()?,
             group: group.to_owned(),
-            version: text(spec, "/version").to_owned(),
-            priority: (
-                int(spec, "/groupPriorityMinimum"),
-                int(spec, "/versionPriority"),
-            ),
-            ca_bundle: (!flag(spec, "/insecureSkipTLSVerify")).then_some(client.ca_bundle),
-            failure: match condition(&value, AVAILABLE) {
-                Some(available) if text(available, "/status") == "True" => None,
-                Some(available) => Some(text(available, "/message").to_owned()),
+            version: spec.version().to_owned(),
+            priority: (spec.group_priority_minimum(), spec.version_priority()),
+            ca_bundle: (!spec.insecure_skip_tls_verify()).then_some(client.ca_bundle),
+            failure: match value.condition(AVAILABLE) {
+                Some(available) if available.status() == "True" => None,
+                Some(available) => Some(available.message().to_owned()),
                 None => Some("it has not been checked yet".to_owned()),
             },
-            stores_objects: condition(&value, STORES_OBJECTS).is_some(),
+            stores_objects: value.condition(STORES_OBJECTS).is_some(),
         })
     }
 
@@ -141,7 +139,10 @@ impl Trust {
             Some(old) => Draft::of(old),
             None => Draft::new(Kind::ConfigMap, "kube-system", AUTHENTICATION, stamper),
         };
-        let published = text(&draft.value, "/data/requestheader-client-ca-file");
+        let published = draft
+            .get::<ConfigMap>()
+            .data()
+            .text("requestheader-client-ca-file");
         let is_kept = self.keeps_published && published.contains(&self.front_proxy);
         let list = |name: &str| json!([name]).to_string();
         let data = json!({
@@ -153,7 +154,7 @@ impl Trust {
             "requestheader-group-headers": list("X-Remote-Group"),
             "requestheader-extra-headers-prefix": list("X-Remote-Extra-"),
         });
-        if *at(&draft.value, "/data") == data {
+        if draft.get::<ConfigMap>().data().0 == data {
             return None;
         }
         draft.with("data", data).write()

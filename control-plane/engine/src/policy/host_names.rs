@@ -8,11 +8,11 @@ use skiff_api::gateway::{OLD_CLASS, elsewhere};
 use skiff_api::k8s_openapi::api::networking::v1::Ingress;
 use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use skiff_api::{Kind, Object, Status};
+use skiff_objects::may_contain;
 
 use super::backup::clones;
 use super::ingress_class;
 use crate::State;
-use crate::object::references::mentions;
 
 #[derive(Default, Deserialize)]
 struct Any {
@@ -81,7 +81,7 @@ pub(crate) fn admit(state: &State, old: Option<&Object>, new: &Object) -> Result
     }
     let mut owners = recorded(state);
     // The controller may not have recorded the newest Ingresses yet.
-    let has_added_name = |one: &&Object| added.iter().any(|host| mentions(one, host));
+    let has_added_name = |one: &&Object| added.iter().any(|host| may_contain(one, host));
     let rivals = state.list(Kind::Ingress, None).filter(has_added_name);
     owners.adopt(&served(state, rivals));
     let namespace = &new.key().namespace;

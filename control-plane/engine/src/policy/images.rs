@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use skiff_api::image::ImageName;
 use skiff_api::image::record::{Assignment, Catalog, Entry, Record};
-use skiff_api::json::{items, text};
+use skiff_api::json::items;
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{ConfigMap, NodeStatus, Parse as _, may_contain};
 
 use super::release::{self, Outcome, Release};
-use crate::object::references::mentions;
 use crate::state::stamp::Stamper;
 use crate::{Draft, State, Write};
 
@@ -40,7 +40,8 @@ pub fn objects(state: &State) -> impl Iterator<Item = &Object> {
 /// The record in a ConfigMap; `None` if it is damaged.
 #[must_use]
 pub fn parse(object: &Object) -> Option<Record> {
-    let record: Record = serde_json::from_str(text(&object.to_value(), "/data/record")).ok()?;
+    let record: Record =
+        serde_json::from_str(object.parse::<ConfigMap>().data().text("record")).ok()?;
     record.validate().is_ok().then_some(record)
 }
 
@@ -62,11 +63,23 @@ pub fn ready_nodes(state: &State) -> impl Iterator<Item = &Object> {
         .filter(|node| node.node().is_some_and(|view| view.ready))
 }
 
+/// Whether a node reports the [`Record::copy_mark`] among its images.
+#[must_use]
+pub fn has_copy(node: &Object, mark: &str) -> bool {
+    let is_listed = |status: NodeStatus| {
+        status
+            .images()
+            .iter()
+            .any(|image| image.names().contains(mark))
+    };
+    may_contain(node, mark) && is_listed(node.parse_status())
+}
+
 /// The ready nodes that report a copy of an image.
 pub fn holders<'a>(state: &'a State, record: &Record) -> impl Iterator<Item = &'a str> + use<'a> {
     let mark = record.copy_mark();
     ready_nodes(state)
-        .filter(move |node| mentions(node, &mark))
+        .filter(move |node| has_copy(node, &mark))
         .map(|node| &*node.key().name)
 }
 
@@ -80,8 +93,8 @@ pub fn assignment(state: &State, node: &str) -> Assignment {
         let has_room = |one: &&Object| one.node().is_some_and(|view| !view.disk_pressure);
         let candidates = ready_nodes(state)
             .filter(has_room)
-            .filter(|one| !mentions(one, &mark));
-        own.is_some_and(|own| mentions(own, &mark))
+            .filter(|one| !has_copy(one, &mark));
+        own.is_some_and(|own| has_copy(own, &mark))
             || candidates
                 .take(lacking())
                 .any(|one| &*one.key().name == node)
@@ -150,7 +163,7 @@ pub fn catalog(state: &State, needed: &BTreeSet<String>) -> Catalog {
     let entry = |object: &Object| {
         let record = parse(object)?;
         Some(Entry {
-            loaded: text(&object.to_value(), "/data/loaded").to_owned(),
+            loaded: object.parse::<ConfigMap>().data().text("loaded").to_owned(),
             nodes: holders(state, &record).map(str::to_owned).collect(),
             in_use: needed.contains(&record.canonical()),
             record,

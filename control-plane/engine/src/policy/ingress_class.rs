@@ -1,14 +1,9 @@
 //! Reads IngressClasses to find which controller handles an Ingress, and assigns the default class to new Ingresses.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "JSON indexing: a missing field reads as null and is created on write"
-)]
-
 use serde_json::Value;
 use skiff_api::gateway::{Class, DEFAULT_CLASS, OLD_CLASS, default_class};
-use skiff_api::json::text;
 use skiff_api::{Kind, Object};
+use skiff_objects::{Ingress, IngressClass};
 
 use crate::state::State;
 
@@ -20,33 +15,36 @@ pub fn list(state: &State) -> Vec<Value> {
 
 /// Extracts the fields that class selection depends on.
 pub fn read(classes: &[Value]) -> Vec<Class<'_>> {
-    classes.iter().map(class).collect()
+    classes
+        .iter()
+        .map(|one| class(IngressClass::of(one)))
+        .collect()
 }
 
-fn class(value: &Value) -> Class<'_> {
+fn class(value: &IngressClass) -> Class<'_> {
     Class {
-        name: text(value, "/metadata/name"),
-        controller: text(value, "/spec/controller"),
-        is_default: value["metadata"]["annotations"][DEFAULT_CLASS] == "true",
-        created: text(value, "/metadata/creationTimestamp"),
+        name: value.metadata().name(),
+        controller: value.spec().controller(),
+        is_default: value.metadata().annotations().text(DEFAULT_CLASS) == "true",
+        created: value.metadata().creation_timestamp_text(),
     }
 }
 
 /// An Ingress's class: `spec.ingressClassName`, or else the legacy annotation.
-pub fn named(ingress: &Value) -> Option<&str> {
-    let field = ingress["spec"]["ingressClassName"].as_str();
-    field.or_else(|| ingress["metadata"]["annotations"][OLD_CLASS].as_str())
+pub fn named(ingress: &Ingress) -> Option<&str> {
+    let field = ingress.spec().ingress_class_name_opt();
+    field.or_else(|| ingress.metadata().annotations().get(OLD_CLASS))
 }
 
 /// Assigns the default class, if there is one, to a new Ingress without a class. Equivalent to Kubernetes'
 /// `DefaultIngressClass` admission.
-pub(crate) fn assign_default(state: &State, ingress: &mut Value) {
+pub(crate) fn assign_default(state: &State, ingress: &mut Ingress) {
     if named(ingress).is_some() {
         return;
     }
     let listed = list(state);
     if let Some(class) = default_class(&read(&listed)) {
-        ingress["spec"]["ingressClassName"] = class.name.into();
+        ingress.spec_mut().set_ingress_class_name(class.name);
     }
 }
 
@@ -67,7 +65,7 @@ mod tests {
         };
         let given = |world: &World, annotations: Value, spec: Value| {
             let mut value = json!({"metadata": {"annotations": annotations}, "spec": spec});
-            assign_default(&world.state, &mut value);
+            assign_default(&world.state, skiff_objects::Ingress::of_mut(&mut value));
             let found = value["spec"]["ingressClassName"].as_str();
             found.unwrap_or("-").to_owned()
         };

@@ -3,11 +3,6 @@
 //! Allocation is deterministic. Free addresses and ports are derived from the existing objects, so nothing ever has to
 //! be released.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "JSON indexing: a missing field reads as null and is created on write"
-)]
-
 mod allocate;
 mod choose;
 pub mod floating;
@@ -24,6 +19,7 @@ use std::ops::RangeInclusive;
 use serde_json::{Value, json};
 use skiff_api::routing::CLOSED;
 use skiff_api::{Key, Kind};
+use skiff_objects::{ConfigMap, Parse as _, settings};
 
 pub use allocate::allocate;
 pub use range::{InvalidRange, Range};
@@ -96,7 +92,7 @@ pub enum SettingsError {
 #[must_use]
 pub fn is_open(state: &State) -> bool {
     let config = state.get(&floating::key(CONFIG_NAME));
-    config.is_some_and(|config| skiff_api::json::annotation(&config.to_value(), CLOSED) != "true")
+    config.is_some_and(|config| !settings::NETWORK_CLOSED.of(&config.to_value()))
 }
 
 /// The command that ends [`is_open`].
@@ -155,7 +151,7 @@ impl Settings {
         let key = Key::new(Kind::ConfigMap, CONFIG_NAMESPACE, CONFIG_NAME);
         state
             .get(&key)
-            .map(|config| Self::of(&config.to_value()["data"]))
+            .map(|config| Self::of(config.parse::<ConfigMap>().data()))
             .unwrap_or_default()
     }
 

@@ -2,8 +2,8 @@
 //! in the write that assigns the node, so it can never affect a pod that runs.
 
 use serde_json::Value;
-use skiff_api::json::{at, int, text};
 use skiff_api::{HostPort, Key, Kind, Object, Phase, PodView, Requests, quantity};
+use skiff_objects::{Node, Parse as _, Pod};
 
 use super::network::port_table::PortTable;
 use super::node_affinity::Affinity;
@@ -13,7 +13,7 @@ use crate::object::edit::entry;
 
 /// Sets the phase `Failed` if the pod does not fit on the node in its `nodeName`, and returns whether it did.
 /// `uncommitted` are the pods that the same command creates before it.
-pub(crate) fn fail_if_unfit(state: &State, uncommitted: &[Object], pod: &mut Value) -> bool {
+pub(crate) fn fail_if_unfit(state: &State, uncommitted: &[Object], pod: &mut Pod) -> bool {
     let Some((reason, why)) = misfit(state, uncommitted, pod) else {
         return false;
     };
@@ -27,25 +27,25 @@ pub(crate) fn fail_if_unfit(state: &State, uncommitted: &[Object], pod: &mut Val
 }
 
 /// The reason and the message.
-fn misfit(state: &State, uncommitted: &[Object], pod: &Value) -> Option<(String, String)> {
-    let name = Some(text(pod, "/spec/nodeName")).filter(|name| !name.is_empty())?;
+fn misfit(state: &State, uncommitted: &[Object], pod: &Pod) -> Option<(String, String)> {
+    let name = Some(pod.spec().node_name()).filter(|name| !name.is_empty())?;
     let node = state.get(&Key::cluster(Kind::Node, name))?;
-    let value = node.to_value();
+    let value = node.parse::<Node>();
     // Before its agent has reported, a node's labels and resources are unknown.
-    let allocatable = value.pointer("/status/allocatable")?;
+    let allocatable = Some(value.status().allocatable()).filter(|all| all.exists())?;
     let failed = |reason: &str, why| {
         Some((
             reason.to_owned(),
             format!("Predicate {reason} failed: {why}"),
         ))
     };
-    if !Affinity::read(at(pod, "/spec")).admits(name, &node.meta().labels) {
+    if !Affinity::read(pod.spec()).admits(name, &node.meta().labels) {
         return failed(
             "NodeAffinity",
             "node(s) didn't match Pod's node affinity/selector",
         );
     }
-    let object = Object::new(Kind::Pod, pod.clone(), None).ok()?;
+    let object = Object::new(Kind::Pod, pod.clone().into(), None).ok()?;
     let own = object.pod()?;
     // A terminating pod is about to free what it holds, so its successor is not rejected.
     let others: Vec<&PodView> = state
@@ -66,7 +66,7 @@ fn misfit(state: &State, uncommitted: &[Object], pod: &Value) -> Option<(String,
         );
     }
     // The kubelet admits critical pods on a full node too.
-    if int(pod, "/spec/priority") >= SYSTEM[0].1 {
+    if pod.spec().priority() >= SYSTEM[0].1 {
         return None;
     }
     shortage(&own.requests, &others, allocatable)

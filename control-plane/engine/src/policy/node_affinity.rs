@@ -1,14 +1,12 @@
 //! Node selectors: `nodeSelector`, required and preferred node affinity.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexes JSON, where a missing field reads as null"
-)]
-
 use std::cmp::Ordering;
 
 use serde_json::Value;
 use skiff_api::Labels;
+use skiff_objects::{
+    NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, PodSpec, StorageClass,
+};
 
 /// A pod's constraints on its node's labels and name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,47 +49,63 @@ enum Operator {
 
 impl Affinity {
     /// Reads a pod's spec.
-    pub fn read(spec: &Value) -> Self {
-        let pairs = spec["nodeSelector"].as_object().into_iter().flatten();
-        let node = &spec["affinity"]["nodeAffinity"];
-        let required = &node["requiredDuringSchedulingIgnoredDuringExecution"];
-        let preferred = items(&node["preferredDuringSchedulingIgnoredDuringExecution"]);
+    pub fn read(spec: &PodSpec) -> Self {
+        let pairs = spec.node_selector().as_object().into_iter().flatten();
+        let node = spec.affinity().node_affinity();
+        let required = node.required_during_scheduling_ignored_during_execution();
+        let preferred = node
+            .preferred_during_scheduling_ignored_during_execution()
+            .iter();
         Self {
             selector: pairs
                 .map(|(key, value)| (key.as_str().into(), text(value)))
                 .collect(),
             required: required.is_object().then(|| {
-                items(&required["nodeSelectorTerms"])
+                required
+                    .node_selector_terms()
+                    .iter()
                     .map(Term::read)
                     .collect()
             }),
             preferred: preferred
                 .map(|entry| {
-                    let weight = entry["weight"].as_i64().unwrap_or(0);
-                    (weight, Term::read(&entry["preference"]))
+                    let weight = entry.weight();
+                    (weight, Term::read(entry.preference()))
                 })
                 .collect(),
         }
     }
 
     /// Reads a PersistentVolume's node affinity.
-    pub(crate) fn of_volume(volume: &Value) -> Self {
-        let terms = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array();
+    pub(crate) fn of_volume(volume: &PersistentVolume) -> Self {
+        let terms = volume
+            .spec()
+            .node_affinity()
+            .required()
+            .node_selector_terms_json()
+            .as_array();
         Self {
-            required: terms.map(|terms| terms.iter().map(Term::read).collect()),
+            required: terms.map(|terms| {
+                terms
+                    .iter()
+                    .map(|one| Term::read(NodeSelectorTerm::of(one)))
+                    .collect()
+            }),
             ..Self::default()
         }
     }
 
     /// Reads the `allowedTopologies` of a StorageClass.
-    pub(crate) fn of_class(class: &Value) -> Self {
-        let requirement = |entry: &Value| Requirement {
+    pub(crate) fn of_class(class: &StorageClass) -> Self {
+        let requirement = |entry: &NodeSelectorRequirement| Requirement {
             operator: Operator::In,
-            ..Requirement::read(entry, On::Label(text(&entry["key"])))
+            ..Requirement::read(entry, On::Label(entry.key().into()))
         };
-        let terms: Vec<Term> = items(&class["allowedTopologies"])
+        let terms: Vec<Term> = class
+            .allowed_topologies()
+            .iter()
             .map(|term| {
-                let expressions = items(&term["matchLabelExpressions"]);
+                let expressions = term.match_label_expressions().iter();
                 Term(expressions.map(requirement).collect())
             })
             .collect();
@@ -129,11 +143,16 @@ impl Affinity {
 }
 
 impl Term {
-    fn read(term: &Value) -> Self {
-        let labels = items(&term["matchExpressions"])
-            .map(|entry| Requirement::read(entry, On::Label(text(&entry["key"]))));
+    fn read(term: &NodeSelectorTerm) -> Self {
+        let labels = term
+            .match_expressions()
+            .iter()
+            .map(|entry| Requirement::read(entry, On::Label(text(entry.key_json()))));
         // `metadata.name` is the only field that Kubernetes supports in `matchFields`.
-        let fields = items(&term["matchFields"]).map(|entry| Requirement::read(entry, On::Name));
+        let fields = term
+            .match_fields()
+            .iter()
+            .map(|entry| Requirement::read(entry, On::Name));
         Self(labels.chain(fields).collect())
     }
 
@@ -143,8 +162,8 @@ impl Term {
 }
 
 impl Requirement {
-    fn read(entry: &Value, on: On) -> Self {
-        let operator = match entry["operator"].as_str().unwrap_or("") {
+    fn read(entry: &NodeSelectorRequirement, on: On) -> Self {
+        let operator = match entry.operator() {
             "In" => Operator::In,
             "NotIn" => Operator::NotIn,
             "Exists" => Operator::Exists,
@@ -156,7 +175,7 @@ impl Requirement {
         Self {
             on,
             operator,
-            values: items(&entry["values"]).map(text).collect(),
+            values: items(entry.values()).map(text).collect(),
         }
     }
 
@@ -250,13 +269,10 @@ mod tests {
         for (what, terms, expected) in cases {
             let spec = json!({"affinity": {"nodeAffinity": {
                 "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}}});
-            assert_eq!(
-                Affinity::read(&spec).admits("n1", &labels),
-                expected,
-                "{what}"
-            );
+            let affinity = Affinity::read(&PodSpec(spec));
+            assert_eq!(affinity.admits("n1", &labels), expected, "{what}");
         }
-        let plain = Affinity::read(&json!({"nodeSelector": {"zone": "b"}}));
+        let plain = Affinity::read(&PodSpec(json!({"nodeSelector": {"zone": "b"}})));
         assert!(!plain.admits("n1", &labels));
     }
 }

@@ -15,7 +15,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde_json::Value;
+use skiff_api::Object;
 use skiff_api::{Key, Kind, Labels};
+use skiff_objects::{ConfigMap, Parse as _};
 
 use crate::state::State;
 use crate::state::command::Write;
@@ -123,7 +125,7 @@ impl Standard {
 
     /// Describes how a pod or template violates this standard; `None` if it complies.
     pub(crate) fn violations(self, pod: &Value, detail: Detail) -> Option<String> {
-        let pod = Pod::new(pod, self.version.minor());
+        let pod = Pod::new(skiff_objects::Pod::of(pod), self.version.minor());
         let found = checks::run(self.level, &pod);
         let found: Vec<String> = found
             .into_iter()
@@ -174,8 +176,8 @@ impl Policy {
 
     /// The cluster-wide default policy, for namespaces without labels.
     pub(crate) fn defaults(state: &State) -> Self {
-        let config = state.get(&config_key()).map(|config| config.to_value());
-        let given = |name: &str| config.as_ref()?["data"][name].as_str();
+        let config = state.get(&config_key()).map(Object::parse::<ConfigMap>);
+        let given = |name: &str| config.as_ref()?.data().get(name);
         Self::read(Self::NONE, given).0
     }
 
@@ -261,6 +263,9 @@ pub fn set_default(state: &State, level: Level, stamper: &mut Stamper) -> Option
         Some(config) => Draft::of(config),
         None => Draft::new(key.kind, &key.namespace, &key.name, stamper),
     };
-    draft.value["data"]["enforce"] = level.to_string().into();
+    draft
+        .edit::<ConfigMap>()
+        .data_mut()
+        .insert("enforce", level.to_string());
     draft.write()
 }

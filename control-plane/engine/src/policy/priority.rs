@@ -1,8 +1,9 @@
 //! Pod priority: a new pod gets the value and the preemption policy of its PriorityClass.
 
 use serde_json::Value;
-use skiff_api::json::{at, flag, int, name, text};
+use skiff_api::json::name;
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{Parse as _, Pod, PriorityClass};
 
 use crate::object::edit::{entry, fill};
 use crate::{Draft, Stamper, State, Write};
@@ -25,8 +26,8 @@ struct Class {
 
 impl Class {
     /// The class of a pod or template; `None` if the named class does not exist.
-    fn of(state: &State, pod: &Value) -> Option<Self> {
-        let name = text(pod, "/spec/priorityClassName");
+    fn of(state: &State, pod: &Pod) -> Option<Self> {
+        let name = pod.spec().priority_class_name();
         if name.is_empty() {
             let default = global_default(state);
             return Some(default.as_ref().map(Self::read).unwrap_or_default());
@@ -39,14 +40,14 @@ impl Class {
             });
         }
         let class = state.get(&Key::cluster(Kind::PriorityClass, name))?;
-        Some(Self::read(&class.to_value()))
+        Some(Self::read(&class.parse()))
     }
 
-    fn read(class: &Value) -> Self {
+    fn read(class: &PriorityClass) -> Self {
         Self {
             name: name(class).into(),
-            value: int(class, "/value"),
-            never_preempts: text(class, "/preemptionPolicy") == "Never",
+            value: class.value(),
+            never_preempts: class.preemption_policy() == "Never",
         }
     }
 
@@ -66,28 +67,28 @@ impl Class {
 
 /// The PriorityClass marked `globalDefault`. If concurrent writes have marked several, returns the one with the lowest
 /// value.
-pub(crate) fn global_default(state: &State) -> Option<Value> {
+pub(crate) fn global_default(state: &State) -> Option<PriorityClass> {
     state
         .list(Kind::PriorityClass, None)
         .filter(|class| !class.key().name.starts_with("system-"))
-        .map(Object::to_value)
-        .filter(|class| flag(class, "/globalDefault"))
-        .min_by_key(|class| int(class, "/value"))
+        .map(Object::parse::<PriorityClass>)
+        .filter(|class| class.global_default())
+        .min_by_key(|class| class.value())
 }
 
 /// The priority that a new pod gets; 0 if its class does not exist. `pod` may be a template.
-pub(crate) fn of(state: &State, pod: &Value) -> i64 {
+pub(crate) fn of(state: &State, pod: &Pod) -> i64 {
     Class::of(state, pod).map_or(0, |class| class.value)
 }
 
 /// Why a pod or template is rejected: its class does not exist, or its spec contradicts the class.
-pub(crate) fn refusal(state: &State, pod: &Value) -> Option<String> {
+pub(crate) fn refusal(state: &State, pod: &Pod) -> Option<String> {
     let Some(class) = Class::of(state, pod) else {
-        let name = text(pod, "/spec/priorityClassName");
+        let name = pod.spec().priority_class_name();
         return Some(format!("no PriorityClass with name {name} was found"));
     };
     class.fields().into_iter().find_map(|(field, value)| {
-        let given = at(pod, "/spec").get(field)?;
+        let given = pod.spec().get(field)?;
         (!given.is_null() && *given != value).then(|| {
             format!("spec.{field} is {given}, but spec.priorityClassName requires {value}")
         })
@@ -95,7 +96,7 @@ pub(crate) fn refusal(state: &State, pod: &Value) -> Option<String> {
 }
 
 /// Sets a new pod's priority fields from its class.
-pub(crate) fn complete(state: &State, pod: &mut Value) {
+pub(crate) fn complete(state: &State, pod: &mut Pod) {
     let class = Class::of(state, pod).unwrap_or_default();
     let spec = entry(pod, "spec");
     spec.extend(class.fields().map(|(field, value)| (field.into(), value)));
@@ -106,9 +107,9 @@ pub(crate) fn complete(state: &State, pod: &mut Value) {
 
 /// Restores a pod's priority fields from the stored pod if an update omits them. [`complete`] set them when the pod was
 /// created.
-pub(crate) fn keep(old: &Value, new: &mut Value) {
+pub(crate) fn keep(old: &Pod, new: &mut Value) {
     for field in ["priority", "preemptionPolicy", "priorityClassName"] {
-        if let Some(value) = at(old, "/spec").get(field) {
+        if let Some(value) = old.spec().get(field) {
             fill(entry(new, "spec"), field, value.clone());
         }
     }
@@ -152,15 +153,18 @@ mod tests {
             (SYSTEM[1].0, SYSTEM[1].0, 2_000_001_000, PREEMPTS),
         ] {
             let mut pod = json!({"spec": {"priorityClassName": named}});
-            assert_eq!(of(&state, &pod), value);
+            assert_eq!(of(&state, skiff_objects::Pod::of(&pod)), value);
             crate::kinds::complete_pod(&state, "d", &mut pod);
             assert_eq!(pod["spec"]["priorityClassName"], class);
             assert_eq!(pod["spec"]["priority"], value);
             assert_eq!(pod["spec"]["preemptionPolicy"], policy);
-            assert_eq!(refusal(&state, &pod), None);
+            assert_eq!(refusal(&state, skiff_objects::Pod::of(&pod)), None);
         }
         for spec in [json!({"priorityClassName": "x"}), json!({"priority": 6})] {
-            assert!(refusal(&state, &json!({"spec": spec})).is_some(), "{spec}");
+            assert!(
+                refusal(&state, skiff_objects::Pod::of(&json!({"spec": spec}))).is_some(),
+                "{spec}"
+            );
         }
     }
 }

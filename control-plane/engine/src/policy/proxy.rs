@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use skiff_api::json::{flag, int, items, text};
 use skiff_api::{Key, Kind, Object, Reason, Status, Uid};
+use skiff_objects::{Container, Pod, Service};
 
 use crate::State;
 use crate::policy::backends::{Backend, backends};
@@ -59,18 +59,17 @@ pub fn destination(state: &State, key: &Key, random: u16) -> Result<Destination,
         _ => (object, port),
     };
     let value = pod.to_value();
+    let value = Pod::of(&value);
     // A pod with `hostNetwork` is only reachable on its declared ports, because other ports may belong to the node's
     // own processes.
-    if flag(&value, "/spec/hostNetwork")
-        && !ports(&value).iter().any(|(_, declared)| *declared == port)
-    {
+    if value.spec().host_network() && !ports(value).iter().any(|(_, declared)| *declared == port) {
         return Err(bad(format!(
             "a pod with hostNetwork is only reachable on declared ports, and this pod does not declare port {port}"
         )));
     }
     let node = pod.pod().and_then(|view| view.node.clone());
     let node = node.ok_or_else(|| bad(format!("pod {name} does not have a host assigned")))?;
-    let host = format!("{}:{port}", text(&value, "/status/podIP"));
+    let host = format!("{}:{port}", value.status().pod_ip());
     Ok(Destination {
         node,
         uid: pod.meta().uid.clone(),
@@ -80,24 +79,23 @@ pub fn destination(state: &State, key: &Key, random: u16) -> Result<Destination,
     })
 }
 
-/// The names and numbers of the ports that a pod or a Service declares.
+/// The names and numbers of the ports of a pod or a Service.
 fn ports(object: &Value) -> Vec<(String, u16)> {
-    let of_pod = items(object, "/spec/containers")
+    let of_pod = Pod::of(object)
+        .spec()
+        .containers()
         .iter()
-        .flat_map(|one| items(one, "/ports"));
-    let of_service = items(object, "/spec/ports")
+        .flat_map(Container::ports);
+    let of_service = Service::of(object)
+        .spec()
+        .ports()
         .iter()
-        .map(|port| (port, "/port"));
+        .map(|port| (port.name(), port.port()));
     let all = of_pod
-        .map(|port| (port, "/containerPort"))
+        .map(|port| (port.name(), port.container_port()))
         .chain(of_service);
-    all.filter_map(|(port, number)| {
-        Some((
-            text(port, "/name").to_owned(),
-            int(port, number).try_into().ok()?,
-        ))
-    })
-    .collect()
+    all.filter_map(|(name, number)| Some((name.to_owned(), number.try_into().ok()?)))
+        .collect()
 }
 
 fn endpoint<'a>(

@@ -2,22 +2,20 @@
 //! the diagnosis read them here.
 
 use serde_json::Value;
-use skiff_api::json::{annotation, condition};
+use skiff_api::json::annotation;
 use skiff_api::{Kind, Object};
+use skiff_objects::{AnyObject as _, Parse as _, WorkloadStatus, may_contain, settings};
 
-use crate::object::references::mentions;
 use crate::{Draft, State};
 
 /// The ResourceQuota annotation that makes the Jobs of its namespace start in order.
-pub const QUEUE: &str = "skiff.io/queue";
+pub const QUEUE: &str = settings::QUEUE.key;
 /// The condition of a waiting Job.
 pub(crate) const QUEUED: &str = "Queued";
 /// The annotation with the place of a waiting Job or PodGroup, starting at 1.
 const PLACE: &str = "skiff.io/queue-place";
 /// The annotation of a PodGroup for whose placeholders the nodes have room now.
 const HAS_ROOM: &str = "skiff.io/has-room";
-/// The field of a pod that names its PodGroup.
-pub(crate) const GROUP_FIELD: &str = "podGroupName";
 
 /// What a Job waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +48,10 @@ impl Wait {
     /// Reads a Job's status.
     #[must_use]
     pub fn of(job: &Value) -> Option<Self> {
-        let queued = condition(job, QUEUED).filter(|queued| queued["status"] == "True")?;
-        let reason = queued.get("reason")?;
+        let queued = job
+            .condition(QUEUED)
+            .filter(|queued| queued.status() == "True")?;
+        let reason = queued.reason();
         Self::ALL.into_iter().find(|wait| reason == wait.reason())
     }
 
@@ -105,15 +105,26 @@ pub(crate) fn lacks_only_quota(job: &Value) -> bool {
     Wait::of(job) == Some(Wait::Reserved) && place(job) == Some(1)
 }
 
-/// Whether a Job's text has a start time. Most Jobs have started, and need not be parsed.
-pub(crate) fn may_have_started(job: &Object) -> bool {
-    mentions(job, r#""startTime":""#)
+pub(crate) fn has_started(job: &Object) -> bool {
+    job.parse_status::<WorkloadStatus>().has_start_time()
 }
 
-/// Whether a Job's text allows that it is among the [`requesting`] ones.
-pub(crate) fn may_request(job: &Object) -> bool {
-    (mentions(job, Wait::Nodes.reason()) && !may_have_started(job))
-        || mentions(job, Wait::Reserved.reason())
+/// The PodGroup that a pod, or the template of a Job, names.
+pub(crate) fn group_name(object: &Object) -> Option<String> {
+    let value = may_contain(object, "podGroupName").then(|| object.to_value())?;
+    let group = value.pod(object.kind())?.spec().scheduling_group();
+    group.pod_group_name_opt().map(str::to_owned)
+}
+
+/// Whether a Job is among the [`requesting`] ones.
+pub(crate) fn requests_room(job: &Object) -> bool {
+    let waits_for = |wait: Wait| {
+        let queued = may_contain(job, wait.reason()).then(|| job.parse_condition(QUEUED));
+        queued
+            .flatten()
+            .is_some_and(|one| one.status() == "True" && one.reason() == wait.reason())
+    };
+    waits_for(Wait::Nodes) && !has_started(job) || waits_for(Wait::Reserved)
 }
 
 /// The Jobs of a namespace that have no pods, and ask the scheduler for room for their gang.
@@ -122,9 +133,8 @@ pub(crate) fn requesting<'a>(
     namespace: &'a str,
 ) -> impl Iterator<Item = (&'a Object, Value)> {
     let jobs = state.list(Kind::Job, Some(namespace));
-    jobs.filter(|job| may_request(job))
+    jobs.filter(|job| requests_room(job))
         .map(|job| (job, job.to_value()))
-        .filter(|(_, value)| matches!(Wait::of(value), Some(Wait::Nodes | Wait::Reserved)))
 }
 
 pub(crate) fn set_place(draft: &mut Draft, new: Option<usize>) {

@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 use skiff_api::fault::Refusal;
-use skiff_api::json::entries;
 use skiff_api::{Kind, Object, Revision, quantity};
+use skiff_objects::{Parse as _, Pod, ResourceQuotaSpec};
 
 pub(crate) use self::usage::{Measure, SCOPES};
 use crate::policy::defects;
@@ -54,15 +54,15 @@ impl Limit {
 /// A ResourceQuota with its current usage.
 pub(crate) struct Quota {
     object: Object,
-    spec: Value,
+    spec: ResourceQuotaSpec,
     limits: Vec<Limit>,
     is_charged: bool,
 }
 
 impl Quota {
     fn unused(object: &Object) -> Self {
-        let spec = object.to_value()["spec"].take();
-        let limits = entries(&spec, "/hard").filter_map(|(name, hard)| {
+        let spec = object.parse_spec::<ResourceQuotaSpec>();
+        let limits = spec.hard().entries().filter_map(|(name, hard)| {
             let hard = match hard.as_str().map(defects::enforced) {
                 Some(Some(limit)) => usage::amount(name, &limit.into()).unwrap_or(0),
                 Some(None) | None => 0,
@@ -77,7 +77,7 @@ impl Quota {
         Self {
             object: object.clone(),
             limits: limits.collect(),
-            spec,
+            spec: ResourceQuotaSpec(spec.into()),
             is_charged: false,
         }
     }
@@ -110,7 +110,7 @@ impl Quota {
         } else {
             Value::Null
         };
-        if !usage::in_scope(&self.spec, &value) {
+        if !usage::in_scope(&self.spec, Pod::of(&value)) {
             return vec![0; self.limits.len()];
         }
         let measures = self.limits.iter().map(|limit| &limit.measure);
@@ -124,7 +124,7 @@ impl Quota {
     }
 
     /// Refuses a new pod that lacks a request or limit which the quota counts.
-    fn require_resources(&self, pod: &Value) -> Result<(), Refused> {
+    fn require_resources(&self, pod: &Pod) -> Result<(), Refused> {
         let unspecified = self.limits.iter().filter_map(|limit| {
             let containers = limit.measure.unspecified(pod)?;
             Some(format!("{} for: {containers}", limit.name))
@@ -147,7 +147,7 @@ impl Quota {
     /// rejects the change.
     fn growth(&self, old: Option<&Object>, new: &Object) -> Result<Vec<i64>, Refused> {
         if old.is_none() && new.kind() == Kind::Pod {
-            self.require_resources(&new.to_value())?;
+            self.require_resources(&new.parse())?;
         }
         let mut growth = self.demand(new);
         let before = old.map(|old| self.demand(old)).unwrap_or_default();
@@ -189,7 +189,7 @@ impl Quota {
         let status = if used.is_empty() {
             json!({})
         } else {
-            json!({"hard": self.spec["hard"], "used": used})
+            json!({"hard": self.spec.hard(), "used": used})
         };
         Draft::of(&self.object).with("status", status)
     }
@@ -214,7 +214,7 @@ impl Quotas {
     pub(crate) fn require_resources(
         state: &State,
         namespace: &str,
-        pod: &Value,
+        pod: &Pod,
     ) -> Result<(), Refused> {
         let mut all = state.list(Kind::ResourceQuota, Some(namespace));
         all.try_for_each(|quota| Quota::unused(quota).require_resources(pod))

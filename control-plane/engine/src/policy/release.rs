@@ -9,10 +9,10 @@ use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::image::ImageName;
 use skiff_api::json::annotation;
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::may_contain;
 
 use crate::State;
 use crate::object::owners;
-use crate::object::references::mentions;
 
 /// The label with the name of an object's Compose project.
 pub const COMPOSE_PROJECT: &str = "compose.skiff.io/project";
@@ -429,7 +429,7 @@ pub fn is_held(state: &State, record: &Key, now: Millis) -> bool {
 /// The check for a workload's next pod. Only the newest ReplicaSet of a Deployment has one, so the running version
 /// replaces its pods without.
 pub(crate) fn first_answer(state: &State, set: &Object) -> Option<String> {
-    let deployment = owners::parent(state, set).filter(|one| mentions(one, FIRST_ANSWER))?;
+    let deployment = owners::parent(state, set).filter(|one| may_contain(one, FIRST_ANSWER))?;
     let deployment = deployment.to_value();
     let is_newest = annotation(&deployment, REVISION) == annotation(&set.to_value(), REVISION);
     let check = annotation(&deployment, FIRST_ANSWER);

@@ -1,23 +1,17 @@
 //! The class `replicated`: which claims and nodes can use it, and the shape of its PersistentVolumes.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "JSON indexing: a missing field reads as null and is created on write"
-)]
-
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::json::{annotation, texts};
-use skiff_api::volume::replicated::{
-    self, DEFAULT_COPIES, DRIVER, PORT_ANNOTATION, RECORD, Record,
-};
+use skiff_api::volume::replicated::{self, DRIVER, PORT_ANNOTATION, RECORD, Record};
 use skiff_api::volume::replication::Placement;
-use skiff_api::{Key, Kind, Millis, Object, Phase, duration, volume};
+use skiff_api::{Key, Kind, Millis, Object, Phase, volume};
+use skiff_objects::{
+    Parse as _, PersistentVolumeClaim, StorageClass, may_contain, settings, settings::Setting,
+    settings::form::Form,
+};
 
 use crate::object::edit::{child, entry};
-use crate::object::field::{At, Errors};
-use crate::object::references::mentions;
 use crate::policy::volume::{LOCAL, bound_volume, claims_of, class_of};
 use crate::{Draft, Stamper, State, Write};
 
@@ -26,17 +20,9 @@ pub const SINCE: u16 = 10;
 /// The name of the built-in StorageClass.
 pub const CLASS: &str = "replicated";
 /// Claim annotation, `true` on a converted claim. Its class is immutable, but its new volumes must be replicated too.
-pub const CONVERTED: &str = "skiff.io/replicated";
-/// Claim annotation that overrides [`REBUILD_DELAY`].
-pub(crate) const REBUILD_AFTER: &str = "skiff.io/rebuild-after";
-/// How long a copy may be away before another node gets one. A reboot takes less, and needs only a resync.
-const REBUILD_DELAY: Duration = Duration::from_secs(300);
+pub const CONVERTED: &str = settings::REPLICATED.key;
 /// Annotation of a claim or its class: the number of copies.
-pub const COPIES: &str = "skiff.io/copies";
-/// Annotation of a claim or its class that overrides [`SCRUB_INTERVAL`]. `0` turns periodic scrubs off.
-const SCRUB_EVERY: &str = "skiff.io/scrub-every";
-/// The time between two periodic scrubs.
-const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
+pub const COPIES: &str = settings::COPIES.key;
 /// The smallest image, which leaves room beside the file system's journal.
 const BYTES_MIN: u64 = 64 << 20;
 /// What a node without the replication port lacks.
@@ -45,7 +31,9 @@ pub(crate) const INCAPABLE: &str = "cannot hold replicated volumes; run `skiff d
 /// The write that creates the StorageClass `replicated`, unless a class has its name or its provisioner.
 pub fn built_in_class(state: &State, stamper: &mut Stamper) -> Option<Write> {
     let mut classes = state.list(Kind::StorageClass, None);
-    if classes.any(|class| &*class.key().name == CLASS || mentions(class, DRIVER)) {
+    if classes.any(|class| {
+        &*class.key().name == CLASS || class.parse::<StorageClass>().provisioner() == DRIVER
+    }) {
         return None;
     }
     let class = Draft::new(Kind::StorageClass, "", CLASS, stamper)
@@ -57,15 +45,19 @@ pub fn built_in_class(state: &State, stamper: &mut Stamper) -> Option<Write> {
 }
 
 /// Whether a new volume for this claim is replicated.
-pub(crate) fn is_wanted(state: &State, claim: &Value) -> bool {
+pub(crate) fn is_wanted(state: &State, claim: &PersistentVolumeClaim) -> bool {
     let class = class_of(state, claim).unwrap_or_default();
-    class["provisioner"] == DRIVER
-        || (class["provisioner"] == LOCAL && annotation(claim, CONVERTED) == "true")
+    class.provisioner() == DRIVER
+        || (class.provisioner() == LOCAL && settings::REPLICATED.of(claim))
 }
 
 /// Why a claim's access modes rule out a replicated volume.
-pub(crate) fn mode_refusal(claim: &Value) -> Option<String> {
-    let mode = texts(claim, "/spec/accessModes").find(|mode| mode.ends_with("Many"))?;
+pub(crate) fn mode_refusal(claim: &PersistentVolumeClaim) -> Option<String> {
+    let mode = claim
+        .spec()
+        .access_modes()
+        .iter()
+        .find(|mode| mode.ends_with("Many"))?;
     Some(format!(
         "a replicated volume is mounted on one node at a time, so it cannot be {mode}; use ReadWriteOnce, which \
          pods on one node can share, or an nfs volume"
@@ -79,29 +71,26 @@ pub(crate) fn image_bytes(claim: &Value) -> u64 {
 }
 
 pub(crate) fn rebuild_delay(claim: &Value) -> Duration {
-    duration::parse(annotation(claim, REBUILD_AFTER)).unwrap_or(REBUILD_DELAY)
+    settings::REBUILD_AFTER.of(claim)
 }
 
-fn parse_copies(text: &str) -> Option<usize> {
-    text.parse().ok().filter(|count| (2..=3).contains(count))
+/// The value of a setting of the claim, or else of its class.
+fn setting<F: Form<Value: Default>>(
+    state: &State,
+    claim: &PersistentVolumeClaim,
+    setting: &Setting<F>,
+) -> F::Value {
+    let of_class = || setting.of(&class_of(state, claim).unwrap_or_default());
+    setting.given(claim).unwrap_or_else(of_class)
 }
 
-fn parse_interval(text: &str) -> Option<Duration> {
-    duration::parse_with_days(text).filter(|_| !text.starts_with('-'))
-}
-
-/// The value of an annotation of the claim, or else of its class.
-fn setting<T>(state: &State, claim: &Value, name: &str, parse: fn(&str) -> Option<T>) -> Option<T> {
-    parse(annotation(claim, name)).or_else(|| parse(annotation(&class_of(state, claim)?, name)))
-}
-
-pub(crate) fn wanted_copies(state: &State, claim: &Value) -> usize {
-    setting(state, claim, COPIES, parse_copies).unwrap_or(DEFAULT_COPIES)
+pub(crate) fn wanted_copies(state: &State, claim: &PersistentVolumeClaim) -> usize {
+    setting(state, claim, &settings::COPIES)
 }
 
 /// `None` if periodic scrubs are turned off.
-pub(crate) fn scrub_interval(state: &State, claim: &Value) -> Option<Duration> {
-    let interval = setting(state, claim, SCRUB_EVERY, parse_interval).unwrap_or(SCRUB_INTERVAL);
+pub(crate) fn scrub_interval(state: &State, claim: &PersistentVolumeClaim) -> Option<Duration> {
+    let interval = setting(state, claim, &settings::SCRUB_EVERY);
     Some(interval).filter(|interval| !interval.is_zero())
 }
 
@@ -125,8 +114,11 @@ pub fn unchecked_for(
 ) -> Option<Duration> {
     /// Periodic scrubs run one at a time, and wait for a volume that is unavailable.
     const QUEUE_TIME: Duration = Duration::from_secs(2 * 24 * 3600);
-    let fallback = record.unchecked().next().map(|_| SCRUB_INTERVAL);
-    let interval = scrub_interval(state, &claim.to_value()).or(fallback)?;
+    let fallback = record
+        .unchecked()
+        .next()
+        .map(|_| settings::SCRUB_EVERY.default());
+    let interval = scrub_interval(state, &claim.parse()).or(fallback)?;
     let last = record.scrub.ended_millis.map(Millis);
     let age = now.since(last.unwrap_or(claim.meta().created));
     // A new image, as after a restore, has had no time for a scrub.
@@ -136,28 +128,9 @@ pub fn unchecked_for(
     (age > limit && !is_new).then_some(age)
 }
 
-/// Checks the annotations that both claims and classes may have.
-pub(crate) fn validate_settings(object: &At<'_, '_>, errors: &mut Errors) {
-    let metadata = object.field("metadata");
-    let annotations = metadata.field("annotations");
-    let copies = annotations.key(COPIES);
-    if copies.exists() && parse_copies(copies.text()).is_none() {
-        errors.invalid(&copies, "must be 2 or 3");
-    }
-    let interval = annotations.key(SCRUB_EVERY);
-    if interval.exists() && parse_interval(interval.text()).is_none() {
-        errors.invalid(
-            &interval,
-            "must be a duration like 12h or 7d, or 0 for no periodic scrubs",
-        );
-    }
-}
-
 /// A node's replication port, if it can hold copies.
 pub(crate) fn port(node: &Object) -> Option<u16> {
-    // The cheap test avoids parsing the nodes of older agents.
-    let value = mentions(node, PORT_ANNOTATION).then(|| node.to_value())?;
-    annotation(&value, PORT_ANNOTATION).parse().ok()
+    node.annotation(PORT_ANNOTATION)?.parse().ok()
 }
 
 /// Picks the node for the first copy of a volume that no pod has placed.
@@ -223,11 +196,12 @@ pub fn record_of(state: &State, claim: &Key) -> Option<Record> {
 /// The replicated PersistentVolumes, each with its JSON and its record.
 pub fn volumes(state: &State) -> impl Iterator<Item = (&Object, Value, Record)> {
     let all = state.list(Kind::PersistentVolume, None);
-    all.filter(|one| mentions(one, DRIVER)).filter_map(|one| {
-        let value = one.to_value();
-        let record = replicated::image(&value).and(Record::of(&value))?;
-        Some((one, value, record))
-    })
+    all.filter(|one| may_contain(one, DRIVER))
+        .filter_map(|one| {
+            let value = one.to_value();
+            let record = replicated::image(&value).and(Record::of(&value))?;
+            Some((one, value, record))
+        })
 }
 
 /// Marks the record of a volume that comes from a backup or a manifest as possibly out of date.

@@ -2,9 +2,10 @@
 //! accepted only if it can be a Docker runtime; a pod never falls back to the default runtime.
 
 use serde_json::Value;
-use skiff_api::json::{annotation, at, entries, items, text};
+use skiff_api::json::{annotation, entries, text};
 use skiff_api::runtime_class::HANDLER;
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{Node, Parse as _, Pod, RuntimeClass};
 
 use crate::State;
 use crate::object::edit::{child, entry, fill, set_or_remove};
@@ -23,30 +24,36 @@ fn find(state: &State, name: &str) -> Option<Value> {
 }
 
 fn may_be_docker_runtime(state: &State, name: &str) -> bool {
-    let mut nodes = state.list(Kind::Node, None).map(Object::to_value);
+    let mut nodes = state.list(Kind::Node, None).map(Object::parse::<Node>);
     name.starts_with(SHIM_PREFIX)
         || nodes.any(|node| {
-            let mut handlers = items(&node, "/status/runtimeHandlers").iter();
-            handlers.any(|handler| text(handler, "/name") == name)
-                || text(&node, "/status/nodeInfo/kubeletVersion").starts_with(OLD_AGENT)
+            let mut handlers = node.status().runtime_handlers().iter();
+            handlers.any(|handler| handler.name() == name)
+                || node
+                    .status()
+                    .node_info()
+                    .kubelet_version()
+                    .starts_with(OLD_AGENT)
         })
 }
 
 /// Why a new pod is rejected: its class does not exist, or its spec contradicts the class.
-pub(crate) fn refusal(state: &State, pod: &Value) -> Option<String> {
+pub(crate) fn refusal(state: &State, pod: &Pod) -> Option<String> {
     let name = Some(text(pod, NAME)).filter(|name| !name.is_empty())?;
     let Some(class) = find(state, name) else {
         return (!may_be_docker_runtime(state, name))
             .then(|| format!("pod rejected: RuntimeClass {name:?} not found"));
     };
-    let (own, fixed) = (at(pod, "/spec/overhead"), at(&class, "/overhead/podFixed"));
+    let class = RuntimeClass::of(&class);
+    let own = pod.spec().overhead();
+    let fixed = class.overhead().pod_fixed();
     if !own.is_null() && own != fixed {
         return Some(
             "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead".into(),
         );
     }
-    entries(&class, "/scheduling/nodeSelector").find_map(|(key, value)| {
-        let own = at(pod, "/spec/nodeSelector").get(key)?;
+    class.scheduling().node_selector().entries().find_map(|(key, value)| {
+        let own = pod.spec().node_selector().get(key)?;
         (own != value).then(|| {
             format!("conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}; pod.spec.nodeSelector[{key}] = {own}")
         })
@@ -54,27 +61,28 @@ pub(crate) fn refusal(state: &State, pod: &Value) -> Option<String> {
 }
 
 /// Applies a new pod's class, and discards a handler that the pod's author has set. Idempotent.
-pub(crate) fn complete(state: &State, pod: &mut Value) {
+pub(crate) fn complete(state: &State, pod: &mut Pod) {
     let name = text(pod, NAME);
     if name.is_empty() {
         return;
     }
     let class = find(state, name).unwrap_or_default();
-    if annotation(pod, HANDLER) != text(&class, "/handler") {
+    let class = RuntimeClass::of(&class);
+    if annotation(pod, HANDLER) != class.handler() {
         let annotations = child(entry(pod, "metadata"), "annotations");
         set_or_remove(annotations, HANDLER, class.get("handler"));
     }
-    let mut tolerations = items(pod, "/spec/tolerations").to_vec();
+    let mut tolerations = pod.spec().tolerations().to_vec();
     let spec = entry(pod, "spec");
     for (from, to) in [
         ("/overhead/podFixed", "overhead"),
         ("/scheduling/nodeSelector", "nodeSelector"),
     ] {
-        for (key, value) in entries(&class, from) {
+        for (key, value) in entries(class, from) {
             child(spec, to).insert(key.into(), value.clone());
         }
     }
-    for toleration in items(&class, "/scheduling/tolerations") {
+    for toleration in class.scheduling().tolerations() {
         if !tolerations.contains(toleration) {
             tolerations.push(toleration.clone());
         }

@@ -4,11 +4,10 @@
 
 use serde_json::{Value, json};
 use skiff_api::identity::ROOT_CA;
-use skiff_api::json::{at, items, text};
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{ConfigMap, Parse as _, Pod, ServiceAccount, may_contain};
 
 use crate::object::edit::{entry, fill};
-use crate::object::references::mentions;
 use crate::{Draft, Stamper, State, Write};
 
 /// The ServiceAccount of pods that do not specify one. A controller creates it in every namespace, so it can be assumed
@@ -29,8 +28,8 @@ pub fn publish_trust(state: &State, bundle: &str, stamper: &mut Stamper) -> Opti
 pub(crate) fn copy_trust(state: &State, namespace: &str, stamper: &mut Stamper) -> Option<Write> {
     let source = state
         .get(&Key::new(Kind::ConfigMap, "kube-system", TRUST))?
-        .to_value();
-    let bundle = text(&source, "/data/ca.crt");
+        .parse::<ConfigMap>();
+    let bundle = source.data().text("ca.crt");
     keep_bundle(state, namespace, ROOT_CA, bundle, stamper)
 }
 
@@ -45,14 +44,14 @@ fn keep_bundle(
         Some(old) => Draft::of(old),
         None => Draft::new(Kind::ConfigMap, namespace, name, stamper),
     };
-    if text(&draft.value, "/data/ca.crt") == bundle {
+    if draft.get::<ConfigMap>().data().text("ca.crt") == bundle {
         return None;
     }
     draft.with("data", json!({"ca.crt": bundle})).write()
 }
 
 /// Why a pod or template is rejected: its ServiceAccount does not exist.
-pub(crate) fn refusal(state: &State, namespace: &str, pod: &Value) -> Option<String> {
+pub(crate) fn refusal(state: &State, namespace: &str, pod: &Pod) -> Option<String> {
     let name = name(pod);
     (name != DEFAULT && find(state, namespace, name).is_none()).then(|| {
         format!(
@@ -62,18 +61,20 @@ pub(crate) fn refusal(state: &State, namespace: &str, pod: &Value) -> Option<Str
 }
 
 /// Copies the ServiceAccount's settings into a new pod, unless the pod sets its own, and adds the token volume.
-pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
+pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Pod) {
     let account = find(state, namespace, name(pod));
     // Few accounts have these fields, and a substring search is cheaper than parsing.
     let account =
-        account.filter(|one| mentions(one, AUTOMOUNT) || mentions(one, "imagePullSecrets"));
-    let account = account.map(Object::to_value).unwrap_or_default();
+        account.filter(|one| may_contain(one, AUTOMOUNT) || may_contain(one, "imagePullSecrets"));
+    let account = account
+        .map(Object::parse::<ServiceAccount>)
+        .unwrap_or_default();
     if account.get(AUTOMOUNT) == Some(&Value::Bool(false)) {
         fill(entry(pod, "spec"), AUTOMOUNT, false);
     }
-    let secrets = items(&account, "/imagePullSecrets");
+    let secrets = account.image_pull_secrets();
     if !secrets.is_empty()
-        && items(pod, "/spec/imagePullSecrets").is_empty()
+        && pod.spec().image_pull_secrets().is_empty()
         && let Some(Value::Object(spec)) = pod.get_mut("spec")
     {
         spec.insert("imagePullSecrets".into(), secrets.into());
@@ -83,8 +84,8 @@ pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
 
 /// The name of the ServiceAccount that a pod runs as.
 #[must_use]
-pub fn name(pod: &Value) -> &str {
-    let name = at(pod, "/spec/serviceAccountName").as_str();
+pub fn name(pod: &Pod) -> &str {
+    let name = pod.spec().service_account_name_opt();
     name.filter(|name| !name.is_empty()).unwrap_or(DEFAULT)
 }
 

@@ -3,7 +3,8 @@
 
 use serde_json::{Value, json};
 use skiff_api::identity::{TOKEN_PATH, TOKEN_VOLUME, blocks_token_mount, token_volume};
-use skiff_api::json::{at, items, text};
+use skiff_api::json::{at, text};
+use skiff_objects::{Container, Pod, PodSpec};
 
 use crate::object::edit::map;
 
@@ -13,13 +14,15 @@ pub(super) fn add(pod: &mut Value) {
         return;
     };
     let existing = find(spec, "volumes").map(|(_, volume)| volume.get("projected").is_some());
-    if existing == Some(false) || at(spec, "/automountServiceAccountToken") == false {
+    if existing == Some(false)
+        || PodSpec::of(spec).automount_service_account_token_opt() == Some(false)
+    {
         return;
     }
     let mut is_mounted = false;
     for (_, container) in containers(spec) {
-        let mut mounts = items(container, "/volumeMounts").iter();
-        if !mounts.any(|mount| blocks_token_mount(text(mount, "/mountPath"))) {
+        let mut mounts = Container::of(container).volume_mounts().iter();
+        if !mounts.any(|mount| blocks_token_mount(mount.mount_path())) {
             let mount = json!({"name": TOKEN_VOLUME, "mountPath": TOKEN_PATH, "readOnly": true});
             insert(container, "volumeMounts", usize::MAX, mount);
             is_mounted = true;
@@ -31,8 +34,8 @@ pub(super) fn add(pod: &mut Value) {
 }
 
 /// Restores the volume and its mounts if an update omits them, so that a pod can be replaced by its manifest.
-pub(crate) fn keep(old: &Value, new: &mut Value) {
-    let old = at(old, "/spec");
+pub(crate) fn keep(old: &Pod, new: &mut Value) {
+    let old = old.spec();
     let Some(spec) = new.get_mut("spec") else {
         return;
     };

@@ -1,17 +1,15 @@
 //! Helpers for claims, volumes and StorageClasses, shared by admission, controllers and the leader.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "JSON indexing: a missing field reads as null and is created on write"
-)]
-
 use serde_json::{Value, json};
-use skiff_api::json::{annotation, items, text};
+use skiff_api::json::annotation;
 use skiff_api::volume::{self, FOLDER, replicated};
 use skiff_api::{Effect, Key, Kind, NOT_READY, NodeView, Object, UNREACHABLE};
+use skiff_objects::{
+    AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim,
+    PersistentVolumeClaimStatus, PersistentVolumeSpec, Pod, StorageClass, may_contain,
+};
 
 use crate::object::edit::{entry, fill};
-use crate::object::references::mentions;
 use crate::{Draft, Stamper, State, Write};
 
 /// The provisioner of managed volumes, which are directories under an agent's data directory.
@@ -35,9 +33,9 @@ pub(crate) const UNSUPPORTED_SOURCES: [&str; 18] = [
 ];
 
 /// Why no node can mount a PersistentVolume, if that is so. Such a volume is stored, but never bound.
-pub(crate) fn unsupported(volume: &Value) -> Option<String> {
-    let spec = &volume["spec"];
-    let what = match spec["csi"]["driver"].as_str() {
+pub(crate) fn unsupported(volume: &PersistentVolume) -> Option<String> {
+    let spec = volume.spec();
+    let what = match spec.csi().driver_opt() {
         Some(driver) if ![volume::DOCKER, replicated::DRIVER].contains(&driver) => {
             format!("the CSI driver {driver}")
         }
@@ -55,8 +53,10 @@ pub(crate) fn unsupported(volume: &Value) -> Option<String> {
 
 /// The write that creates the default StorageClass `local`, if the cluster has none but the replicated one.
 pub fn first_class(state: &State, stamper: &mut Stamper) -> Option<Write> {
-    let mut classes = state.list(Kind::StorageClass, None).map(Object::to_value);
-    if classes.any(|class| class["provisioner"] != replicated::DRIVER || is_default(&class)) {
+    let mut classes = state
+        .list(Kind::StorageClass, None)
+        .map(Object::parse::<StorageClass>);
+    if classes.any(|class| class.provisioner() != replicated::DRIVER || is_default(&class)) {
         return None;
     }
     let class = Draft::new(Kind::StorageClass, "", "local", stamper)
@@ -73,10 +73,10 @@ pub(crate) fn is_default(class: &Value) -> bool {
 }
 
 /// Adds a new claim's finalizer. If it specifies neither a class nor a volume, assigns the newest default class.
-pub(crate) fn complete_claim(state: &State, claim: &mut Value) {
+pub(crate) fn complete_claim(state: &State, claim: &mut PersistentVolumeClaim) {
     protect(claim, CLAIM_PROTECTION);
     fill(entry(claim, "spec"), "volumeMode", "Filesystem");
-    if claim["spec"]["storageClassName"].is_string() || volume::volume_ref(claim).is_some() {
+    if claim.spec().has_storage_class_name() || volume::volume_ref(claim).is_some() {
         return;
     }
     let defaults = state
@@ -85,27 +85,34 @@ pub(crate) fn complete_claim(state: &State, claim: &mut Value) {
     let default = defaults
         .max_by_key(|class| class.meta().created)
         .map(|class| &*class.key().name);
-    if let Some(name) = claim["metadata"]["annotations"][OLD_CLASS]
-        .as_str()
-        .or(default)
-    {
-        claim["spec"]["storageClassName"] = name.into();
+    let name = claim.metadata().annotations().get(OLD_CLASS).or(default);
+    if let Some(name) = name.map(str::to_owned) {
+        claim.spec_mut().set_storage_class_name(name);
     }
 }
 
 /// Adds a finalizer, unless the object has it or is being deleted.
 pub(crate) fn protect(object: &mut Value, finalizer: &str) {
-    let mut all = items(object, "/metadata/finalizers").to_vec();
-    if object["metadata"]["deletionTimestamp"].is_null() && !all.iter().any(|one| one == finalizer)
-    {
-        all.push(finalizer.into());
-        object["metadata"]["finalizers"] = all.into();
+    let meta = object.metadata_mut();
+    if !meta.has_deletion_timestamp() && !meta.finalizers().contains(finalizer) {
+        meta.finalizers_mut().push(finalizer);
     }
 }
 
-pub(crate) fn class_of(state: &State, claim: &Value) -> Option<Value> {
-    let key = Key::cluster(Kind::StorageClass, text(claim, "/spec/storageClassName"));
-    state.get(&key).map(Object::to_value)
+pub(crate) fn class_of(state: &State, claim: &PersistentVolumeClaim) -> Option<StorageClass> {
+    class_named(state, claim.spec().storage_class_name())
+}
+
+/// Whether a claim's phase is `Bound`.
+#[must_use]
+pub fn is_bound(claim: &Object) -> bool {
+    claim.parse_status::<PersistentVolumeClaimStatus>().phase() == "Bound"
+}
+
+pub(crate) fn class_named(state: &State, name: &str) -> Option<StorageClass> {
+    state
+        .get(&Key::cluster(Kind::StorageClass, name))
+        .map(Object::parse)
 }
 
 /// The volume that a claim is bound to.
@@ -117,9 +124,9 @@ pub fn bound_volume<'a>(state: &'a State, claim: &Value) -> Option<&'a Object> {
 
 /// The claim that a volume's `claimRef` refers to, if its UID matches.
 #[must_use]
-pub fn bound_claim<'a>(state: &'a State, volume: &Value) -> Option<&'a Object> {
+pub fn bound_claim<'a>(state: &'a State, volume: &PersistentVolume) -> Option<&'a Object> {
     let claim = state.get(&volume::claim_ref(volume)?)?;
-    (volume["spec"]["claimRef"]["uid"] == claim.meta().uid.as_str()).then_some(claim)
+    (volume.spec().claim_ref().uid() == claim.meta().uid.as_str()).then_some(claim)
 }
 
 /// The node and the directory of a volume that Skiff manages as a directory on a node; `None` for other volumes.
@@ -131,12 +138,13 @@ pub fn managed_location(volume: &Value) -> Option<(&str, &str)> {
 /// The keys of the claims that a pod uses.
 #[must_use]
 pub fn claims_of(pod: &Object) -> Vec<Key> {
-    // Cheap pre-check that matches both `persistentVolumeClaim` and `volumeClaimTemplate`.
-    if !mentions(pod, "olumeClaim") {
+    if !may_contain(pod, "claimName") && !may_contain(pod, "volumeClaimTemplate") {
         return Vec::new();
     }
-    let value = pod.to_value();
-    let names = items(&value, "/spec/volumes")
+    let value = pod.parse::<Pod>();
+    let names = value
+        .spec()
+        .volumes()
         .iter()
         .filter_map(|one| volume::claim_name(&value, one));
     names
@@ -155,7 +163,9 @@ pub(crate) fn users<'a>(
     });
     let pods = state.list(Kind::Pod, Some(&claim.namespace));
     pods.filter_map(|pod| Some((pod, pod.pod()?.node.as_deref()?)))
-        .filter(|(pod, _)| claim.name.starts_with(&*pod.key().name) || mentions(pod, &claim.name))
+        .filter(|(pod, _)| {
+            claim.name.starts_with(&*pod.key().name) || may_contain(pod, &claim.name)
+        })
         .filter(|(pod, _)| claims_of(pod).contains(claim))
         // An ephemeral claim belongs to one pod. A replacement pod with the same name does not count as its user: the
         // old claim must be deleted first.
@@ -219,23 +229,24 @@ pub(crate) fn any_node_that(state: &State, suitable: fn(&Object) -> bool) -> Opt
 
 /// Builds a new PersistentVolume that matches a claim. The caller adds the volume source, such as `spec.local`.
 pub(crate) fn draft_for(
-    claim: &Value,
+    claim: &PersistentVolumeClaim,
     name: &str,
     node: Option<&str>,
     stamper: &mut Stamper,
 ) -> Draft {
     let mut spec = json!({
-        "accessModes": claim["spec"]["accessModes"],
-        "capacity": {"storage": claim["spec"]["resources"]["requests"]["storage"]},
+        "accessModes": claim.spec().access_modes(),
+        "capacity": {"storage": claim.spec().resources().requests()["storage"]},
         "persistentVolumeReclaimPolicy": "Delete",
-        "storageClassName": text(claim, "/spec/storageClassName"),
+        "storageClassName": claim.spec().storage_class_name(),
         "volumeMode": "Filesystem",
     });
     if let Some(node) = node {
         // Match the node by name, not by the hostname label, which a node can set itself.
         let rule = json!({"key": "metadata.name", "operator": "In", "values": [node]});
-        spec["nodeAffinity"] =
-            json!({"required": {"nodeSelectorTerms": [{"matchFields": [rule]}]}});
+        PersistentVolumeSpec::of_mut(&mut spec).set_node_affinity(
+            json!({"required": {"nodeSelectorTerms": [{"matchFields": [rule]}]}}),
+        );
     }
     Draft::new(Kind::PersistentVolume, "", name, stamper)
         .with_meta("finalizers", json!([VOLUME_PROTECTION]))
@@ -248,15 +259,17 @@ pub(crate) fn local_source(directory: &str) -> Value {
 }
 
 /// Binds a claim and a volume to each other. The caller must write both in one atomic group.
-pub(crate) fn bind(claim: &mut Value, volume: &mut Value) {
-    let meta = &claim["metadata"];
-    volume["spec"]["claimRef"] = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
-        "namespace": meta["namespace"], "name": meta["name"], "uid": meta["uid"]});
-    volume["status"] = json!({"phase": "Bound"});
+pub(crate) fn bind(claim: &mut PersistentVolumeClaim, volume: &mut PersistentVolume) {
+    let meta = claim.metadata();
+    volume
+        .spec_mut()
+        .set_claim_ref(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "namespace": meta.namespace_json(), "name": meta.name_json(), "uid": meta.uid_json()}));
+    volume.set_status(json!({"phase": "Bound"}));
     protect(volume, VOLUME_PROTECTION);
-    claim["spec"]["volumeName"] = volume["metadata"]["name"].clone();
-    claim["status"]["phase"] = "Bound".into();
-    for field in ["accessModes", "capacity"] {
-        claim["status"][field] = volume["spec"][field].clone();
-    }
+    claim.spec_mut().set_volume_name(volume.metadata().name());
+    let status = claim.status_mut();
+    status.set_phase("Bound");
+    status.set_access_modes(volume.spec().access_modes().clone());
+    status.set_capacity(volume.spec().capacity().clone());
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use skiff_api::quantity;
+use skiff_objects::NodeStatus;
 
 use super::demand::Amounts;
 
@@ -12,8 +13,8 @@ const PODS_DEFAULT: i64 = 110;
 
 /// Reads a node's `allocatable`, falling back to its `capacity`. Returns the standard resources, and the extended
 /// resources by name.
-pub(super) fn read_allocatable(status: &Value) -> (Amounts, BTreeMap<Box<str>, i64>) {
-    let list = if status["allocatable"].is_object() {
+pub(super) fn read_allocatable(status: &NodeStatus) -> (Amounts, BTreeMap<Box<str>, i64>) {
+    let list = if status.has_allocatable() {
         "allocatable"
     } else {
         "capacity"

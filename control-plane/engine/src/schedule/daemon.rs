@@ -1,7 +1,7 @@
 //! Decides on which nodes a DaemonSet's pod belongs, regardless of the other pods there.
 
-use serde_json::Value;
-use skiff_api::{Effect, Object, Toleration, json};
+use skiff_api::{Effect, Object, Toleration};
+use skiff_objects::PodSpec;
 
 use crate::policy::node_affinity::Affinity;
 
@@ -17,14 +17,16 @@ pub(crate) enum DaemonEligibility {
 }
 
 /// Returns a function that classifies nodes for a DaemonSet's pod spec.
-pub(crate) fn daemon_eligibility(spec: &Value) -> impl Fn(&Object) -> DaemonEligibility {
+pub(crate) fn daemon_eligibility(spec: &PodSpec) -> impl Fn(&Object) -> DaemonEligibility {
     let affinity = Affinity::read(spec);
-    let tolerations: Vec<_> = json::items(spec, "/tolerations")
+    let tolerations: Vec<_> = spec
+        .tolerations()
         .iter()
-        .map(Toleration::read)
+        .map(|one| Toleration::read(one))
         .collect();
     move |node| {
-        let (name, named) = (&node.key().name, json::text(spec, "/nodeName"));
+        let name = &node.key().name;
+        let named = spec.node_name();
         let repels = |effect| {
             let mut taints = node.node().into_iter().flat_map(|view| &view.taints);
             taints.any(|taint| {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
 use skiff_api::{Effect, HostPort, Key, Kind, Labels, Object, Requests, Taint, Toleration, Uid};
+use skiff_objects::{Parse as _, PodSpec};
 
 use super::terms::Terms;
 use super::volumes::Claim;
@@ -147,23 +147,23 @@ impl Amounts {
 impl Demand {
     /// Reads the requirements from a pod.
     pub(super) fn read(pod: &Object) -> Self {
-        let value = pod.to_value();
-        let spec = &value["spec"];
+        let value = pod.parse::<skiff_objects::Pod>();
+        let spec = value.spec();
         let view = pod.pod().cloned().unwrap_or_default();
-        let tolerations = spec["tolerations"].as_array().into_iter().flatten();
-        let group = spec["schedulingGroup"]["podGroupName"].as_str();
+        let tolerations = spec.tolerations().iter();
+        let group = spec.scheduling_group().pod_group_name_opt();
         Self {
             id: TemplateId::of(pod, |_| true),
             labels: pod.meta().labels.clone(),
             is_ours: is_ours(spec),
-            may_preempt: spec["preemptionPolicy"] != "Never",
-            is_batch: matches!(spec["restartPolicy"].as_str(), Some("Never" | "OnFailure")),
-            priority: spec["priority"].as_i64().unwrap_or(0),
+            may_preempt: spec.preemption_policy() != "Never",
+            is_batch: matches!(spec.restart_policy_opt(), Some("Never" | "OnFailure")),
+            priority: spec.priority(),
             amounts: Amounts::of_pod(&view.requests),
             others: view.requests.others,
             ports: view.host_ports,
             affinity: Affinity::read(spec),
-            tolerations: tolerations.map(Toleration::read).collect(),
+            tolerations: tolerations.map(|one| Toleration::read(one)).collect(),
             terms: Terms::read(pod, spec),
             claims: Claim::all(pod, spec),
             group: group.map(|name| Key::new(Kind::PodGroup, &pod.key().namespace, name)),
@@ -204,9 +204,8 @@ impl Demand {
 }
 
 /// Whether a pod with this spec uses this scheduler and has no scheduling gates.
-pub(crate) fn is_ours(spec: &Value) -> bool {
-    spec["schedulerName"]
-        .as_str()
+pub(crate) fn is_ours(spec: &PodSpec) -> bool {
+    spec.scheduler_name_opt()
         .is_none_or(|name| name == super::NAME)
-        && spec["schedulingGates"].as_array().is_none_or(Vec::is_empty)
+        && spec.scheduling_gates().is_empty()
 }

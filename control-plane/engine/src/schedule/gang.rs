@@ -1,7 +1,7 @@
 //! Gang scheduling: how many pods of a PodGroup must be placed at once, and the PodGroup's status.
 
-use skiff_api::json::int;
 use skiff_api::{Key, Millis, Object, Phase};
+use skiff_objects::{AnyObject as _, Parse as _, PodGroup};
 
 use super::cluster::Cluster;
 use super::demand::Demand;
@@ -47,7 +47,12 @@ impl<'a> Gang<'a> {
             .iter()
             .flat_map(|uid| state.owned_by(uid))
             .filter(|pod| pod.pod().is_some_and(|view| view.phase == Phase::Succeeded));
-        let least = int(&object.to_value(), "/spec/schedulingPolicy/gang/minCount");
+        let least = object
+            .parse::<PodGroup>()
+            .spec()
+            .scheduling_policy()
+            .gang()
+            .min_count();
         let lacking = usize::try_from(least.saturating_sub(bound)).unwrap_or(0);
         Ok(Self {
             object,
@@ -96,15 +101,15 @@ impl<'a> Gang<'a> {
     /// The PodGroup with this condition, unless it has been scheduled before.
     fn report(&self, status: &str, reason: &str, message: &str, now: Millis) -> Draft {
         let mut draft = Draft::of(self.object);
-        let known = condition::find(&draft.value["status"], GROUP_SCHEDULED);
-        if known.is_none_or(|known| known["status"] != "True") {
+        let known = draft.value.condition(GROUP_SCHEDULED);
+        if known.is_none_or(|known| known.status() != "True") {
             let wanted = Condition {
                 kind: GROUP_SCHEDULED,
                 status,
                 reason,
                 message,
             };
-            condition::set(&mut draft.value["status"], &wanted, now);
+            condition::set(draft.status_mut(), &wanted, now);
         }
         draft
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skiff_api::{Effect, HostPort, Key, Labels, NOT_READY, Object, Taint, UNREACHABLE};
+use skiff_objects::NodeStatus;
 
 use super::allocatable::read_allocatable;
 use super::demand::{Amounts, Pod};
@@ -53,7 +54,7 @@ impl Node {
             self.taints.extend(not_ready(&self.taints));
         }
         self.labels = object.meta().labels.clone();
-        (self.allocatable, self.others) = read_allocatable(&object.status());
+        (self.allocatable, self.others) = read_allocatable(NodeStatus::of(&object.status()));
     }
 
     pub(super) fn add(&mut self, pod: Pod, presence: Presence) {

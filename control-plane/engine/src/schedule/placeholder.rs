@@ -14,7 +14,6 @@ use super::demand::Pod;
 use super::filter::Snapshot;
 use super::place::{Assignment, Class, pods};
 use crate::State;
-use crate::object::references::mentions;
 use crate::policy::queue;
 
 /// Begins the name of a pod that does not exist. A stored name has no capital letter.
@@ -39,10 +38,10 @@ impl Requests {
     /// Takes note of a change to a Job or a PodGroup.
     pub(super) fn observe(&mut self, key: &Key, now: Option<&Object>) {
         let is_job = key.kind == Kind::Job;
-        if is_job && now.is_some_and(|job| !mentions(job, queue::GROUP_FIELD)) {
+        if is_job && now.is_some_and(|job| queue::group_name(job).is_none()) {
             return;
         }
-        let is_request = is_job && now.is_some_and(queue::may_request);
+        let is_request = is_job && now.is_some_and(queue::requests_room);
         if is_request || self.groups_in(&key.namespace).next().is_some() {
             self.changed.insert(key.namespace.clone());
         }

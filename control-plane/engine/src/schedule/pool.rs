@@ -2,8 +2,9 @@
 //! two claims.
 
 use serde_json::Value;
-use skiff_api::json::{annotation, text, texts};
+use skiff_api::json::{annotation, text};
 use skiff_api::{Key, Kind, LabelSelector, Object, quantity};
+use skiff_objects::{PersistentVolume, PersistentVolumeClaim};
 
 use super::cluster::Cluster;
 use super::node::{Node, Slot};
@@ -36,14 +37,26 @@ impl Pool {
         };
         Self {
             volumes: read(Kind::PersistentVolume, "/spec/capacity/storage")
-                .filter(|volume| volume.value["status"]["phase"] == "Available")
-                .map(|volume| (Affinity::of_volume(&volume.value), volume))
+                .filter(|volume| {
+                    PersistentVolume::of(&volume.value).status().phase() == "Available"
+                })
+                .map(|volume| {
+                    (
+                        Affinity::of_volume(PersistentVolume::of(&volume.value)),
+                        volume,
+                    )
+                })
                 .collect(),
             claims: read(
                 Kind::PersistentVolumeClaim,
                 "/spec/resources/requests/storage",
             )
-            .filter(|claim| text(&claim.value, "/spec/volumeName").is_empty())
+            .filter(|claim| {
+                PersistentVolumeClaim::of(&claim.value)
+                    .spec()
+                    .volume_name()
+                    .is_empty()
+            })
             .collect(),
         }
     }
@@ -96,15 +109,19 @@ impl Storage {
 }
 
 fn serves(volume: &Storage, claim: &Storage) -> bool {
-    let (has, wants) = (&volume.value["spec"], &claim.value["spec"]);
-    let (reserved, key) = (&has["claimRef"], claim.object.key());
+    let has = PersistentVolume::of(&volume.value).spec();
+    let wants = PersistentVolumeClaim::of(&claim.value).spec();
+    let reserved = has.claim_ref();
+    let key = claim.object.key();
     volume.bytes >= claim.bytes
-        && has["storageClassName"] == wants["storageClassName"]
-        && (has["volumeMode"] == "Block") == (wants["volumeMode"] == "Block")
+        && has.storage_class_name_opt() == wants.storage_class_name_opt()
+        && (has.volume_mode() == "Block") == (wants.volume_mode() == "Block")
         && (reserved.is_null()
-            || (reserved["namespace"] == *key.namespace && reserved["name"] == *key.name))
-        && texts(wants, "/accessModes")
-            .all(|mode| texts(has, "/accessModes").any(|own| own == mode))
-        && LabelSelector::from_json(&wants["selector"])
+            || (reserved.namespace() == &*key.namespace && reserved.name() == &*key.name))
+        && wants
+            .access_modes()
+            .iter()
+            .all(|mode| has.access_modes().contains(mode))
+        && LabelSelector::from_json(wants.selector())
             .is_ok_and(|selector| selector.matches(&volume.object.meta().labels))
 }

@@ -7,9 +7,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde_json::Value;
-use skiff_api::json::{annotation, int, text};
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{Parse as _, Workload, settings};
 
 use super::choose::Choice;
 use super::cluster::{Cluster, count};
@@ -20,11 +19,8 @@ use super::topology::When;
 use super::writes::{evict, note};
 use crate::admit::budget::Budgets;
 use crate::object::event;
-use crate::object::references::mentions;
 use crate::{Stamper, State, Write};
 
-/// A Deployment opts in by setting this annotation to `true`.
-const OPT_IN_ANNOTATION: &str = "skiff.io/rebalance";
 /// How long after its creation a node counts as new.
 const WINDOW: Duration = Duration::from_secs(600);
 /// Minimum interval between two moves, cluster-wide.
@@ -41,8 +37,8 @@ pub(crate) fn next_move(state: &State, stamper: &mut Stamper) -> Option<Vec<Writ
         .find(|node| is_new(node, now))?;
     let opted_in: Vec<&Object> = state
         .list(Kind::Deployment, None)
-        .filter(|deployment| mentions(deployment, OPT_IN_ANNOTATION))
-        .filter(|deployment| has_opted_in(&deployment.to_value()))
+        .filter_map(|one| Some((one, one.parse_if(settings::REBALANCE.key)?)))
+        .filter_map(|(one, deployment)| has_opted_in(&deployment).then_some(one))
         .collect();
     opted_in.first()?;
     let mut all = opted_in
@@ -61,9 +57,8 @@ pub(crate) fn next_move(state: &State, stamper: &mut Stamper) -> Option<Vec<Writ
 
 /// Whether the Deployment opts in. Templates with `nodeName` are excluded, because the replacement would return to the
 /// same node.
-fn has_opted_in(deployment: &Value) -> bool {
-    annotation(deployment, OPT_IN_ANNOTATION) == "true"
-        && text(deployment, "/spec/template/spec/nodeName").is_empty()
+fn has_opted_in(deployment: &Workload) -> bool {
+    settings::REBALANCE.of(deployment) && deployment.spec().template().spec().node_name().is_empty()
 }
 
 fn is_new(node: &Object, now: Millis) -> bool {
@@ -89,7 +84,7 @@ fn last_moved(pod: &Object) -> Millis {
 /// Whether a Deployment has exactly its desired number of pods, all ready and of one revision.
 fn is_stable(state: &State, deployment: &Object) -> bool {
     let pods: Vec<_> = pods(state, deployment).collect();
-    usize::try_from(int(&deployment.to_value(), "/spec/replicas")) == Ok(pods.len())
+    usize::try_from(deployment.parse::<Workload>().spec().replicas()) == Ok(pods.len())
         && pods.iter().all(|pod| {
             pod.meta().deletion.is_none()
                 && pod.pod().is_some_and(|view| view.ready)

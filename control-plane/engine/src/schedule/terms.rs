@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skiff_api::json::{entries, int, items, text, texts};
 use skiff_api::{Key, Kind, LabelSelector, Object};
+use skiff_objects::{PodAffinityTerm, PodSpec, TextList};
 
 use super::demand::Demand;
 use crate::State;
@@ -47,35 +47,39 @@ pub(super) struct Spread {
 
 impl Terms {
     /// Reads a pod's spec.
-    pub(super) fn read(pod: &Object, spec: &Value) -> Self {
+    pub(super) fn read(pod: &Object, spec: &PodSpec) -> Self {
         let mut terms = Self::default();
-        let mut read = |term: &Value| {
+        let mut read = |term: &PodAffinityTerm| {
             terms.label_keys.extend(label_keys(term).map(Into::into));
             Term::read(pod, term)
         };
         for (side, sign, required) in [
-            ("podAffinity", 1, &mut terms.affinity),
-            ("podAntiAffinity", -1, &mut terms.anti_affinity),
+            (spec.affinity().pod_affinity(), 1, &mut terms.affinity),
+            (
+                spec.affinity().pod_anti_affinity(),
+                -1,
+                &mut terms.anti_affinity,
+            ),
         ] {
-            let side = &spec["affinity"][side];
-            for term in items(side, "/requiredDuringSchedulingIgnoredDuringExecution") {
+            for term in side.required_during_scheduling_ignored_during_execution() {
                 required.push(read(term));
             }
-            for entry in items(side, "/preferredDuringSchedulingIgnoredDuringExecution") {
-                let weight = sign * int(entry, "/weight").clamp(0, 100);
+            for entry in side.preferred_during_scheduling_ignored_during_execution() {
+                let weight = sign * entry.weight().clamp(0, 100);
                 terms
                     .preferred
-                    .push((weight, read(&entry["podAffinityTerm"])));
+                    .push((weight, read(entry.pod_affinity_term())));
             }
         }
-        for entry in items(spec, "/topologySpreadConstraints") {
+        for entry in spec.topology_spread_constraints() {
             terms.spread.push(Spread {
-                term: read(entry),
-                is_required: entry["whenUnsatisfiable"] != "ScheduleAnyway",
-                max_skew: int(entry, "/maxSkew").max(1),
-                min_domains: int(entry, "/minDomains"),
-                honours_affinity: entry["nodeAffinityPolicy"] != "Ignore",
-                honours_taints: entry["nodeTaintsPolicy"] == "Honor",
+                // A constraint selects pods by the same fields as a term.
+                term: read(PodAffinityTerm::of(entry)),
+                is_required: entry.when_unsatisfiable() != "ScheduleAnyway",
+                max_skew: entry.max_skew().max(1),
+                min_domains: entry.min_domains(),
+                honours_affinity: entry.node_affinity_policy() != "Ignore",
+                honours_taints: entry.node_taints_policy() == "Honor",
             });
         }
         terms
@@ -100,22 +104,24 @@ impl Terms {
 }
 
 impl Term {
-    fn read(pod: &Object, term: &Value) -> Self {
-        let namespace_selector = selector(&term["namespaceSelector"]);
-        let mut namespaces: Vec<Box<str>> = texts(term, "/namespaces").map(Into::into).collect();
+    fn read(pod: &Object, term: &PodAffinityTerm) -> Self {
+        let namespace_selector = selector(term.namespace_selector());
+        let mut namespaces: Vec<Box<str>> = term.namespaces().iter().map(Into::into).collect();
         if namespaces.is_empty() && namespace_selector.is_none() {
             namespaces.push(pod.key().namespace.as_ref().into());
         }
-        let own = |list, equal| {
-            texts(term, list).filter_map(move |key| {
+        let own = |list: &TextList, equal| {
+            let keys = list.iter();
+            Vec::from_iter(keys.filter_map(move |key| {
                 Some((key.into(), pod.meta().labels.get(key)?.into(), equal))
-            })
+            }))
         };
         Self {
-            topology_key: text(term, "/topologyKey").into(),
-            selector: selector(&term["labelSelector"]),
-            own_labels: own("/matchLabelKeys", true)
-                .chain(own("/mismatchLabelKeys", false))
+            topology_key: term.topology_key().into(),
+            selector: selector(term.label_selector()),
+            own_labels: own(term.match_label_keys(), true)
+                .into_iter()
+                .chain(own(term.mismatch_label_keys(), false))
                 .collect(),
             namespaces,
             namespace_selector,
@@ -146,11 +152,13 @@ fn selector(value: &Value) -> Option<LabelSelector> {
     LabelSelector::from_json(value).ok()
 }
 
-fn label_keys(term: &Value) -> impl Iterator<Item = &str> {
-    let expressions = items(term, "/labelSelector/matchExpressions").iter();
-    entries(term, "/labelSelector/matchLabels")
+fn label_keys(term: &PodAffinityTerm) -> impl Iterator<Item = &str> {
+    let expressions = term.label_selector().match_expressions().iter();
+    term.label_selector()
+        .match_labels()
+        .entries()
         .map(|(key, _)| key)
-        .chain(expressions.map(|expression| text(expression, "/key")))
-        .chain(texts(term, "/matchLabelKeys"))
-        .chain(texts(term, "/mismatchLabelKeys"))
+        .chain(expressions.map(|expression| expression.key()))
+        .chain(term.match_label_keys().iter())
+        .chain(term.mismatch_label_keys().iter())
 }

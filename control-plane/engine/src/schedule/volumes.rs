@@ -1,9 +1,11 @@
 //! The node constraints that follow from a pod's claims, and the claims for which the scheduler must select a node.
 
-use serde_json::Value;
-use skiff_api::json::{annotation, items, text, texts};
+use skiff_api::json::annotation;
 use skiff_api::volume::replicated::{Health, Record};
 use skiff_api::{Key, Kind, Object, Uid};
+use skiff_objects::{
+    Parse as _, PersistentVolume, PersistentVolumeClaim, PodSpec, StorageClass, Volume,
+};
 
 use super::cluster::Cluster;
 use super::filter::Snapshot;
@@ -28,21 +30,21 @@ pub(super) struct Claim {
 
 impl Claim {
     /// The claims in a pod's spec.
-    pub(super) fn all(pod: &Object, spec: &Value) -> Vec<Self> {
+    pub(super) fn all(pod: &Object, spec: &PodSpec) -> Vec<Self> {
         let key = |name: &str| Key::new(Kind::PersistentVolumeClaim, &pod.key().namespace, name);
-        let claim = |volume: &Value| {
-            if let Some(name) = volume["persistentVolumeClaim"]["claimName"].as_str() {
+        let claim = |volume: &Volume| {
+            if let Some(name) = volume.persistent_volume_claim().claim_name_opt() {
                 return Some(Self {
                     key: key(name),
                     owner: None,
                 });
             }
-            volume["ephemeral"].is_object().then(|| Self {
-                key: key(&format!("{}-{}", pod.key().name, text(volume, "/name"))),
+            volume.has_ephemeral().then(|| Self {
+                key: key(&format!("{}-{}", pod.key().name, volume.name())),
                 owner: Some(pod.meta().uid.clone()),
             })
         };
-        items(spec, "/volumes").iter().filter_map(claim).collect()
+        spec.volumes().iter().filter_map(claim).collect()
     }
 
     fn find<'a>(&self, state: &'a State) -> Result<&'a Object, &'static str> {
@@ -101,21 +103,21 @@ impl Volumes {
 
     fn add(&mut self, cluster: &Cluster, state: &State, claim: &Claim) -> Result<(), String> {
         let object = claim.find(state)?;
-        let value = object.to_value();
-        let modes = || texts(&value, "/spec/accessModes");
+        let value = object.parse::<PersistentVolumeClaim>();
+        let modes = || value.spec().access_modes().iter();
         if modes().any(|mode| mode == "ReadWriteOncePod") {
             self.for_one_pod.push(claim.key.clone());
         } else if modes().all(|mode| mode == "ReadWriteOnce") {
             self.for_one_node.push(claim.key.clone());
         }
-        let name = text(&value, "/spec/volumeName");
+        let name = value.spec().volume_name();
         if name.is_empty() {
             return self.add_unbound(cluster, state, object, &value);
         }
         let volume = state.get(&Key::cluster(Kind::PersistentVolume, name));
         let volume =
             volume.ok_or_else(|| format!("is bound to volume {name:?}, which does not exist"))?;
-        let volume = volume.to_value();
+        let volume = volume.parse::<PersistentVolume>();
         if let Some(record) = Record::of(&volume) {
             return self.add_replicated(cluster, &record);
         }
@@ -151,17 +153,17 @@ impl Volumes {
         cluster: &Cluster,
         state: &State,
         claim: &Object,
-        value: &Value,
+        value: &PersistentVolumeClaim,
     ) -> Result<(), String> {
-        let name = text(value, "/spec/storageClassName");
+        let name = value.spec().storage_class_name();
         let class = state.get(&Key::cluster(Kind::StorageClass, name));
         if class.is_none() && !name.is_empty() {
             return Err(format!(
                 "is not bound, and there is no StorageClass {name:?}"
             ));
         }
-        let class = class.map(Object::to_value).unwrap_or_default();
-        if class["volumeBindingMode"] != "WaitForFirstConsumer" {
+        let class = class.map(Object::parse::<StorageClass>).unwrap_or_default();
+        if class.volume_binding_mode() != "WaitForFirstConsumer" {
             return Err("is not bound yet".into());
         }
         let node = annotation(value, SELECTED_NODE);
@@ -176,7 +178,7 @@ impl Volumes {
         self.for_one_node.push(claim.key().clone());
         self.affinities
             .push((Affinity::of_class(&class), Unfit::NoVolume));
-        if class["provisioner"] == NO_PROVISIONER {
+        if class.provisioner() == NO_PROVISIONER {
             self.pooled.push(claim.key().clone());
         }
         Ok(())

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::{int, text};
 use skiff_api::{BindingEdit, Millis, Object};
+use skiff_objects::{Parse as _, Pod};
 
 use super::NAME;
 use crate::admit::deletion::{delete_pod, disrupted};
@@ -18,10 +18,8 @@ use crate::{Draft, Stamper, State, Write};
 
 const SCHEDULED: &str = "PodScheduled";
 
-/// The field of the `PodScheduled` condition that records when its message was last written. A message that differs
-/// only in its numbers is rewritten at most once per `REPORT_INTERVAL`, so that thousands of pending pods do not flood
-/// the Raft log.
-const REPORTED_AT: &str = "lastProbeTime";
+/// A message of `PodScheduled` that differs only in its numbers is rewritten at most this often, so that thousands of
+/// pending pods do not flood the Raft log. The condition's `lastProbeTime` records when it was written.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The decisions of one scheduling pass.
@@ -104,10 +102,10 @@ pub(super) fn refuse(
     stamper: &mut Stamper,
 ) -> Vec<Write> {
     const NOMINATED: &str = "nominatedNodeName";
-    let mut value = pod.to_value();
+    let mut value = pod.parse::<Pod>();
     let generation = pod.meta().generation;
-    if value["status"][NOMINATED].as_str() == nominated
-        && is_reported(&value["status"], why, generation, stamper.at())
+    if value.status().nominated_node_name_opt() == nominated
+        && is_reported(value.status(), why, generation, stamper.at())
     {
         return Vec::new();
     }
@@ -121,21 +119,16 @@ pub(super) fn refuse(
         reason: "Unschedulable",
         message: why,
     };
-    condition::set_observed(
-        &mut value["status"],
-        &unschedulable,
-        generation,
-        stamper.at(),
-    );
-    if let Some(stored) = condition::find_mut(&mut value["status"], SCHEDULED) {
-        stored[REPORTED_AT] = stamper.at().rfc3339().into();
+    condition::set_observed(value.status_mut(), &unschedulable, generation, stamper.at());
+    if let Some(stored) = condition::find_mut(value.status_mut(), SCHEDULED) {
+        stored.set_last_probe_time(stamper.at());
     }
     let note = Note {
         severity: Severity::Warning,
         ..note(pod, "FailedScheduling", why)
     };
     vec![
-        Write::replace(pod, whole(pod.kind(), value)),
+        Write::replace(pod, whole(pod.kind(), value.into())),
         event::record(state, &note, stamper),
     ]
 }
@@ -151,9 +144,9 @@ fn is_reported(status: &Value, why: &str, generation: i64, now: Millis) -> bool 
         words
     }
     condition::find(status, SCHEDULED).is_some_and(|known| {
-        let previous = text(known, "/message");
-        let age = now.since(condition::time(known, REPORTED_AT).unwrap_or_default());
-        int(known, "/observedGeneration") == generation
+        let previous = known.message();
+        let age = now.since(known.last_probe_time().unwrap_or_default());
+        known.observed_generation() == generation
             && (previous == why || (age < REPORT_INTERVAL && words(previous) == words(why)))
     })
 }

@@ -7,6 +7,7 @@
 
 use serde_json::{Map, Value, json};
 use skiff_api::{Kind, Object, Uid};
+use skiff_objects::{AnyObject as _, OwnerReference, Pod, Typed};
 
 use crate::state::command::Write;
 use crate::state::stamp::Stamper;
@@ -49,7 +50,7 @@ impl Draft {
             },
         });
         if !namespace.is_empty() {
-            value["metadata"]["namespace"] = namespace.into();
+            value.metadata_mut().set_namespace(namespace);
         }
         Self {
             kind,
@@ -57,6 +58,22 @@ impl Draft {
             spec: None,
             value,
         }
+    }
+
+    /// The object, as its type.
+    #[must_use]
+    pub fn get<T: Typed>(&self) -> &T {
+        T::view(&self.value)
+    }
+
+    /// The object, as its type, to change it.
+    pub fn edit<T: Typed>(&mut self) -> &mut T {
+        T::view_mut(&mut self.value)
+    }
+
+    /// The `status` of an object of any kind, which is created if it is missing.
+    pub fn status_mut(&mut self) -> &mut Value {
+        self.edit::<Pod>().status_mut()
     }
 
     /// Sets a top-level field.
@@ -69,7 +86,7 @@ impl Draft {
     /// Sets a field of the metadata.
     #[must_use]
     pub fn with_meta(mut self, field: &str, value: Value) -> Self {
-        self.value["metadata"][field] = value;
+        self.value.metadata_mut()[field] = value;
         self
     }
 
@@ -77,18 +94,18 @@ impl Draft {
     #[must_use]
     pub fn with_template(mut self, template: &Value) -> Self {
         for field in ["labels", "annotations", "finalizers"] {
-            let value = &template["metadata"][field];
+            let value = &template.metadata()[field];
             if !value.is_null() {
-                self.value["metadata"][field] = value.clone();
+                self.value.metadata_mut()[field] = value.clone();
             }
         }
-        self.with("spec", template["spec"].clone())
+        self.with("spec", Pod::of(template).spec().0.clone())
     }
 
     /// Sets a label.
     #[must_use]
     pub fn with_label(mut self, key: &str, text: &str) -> Self {
-        self.value["metadata"]["labels"][key] = text.into();
+        self.value.metadata_mut().labels_mut().insert(key, text);
         self
     }
 
@@ -105,24 +122,24 @@ impl Draft {
             "controller": true,
             "blockOwnerDeletion": true,
         });
-        let owners = &mut self.value["metadata"]["ownerReferences"];
-        match owners.as_array_mut() {
-            Some(owners) => owners.push(reference),
-            None => *owners = json!([reference]),
-        }
+        self.value
+            .metadata_mut()
+            .push_owner_references(OwnerReference(reference));
         self
     }
 
     /// Removes all owner references with this UID.
     #[must_use]
     pub fn released_by(mut self, owner: &Uid) -> Self {
-        self.retain("ownerReferences", |entry| entry["uid"] != owner.as_str());
+        self.retain("ownerReferences", |entry| {
+            OwnerReference::of(entry).uid() != owner.as_str()
+        });
         self
     }
 
     /// Filters a list in `metadata` with `keep`, and removes the list if it ends up empty.
     pub fn retain(&mut self, field: &str, keep: impl FnMut(&Value) -> bool) {
-        let meta = &mut self.value["metadata"];
+        let meta = self.value.metadata_mut();
         if let Some(list) = meta[field].as_array_mut() {
             list.retain(keep);
         }
@@ -135,7 +152,7 @@ impl Draft {
 
     /// Sets or removes an annotation.
     pub fn annotate(&mut self, key: &str, text: Option<&str>) {
-        let annotations = entry(&mut self.value["metadata"], "annotations");
+        let annotations = entry(self.value.metadata_mut(), "annotations");
         match text {
             Some(text) => annotations.insert(key.to_owned(), text.into()),
             None => annotations.remove(key),
@@ -149,7 +166,9 @@ impl Draft {
             return Some(self.create());
         };
         if self.spec.as_ref() != Some(&self.value["spec"]) && old.meta().generation > 0 {
-            self.value["metadata"]["generation"] = (old.meta().generation + 1).into();
+            self.value
+                .metadata_mut()
+                .set_generation(old.meta().generation + 1);
         }
         let new = self.object();
         (!new.same_content(&old)).then(|| Write::replace(&old, new))

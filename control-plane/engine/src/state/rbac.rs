@@ -8,9 +8,8 @@ mod tests;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use serde_json::Value;
-use skiff_api::json::{items, text};
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{Parse as _, RoleBinding};
 
 pub use rule::{Action, Rule};
 
@@ -109,7 +108,7 @@ impl Policy {
     pub(crate) fn insert(&mut self, object: &Object) {
         if is_role(object.kind()) {
             self.roles
-                .insert(object.key().clone(), Rule::all(&object.to_value()).into());
+                .insert(object.key().clone(), Rule::all(&object.parse()).into());
         } else {
             self.change_grants(object, |grants, grant| {
                 if grants.last() != Some(grant) {
@@ -132,16 +131,17 @@ impl Policy {
 
     /// Calls `change` on the grant list of each subject of a binding.
     fn change_grants(&mut self, binding: &Object, change: fn(&mut Vec<Grant>, &Grant)) {
-        let (value, namespace) = (binding.to_value(), &binding.key().namespace);
+        let value = binding.parse::<RoleBinding>();
+        let namespace = &binding.key().namespace;
         let grant = Grant {
             binding: binding.key().clone(),
             role: role_of(&value, namespace),
         };
         let scope = self.grants.entry(Arc::clone(namespace)).or_default();
-        for subject in items(&value, "/subjects") {
-            let name = text(subject, "/name");
-            let home = Some(text(subject, "/namespace")).filter(|home| !home.is_empty());
-            let (subjects, name): (_, Arc<str>) = match text(subject, "/kind") {
+        for subject in value.subjects() {
+            let name = subject.name();
+            let home = Some(subject.namespace()).filter(|home| !home.is_empty());
+            let (subjects, name): (_, Arc<str>) = match subject.kind() {
                 "User" => (&mut scope.users, name.into()),
                 "Group" => (&mut scope.groups, name.into()),
                 "ServiceAccount" => {
@@ -167,12 +167,12 @@ pub(crate) const fn is_role(kind: Kind) -> bool {
 }
 
 /// The key of the role that a binding refers to.
-pub(crate) fn role_of(binding: &Value, namespace: &str) -> Key {
-    let kind = match text(binding, "/roleRef/kind") {
+pub(crate) fn role_of(binding: &RoleBinding, namespace: &str) -> Key {
+    let kind = match binding.role_ref().kind() {
         "ClusterRole" => Kind::ClusterRole,
         _ => Kind::Role,
     };
-    Key::new(kind, namespace, text(binding, "/roleRef/name"))
+    Key::new(kind, namespace, binding.role_ref().name())
 }
 
 /// The user name of a ServiceAccount.

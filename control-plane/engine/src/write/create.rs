@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use skiff_api::{Key, Kind, Reason, Status, json};
+use skiff_objects::Pod;
 
 use super::webhooks::Reviewed;
 use super::{Admitted, Change, Phase, Request, Step};
@@ -27,7 +28,7 @@ pub(super) fn create<'a>(
     let reviewed = Reviewed::of(request, Operation::Create, namespace, "");
     if request.of.kind() == Kind::Pod && reviewed.is_some_and(Reviewed::may_mutate) {
         // Sidecar injectors copy the token volume's mount.
-        service_account::complete(request.state, namespace, &mut value);
+        service_account::complete(request.state, namespace, Pod::of_mut(&mut value));
     }
     let is_from_template = request.writer == Writer::Skiff
         && request.of.kind() == Kind::Pod

@@ -1,7 +1,8 @@
 //! The write path for a changed object or subresource.
 
 use serde_json::Value;
-use skiff_api::{Object, Resource, Status, Subresource, json};
+use skiff_api::{Object, Resource, Status, Subresource};
+use skiff_objects::Scale;
 
 use super::webhooks::Reviewed;
 use super::{Admitted, Change, Phase, Request, Step};
@@ -54,7 +55,7 @@ pub(super) fn update<'a>(
     let scaled = admit::update(old, value.clone(), &request.admission())?;
     let scale = view(of, part, &scaled);
     reviewed.call(Phase::Mutate, before, scale, move |scale| {
-        let replicas = json::int(&scale, "/spec/replicas");
+        let replicas = Scale::of(&scale).spec().replicas();
         of.scale_paths().set_replicas(&mut value, replicas.into());
         next(value)
     })

@@ -9,6 +9,7 @@ use serde_json::Value;
 use skiff_api::json::{self, at, entries, items, text};
 use skiff_api::{Kind, Millis, quantity};
 use skiff_engine::State;
+use skiff_objects::{AnyObject as _, Container, Node, Pod};
 
 use super::page::{Labels, Page, Sample};
 use super::report::named;
@@ -76,7 +77,7 @@ pub(super) fn page(state: &State) -> Page {
             };
             if *kind == Kind::Pod {
                 labels = labels.with([("uid", object.meta().uid.as_str())]);
-                containers(&mut page, &labels, &value);
+                containers(&mut page, &labels, Pod::of(&value));
             }
             add(&mut page, metrics, &labels, &value);
         }
@@ -84,18 +85,19 @@ pub(super) fn page(state: &State) -> Page {
     page
 }
 
-fn containers(page: &mut Page, labels: &Labels, pod: &Value) {
+fn containers(page: &mut Page, labels: &Labels, pod: &Pod) {
     for (specs, statuses, of_spec, of_status) in table::CONTAINERS {
         for spec in items(pod, specs) {
-            let name = text(spec, "/name");
+            let spec = Container::of(spec);
+            let name = spec.name();
             let labels = labels.with([("container", name)]);
             let status = named(items(pod, statuses), name);
             let container = serde_json::json!({
-                "image": at(spec, "/image"),
-                "resources": at(spec, "/resources"),
+                "image": spec.image_json(),
+                "resources": spec.resources(),
                 "status": status,
             });
-            let on_node = labels.with([("node", text(pod, "/spec/nodeName"))]);
+            let on_node = labels.with([("node", pod.spec().node_name())]);
             add(page, of_spec, &on_node, &container);
             if !status.is_null() {
                 add(page, of_status, &labels, &container);
@@ -136,13 +138,13 @@ impl Source {
                 one_of(labels, name, values, text(object, path), emit)
             }
             Self::Condition(kind) => {
-                if let Some(condition) = json::condition(object, kind) {
+                if let Some(condition) = object.condition(kind) {
                     status(labels, "condition", condition, emit);
                 }
             }
             Self::Conditions => {
-                let all = items(object, "/status/conditions").iter().take(ENTRIES_MAX);
-                let by_type: BTreeMap<_, _> = all.map(|one| (text(one, "/type"), one)).collect();
+                let all = object.status_conditions().iter().take(ENTRIES_MAX);
+                let by_type: BTreeMap<_, _> = all.map(|one| (one.type_(), one)).collect();
                 for (kind, condition) in by_type {
                     status(
                         &labels.with([("condition", kind)]),
@@ -155,19 +157,22 @@ impl Source {
             Self::Resources(path) => resources(labels, at(object, path), emit),
             Self::Quota => quota(labels, object, emit),
             Self::Taints => {
-                for taint in items(object, "/spec/taints").iter().take(ENTRIES_MAX) {
-                    let fields = &[("key", "/key"), ("value", "/value"), ("effect", "/effect")];
-                    Self::Info(fields).evaluate(taint, labels, emit);
+                for taint in Node::of(object).spec().taints().iter().take(ENTRIES_MAX) {
+                    let fields = [
+                        ("key", taint.key()),
+                        ("value", taint.value()),
+                        ("effect", taint.effect()),
+                    ];
+                    emit(labels.with(fields), true.into());
                 }
             }
             Self::ObjectLabels => {
-                let own = entries(object, "/metadata/labels").take(ENTRIES_MAX);
-                let own = own
-                    .map(|(name, value)| (format!("label_{}", snake_case(name)), text(value, "")));
+                let own = object.metadata().labels().iter().take(ENTRIES_MAX);
+                let own = own.map(|(name, value)| (format!("label_{}", snake_case(name)), value));
                 emit(labels.with(own), true.into());
             }
             Self::Owner => emit(owner(labels, object), true.into()),
-            Self::PodInfo => emit(pod_info(labels, object), true.into()),
+            Self::PodInfo => emit(pod_info(labels, Pod::of(object)), true.into()),
         }
     }
 }
@@ -197,9 +202,14 @@ fn one_of(labels: &Labels, name: &'static str, values: &[&str], actual: &str, em
     }
 }
 
-fn status(labels: &Labels, name: &'static str, condition: &Value, emit: Emit<'_>) {
+fn status(
+    labels: &Labels,
+    name: &'static str,
+    condition: &skiff_objects::Condition,
+    emit: Emit<'_>,
+) {
     let values = ["true", "false", "unknown"];
-    one_of(labels, name, &values, text(condition, "/status"), emit);
+    one_of(labels, name, &values, condition.status(), emit);
 }
 
 fn resources(labels: &Labels, list: &Value, emit: Emit<'_>) {
@@ -241,17 +251,17 @@ fn owner(labels: &Labels, object: &Value) -> Labels {
     ])
 }
 
-fn pod_info(labels: &Labels, pod: &Value) -> Labels {
+fn pod_info(labels: &Labels, pod: &Pod) -> Labels {
     let (kind, name) = json::controller(pod).unwrap_or_default();
-    let host_network = json::flag(pod, "/spec/hostNetwork").to_string();
+    let host_network = pod.spec().host_network().to_string();
     labels.with([
         ("created_by_kind", kind),
         ("created_by_name", name),
-        ("host_ip", text(pod, "/status/hostIP")),
+        ("host_ip", pod.status().host_ip()),
         ("host_network", host_network.as_str()),
-        ("node", text(pod, "/spec/nodeName")),
-        ("pod_ip", text(pod, "/status/podIP")),
-        ("priority_class", text(pod, "/spec/priorityClassName")),
+        ("node", pod.spec().node_name()),
+        ("pod_ip", pod.status().pod_ip()),
+        ("priority_class", pod.spec().priority_class_name()),
     ])
 }
 

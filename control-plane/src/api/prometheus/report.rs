@@ -2,13 +2,14 @@
 //! in their specs, are taken from the counters, so a node cannot report on anything else.
 
 use serde_json::Value;
-use skiff_api::json::{self, at, items, text};
+use skiff_api::json::{self, at, items};
 use skiff_api::stats::{
     FileSystemStats, INTERFACES_MAX, InterfaceStats, NodeStats, PodStats, ResourceStats,
 };
 use skiff_api::{Key, Kind, Millis, Object, quantity, volume};
 use skiff_engine::State;
 use skiff_engine::policy::volume::bound_volume;
+use skiff_objects::{Container, ContainerStatus, Node, Parse as _, Pod};
 
 /// The longest interface name that Linux allows.
 const INTERFACE_BYTES_MAX: usize = 15;
@@ -62,9 +63,9 @@ impl Report {
             Some(PodReport::new(state, pod, stats))
         });
         let pods = pods.collect();
-        let value = node.to_value();
-        let millicores = quantity::millicores(text(&value, "/status/capacity/cpu"));
-        let memory = quantity::units(text(&value, "/status/capacity/memory"));
+        let value = node.parse::<Node>();
+        let millicores = quantity::millicores(value.status().capacity().text("cpu"));
+        let memory = quantity::units(value.status().capacity().text("memory"));
         Self {
             node: node.clone(),
             cpu_cores: millicores.unwrap_or(0) as f64 / 1000.0,
@@ -78,22 +79,23 @@ impl Report {
 
 impl PodReport {
     fn new(state: &State, pod: &Object, stats: PodStats) -> Self {
-        let value = pod.to_value();
+        let value = pod.parse::<Pod>();
         let mut containers = Vec::new();
         for (specs, statuses) in CONTAINER_LISTS {
             containers.extend(items(&value, specs).iter().filter_map(|spec| {
-                let name = text(spec, "/name");
+                let spec = Container::of(spec);
+                let name = spec.name();
                 let status = named(items(&value, statuses), name);
                 Some(ContainerReport {
                     stats: *stats.containers.get(name)?,
                     name: name.to_owned(),
-                    image: text(spec, "/image").to_owned(),
-                    started_at: Millis::parse(text(status, "/state/running/startedAt")),
+                    image: spec.image().to_owned(),
+                    started_at: ContainerStatus::of(status).state().running().started_at(),
                 })
             }));
         }
-        let volumes = items(&value, "/spec/volumes").iter().filter_map(|spec| {
-            let name = text(spec, "/name");
+        let volumes = value.spec().volumes().iter().filter_map(|spec| {
+            let name = spec.name();
             let file_system = *stats.volumes.get(name)?;
             let claim = volume::claim_name(&value, spec)?;
             let claim = Key::new(Kind::PersistentVolumeClaim, json::namespace(&value), &claim);
@@ -110,7 +112,7 @@ impl PodReport {
         });
         Self {
             pod: pod.clone(),
-            started_at: Millis::parse(text(&value, "/status/startTime")),
+            started_at: value.status().start_time(),
             containers,
             interfaces: interfaces.take(INTERFACES_MAX).collect(),
             volumes,

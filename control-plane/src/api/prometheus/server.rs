@@ -4,10 +4,11 @@ use std::fs::read_to_string;
 
 use skiff_api::json::annotation;
 use skiff_api::volume::replicated::Health;
-use skiff_api::{Kind, Millis, duration, volume};
+use skiff_api::{Kind, Millis, volume};
 use skiff_engine::State;
 use skiff_engine::controllers::Heartbeats;
 use skiff_engine::policy::{backup, replicated};
+use skiff_objects::{PersistentVolume, settings};
 use skiff_store::raft::RaftStatus;
 
 use super::page::{Labels, Page};
@@ -97,7 +98,7 @@ fn raft(page: &mut Page, status: &RaftStatus) {
 
 fn replication(page: &mut Page, state: &State) {
     for (stored, value, record) in replicated::volumes(state) {
-        let is_bound = skiff_api::json::text(&value, "/status/phase") == "Bound";
+        let is_bound = PersistentVolume::of(&value).status().phase() == "Bound";
         let Some(claim) = volume::claim_ref(&value).filter(|_| is_bound) else {
             continue;
         };
@@ -200,7 +201,7 @@ fn backups(page: &mut Page, state: &State) {
             ("persistentvolume", &*stored.key().name),
             ("persistentvolumeclaim", &*claim.name),
         ]);
-        let every = duration::parse(annotation(&value, volume::BACKUP_EVERY)).ok();
+        let every = settings::BACKUP_EVERY.given(&value);
         let last = Millis::parse(annotation(&value, volume::LAST_BACKUP_AT));
         if let Some(every) = every {
             let help = "The interval of the volume's scheduled backups.";

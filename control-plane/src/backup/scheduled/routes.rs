@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use skiff_api::{Millis, Reason, Status, json, protocol};
 use skiff_backup::wire::{Call, Catalog, Operation, ScheduleView, Verification};
 use skiff_engine::State;
+use skiff_objects::{ConfigMap, Parse as _};
 
 use super::policy::{self, Stored, catalog::Backup};
 use super::{Backups, OBJECTS_FILE, cluster_name, list, when_unlocked};
@@ -99,7 +100,7 @@ async fn schedules(Shared(backups): Shared<Backups>) -> Result<Response, Failure
             .as_ref()
             .filter(|running| running.schedule == stored.name);
         ScheduleView {
-            settings: serde_json::from_value(json::at(&stored.object.to_value(), "/data").clone())
+            settings: serde_json::from_value(stored.object.parse::<ConfigMap>().data().0.clone())
                 .unwrap_or_default(),
             next_run: stored
                 .due(now())

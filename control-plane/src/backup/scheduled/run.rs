@@ -12,6 +12,7 @@ use skiff_engine::controllers::storage::tasks::DataLocation;
 use skiff_engine::object::timestamp::is_recent;
 use skiff_engine::policy::volume::bound_volume;
 use skiff_engine::{kinds::pod_template, policy::images};
+use skiff_objects::{Parse as _, PersistentVolumeClaim};
 
 use super::policy::catalog::{Backup, CONTROL_PLANE_OF, Claim, Coverage, IMAGES_OF, Labels};
 use super::policy::points::name_of;
@@ -125,7 +126,7 @@ async fn add_snapshot<F: Future<Output = io::Result<Snapshot>>>(
 }
 
 pub(super) async fn coverage(backups: &Backups, state: &State, claim: &Object) -> Coverage {
-    let value = claim.to_value();
+    let value = claim.parse::<PersistentVolumeClaim>();
     let volume = bound_volume(state, &value)
         .map(Object::to_value)
         .unwrap_or_default();
@@ -209,7 +210,7 @@ impl Runner<'_> {
         self.step("Opening the repository");
         let name = &self.stored.name;
         let key = policy::password_key(name);
-        let secret = self.state().get(&key).map(Object::to_value);
+        let secret = self.state().get(&key).map(Object::parse);
         let password = secret
             .as_ref()
             .map_or(Err("it does not exist"), policy::password_in)

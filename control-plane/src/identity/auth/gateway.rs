@@ -3,9 +3,9 @@
 
 use serde_json::Value;
 use skiff_api::gateway::{APPROVED, PASSWORDS, login_secret, password_map};
-use skiff_api::json::items;
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::State;
+use skiff_objects::{Ingress, Parse as _};
 
 /// Secret type for TLS certificates.
 const TLS: &str = "kubernetes.io/tls";
@@ -33,7 +33,7 @@ pub(super) fn is_served(namespace: &str, name: &str, state: &State) -> bool {
         .is_some_and(|data| data.get(PASSWORDS).is_some());
     let has_passwords = has_type(OPAQUE) && (has_file || password_map(&secret).is_some());
     let is_needed = |ingress: &Object| {
-        let ingress = ingress.to_value();
+        let ingress = ingress.parse::<Ingress>();
         (has_type(TLS) && uses_certificate(&ingress, name))
             || (has_passwords && basic_auth_secret(&ingress, namespace) == Some(name))
     };
@@ -42,9 +42,9 @@ pub(super) fn is_served(namespace: &str, name: &str, state: &State) -> bool {
 }
 
 /// Whether the Ingress lists this Secret under `spec.tls`.
-fn uses_certificate(ingress: &Value, certificate: &str) -> bool {
-    let mut entries = items(ingress, "/spec/tls").iter();
-    entries.any(|entry| entry["secretName"] == certificate)
+fn uses_certificate(ingress: &Ingress, certificate: &str) -> bool {
+    let mut entries = ingress.spec().tls().iter();
+    entries.any(|entry| entry.secret_name() == certificate)
 }
 
 /// Name of the Ingress's basic-auth Secret.

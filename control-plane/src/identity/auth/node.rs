@@ -9,11 +9,12 @@ mod restriction;
 mod tests;
 
 use skiff_api::identity::ROOT_CA;
-use skiff_api::json::{at, items, text};
+use skiff_api::json::text;
 use skiff_api::{Key, Kind, Object, Subresource};
 use skiff_engine::State;
 use skiff_engine::policy::network::{CONFIG_NAME, CONFIG_NAMESPACE};
 use skiff_engine::policy::{service_account, volume};
+use skiff_objects::{Parse as _, Pod};
 
 use super::{Attributes, Change, Origin, gateway};
 use crate::identity::ca_rotation;
@@ -36,7 +37,7 @@ pub(super) fn allows_request(node: &str, what: &Attributes<'_>, state: &State) -
         (Kind::ServiceAccount, Some(Subresource::Token)) => {
             what.verb == "create"
                 && pods_in(node, what, state)
-                    .any(|pod| what.name == Some(service_account::name(&pod.to_value())))
+                    .any(|pod| what.name == Some(service_account::name(&pod.parse())))
         }
         (Kind::PersistentVolumeClaim | Kind::PersistentVolume, None) => {
             what.verb == "get" && mounts(node, what, state)
@@ -94,16 +95,21 @@ pub(super) fn token_denial_reason(
     bound: Option<&Object>,
     audiences: &[&str],
 ) -> Option<String> {
-    let Some(pod) = bound.filter(|pod| is_on(node, pod)).map(Object::to_value) else {
+    let Some(pod) = bound
+        .filter(|pod| is_on(node, pod))
+        .map(Object::parse::<Pod>)
+    else {
         return Some(format!(
             "node {node:?} can only request tokens that are bound to its own pods"
         ));
     };
-    let sources = items(&pod, "/spec/volumes")
+    let sources = pod
+        .spec()
+        .volumes()
         .iter()
-        .flat_map(|volume| items(volume, "/projected/sources"));
+        .flat_map(|volume| volume.projected().sources());
     let projected = sources.filter_map(|source| source.get("serviceAccountToken"));
-    let usual = (at(&pod, "/spec/automountServiceAccountToken") != false).then_some("");
+    let usual = (pod.spec().automount_service_account_token_opt() != Some(false)).then_some("");
     let mut wanted = projected.map(|token| text(token, "/audience")).chain(usual);
     let is_wanted = wanted
         .any(|audience| audiences == [audience] || (audience.is_empty() && audiences.is_empty()));
@@ -145,8 +151,7 @@ fn needs(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     if (what.kind, name) == (Kind::ConfigMap, ROOT_CA) {
         return pods.next().is_some();
     }
-    let mut for_pods =
-        || pods.any(|pod| skiff_engine::names_config(&pod.to_value(), what.kind, name));
+    let mut for_pods = || pods.any(|pod| skiff_engine::names_config(&pod.parse(), what.kind, name));
     if what.kind == Kind::ConfigMap {
         return (namespace, name) == (CONFIG_NAMESPACE, CONFIG_NAME) || for_pods();
     }

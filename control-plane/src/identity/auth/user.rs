@@ -1,11 +1,11 @@
 //! Authorization of users and ServiceAccounts: RBAC, plus extra checks on changes that need more than write permission.
 
-use skiff_api::json::text;
 use skiff_api::{Key, Kind, Object, Reason, Status};
 use skiff_engine::State;
 use skiff_engine::kinds::has_verdict;
 use skiff_engine::policy::extension::AUTHENTICATION;
 use skiff_engine::rbac::Action;
+use skiff_objects::CertificateSigningRequest;
 
 use super::{Change, Identity};
 
@@ -78,18 +78,20 @@ fn is_reserved(key: &Key) -> bool {
 /// certificate needs `sign`.
 fn signing(who: &Identity, old: &Object, new: &Object, state: &State) -> Result<(), Status> {
     let (old, new) = (old.to_value(), new.to_value());
-    let signer = text(&old, "/spec/signerName");
+    let new = CertificateSigningRequest::of(&new);
+    let old = CertificateSigningRequest::of(&old);
+    let signer = old.spec().signer_name();
     let domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
     let needs = |verb| {
         let [of_domain, own] = [&domain, signer]
             .map(|name| Action::new(verb, "certificates.k8s.io", "signers", Some(name)));
         demand(who, "", &of_domain, state).or_else(|_| demand(who, "", &own, state))
     };
-    let differs = |verdict| has_verdict(&old, verdict) != has_verdict(&new, verdict);
+    let differs = |verdict| has_verdict(old, verdict) != has_verdict(new, verdict);
     if differs("Approved") || differs("Denied") {
         needs("approve")?;
     }
-    if differs("Failed") || text(&old, "/status/certificate") != text(&new, "/status/certificate") {
+    if differs("Failed") || old.status().certificate() != new.status().certificate() {
         needs("sign")?;
     }
     Ok(())

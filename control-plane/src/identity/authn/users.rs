@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use skiff_api::identity::USER_RECORD;
-use skiff_api::json::text;
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_engine::{Draft, Stamper, State, Write};
+use skiff_objects::{ConfigMap, Parse as _};
 
 use super::Credential;
 use crate::identity::auth::Identity;
@@ -72,12 +72,12 @@ pub(crate) fn record(
 
 /// Parses a record into a credential.
 pub(super) fn read(record: &Object) -> Credential {
-    let value = record.to_value();
-    let groups = text(&value, "/data/groups").lines();
+    let value = record.parse::<ConfigMap>();
+    let groups = value.data().text("groups").lines();
     Credential {
-        until: Some(Millis::parse(text(&value, "/data/expires")).unwrap_or_default()),
+        until: Some(Millis::parse(value.data().text("expires")).unwrap_or_default()),
         bound: vec![(record.key().clone(), record.meta().uid.clone())],
-        ..Identity::authenticated(text(&value, "/data/user"), groups).into()
+        ..Identity::authenticated(value.data().text("user"), groups).into()
     }
 }
 
@@ -87,11 +87,11 @@ pub(crate) fn sweep(state: &State, trusted: &[String], now: Millis) -> Vec<Write
         .list(Kind::ConfigMap, Some(NAMESPACE))
         .filter(|one| one.key().name.starts_with(PREFIX));
     let is_over = |record: &&Object| {
-        let value = record.to_value();
+        let value = record.parse::<ConfigMap>();
         read(record).has_expired(now)
             || !trusted
                 .iter()
-                .any(|hash| hash == text(&value, "/data/certifiedBy"))
+                .any(|hash| hash == value.data().text("certifiedBy"))
     };
     records.filter(is_over).map(Write::remove).collect()
 }

@@ -7,9 +7,9 @@ use axum::extract::State as Shared;
 use axum::response::Response;
 use serde_json::Value;
 use skiff_api::Kind;
-use skiff_api::json::{condition, text};
 use skiff_api::routing::{self, JoinNetwork};
 use skiff_engine::policy::network::Settings;
+use skiff_objects::AnyObject as _;
 
 use super::Join;
 use crate::http::response::ok;
@@ -50,5 +50,5 @@ pub(super) async fn describe(
 }
 
 fn is_ready(node: &Value) -> bool {
-    condition(node, "Ready").is_some_and(|ready| text(ready, "/status") == "True")
+    node.is("Ready")
 }

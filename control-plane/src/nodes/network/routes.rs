@@ -10,10 +10,10 @@ use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
 use serde_json::{Value, json};
-use skiff_api::json::{items, text};
 use skiff_api::{Kind, Object, protocol};
 use skiff_engine::policy::host_names;
 use skiff_engine::{State, rbac::Action};
+use skiff_objects::{ConfigMap, Ingress, Parse as _};
 use skiff_store::Store;
 
 use crate::http::{failure::Failure, query::Query, response};
@@ -53,10 +53,13 @@ async fn inputs(
 /// What `skiff deploy` must know of the ACME settings, which only administrators can read.
 fn acme(state: &State) -> Value {
     let key = skiff_api::Key::new(Kind::ConfigMap, "kube-system", "skiff-acme");
-    let settings = state.get(&key).map(Object::to_value).unwrap_or_default();
+    let settings = state
+        .get(&key)
+        .map(Object::parse::<ConfigMap>)
+        .unwrap_or_default();
     json!({
-        "agreed": text(&settings, "/data/termsOfServiceAgreed").trim() == "true",
-        "ownDirectory": !text(&settings, "/data/directory").is_empty(),
+        "agreed": settings.data().text("termsOfServiceAgreed").trim() == "true",
+        "ownDirectory": !settings.data().text("directory").is_empty(),
     })
 }
 
@@ -66,8 +69,8 @@ fn shared_hosts(state: &State, namespace: &str) -> Vec<String> {
     for ingress in state.list(Kind::Ingress, None) {
         let is_own = &*ingress.key().namespace == namespace;
         let hosts = if is_own { &mut own } else { &mut others };
-        for rule in items(&ingress.to_value(), "/spec/rules") {
-            hosts.insert(match text(rule, "/host") {
+        for rule in ingress.parse::<Ingress>().spec().rules() {
+            hosts.insert(match rule.host() {
                 "" => "*".to_owned(),
                 host => host.to_owned(),
             });

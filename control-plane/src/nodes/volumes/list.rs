@@ -9,7 +9,7 @@ use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
 use serde_json::{Value, json};
-use skiff_api::json::{annotation, at, name, text};
+use skiff_api::json::{annotation, at, name};
 use skiff_api::volume::inventory::{FORMER_ROLE, MISSING, PURGE_AFTER, PURPOSE, data_name};
 use skiff_api::volume::replicated::RECORD;
 use skiff_api::volume::{BACKUP_EVERY, BACKUP_TO, COPY_OF, LAST_BACKUP_AT, TAKEN, USED};
@@ -17,6 +17,7 @@ use skiff_api::{Kind, Millis, protocol};
 use skiff_engine::policy::backup::points;
 use skiff_engine::policy::volume::bound_claim;
 use skiff_engine::rbac::Action;
+use skiff_objects::{Parse as _, PersistentVolume};
 use skiff_store::Store;
 
 use crate::http::{failure::Failure, query::Query, response};
@@ -62,9 +63,9 @@ async fn list(
     let begins = who.viewer(state.clone()).right_begins(namespace, &action);
     // An older volume without a claim is left from a former namespace of the same name.
     let volumes = state.list(Kind::PersistentVolume, None).filter(|volume| {
-        volume.meta().created > begins || bound_claim(&state, &volume.to_value()).is_some()
+        volume.meta().created > begins || bound_claim(&state, &volume.parse()).is_some()
     });
-    let items = volumes.filter_map(|volume| summary(&volume.to_value(), namespace));
+    let items = volumes.filter_map(|volume| summary(&volume.parse(), namespace));
     let items = Vec::from_iter(items);
     let mut points = points::in_namespace(&state, namespace);
     points.retain(|point| begins == Millis(0) || Millis::parse(&point.taken) > Some(begins));
@@ -75,10 +76,10 @@ async fn list(
 
 /// The fields of a volume that the users of `namespace` may see; `None` if it is not theirs. Its source is left out
 /// unless Skiff manages it, because a driver's options may contain passwords.
-fn summary(volume: &Value, namespace: &str) -> Option<Value> {
+fn summary(volume: &PersistentVolume, namespace: &str) -> Option<Value> {
     let owner = match annotation(volume, COPY_OF).split_once('/') {
         Some((owner, _)) => owner,
-        None => text(volume, "/spec/claimRef/namespace"),
+        None => volume.spec().claim_ref().namespace(),
     };
     if owner.is_empty() || !(namespace.is_empty() || namespace == owner) {
         return None;
@@ -93,7 +94,7 @@ fn summary(volume: &Value, namespace: &str) -> Option<Value> {
         .chain(source);
     let spec = spec.map(|field| (field, at(volume, &format!("/spec/{field}")).clone()));
     Some(json!({
-        "metadata": {"name": name(volume), "annotations": annotations, "deletionTimestamp": at(volume, "/metadata/deletionTimestamp")},
+        "metadata": {"name": name(volume), "annotations": annotations, "deletionTimestamp": volume.metadata().deletion_timestamp_json()},
         "spec": Value::from_iter(spec),
     }))
 }
@@ -117,10 +118,16 @@ mod tests {
             ("nobody's", &unbound, "", false),
         ];
         for (case, volume, namespace, expected) in cases {
-            let found = summary(volume, namespace);
+            let found = summary(skiff_objects::PersistentVolume::of(volume), namespace);
             assert_eq!(found.is_some(), expected, "{case}");
             assert!(!json!(found).to_string().contains("secret"), "{case}");
         }
-        assert_eq!(annotation(&summary(&bound, "shop").unwrap(), USED), "7");
+        assert_eq!(
+            annotation(
+                &summary(skiff_objects::PersistentVolume::of(&bound), "shop").unwrap(),
+                USED
+            ),
+            "7"
+        );
     }
 }

@@ -12,12 +12,13 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::Response;
 use serde_json::Value;
-use skiff_api::json::{self, annotation, text};
+use skiff_api::json::{annotation, text};
 use skiff_api::volume::trailer::{self, Discarded, Trailer};
-use skiff_api::volume::{MAX_PAUSE, TAKEN, claim_ref};
+use skiff_api::volume::{TAKEN, claim_ref};
 use skiff_api::{Key, Kind, Millis, Status};
 use skiff_backup::claim::Written;
 use skiff_engine::controllers::storage::tasks::DataLocation;
+use skiff_objects::{Parse as _, PersistentVolume, Secret, settings};
 use skiff_store::Store;
 use tokio::time::timeout;
 
@@ -37,8 +38,6 @@ const WALK_TIMEOUT: Duration = Duration::from_secs(3600);
 const STAGE_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 /// Timeout for asking a node why its archive has broken off. The node itself may have failed.
 const EXPLANATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The default of [`MAX_PAUSE`]. Most clients of a database wait this long.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Size limit for an agent's response, which holds a number or a time.
 const RESPONSE_BYTES_MAX: usize = 4096;
 
@@ -116,7 +115,7 @@ impl Transfer {
             .and_then(claim_ref)
             .and_then(read)
             .unwrap_or_default();
-        skiff_api::duration::parse_go(annotation(&claim, MAX_PAUSE)).unwrap_or(PAUSE_MAX)
+        settings::BACKUP_MAX_PAUSE.of(&claim)
     }
 
     /// Opens the archive at a location and estimates its size.
@@ -188,7 +187,9 @@ impl Transfer {
     /// The location of a PersistentVolume that may be filled: an unused, newly reserved copy.
     pub(crate) async fn new_copy(&self, name: &str) -> io::Result<DataLocation> {
         let (volume, data) = self.volume(name).await?;
-        if volume.pointer("/spec/claimRef").is_some() || !annotation(&volume, TAKEN).is_empty() {
+        if PersistentVolume::of(&volume).spec().has_claim_ref()
+            || !annotation(&volume, TAKEN).is_empty()
+        {
             return Err(io::Error::other(format!(
                 "cannot write to pv/{name}: it is not a new copy, and would be overwritten"
             )));
@@ -252,9 +253,12 @@ async fn protect_previous(object: Arc<S3Object>, new: Arc<Mutex<Trailer>>) -> io
 
 pub(crate) fn bucket_settings(store: &Store) -> Settings {
     let key = Key::new(Kind::Secret, "kube-system", SECRET);
-    let secret = store.state().get(&key).map(skiff_api::Object::to_value);
+    let secret = store
+        .state()
+        .get(&key)
+        .map(skiff_api::Object::parse::<Secret>);
     let secret = secret.unwrap_or_default();
-    let entries = json::entries(&secret, "/data").filter_map(|(name, value)| {
+    let entries = secret.data().entries().filter_map(|(name, value)| {
         let value = STANDARD.decode(value.as_str()?).ok()?;
         Some((name.to_owned(), String::from_utf8_lossy(&value).into()))
     });

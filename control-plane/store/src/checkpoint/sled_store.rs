@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::io::Errno;
+use skiff_util::disk::Space;
 
 use super::chunk::{self, Joiner};
 use super::cipher::CheckpointCipher;
@@ -49,12 +50,10 @@ impl SledCheckpoints {
     }
 
     fn check_space(&self, bytes: u64) -> Result<(), CheckpointError> {
-        let dir = self.generations.dir();
-        let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(dir);
-        let Ok(stat) = rustix::fs::statvfs(existing) else {
+        let Some(Space { free_bytes, .. }) = Space::nearest(self.generations.dir()) else {
             return Ok(());
         };
-        let free_bytes = stat.f_bavail.saturating_mul(stat.f_frsize);
+
         // While it is being filled, sled uses up to three times the size of its data.
         let needed_bytes = bytes.saturating_mul(3).saturating_add(SPACE_MIN_BYTES);
         if free_bytes < needed_bytes {

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use skiff_api::{Millis, Revision};
 use skiff_engine::journal::{Erasures, Horizon};
+use skiff_util::disk::Space;
 
 use super::JournalLimits;
 use crate::private;
@@ -158,8 +159,7 @@ impl Segments {
                 .filter_map(|path| Some((fs::metadata(&path).ok()?, path))),
         );
         let mut total: u64 = files.iter().map(|(file, _)| file.len()).sum();
-        let free = rustix::fs::statvfs(&self.dir)
-            .map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        let free = Space::of(&self.dir).map_or(u64::MAX, |disk| disk.free_bytes);
         let allowed = (self.limits.bytes - self.segment_bytes())
             .min(free.saturating_add(total) / FREE_SPACE_SHARE);
         for (file, path) in files {

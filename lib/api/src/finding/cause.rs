@@ -1,4 +1,5 @@
-//! The one list of causes, which `skiff status`, `skiff why`, plans and alerts share. Causes are only ever added.
+//! The one list of causes, which `skiff status`, `skiff why`, plans and alerts share. Causes are only ever added,
+//! and at the end, so that each keeps its number.
 
 use serde::{Deserialize, Serialize};
 
@@ -54,8 +55,6 @@ pub enum Cause {
     VolumeRebuilding,
     /// No copy of some data of a replicated volume is proven right.
     VolumeDamaged,
-    /// A copy of a replicated volume has writes that its primary lacks.
-    VolumeDiverged,
     /// A copy of a replicated volume keeps no checksums.
     VolumeUnchecked,
     /// A volume holds nearly as much as its capacity, or more.
@@ -76,10 +75,6 @@ pub enum Cause {
     PodNotReady,
     /// A workload cannot finish its rollout.
     RolloutStuck,
-    /// A release was interrupted or has failed, and has not been taken back.
-    ReleaseUnfinished,
-    /// A service of a project's current release has no workload.
-    WorkloadMissing,
     /// A Job has failed.
     JobFailed,
     /// A Service has no ready pod.
@@ -284,13 +279,21 @@ pub enum Cause {
     WaitingForPod,
     /// An object has too many parts to examine.
     Incomplete,
+    /// A copy of a replicated volume has writes that its primary lacks.
+    VolumeDiverged = 138,
+    /// A release was interrupted or has failed, and has not been taken back.
+    ReleaseUnfinished,
+    /// A service of a project's current release has no workload.
+    WorkloadMissing,
     /// No scrub of a replicated volume has finished in time.
     ScrubOverdue,
     /// A restore has stopped between copying the data and switching to it.
     RestoreUnfinished,
+    /// A stored `skiff.io` annotation has an invalid value, and so has no effect.
+    InvalidSetting,
     /// A cause that a newer version of Skiff has added.
     #[serde(other)]
-    Unknown,
+    Unknown = 137,
 }
 
 impl Cause {
@@ -337,6 +340,7 @@ impl Cause {
             Self::RolloutStuck => "Rollout stuck",
             Self::ReleaseUnfinished => "Release unfinished",
             Self::RestoreUnfinished => "Restore unfinished",
+            Self::InvalidSetting => "Invalid setting",
             Self::WorkloadMissing => "Workload missing",
             Self::JobFailed => "Job failed",
             Self::ServiceWithoutEndpoints => "Service without endpoints",

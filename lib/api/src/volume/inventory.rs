@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::replicated::{self, Record};
-use crate::duration::parse_go;
+use crate::duration;
 use crate::finding::DiskSpace;
 use crate::json::{annotation, text};
 
@@ -32,11 +32,9 @@ pub const BYTES_MAX: usize = 4 << 20;
 /// # Errors
 /// A message that describes the valid values.
 pub fn parse_retention(text: &str) -> Result<Duration, &'static str> {
-    let days = text
-        .strip_suffix('d')
-        .and_then(|days| days.parse::<u16>().ok());
-    days.map(|days| Duration::from_secs(u64::from(days) * 86_400))
-        .or_else(|| parse_go(text).filter(|_| !text.starts_with('-')))
+    let has_unit = text.ends_with(char::is_alphabetic);
+    duration::read(text)
+        .filter(|length| has_unit || length.is_zero())
         .ok_or("must be a duration like 12h or 30d, or 0 to delete the data at once")
 }
 

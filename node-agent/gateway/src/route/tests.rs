@@ -305,7 +305,7 @@ fn annotations_are_applied_or_reported() {
         ("canary-auto", "maybe", "must be \"true\""),
         ("canary-auto-step", "20", ""),
         ("canary-auto-step", "0", "must be a number from 1 to 100"),
-        ("canary-auto-interval", "1d", "must be a duration"),
+        ("canary-auto-interval", "1w", "must be a duration"),
         ("canary-auto-threshold", "5", "no such annotation"),
         ("canary-status", "promoted: b", ""),
         ("canary-colour", "yellow", "no such annotation"),

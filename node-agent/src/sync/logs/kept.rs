@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use skiff_api::logs::{KeptPod, KeptRun, PODS_MAX, is_plain};
+use skiff_util::disk::{self, Durability};
 
 use crate::host::ignore_not_found;
 use crate::runtime::Container;
@@ -67,8 +68,7 @@ impl KeptLogs {
         // Logs may contain secrets.
         DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
         let draft = dir.join("draft").with_extension(name.replace('.', "-"));
-        let written = fs::write(&draft, content).and_then(|()| fs::rename(&draft, dir.join(name)));
-        written.inspect_err(|_| drop(fs::remove_file(&draft)))
+        disk::replace(&dir.join(name), &draft, 0o666, Durability::Cached, content)
     }
 
     pub(super) fn store_receipt(&self, namespace: &str, uid: &str, text: &str) -> io::Result<()> {

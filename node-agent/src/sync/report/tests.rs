@@ -347,7 +347,7 @@ fn failures_are_shown_in_kubernetes_words() {
         ),
         (
             "the whole pod",
-            FailureKind::Unsupported(crate::pod::node_policy::Rejection::Field),
+            FailureKind::Unsupported(skiff_objects::Rejection::Field),
             5,
             "CreateContainerConfigError",
         ),

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::fault::Fault;
-use skiff_api::json::{self, flag, items, text};
+use skiff_api::json;
 use skiff_api::k8s_openapi::api::core::v1::Volume;
 use skiff_api::{Key, Kind, Labels, volume};
+use skiff_objects::{AnyObject as _, OwnerReference, PersistentVolume, PersistentVolumeClaim};
 use skiff_util::Chain;
 use tokio::time::{Instant, sleep};
 
@@ -118,14 +119,14 @@ impl PodServices {
         let name = claim_name(pod, wire).unwrap_or_default();
         let key = Key::new(Kind::PersistentVolumeClaim, &pod.pod.namespace, &name);
         let claim = self.object(key).await?;
-        let is_pod =
-            |owner: &Value| flag(owner, "/controller") && text(owner, "/uid") == &*pod.pod.uid;
-        let owners = items(&claim, "/metadata/ownerReferences");
+        let is_pod = |owner: &OwnerReference| owner.controller() && owner.uid() == &*pod.pod.uid;
+        let owners = claim.metadata().owner_references();
         if wire.ephemeral.is_some() && !owners.iter().any(is_pod) {
             return Err(format!("claim {name:?} was not created for this pod"));
         }
         let unbound = || format!("claim {name:?} is not bound; see its events for the reason");
-        let key = volume::volume_ref(&claim).filter(|_| text(&claim, "/status/phase") == "Bound");
+        let key = volume::volume_ref(&claim)
+            .filter(|_| PersistentVolumeClaim::of(&claim).status().phase() == "Bound");
         let found = self.object(key.ok_or_else(unbound)?).await?;
         if !volume::are_bound(&claim, &found) {
             return Err(unbound());
@@ -135,14 +136,14 @@ impl PodServices {
                 "claim {name:?} waits after a restore of the cluster, because it may have newer data; see `skiff status`"
             ));
         }
-        let resolved = ResolvedVolume::read(wire, &found);
+        let resolved = ResolvedVolume::read(wire, PersistentVolume::of(&found));
         // The placement decides where a replicated volume can be opened.
         if let Some(resolved) = resolved.clone().filter(|one| one.replicated().is_some()) {
             return Ok(resolved);
         }
         let key = Key::cluster(Kind::Node, &self.node.node);
         let node = self.object(key).await?;
-        let labels = Labels::from_json(node.pointer("/metadata/labels"));
+        let labels = Labels::from_json(Some(node.metadata().labels()));
         if !volume::is_reachable(&found, &self.node.node, &labels) {
             let holder = volume::node(&found).unwrap_or("other nodes");
             return Err(format!("the data of claim {name:?} is on {holder}"));

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use skiff_api::k8s_openapi::api::core::v1::{Container, LifecycleHandler};
 use skiff_node_contract::compose;
+use skiff_objects::Rejection;
 use skiff_util::Chain;
 
 use super::name_resolution::IfExists;
 use super::{ActionError, PodWorker, ephemeral, fault, on_disk};
 use crate::pod::container_config::{self, ContainerInputs};
-use crate::pod::node_policy::Rejection;
 use crate::pod::transient::{FailureKind, WHOLE_POD};
 use crate::pod::{DesiredPod, env};
 use crate::runtime::{ContainerId, ObservedSandbox, RuntimeError};

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::k8s_openapi::api::core::v1::Namespace;
-use skiff_api::{Key, Kind, Millis, json};
+use skiff_api::{Key, Kind, Millis};
 use skiff_client::DeleteOptions;
 use skiff_engine::policy::backup::catalog::{Backup, Coverage};
 use skiff_engine::policy::backup::clones::DRILL_OF;
 use skiff_engine::policy::network::{CONFIG_NAME, CONFIG_NAMESPACE, Settings};
+use skiff_objects::ConfigMap;
 use tokio::time::Instant;
 
 use super::confine::Confinement;
@@ -95,11 +96,11 @@ impl Request {
         }
         self.check(session).await?;
         let network = Key::new(Kind::ConfigMap, CONFIG_NAMESPACE, CONFIG_NAME);
-        let network: Value = client.get_opt(&network).await?.unwrap_or_default();
+        let network: ConfigMap = client.get_opt(&network).await?.unwrap_or_default();
         let confinement = Confinement {
             args: self,
             purpose,
-            pod_range: Settings::of(json::at(&network, "/data")).pods,
+            pod_range: Settings::of(network.data()).pods,
         };
         let scope = Scope::Namespace {
             from: self.original.clone(),

@@ -4,14 +4,17 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use skiff_api::json::{self, text};
+use skiff_api::json;
 use skiff_api::{Key, Kind, volume::inventory::RETENTION};
 use skiff_engine::policy::backup::clones::{CLONE_OF, CloneHosts, DRILL_OF, TTL};
 use skiff_engine::policy::network::{Range, Settings};
 use skiff_engine::policy::replicated::CONVERTED;
+use skiff_objects::{
+    AnyObject as _, Ingress, NetworkPolicy, PersistentVolumeClaim, Pod, Service, Workload,
+};
 
 use super::clone::{Purpose, Request};
-use super::rewrite::{self, each, remove};
+use super::rewrite::{self, remove};
 use super::{isolate, plan};
 
 /// The name of the PriorityClass of all clones, and of the NetworkPolicy in each.
@@ -54,7 +57,7 @@ pub(crate) fn adapt(key: &Key, object: &mut Value, clone: &str) -> Key {
     };
     let new = Key::new(key.kind, clone, &key.name);
     confinement.change(key.kind, object);
-    set(object, "/metadata", "namespace", clone);
+    object.metadata_mut().set_namespace(clone);
     isolate::separate(key, &new, &object.clone(), object);
     new
 }
@@ -71,7 +74,7 @@ impl Confinement<'_> {
             if json::namespace(object) != self.args.original {
                 return true;
             }
-            let name = format!("{} {}", text(object, "/kind"), json::name(object));
+            let name = format!("{} {}", object.kind(), json::name(object));
             if let Some(reason) = self.reason_to_omit(kind, object) {
                 warnings.push(format!("{name} is left out, because {reason}"));
                 return false;
@@ -90,11 +93,17 @@ impl Confinement<'_> {
 
     fn mark(&self, namespace: &mut Value) {
         let original = self.args.original.as_str();
-        remove(namespace, "/metadata", &["finalizers"]);
-        remove(namespace, "/metadata/labels", &[DRILL_OF]);
-        set(namespace, "/metadata/labels", CLONE_OF, original);
+        namespace.metadata_mut().remove_finalizers();
+        namespace.metadata_mut().labels_mut().remove(DRILL_OF);
+        namespace
+            .metadata_mut()
+            .labels_mut()
+            .insert(CLONE_OF, original);
         if self.purpose != Purpose::Use {
-            set(namespace, "/metadata/labels", DRILL_OF, original);
+            namespace
+                .metadata_mut()
+                .labels_mut()
+                .insert(DRILL_OF, original);
         }
         set(
             namespace,
@@ -117,11 +126,24 @@ impl Confinement<'_> {
             }
             Kind::Ingress if self.purpose == Purpose::Drill => "a drill is not published",
             Kind::Ingress if self.purpose == Purpose::Rehearsal => "a rehearsal is not published",
-            Kind::Ingress if json::len(object, "/spec/rules") == 0 => "it would serve all hosts",
-            Kind::Pod if matches!(text(object, "/spec/restartPolicy"), "Never" | "OnFailure") => {
+            Kind::Ingress if Ingress::of(object).spec().rules().is_empty() => {
+                "it would serve all hosts"
+            }
+            Kind::Pod
+                if matches!(
+                    Pod::of(object).spec().restart_policy(),
+                    "Never" | "OnFailure"
+                ) =>
+            {
                 "it would repeat its task"
             }
-            Kind::NetworkPolicy if json::texts(object, "/spec/policyTypes").eq(["Egress"]) => {
+            Kind::NetworkPolicy
+                if NetworkPolicy::of(object)
+                    .spec()
+                    .policy_types()
+                    .iter()
+                    .eq(["Egress"]) =>
+            {
                 "a clone has its own egress policy"
             }
             _ => return None,
@@ -135,36 +157,45 @@ impl Confinement<'_> {
             all.retain(|one| one == "kubernetes.io/pvc-protection");
         }
         self.redirect(kind, object);
-        if let Some(spec) = rewrite::pod_spec(kind).and_then(|at| object.pointer_mut(at)) {
-            remove(spec, "", &["priority", "preemptionPolicy"]);
-            set(spec, "", "priorityClassName", NAME);
-            let volumes = each(spec, "/volumes");
-            volumes
-                .filter_map(|one| one.pointer_mut("/ephemeral/volumeClaimTemplate"))
-                .for_each(make_local);
+        if let Some(pod) = object.pod_mut(kind) {
+            confine_pod(pod.spec_mut());
         }
         if matches!(kind, Kind::Service | Kind::Ingress) {
             CloneHosts::remove_annotations(object);
         }
         match kind {
-            Kind::Deployment if json::int(object, "/spec/replicas") > 1 => {
-                set(object, "/spec", "replicas", 1)
+            Kind::Deployment if Workload::of(object).spec().replicas() > 1 => {
+                Workload::of_mut(object).spec_mut().set_replicas(1);
             }
-            Kind::StatefulSet => each(object, "/spec/volumeClaimTemplates").for_each(make_local),
+            Kind::StatefulSet => {
+                let spec = Workload::of_mut(object).spec_mut();
+                spec.volume_claim_templates_mut()
+                    .iter_mut()
+                    .for_each(make_local);
+            }
             Kind::PersistentVolumeClaim => {
-                make_local(object);
-                set(object, ANNOTATIONS, RETENTION, "0");
+                make_local(PersistentVolumeClaim::of_mut(object));
+                object
+                    .metadata_mut()
+                    .annotations_mut()
+                    .insert(RETENTION, "0");
             }
             // Policies add up, so any other egress rule would open the clone.
             Kind::NetworkPolicy => {
-                remove(object, "/spec", &["egress"]);
-                set(object, "/spec", "policyTypes", json!(["Ingress"]));
+                let spec = NetworkPolicy::of_mut(object).spec_mut();
+                spec.remove_egress();
+                spec.set_policy_types(["Ingress"]);
             }
             Kind::Job | Kind::CronJob if !rewrite::is_finished_job(kind, object) => {
-                set(object, "/spec", "suspend", true);
+                Workload::of_mut(object).spec_mut().set_suspend(true);
                 return Some("is suspended".into());
             }
-            Kind::Service if matches!(text(object, "/spec/type"), "NodePort" | "LoadBalancer") => {
+            Kind::Service
+                if matches!(
+                    Service::of(object).spec().type_(),
+                    "NodePort" | "LoadBalancer"
+                ) =>
+            {
                 isolate::make_internal(object);
                 return Some("is of type ClusterIP".into());
             }
@@ -173,7 +204,10 @@ impl Confinement<'_> {
                 return Some(format!("serves {}, without TLS", hosts.join(", ")));
             }
             Kind::RoleBinding => {
-                set(object, "/metadata/labels", CLONE_OF, &*self.args.original);
+                object
+                    .metadata_mut()
+                    .labels_mut()
+                    .insert(CLONE_OF, &*self.args.original);
             }
             _ => {}
         }
@@ -231,14 +265,25 @@ impl Confinement<'_> {
     }
 }
 
+/// Gives a pod the clone's priority, and local claims.
+fn confine_pod(spec: &mut skiff_objects::PodSpec) {
+    spec.remove_priority();
+    spec.remove_preemption_policy();
+    spec.set_priority_class_name(NAME);
+    let volumes = spec.volumes_mut().iter_mut();
+    for volume in volumes.filter(|one| one.ephemeral().has_volume_claim_template()) {
+        make_local(volume.ephemeral_mut().volume_claim_template_mut());
+    }
+}
+
 /// Gives a claim, or its template, a directory of its own. Another class may retain the data, or name the original's.
-fn make_local(claim: &mut Value) {
-    set(claim, "/spec", "storageClassName", "local");
-    remove(claim, "/spec", &["selector"]);
+fn make_local(claim: &mut PersistentVolumeClaim) {
+    claim.spec_mut().set_storage_class_name("local");
+    claim.spec_mut().remove_selector();
     remove(claim, ANNOTATIONS, &[CONVERTED]);
     // The plan finds the data of a bound claim through this field.
-    if text(claim, "/status/phase") != "Bound" {
-        remove(claim, "/spec", &["volumeName"]);
+    if claim.status().phase() != "Bound" {
+        claim.spec_mut().remove_volume_name();
     }
 }
 
@@ -255,7 +300,7 @@ mod tests {
             {"/spec/replicas": 3, "/spec/volumeClaimTemplates/0/spec/storageClassName": "local"}],
         ["batch/v1 Job", {}, {"/spec/suspend": true}],
         ["batch/v1 CronJob", {}, {"/spec/suspend": true}],
-        ["batch/v1 CronJob", {"spec": 7}, {"/spec": 7}],
+        ["batch/v1 CronJob", {"spec": 7}, {"/spec/suspend": true}],
         ["v1 Pod", {"spec": {"restartPolicy": "Never"}}, null],
         ["v1 Service", {"spec": {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}}, {"/spec": {"type": "ClusterIP"}}],
         ["v1 Endpoints", {}, null],

@@ -39,7 +39,7 @@ pub(in crate::data) async fn check_users(
     let nodes = Nodes::read(&session.client, &[]).await?;
     let bound = Claim::at(session, claim.clone()).await?.volume;
     for value in &pods.items {
-        let mut volumes = json::items(value, "/spec/volumes").iter();
+        let mut volumes = skiff_objects::Pod::of(value).spec().volumes().iter();
         let mounts =
             volumes.any(|one| volume::claim_name(value, one).as_deref() == Some(&claim.name));
         let pod: Pod = skiff_api::typed(value).unwrap_or_default();
@@ -75,7 +75,7 @@ impl Restore<'_> {
             let Some(fill) = &item.fill else { continue };
             let bound = match Claim::at(self.session, item.key.clone()).await {
                 Err(Error::Request(error)) if error.is_not_found() => Value::Null,
-                claim => claim?.volume,
+                claim => claim?.volume.into(),
             };
             if let Some((node, (_, data))) = self.node_for(fill, &bound).zip(fill.source) {
                 sizes.entry(node).or_default().push(data.bytes);

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use skiff_api::json::{self, annotation, items, text};
+use skiff_api::json::{self, annotation};
 use skiff_api::{Key, Kind, Reason, Subresource};
 use skiff_client::{Patch, WriteOptions};
+use skiff_objects::{AnyObject as _, Endpoints, PersistentVolumeClaim, RoleBinding, Service};
 
 use super::plan::{self, Item, Stage, label};
 use super::{Restore, fill, host_names, rewrite, rights};
@@ -37,7 +38,7 @@ struct Group<'i, 'p> {
 }
 
 fn uid(object: &Value) -> &str {
-    text(object, "/metadata/uid")
+    object.metadata().uid()
 }
 
 impl Restore<'_> {
@@ -56,8 +57,8 @@ impl Restore<'_> {
                 .filter(|old| !written.uids.contains_key(*old))
                 .collect();
             for item in all {
-                let mut owners = items(item.original, "/metadata/ownerReferences").iter();
-                if !owners.any(|owner| absent.contains(text(owner, "/uid")))
+                let mut owners = item.original.metadata().owner_references().iter();
+                if !owners.any(|owner| absent.contains(owner.uid()))
                     && written.unfinished.remove(&item.key)
                     && let Err(error) = self.complete(item, &written.uids).await
                 {
@@ -167,14 +168,15 @@ impl Restore<'_> {
             Some(live) => self.update(item, live).await?,
             None => self.create(item).await?,
         };
+        let live = PersistentVolumeClaim::of(&live);
         written
             .uids
-            .insert(uid(item.original).to_owned(), uid(&live).to_owned());
-        if !self.args.dry_run && !annotation(&live, rewrite::UNFINISHED).is_empty() {
+            .insert(uid(item.original).to_owned(), uid(live).to_owned());
+        if !self.args.dry_run && !annotation(live, rewrite::UNFINISHED).is_empty() {
             written.unfinished.insert(key.clone());
         }
-        let filled = Box::pin(self.fill(item, &live)).await;
-        if filled.is_ok() || fill::awaits_data(&live) {
+        let filled = Box::pin(self.fill(item, live)).await;
+        if filled.is_ok() || fill::awaits_data(live) {
             written.blockers.remove(key);
         }
         self.report
@@ -198,7 +200,7 @@ impl Restore<'_> {
                     )
                     .await
                 {
-                    Err(error) if self.reallocates(key, &mut object, &error) => {}
+                    Err(error) if self.reallocates(key, Service::of_mut(&mut object), &error) => {}
                     created => break created?,
                 }
             };
@@ -209,7 +211,9 @@ impl Restore<'_> {
             ));
         }
         if !self.scope.is_renamed() {
-            self.report.warnings.extend(rights::warning(key, &object));
+            self.report
+                .warnings
+                .extend(rights::warning(key, RoleBinding::of(&object)));
         }
         self.report.created.insert(label(key));
         Ok(object)
@@ -219,7 +223,7 @@ impl Restore<'_> {
     fn reallocates(
         &mut self,
         key: &Key,
-        service: &mut Value,
+        service: &mut Service,
         error: &skiff_client::ClientError,
     ) -> bool {
         let refusal = error
@@ -243,16 +247,17 @@ impl Restore<'_> {
     /// A webhook without a backend would reject writes, including those of its own pods.
     async fn check_backends(&self, item: &Item<'_>) -> Result<(), Error> {
         for key in plan::backends(item) {
-            let endpoints: Value = self.client.get_opt(&key).await?.unwrap_or_default();
+            let endpoints: Endpoints = self.client.get_opt(&key).await?.unwrap_or_default();
             let service = Key {
                 kind: Kind::Service,
                 ..key
             };
-            let found: Value = self.client.get_opt(&service).await?.unwrap_or_default();
-            let is_ready = items(&endpoints, "/subsets")
+            let found: Service = self.client.get_opt(&service).await?.unwrap_or_default();
+            let is_ready = endpoints
+                .subsets()
                 .iter()
-                .any(|one| json::len(one, "/addresses") > 0);
-            if !is_ready && text(&found, "/spec/type") != "ExternalName" {
+                .any(|one| !one.addresses().is_empty());
+            if !is_ready && found.spec().type_() != "ExternalName" {
                 return Err(Failure::NoBackend(label(&service)).into());
             }
         }
@@ -260,7 +265,7 @@ impl Restore<'_> {
     }
 
     async fn update(&mut self, item: &Item<'_>, live: Value) -> Result<Value, Error> {
-        if !text(&live, "/metadata/deletionTimestamp").is_empty() {
+        if live.metadata().has_deletion_timestamp() {
             return Err(Failure::StillDeleted.into());
         }
         let overwrite = self.overwrites()
@@ -275,7 +280,8 @@ impl Restore<'_> {
             };
             let replaced: Value = loop {
                 match self.client.replace(&item.key, None, &new, &options).await {
-                    Err(error) if self.reallocates(&item.key, &mut new, &error) => {}
+                    Err(error)
+                        if self.reallocates(&item.key, Service::of_mut(&mut new), &error) => {}
                     replaced => break replaced?,
                 }
             };

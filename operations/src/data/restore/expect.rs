@@ -4,16 +4,15 @@
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
-use skiff_api::json::at;
 use skiff_api::k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec};
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::backup::catalog::{Backup, Coverage};
 use skiff_engine::policy::backup::clones::shared;
 use skiff_engine::policy::backup::drill::Failure;
 use skiff_engine::policy::backup::unsaved::Unsaved;
+use skiff_objects::AnyObject as _;
 
 use super::plan::Item;
-use super::rewrite;
 
 /// What a drill waits for.
 #[derive(Debug, Default)]
@@ -53,18 +52,21 @@ struct Spec {
 impl<'a> Workload<'a> {
     fn of(item: &'a Item<'_>) -> Option<Self> {
         let key = &item.key;
-        let pod = at(item.original, rewrite::pod_spec(key.kind)?);
-        let volumes = PodSpec::deserialize(pod).unwrap_or_default().volumes;
+        let pod = item.original.pod(key.kind)?;
+        let volumes = PodSpec::deserialize(&pod.spec().0)
+            .unwrap_or_default()
+            .volumes;
         let mounted = volumes.into_iter().flatten();
         let mounted = mounted.filter_map(|one| Some(one.persistent_volume_claim?.claim_name));
         let mut claims = BTreeSet::from_iter(mounted);
-        let spec = Spec::deserialize(at(item.original, "/spec")).unwrap_or_default();
+        let spec = Spec::deserialize(&skiff_objects::Workload::of(item.original).spec().0)
+            .unwrap_or_default();
         let replicas = spec.replicas.unwrap_or(1);
         for template in &spec.volume_claim_templates {
             let name = template.metadata.name.as_deref().unwrap_or_default();
             claims.extend((0..replicas).map(|number| format!("{name}-{}-{number}", key.name)));
         }
-        let role = match shared(pod) {
+        let role = match shared(pod.spec()) {
             _ if matches!(key.kind, Kind::Job | Kind::CronJob) => Role::Job,
             _ if replicas == 0 => Role::Idle,
             Some(cause) => Role::Stopped(cause.to_string()),

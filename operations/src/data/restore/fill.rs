@@ -2,13 +2,14 @@
 
 use http::Method;
 use serde_json::{Value, json};
-use skiff_api::json::{self, text};
+use skiff_api::json;
 use skiff_api::volume::{self, Purpose};
 use skiff_api::{Key, Kind};
 use skiff_backup::claim;
 use skiff_backup::wire::Operation;
 use skiff_client::{Request, WriteOptions};
 use skiff_engine::policy::backup::contents::AWAITING_DATA;
+use skiff_objects::{AnyObject as _, PersistentVolumeClaim};
 
 use super::choose::{Scope, claim_name};
 use super::exchange::{Staged, check_users};
@@ -18,12 +19,12 @@ use crate::Error;
 use crate::data::{Claim, Failure, volume_key};
 
 /// Whether no pod can start with this claim.
-pub(super) fn awaits_data(claim: &Value) -> bool {
-    text(claim, "/spec/volumeName") == AWAITING_DATA
+pub(super) fn awaits_data(claim: &PersistentVolumeClaim) -> bool {
+    claim.spec().volume_name() == AWAITING_DATA
 }
 
-fn is_bound(claim: &Value) -> bool {
-    text(claim, "/status/phase") == "Bound"
+fn is_bound(claim: &PersistentVolumeClaim) -> bool {
+    claim.status().phase() == "Bound"
 }
 
 impl Restore<'_> {
@@ -36,7 +37,7 @@ impl Restore<'_> {
     }
 
     fn is_filled(&self, claim: &Value) -> bool {
-        self.record.filled.contains(text(claim, "/metadata/uid"))
+        self.record.filled.contains(claim.metadata().uid())
     }
 
     /// Refuses the whole restore if a namespace or a claim cannot take it.
@@ -60,10 +61,10 @@ impl Restore<'_> {
             }
             return Ok(());
         };
-        if !text(&live, "/metadata/deletionTimestamp").is_empty() {
+        if live.metadata().has_deletion_timestamp() {
             return Err(Failure::Terminating(label(key)).into());
         }
-        if !is_bound(&live) || self.is_filled(&live) {
+        if !is_bound(PersistentVolumeClaim::of(&live)) || self.is_filled(&live) {
             return Ok(());
         }
         if !self.replaces_data() {
@@ -78,7 +79,11 @@ impl Restore<'_> {
         check_users(self.session, key, self.args.restarts_pods, &planned).await
     }
 
-    pub(super) async fn fill(&mut self, item: &Item<'_>, live: &Value) -> Result<(), Error> {
+    pub(super) async fn fill(
+        &mut self,
+        item: &Item<'_>,
+        live: &PersistentVolumeClaim,
+    ) -> Result<(), Error> {
         let Some(fill) = &item.fill else {
             return Ok(());
         };
@@ -109,7 +114,7 @@ impl Restore<'_> {
             self.discard_copy().await?;
             let claim = Claim::at(self.session, item.key.clone()).await?;
             let node = self.node_for(fill, &claim.volume);
-            let uid = text(live, "/metadata/uid").to_owned();
+            let uid = live.metadata().uid().to_owned();
             if self.exchanges() {
                 let held = claim.stage(node).await?;
                 self.copy(&claim, &held.volume, &data.snapshot).await?;
@@ -184,8 +189,9 @@ impl Restore<'_> {
         if !volume::is_incomplete(&copy) {
             return Ok(true);
         }
-        if text(&copy, "/metadata/deletionTimestamp").is_empty() && !self.args.dry_run {
-            let unchanged = json!({"preconditions": {"resourceVersion": text(&copy, "/metadata/resourceVersion")}});
+        if copy.metadata().deletion_timestamp_text().is_empty() && !self.args.dry_run {
+            let unchanged =
+                json!({"preconditions": {"resourceVersion": copy.metadata().resource_version()}});
             let path = format!("/api/v1/persistentvolumes/{}", json::name(&copy));
             let request =
                 Request::new(Method::DELETE, path).json("application/json", &unchanged)?;

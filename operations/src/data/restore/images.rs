@@ -13,17 +13,18 @@ use skiff_api::{json, protocol};
 use skiff_client::{ClientError, Request};
 use skiff_engine::policy::backup::unsaved::{self, Unsaved, What};
 use skiff_engine::{kinds::pod_template, policy::images::of_template};
+use skiff_objects::AnyObject as _;
 
 use super::clone::{self, Purpose};
 use super::plan::Item;
-use super::{Backup, Operation, Plan, Restore, Scope, Source, expect, rewrite};
+use super::{Backup, Operation, Plan, Restore, Scope, Source, expect};
 use crate::Error;
 use crate::data::Failure;
 
 /// The images of a workload that no node pulls.
 fn never_pulled(item: &Item<'_>) -> Vec<String> {
-    let pod = rewrite::pod_spec(item.key.kind).map(|at| json::at(item.original, at));
-    let pod = pod.and_then(|pod| PodSpec::deserialize(pod).ok());
+    let pod = item.original.pod(item.key.kind);
+    let pod = pod.and_then(|pod| PodSpec::deserialize(&pod.spec().0).ok());
     let pod = pod.unwrap_or_default();
     let mut containers = pod.containers;
     containers.extend(pod.init_containers.into_iter().flatten());

@@ -1,17 +1,13 @@
 //! Keeps a namespace that is restored under another name from acting on its original. No I/O.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "JSON indexing: a missing field reads as null and is created on write"
-)]
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use skiff_api::json::{self, at};
+use skiff_api::json;
 use skiff_api::{Key, Kind};
 use skiff_engine::controllers::network::addresses::requests_address;
 use skiff_engine::policy::backup::clones::shared;
+use skiff_objects::{AnyObject as _, Pod, Service, Workload};
 
 use super::rewrite::{self, each, remove};
 
@@ -40,7 +36,7 @@ pub(super) fn reason_to_omit(key: &Key, original: &Value) -> Option<String> {
         )),
         // A pod cannot be stopped.
         Kind::Pod => {
-            shared(at(original, "/spec")).map(|cause| format!("{cause}, like the original"))
+            shared(Pod::of(original).spec()).map(|cause| format!("{cause}, like the original"))
         }
         _ => None,
     }
@@ -57,22 +53,25 @@ pub(super) fn separate(old: &Key, new: &Key, original: &Value, copy: &mut Value)
     }
     // Without its request, the copy would be served on the nodes' public addresses.
     if old.kind == Kind::Service
-        && original["spec"]["type"] == "LoadBalancer"
-        && requests_address(original)
+        && Service::of(original).spec().type_() == "LoadBalancer"
+        && requests_address(Service::of(original))
     {
         make_internal(copy);
         warnings
             .push("is of type ClusterIP, because its address belongs to the original".to_owned());
     }
-    if let Some(spec) = rewrite::pod_spec(old.kind)
+    if let Some(pod) = original.pod(old.kind)
         && !rewrite::is_finished_job(old.kind, original)
     {
-        if let Some(cause) = shared(at(original, spec)) {
-            let setting = stop(old.kind, copy);
+        if let Some(cause) = shared(pod.spec()) {
+            let setting = stop(old.kind, Workload::of_mut(copy));
             warnings.push(format!(
                 "is left stopped, because {cause}, like the original; change that, and then {setting}"
             ));
-        } else if copy.pointer_mut(spec).is_some_and(remove_host_ports) {
+        } else if copy
+            .pod_mut(old.kind)
+            .is_some_and(|pod| remove_host_ports(pod.spec_mut()))
+        {
             warnings.push("has no host ports, because it would compete for them".to_owned());
         }
     }
@@ -87,7 +86,7 @@ pub(super) fn separate(old: &Key, new: &Key, original: &Value, copy: &mut Value)
 
 /// Changes the type of a Service to ClusterIP.
 pub(super) fn make_internal(service: &mut Value) {
-    service["spec"]["type"] = json!("ClusterIP");
+    Service::of_mut(service).spec_mut().set_type("ClusterIP");
     remove(service, "/spec", &BALANCER_FIELDS);
     remove(
         service,
@@ -97,23 +96,21 @@ pub(super) fn make_internal(service: &mut Value) {
 }
 
 /// Makes a workload run no pod. Returns what the user does to start it.
-fn stop(kind: Kind, workload: &mut Value) -> String {
+fn stop(kind: Kind, workload: &mut Workload) -> String {
     match kind {
         Kind::Job | Kind::CronJob => {
-            workload["spec"]["suspend"] = json!(true);
+            workload.spec_mut().set_suspend(true);
             "set spec.suspend to false".to_owned()
         }
         Kind::DaemonSet => {
-            let spec = &mut workload["spec"]["template"]["spec"];
-            if !spec["nodeSelector"].is_object() {
-                spec["nodeSelector"] = json!({});
-            }
-            spec["nodeSelector"][NO_NODE] = json!("true");
+            let spec = workload.spec_mut().template_mut().spec_mut();
+
+            spec.node_selector_mut().insert(NO_NODE, "true");
             format!("remove {NO_NODE} from its nodeSelector")
         }
         // An autoscaler leaves a workload at zero unless it scaled it there itself.
         _ => {
-            workload["spec"]["replicas"] = json!(0);
+            workload.spec_mut().set_replicas(0);
             "scale it up".to_owned()
         }
     }
@@ -154,6 +151,8 @@ fn has_name_in(text: &str, namespace: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use skiff_api::json::at;
+
     use super::*;
 
     fn key(kind: Kind, namespace: &str) -> Key {
@@ -191,7 +190,11 @@ mod tests {
             ("the node's network", json!({"hostNetwork": true}), true),
         ];
         for (name, spec, expected) in cases {
-            assert_eq!(shared(&spec).is_some(), expected, "{name}");
+            assert_eq!(
+                shared(skiff_objects::PodSpec::of(&spec)).is_some(),
+                expected,
+                "{name}"
+            );
             let omitted = reason_to_omit(&key(Kind::Pod, "prod"), &json!({"spec": spec}));
             assert_eq!(omitted.is_some(), expected, "{name}");
         }

@@ -6,6 +6,7 @@ use serde_json::Value;
 use skiff_api::volume::replicated::PORT_ANNOTATION;
 use skiff_api::{Kind, json};
 use skiff_client::{Client, ListOptions};
+use skiff_objects::{AnyObject as _, Node};
 
 use crate::Error;
 use crate::data::Invalid;
@@ -31,13 +32,12 @@ impl Nodes {
             .await?
             .items
         {
-            let name = || json::name(&node).to_owned();
-            let is_ready = json::condition(&node, "Ready")
-                .is_some_and(|one| json::text(one, "/status") == "True");
-            let is_open = is_ready
-                && !json::flag(&node, "/spec/unschedulable")
-                && json::len(&node, "/spec/taints") == 0;
-            let can_replicate = !json::annotation(&node, PORT_ANNOTATION).is_empty();
+            let node = Node::of(&node);
+            let name = || json::name(node).to_owned();
+            let is_ready = node.is("Ready");
+            let is_open =
+                is_ready && !node.spec().unschedulable() && node.spec().taints().is_empty();
+            let can_replicate = !json::annotation(node, PORT_ANNOTATION).is_empty();
             nodes.replicating.extend(can_replicate.then(name));
             nodes.all.insert(name());
             nodes.ready.extend(is_ready.then(name));

@@ -1,19 +1,18 @@
 //! Turns the objects of a backup into the objects to create, in order. No I/O.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "JSON indexing: a missing field reads as null and is created on write"
-)]
-
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
-use skiff_api::json::{self, at, items, text};
+use serde_json::Value;
+use skiff_api::json;
 use skiff_api::volume::replicated::Record;
 use skiff_api::{CustomKind, Key, Kind, volume};
 use skiff_engine::policy::backup::catalog::{Backup, Coverage, Data};
 use skiff_engine::policy::backup::contents::{AWAITING_DATA, is_managed};
 use skiff_engine::policy::release;
+use skiff_objects::{
+    APIService, AnyObject as _, CustomResourceDefinition, PersistentVolume, PersistentVolumeClaim,
+    RoleBinding, ValidatingWebhookConfiguration,
+};
 
 use super::choose::{self, Scope, claim_name};
 use super::isolate;
@@ -47,7 +46,7 @@ fn stage(key: &Key) -> Stage {
         | Kind::MutatingWebhookConfiguration
         | Kind::ValidatingWebhookConfiguration => Stage::Admission,
         kind if kind.is_custom() => Stage::Custom,
-        kind if rewrite::pod_spec(kind).is_some() => Stage::Workload,
+        kind if skiff_objects::pod_pointer(kind).is_some() => Stage::Workload,
         _ if key.namespace.is_empty() => Stage::Cluster,
         _ => Stage::Configuration,
     }
@@ -128,13 +127,17 @@ pub(super) fn label(key: &Key) -> String {
 }
 
 pub(super) fn kind_of(object: &Value, definitions: &[&Value]) -> Option<Kind> {
-    let (version, name) = (text(object, "/apiVersion"), text(object, "/kind"));
+    let version = object.api_version();
+    let name = object.kind();
     let (group, version) = version.split_once('/').unwrap_or(("", version));
     Kind::in_group(group, name).or_else(|| {
-        let defines = |one: &&&Value| {
-            text(one, "/spec/group") == group && text(one, "/spec/names/kind") == name
+        let defines = |one: &&CustomResourceDefinition| {
+            one.spec().group() == group && one.spec().names().kind() == name
         };
-        let plural = text(definitions.iter().find(defines)?, "/spec/names/plural");
+        let mut all = definitions
+            .iter()
+            .map(|one| CustomResourceDefinition::of(one));
+        let plural = all.find(defines)?.spec().names().plural();
         let scope = if json::namespace(object).is_empty() {
             skiff_api::Scope::Cluster
         } else {
@@ -150,17 +153,19 @@ pub(super) fn kind_of(object: &Value, definitions: &[&Value]) -> Option<Kind> {
 /// The cluster-scoped objects that an object refers to.
 fn needs(key: &Key, object: &Value) -> Vec<Key> {
     let mut all = vec![Key::cluster(Kind::Namespace, &key.namespace)];
-    let mut add = |kind, from, pointer| all.push(Key::cluster(kind, text(from, pointer)));
-    if let Some(spec) = rewrite::pod_spec(key.kind) {
-        add(Kind::PriorityClass, at(object, spec), "/priorityClassName");
-        add(Kind::RuntimeClass, at(object, spec), "/runtimeClassName");
+    let mut add = |kind, name: &str| all.push(Key::cluster(kind, name));
+    if let Some(pod) = object.pod(key.kind) {
+        add(Kind::PriorityClass, pod.spec().priority_class_name());
+        add(Kind::RuntimeClass, pod.spec().runtime_class_name());
     }
     if key.kind == Kind::PersistentVolumeClaim {
-        add(Kind::StorageClass, object, "/spec/storageClassName");
-        add(Kind::PersistentVolume, object, "/spec/volumeName");
+        let spec = PersistentVolumeClaim::of(object).spec();
+        add(Kind::StorageClass, spec.storage_class_name());
+        add(Kind::PersistentVolume, spec.volume_name());
     }
-    if text(object, "/roleRef/kind") == "ClusterRole" {
-        add(Kind::ClusterRole, object, "/roleRef/name");
+    let role = RoleBinding::of(object).role_ref();
+    if role.kind() == "ClusterRole" {
+        add(Kind::ClusterRole, role.name());
     }
     all.push(Key::cluster(
         Kind::CustomResourceDefinition,
@@ -181,7 +186,7 @@ impl<'a> Inputs<'a> {
             self.covers(key, one) || needed.contains(key) || self.is_record(key, one)
         }) {
             if old.kind == Kind::PersistentVolume
-                && (is_managed(original) || self.scope.is_renamed())
+                && (is_managed(PersistentVolume::of(original)) || self.scope.is_renamed())
             {
                 continue;
             }
@@ -248,7 +253,7 @@ impl<'a> Inputs<'a> {
         let definitions = Vec::from_iter(
             self.objects
                 .iter()
-                .filter(|one| one["kind"] == "CustomResourceDefinition"),
+                .filter(|one| one.kind() == "CustomResourceDefinition"),
         );
         let mut all = BTreeMap::new();
         for object in self.objects {
@@ -256,7 +261,7 @@ impl<'a> Inputs<'a> {
                 Some(kind) => drop(all.insert(json::key(kind, object), object)),
                 None if self.covers(&json::key(Kind::ConfigMap, object), object) => plan.errors.push(format!(
                     "{} {:?} is malformed, or of a kind that this version of Skiff does not know",
-                    text(object, "/kind"), json::name(object)
+                    object.kind(), json::name(object)
                 )),
                 None => {}
             }
@@ -269,7 +274,7 @@ impl<'a> Inputs<'a> {
         let Scope::Project { namespace, name } = self.scope else {
             return false;
         };
-        let mut labels = json::entries(object, "/metadata/labels");
+        let mut labels = object.metadata().labels().entries();
         *key.namespace == **namespace && labels.any(|(key, value)| key == label && value == name)
     }
 
@@ -315,14 +320,14 @@ impl<'a> Inputs<'a> {
             .claims
             .get(name)
             .map_or(Coverage::Missing, |claim| claim.state);
-        let spec = &mut item.object["spec"];
-        if volume.is_some_and(|volume| !is_managed(volume)) {
+        let spec = PersistentVolumeClaim::of_mut(&mut item.object).spec_mut();
+        if volume.is_some_and(|volume| !is_managed(PersistentVolume::of(volume))) {
             if !self.scope.is_renamed() {
                 return vec![
                     "the backup does not have its data; it gets what its volume holds now".into(),
                 ];
             }
-            spec["volumeName"] = json!(AWAITING_DATA);
+            spec.set_volume_name(AWAITING_DATA);
             return vec!["the backup does not have its data, and a copy must not share its volume, so it stays Pending".into()];
         }
         if matches!(state, Coverage::Empty | Coverage::Excluded) {
@@ -334,7 +339,7 @@ impl<'a> Inputs<'a> {
                     .then(|| "its data was excluded from the backup".into()),
             );
         }
-        spec["volumeName"] = json!(AWAITING_DATA);
+        spec.set_volume_name(AWAITING_DATA);
         let found = choose::source_of(self.backups, self.backup, name);
         let source = found.and_then(|found| Some((found.id.as_str(), found.data_of(name)?)));
         let is_replicated = !self.is_clone && volume.and_then(Record::of).is_some();
@@ -364,18 +369,13 @@ impl<'a> Inputs<'a> {
 
 /// The Endpoints of the Services that a webhook configuration or an APIService calls.
 pub(super) fn backends(item: &Item<'_>) -> Vec<Key> {
-    let webhooks = items(&item.object, "/webhooks")
+    let webhooks = ValidatingWebhookConfiguration::of(&item.object)
+        .webhooks()
         .iter()
-        .map(|one| at(one, "/clientConfig/service"));
-    let services = webhooks.chain([at(&item.object, "/spec/service")]);
+        .map(|one| one.client_config().service());
+    let services = webhooks.chain([APIService::of(&item.object).spec().service()]);
     services
         .filter(|service| item.stage == Stage::Admission && service.is_object())
-        .map(|service| {
-            Key::new(
-                Kind::Endpoints,
-                text(service, "/namespace"),
-                text(service, "/name"),
-            )
-        })
+        .map(|service| Key::new(Kind::Endpoints, service.namespace(), service.name()))
         .collect()
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 use skiff_api::Key;
 
 use super::expect::Expectation;
-use crate::data::transfer::size;
+use skiff_api::quantity::size;
 
 /// The result, as `-o json` prints it.
 #[derive(Default, Serialize)]

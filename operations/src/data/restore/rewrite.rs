@@ -9,9 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use skiff_api::gateway::host_names::HOST_NAMES;
-use skiff_api::json::{self, at, items, text};
+use skiff_api::json::{self, at};
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::backup::{NAMESPACE, SCHEDULE};
+use skiff_objects::{
+    AnyObject as _, ConfigMap, PersistentVolume, Pod, RoleBinding, Secret, Service, ServiceAccount,
+    Workload,
+};
 
 /// Annotation of a restored object that still lacks its owners and field managers.
 pub(super) const UNFINISHED: &str = "skiff.io/restoring";
@@ -45,21 +49,6 @@ pub(super) fn is_well_formed(kind: Kind, object: &Value) -> bool {
         && (kind.is_custom() || (is_map("/spec") && is_map("/data")))
 }
 
-/// The pointer to the pod spec of a kind that runs pods.
-pub(super) fn pod_spec(kind: Kind) -> Option<&'static str> {
-    match kind {
-        Kind::Pod => Some("/spec"),
-        Kind::CronJob => Some("/spec/jobTemplate/spec/template/spec"),
-        Kind::Deployment
-        | Kind::StatefulSet
-        | Kind::DaemonSet
-        | Kind::ReplicaSet
-        | Kind::ReplicationController
-        | Kind::Job => Some("/spec/template/spec"),
-        _ => None,
-    }
-}
-
 /// The name of the backup schedule that a key refers to.
 pub(super) fn schedule_name(key: &Key) -> Option<&str> {
     key.name
@@ -68,8 +57,7 @@ pub(super) fn schedule_name(key: &Key) -> Option<&str> {
 }
 
 pub(super) fn is_finished_job(kind: Kind, object: &Value) -> bool {
-    let holds = |name| json::condition(object, name).is_some_and(|found| found["status"] == "True");
-    kind == Kind::Job && (holds("Complete") || holds("Failed"))
+    kind == Kind::Job && (object.is("Complete") || object.is("Failed"))
 }
 
 /// An object without its status, and without the metadata that the old cluster assigned.
@@ -79,14 +67,17 @@ fn stripped(new: &Key, original: &Value) -> Value {
     if !new.kind.is_custom() {
         remove(&mut object, "", &["status"]);
     }
-    let meta = &original["metadata"];
-    object["metadata"] = json!({"name": new.name, "annotations": meta["annotations"]});
-    object["metadata"]["annotations"][UNFINISHED] = json!("true");
+    let meta = original.metadata();
+    object["metadata"] = json!({"name": new.name, "annotations": meta.annotations()});
+    object
+        .metadata_mut()
+        .annotations_mut()
+        .insert(UNFINISHED, "true");
     for field in ["labels", "finalizers"]
         .into_iter()
         .filter(|field| !meta[field].is_null())
     {
-        object["metadata"][field] = meta[field].clone();
+        object.metadata_mut()[field] = meta[field].clone();
     }
     let assigned = [
         "deployment.kubernetes.io/revision",
@@ -111,45 +102,45 @@ fn stripped(new: &Key, original: &Value) -> Value {
 pub(super) fn for_creation(old: &Key, new: &Key, original: &Value) -> Value {
     let mut object = stripped(new, original);
     match new.kind {
-        Kind::Secret if original["type"] == "kubernetes.io/service-account-token" => {
+        Kind::Secret if Secret::of(original).type_() == "kubernetes.io/service-account-token" => {
             remove(&mut object, "/data", &["token", "ca.crt", "namespace"]);
         }
         // A cluster that only rehearses a restore must not write to the repository.
         Kind::ConfigMap if schedule_name(new).is_some() => {
-            object["data"]["suspend"] = json!("true")
+            ConfigMap::of_mut(&mut object)
+                .data_mut()
+                .insert("suspend", "true");
         }
         Kind::Service if old != new => {
-            release(&mut object, "clusterIP nodePort");
-            remove(&mut object, "/spec", &["loadBalancerIP", "externalIPs"]);
+            let service = Service::of_mut(&mut object);
+            release(service, "clusterIP nodePort");
+            let spec = service.spec_mut();
+            spec.remove_load_balancer_ip();
+            spec.remove_external_ips();
             // Only a Service that is reachable from outside may have this field.
-            if original["spec"]["type"] == "ClusterIP" {
-                remove(&mut object, "/spec", &["externalTrafficPolicy"]);
+            if spec.type_() == "ClusterIP" {
+                spec.remove_external_traffic_policy();
             }
         }
         Kind::RoleBinding => {
-            for subject in
-                each(&mut object, "/subjects").filter(|one| one["namespace"] == *old.namespace)
-            {
-                subject["namespace"] = json!(new.namespace);
+            let subjects = RoleBinding::of_mut(&mut object).subjects_mut().iter_mut();
+            for subject in subjects.filter(|one| one.namespace() == &*old.namespace) {
+                subject.set_namespace(&*new.namespace);
             }
         }
-        Kind::PersistentVolume if text(original, "/status/phase") == "Bound" => {
+        Kind::PersistentVolume if PersistentVolume::of(original).status().phase() == "Bound" => {
             remove(&mut object, "/spec/claimRef", &["uid", "resourceVersion"]);
         }
         Kind::Pod => {
-            remove(
-                &mut object,
-                "/spec",
-                &["ephemeralContainers", "priority", "overhead"],
-            );
-            if items(original, "/spec/volumes")
-                .iter()
-                .all(|one| one["hostPath"].is_null())
-            {
-                remove(&mut object, "/spec", &["nodeName"]);
+            let spec = Pod::of_mut(&mut object).spec_mut();
+            spec.remove_ephemeral_containers();
+            spec.remove_priority();
+            spec.remove_overhead();
+            if !spec.volumes().iter().any(|one| one.has_host_path()) {
+                spec.remove_node_name();
             }
         }
-        Kind::Job if !json::flag(original, "/spec/manualSelector") => {
+        Kind::Job if !Workload::of(original).spec().manual_selector() => {
             for labels in [
                 "/metadata/labels",
                 "/spec/selector/matchLabels",
@@ -162,18 +153,20 @@ pub(super) fn for_creation(old: &Key, new: &Key, original: &Value) -> Value {
     }
     if new.kind == Kind::PersistentVolume {
         // The old cluster may still use the same storage.
-        object["spec"]["persistentVolumeReclaimPolicy"] = json!("Retain");
+        PersistentVolume::of_mut(&mut object)
+            .spec_mut()
+            .set_persistent_volume_reclaim_policy("Retain");
     }
     if is_finished_job(new.kind, original) {
-        object["spec"]["suspend"] = json!(true);
+        Workload::of_mut(&mut object).spec_mut().set_suspend(true);
     }
     object
 }
 
 /// Removes the ClusterIP and the node ports of a Service if `refusal` mentions them. Returns whether that changed it.
-pub(super) fn release(service: &mut Value, refusal: &str) -> bool {
+pub(super) fn release(service: &mut Service, refusal: &str) -> bool {
     let mut changed = refusal.contains("clusterIP")
-        && service["spec"]["clusterIP"] != "None"
+        && service.spec().cluster_ip() != "None"
         && remove(service, "/spec", &["clusterIP", "clusterIPs"]);
     if refusal.to_lowercase().contains("nodeport") {
         changed |= remove(service, "/spec", &["healthCheckNodePort"]);
@@ -195,8 +188,9 @@ pub(super) fn map_nodes(
             named.insert(name.clone());
         }
     };
-    let required = match pod_spec(kind) {
-        Some(spec) => {
+    let required = match skiff_objects::pod_pointer(kind) {
+        Some(pod) => {
+            let spec = format!("{pod}/spec");
             for field in ["nodeName", "nodeSelector/kubernetes.io~1hostname"] {
                 object
                     .pointer_mut(&format!("{spec}/{field}"))
@@ -229,20 +223,26 @@ pub(super) fn replacement(
     live: &Value,
     overwrite: bool,
 ) -> Option<Value> {
-    let (mut new, meta) = (object.clone(), &live["metadata"]);
+    let mut new = object.clone();
+    let meta = live.metadata();
     remove(&mut new, ANNOTATIONS, &[UNFINISHED]);
     let has_settings = |one: &Value| {
-        let mut labels = json::entries(one, "/metadata/labels");
+        let one = ServiceAccount::of(one);
+        let mut labels = one.metadata().labels().entries();
         labels.any(|(key, _)| key != "kubernetes.io/metadata.name")
-            || json::entries(one, ANNOTATIONS).any(|(key, _)| key != HOST_NAMES)
-            || json::len(one, "/imagePullSecrets") > 0
-            || !one["automountServiceAccountToken"].is_null()
+            || one
+                .metadata()
+                .annotations()
+                .entries()
+                .any(|(key, _)| key != HOST_NAMES)
+            || !one.image_pull_secrets().is_empty()
+            || one.has_automount_service_account_token()
     };
     let is_replaced = match (key.kind, &*key.name) {
         // The claim of a retained volume has a new UID.
         (Kind::PersistentVolume, _) => {
-            let is_its = text(live, "/status/phase") == "Released"
-                && at(object, "/spec/claimRef/uid").is_null()
+            let is_its = PersistentVolume::of(live).status().phase() == "Released"
+                && !PersistentVolume::of(object).spec().claim_ref().has_uid()
                 && skiff_api::volume::claim_ref(live) == skiff_api::volume::claim_ref(object);
             new = live.clone();
             return (is_its && remove(&mut new, "/spec/claimRef", &["uid", "resourceVersion"]))
@@ -262,10 +262,10 @@ pub(super) fn replacement(
         _ => overwrite,
     };
     if key.kind == Kind::Service {
-        release(&mut new, "clusterIP");
+        release(Service::of_mut(&mut new), "clusterIP");
     }
     for field in ["uid", "resourceVersion", "ownerReferences", "finalizers"] {
-        new["metadata"][field] = meta[field].clone();
+        new.metadata_mut()[field] = meta[field].clone();
     }
     is_replaced.then_some(new)
 }
@@ -273,27 +273,32 @@ pub(super) fn replacement(
 /// The merge patch that completes a created object. `uids` maps the UIDs of the backup to the new ones; owners that
 /// are not in it are dropped.
 pub(super) fn completion(kind: Kind, original: &Value, uids: &BTreeMap<String, String>) -> Value {
-    let owners = items(original, "/metadata/ownerReferences")
+    let owners = original
+        .metadata()
+        .owner_references()
         .iter()
         .filter_map(|owner| {
-            let (uid, mut owner) = (uids.get(owner["uid"].as_str()?)?, owner.clone());
-            owner["uid"] = json!(uid);
-            Some(owner)
+            let uid = uids.get(owner.uid_opt()?)?;
+            let mut owner = owner.clone();
+            owner.set_uid(uid);
+            Some(owner.0)
         });
-    let managers = items(original, "/metadata/managedFields")
+    let managers = original
+        .metadata()
+        .managed_fields()
         .iter()
-        .filter(|one| one["subresource"] != "status");
+        .filter(|one| one.subresource() != "status");
     let mut patch = json!({"metadata": {"annotations": {UNFINISHED: null}}});
     for (field, list) in [
         ("ownerReferences", Vec::from_iter(owners)),
-        ("managedFields", managers.cloned().collect()),
+        ("managedFields", managers.map(|one| one.0.clone()).collect()),
     ] {
         if !list.is_empty() {
-            patch["metadata"][field] = list.into();
+            patch.metadata_mut()[field] = list.into();
         }
     }
     if is_finished_job(kind, original) {
-        patch["spec"] = json!({"suspend": json::flag(original, "/spec/suspend")});
+        patch["spec"] = json!({"suspend": Workload::of(original).spec().suspend()});
     }
     patch
 }

@@ -5,6 +5,7 @@ use serde_json::Value;
 use skiff_api::k8s_openapi::api::rbac::v1::Subject;
 use skiff_api::{Key, Kind, json};
 use skiff_client::ListOptions;
+use skiff_objects::RoleBinding;
 
 use super::clone::Purpose;
 use super::{Restore, Scope, plan};
@@ -46,8 +47,8 @@ fn key(object: &Value) -> Option<Key> {
     Some(json::key(kind, object))
 }
 
-fn subjects(binding: &Value) -> Vec<Subject> {
-    skiff_api::typed(json::at(binding, "/subjects")).unwrap_or_default()
+fn subjects(binding: &RoleBinding) -> Vec<Subject> {
+    skiff_api::typed(binding.subjects_json()).unwrap_or_default()
 }
 
 /// Replaces a namespace's roles and bindings with those of `today`. A binding that exists only in the backup keeps the
@@ -61,25 +62,25 @@ fn replace(objects: &mut Vec<Value>, namespace: &str, today: Vec<Value>) {
         if current.contains(&key) {
             return false;
         }
-        key.kind == Kind::Role || keep_own_accounts(object, namespace)
+        key.kind == Kind::Role || keep_own_accounts(RoleBinding::of_mut(object), namespace)
     });
     objects.extend(today);
 }
 
 /// Removes the other subjects, and returns whether any is left.
-fn keep_own_accounts(binding: &mut Value, namespace: &str) -> bool {
+fn keep_own_accounts(binding: &mut RoleBinding, namespace: &str) -> bool {
     let mut own = subjects(binding);
     own.retain(|one| {
         one.kind == "ServiceAccount" && one.namespace.as_deref().unwrap_or(namespace) == namespace
     });
-    if let Value::Object(fields) = binding {
+    if let RoleBinding(Value::Object(fields)) = binding {
         fields.insert("subjects".into(), serde_json::json!(own));
     }
     !own.is_empty()
 }
 
 /// The warning for a binding that a restore creates again, if it names people.
-pub(super) fn warning(key: &Key, binding: &Value) -> Option<String> {
+pub(super) fn warning(key: &Key, binding: &RoleBinding) -> Option<String> {
     if !matches!(key.kind, Kind::RoleBinding | Kind::ClusterRoleBinding) {
         return None;
     }
@@ -135,8 +136,17 @@ mod tests {
     #[test]
     fn a_restored_binding_names_its_people() {
         let key = Key::new(Kind::RoleBinding, "shop", "team");
-        let told = warning(&key, &binding("shop", "team", &["bob", "shop/app"]));
+        let told = warning(
+            &key,
+            skiff_objects::RoleBinding::of(&binding("shop", "team", &["bob", "shop/app"])),
+        );
         assert!(told.unwrap().contains(" gives bob the rights"));
-        assert_eq!(warning(&key, &binding("shop", "team", &["shop/app"])), None);
+        assert_eq!(
+            warning(
+                &key,
+                skiff_objects::RoleBinding::of(&binding("shop", "team", &["shop/app"]))
+            ),
+            None
+        );
     }
 }

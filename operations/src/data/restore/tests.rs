@@ -102,7 +102,9 @@ fn a_plan_orders_objects_and_reports_what_it_cannot_restore() {
         ["db", "secret", "mapped", "unmapped", "quota"]
     );
     assert!(
-        fill::awaits_data(&plan.items[0].object),
+        fill::awaits_data(skiff_objects::PersistentVolumeClaim::of(
+            &plan.items[0].object
+        )),
         "a claim without data must not start empty"
     );
     assert_eq!(plan.items[2].object["spec"], pinned("new"));

@@ -95,7 +95,7 @@ impl Site {
 
         self.damage(secondary, &block, WRONG.as_bytes());
         let said = self.skiff("volume scrub data");
-        assert!(said.contains(&format!("Ki on n{secondary}")), "{said}");
+        assert!(said.contains(&format!("KiB on n{secondary}")), "{said}");
         assert_eq!(self.stored(secondary, &block), RIGHT);
         self.skiff("exec db-0 -- busybox rm /data/account");
     }
@@ -124,7 +124,7 @@ mod full {
         site.0.check_closed("data");
         site.damage(primary, &block, WRONG.as_bytes());
         site.forget_checksums(primary, &block);
-        site.shows("volume scrub data", "no copy can repair 4Ki");
+        site.shows("volume scrub data", "no copy can repair 4.0 KiB");
         site.refuses("status", "Volume damaged");
         site.shows("volume ls", "damaged");
         assert_eq!(site.stored(primary, &block), WRONG);

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::Value;
-use skiff_api::json::{flag, int, items, name, namespace, text, texts};
+use skiff_api::json::{name, namespace};
+use skiff_objects::{Ingress, Node, Pod, Service};
 
 use super::{Exposed, Objects, Port};
 
@@ -16,12 +17,9 @@ fn named(object: &Value) -> String {
     format!("{}/{}", namespace(object), name(object))
 }
 
-/// The port whose number is at `field` of a port's entry.
-fn port(entry: &Value, field: &str) -> Option<Port> {
-    let number = u16::try_from(int(entry, field))
-        .ok()
-        .filter(|number| *number != 0)?;
-    Some((number, text(entry, "/protocol").to_lowercase()))
+fn port(number: i64, protocol: &str) -> Option<Port> {
+    let number = u16::try_from(number).ok().filter(|number| *number != 0)?;
+    Some((number, protocol.to_lowercase()))
 }
 
 /// The ports that nftables rules open, whether or not a socket listens there.
@@ -30,10 +28,7 @@ pub(super) fn by_rules(objects: &Objects) -> Vec<Exposed> {
         .services
         .iter()
         .flat_map(|one| service(one, &objects.node));
-    let pods = objects
-        .pods
-        .iter()
-        .filter(|pod| !flag(pod, "/spec/hostNetwork"));
+    let pods = objects.pods.iter().filter(|pod| !pod.spec().host_network());
     let all = services.chain(pods.flat_map(host_ports));
     all.filter(|exposed| !exposed.address.is_loopback())
         .collect()
@@ -45,60 +40,72 @@ pub(super) fn by_sockets(objects: &Objects) -> BTreeMap<Port, String> {
     all.map(|exposed| (exposed.port, exposed.reason)).collect()
 }
 
-fn host_ports(pod: &Value) -> Vec<Exposed> {
-    if matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
-        || text(pod, "/status/podIP").is_empty()
-    {
+fn host_ports(pod: &Pod) -> Vec<Exposed> {
+    if matches!(pod.status().phase(), "Succeeded" | "Failed") || pod.status().pod_ip().is_empty() {
         return Vec::new();
     }
-    let containers = items(pod, "/spec/containers")
+    let containers = pod
+        .spec()
+        .containers()
         .iter()
-        .chain(items(pod, "/spec/initContainers"));
+        .chain(pod.spec().init_containers());
     let exposed = containers
-        .flat_map(|container| items(container, "/ports"))
+        .flat_map(|container| container.ports())
         .filter_map(|entry| {
             Some(Exposed {
-                port: port(entry, "/hostPort")?,
-                address: text(entry, "/hostIP").parse().unwrap_or(ALL),
+                port: port(entry.host_port(), entry.protocol())?,
+                address: entry.host_ip().parse().unwrap_or(ALL),
                 reason: format!("pod {} (hostPort)", named(pod)),
             })
         });
     exposed.collect()
 }
 
-fn service(service: &Value, node: &Value) -> Vec<Exposed> {
+fn service(service: &Service, node: &Node) -> Vec<Exposed> {
     let mut all = Vec::new();
-    let mut add = |entries: &[Value], field: &str, address: IpAddr, why: &str| {
+    let mut add = |ports: &[Port], address: IpAddr, why: &str| {
         let reason = format!("service {} ({why})", named(service));
-        let ports = entries.iter().filter_map(|entry| port(entry, field));
-        all.extend(ports.map(|port| Exposed {
-            port,
+        all.extend(ports.iter().map(|port| Exposed {
+            port: port.clone(),
             address,
             reason: reason.clone(),
         }));
     };
-    let ports = items(service, "/spec/ports");
-    add(ports, "/nodePort", ALL, "nodePort");
-    for address in texts(service, "/spec/externalIPs").flat_map(str::parse) {
-        add(ports, "/port", address, "externalIPs");
+    let entries = service.spec().ports().iter();
+    let ports = Vec::from_iter(
+        entries
+            .clone()
+            .filter_map(|one| port(one.port(), one.protocol())),
+    );
+    let node_ports = entries.filter_map(|one| port(one.node_port(), one.protocol()));
+    add(&Vec::from_iter(node_ports), ALL, "nodePort");
+    for address in service.spec().external_ips().iter().flat_map(str::parse) {
+        add(&ports, address, "externalIPs");
     }
-    for entry in items(service, "/status/loadBalancer/ingress") {
-        let address = text(entry, "/ip");
-        let is_own = items(node, "/status/addresses")
+    for entry in service.status().load_balancer().ingress() {
+        let address = entry.ip();
+        let is_own = node
+            .status()
+            .addresses()
             .iter()
-            .any(|own| text(own, "/address") == address);
+            .any(|own| own.address() == address);
         // Only the entry of a node lists ports.
-        match (items(entry, "/ports"), address.parse()) {
-            ([], Ok(address)) => add(ports, "/port", address, "LoadBalancer"),
-            (served, Ok(_)) if is_own => add(served, "/port", ALL, "LoadBalancer"),
+        match (entry.ports(), address.parse()) {
+            ([], Ok(address)) => add(&ports, address, "LoadBalancer"),
+            (served, Ok(_)) if is_own => {
+                let served = served
+                    .iter()
+                    .filter_map(|one| port(one.port(), one.protocol()));
+                add(&Vec::from_iter(served), ALL, "LoadBalancer");
+            }
             _ => {}
         }
     }
     all
 }
 
-pub(super) fn gateway(ingresses: &[Value]) -> String {
-    let names = Vec::from_iter(ingresses.iter().take(NAMED_MAX).map(named)).join(", ");
+pub(super) fn gateway(ingresses: &[Ingress]) -> String {
+    let names = Vec::from_iter(ingresses.iter().take(NAMED_MAX).map(|one| named(one))).join(", ");
     match ingresses.len() {
         0 => "the gateway".to_owned(),
         1..=NAMED_MAX => format!("the gateway: ingress {names}"),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skiff_api::volume::replicated::{Health, Record};
 use skiff_api::{LabelSelector, Labels};
+use skiff_objects::{AnyObject as _, PersistentVolume, Pod, PodDisruptionBudget};
 use skiff_upgrade::Role;
 use skiff_upgrade::wire::{Process, View};
 
@@ -14,13 +15,13 @@ use crate::json;
 
 /// The state of the cluster.
 pub(super) struct Snapshot {
-    pub nodes: Vec<Value>,
+    pub nodes: Vec<skiff_objects::Node>,
     /// The cluster status, which has the servers' addresses.
     pub status: Value,
     pub view: View,
-    pub volumes: Vec<Value>,
-    pub budgets: Vec<Value>,
-    pub pods: Vec<Value>,
+    pub volumes: Vec<PersistentVolume>,
+    pub budgets: Vec<PodDisruptionBudget>,
+    pub pods: Vec<Pod>,
 }
 
 /// Why the command cannot continue.
@@ -125,7 +126,7 @@ impl Snapshot {
             return Err(Obstacle::Server(server.id.clone()));
         }
         self.unsynced(node).next().map_or(Ok(()), Err)?;
-        let pod = self.awaited_pod(node, before).map(full_name);
+        let pod = self.awaited_pod(node, before).map(|one| full_name(one));
         pod.map(Obstacle::Pod).map_or(Ok(()), Err)
     }
 
@@ -137,10 +138,10 @@ impl Snapshot {
 
     pub(super) fn boot_id(&self, node: &str) -> &str {
         let object = self.node(node);
-        object.map_or("", |one| json::text(one, "/status/nodeInfo/bootID"))
+        object.map_or("", |one| one.status().node_info().boot_id())
     }
 
-    fn node(&self, name: &str) -> Option<&Value> {
+    fn node(&self, name: &str) -> Option<&skiff_objects::Node> {
         self.nodes.iter().find(|one| json::name(one) == name)
     }
 
@@ -209,27 +210,30 @@ impl Snapshot {
         })
     }
 
-    fn selected_pods(&self, budget: &Value) -> Option<Vec<&Value>> {
+    fn selected_pods(&self, budget: &Value) -> Option<Vec<&Pod>> {
         let selector = budget
             .pointer("/spec/selector")
             .filter(|one| one.is_object())?;
         let selector = LabelSelector::from_json(selector).ok()?;
         let selected = self.active_pods().filter(|pod| {
             json::namespace(pod) == json::namespace(budget)
-                && selector.matches(&Labels::from_json(pod.pointer("/metadata/labels")))
+                && selector.matches(&Labels::from_json(Some(pod.metadata().labels())))
         });
         Some(selected.collect())
     }
 
     /// A pod that was ready on `node` and is not ready again, or an unready replacement for one that is gone.
-    fn awaited_pod(&self, node: &str, before: &Self) -> Option<&Value> {
-        const STARTED: &str = "/status/containerStatuses/0/state/running/startedAt";
-        let known: BTreeSet<&str> = before.pods.iter().map(uid).collect();
+    fn awaited_pod(&self, node: &str, before: &Self) -> Option<&Pod> {
+        let started = |pod: &Pod| {
+            let first = pod.status().container_statuses().first()?;
+            Some(first.state().running().started_at_text().to_owned())
+        };
+        let known: BTreeSet<&str> = before.pods.iter().map(|one| uid(one)).collect();
         let mut stopped = before.active_pods().filter(|pod| is_ready_on(pod, node));
         stopped.find_map(|old| {
             if let Some(pod) = self.active_pods().find(|pod| uid(pod) == uid(old)) {
                 // The status may still be the one from before the reboot.
-                let is_back = is_ready(pod) && json::text(pod, STARTED) != json::text(old, STARTED);
+                let is_back = is_ready(pod) && started(pod) != started(old);
                 return (!is_back).then_some(pod);
             }
             let owner = json::controller(old)?;
@@ -241,24 +245,24 @@ impl Snapshot {
         })
     }
 
-    fn active_pods(&self) -> impl Iterator<Item = &Value> {
+    fn active_pods(&self) -> impl Iterator<Item = &Pod> {
         self.pods.iter().filter(|pod| {
-            json::at(pod, "/metadata/deletionTimestamp").is_null()
-                && !matches!(json::text(pod, "/status/phase"), "Succeeded" | "Failed")
+            !pod.metadata().has_deletion_timestamp()
+                && !matches!(pod.status().phase(), "Succeeded" | "Failed")
         })
     }
 }
 
 fn is_ready(pod: &Value) -> bool {
-    json::condition(pod, "Ready").is_some_and(|ready| json::text(ready, "/status") == "True")
+    pod.is("Ready")
 }
 
-fn is_ready_on(pod: &Value, node: &str) -> bool {
-    json::text(pod, "/spec/nodeName") == node && is_ready(pod)
+fn is_ready_on(pod: &Pod, node: &str) -> bool {
+    pod.spec().node_name() == node && is_ready(pod)
 }
 
 fn uid(pod: &Value) -> &str {
-    json::text(pod, "/metadata/uid")
+    pod.metadata().uid()
 }
 
 fn full_name(object: &Value) -> String {

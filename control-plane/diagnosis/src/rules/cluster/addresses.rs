@@ -5,11 +5,11 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use skiff_api::finding::{Cause, Finding, Severity};
-use skiff_api::json::{items, text};
 use skiff_api::{Key, Kind, Millis, Object, routing};
 use skiff_engine::State;
 use skiff_engine::controllers::network::addresses::{Problems, balanced, holders};
 use skiff_engine::policy::network::{self, floating};
+use skiff_objects::{Parse as _, Service};
 
 use crate::problem::warning;
 use crate::text::command;
@@ -40,20 +40,19 @@ pub(super) fn find(state: &State, problems: &Problems, now: Millis) -> Vec<Findi
     for service in
         balanced(state).filter(|one| one.meta().deletion.is_none() && is_older(one, SERVICE_WAIT))
     {
-        let value = service.to_value();
-        if text(&value, "/spec/type") != "LoadBalancer"
-            || !text(&value, "/spec/loadBalancerClass").is_empty()
+        let value = service.parse::<Service>();
+        if value.spec().type_() != "LoadBalancer" || !value.spec().load_balancer_class().is_empty()
         {
             continue;
         }
         let problem = problems.get(service.key());
-        let Some(entry) = items(&value, "/status/loadBalancer/ingress").first() else {
+        let Some(entry) = value.status().load_balancer().ingress().first() else {
             found.extend(problem.map(|why| pending(service, why)));
             continue;
         };
         // Entries for nodes list ports, and that of a pool address does not.
-        let address = text(entry, "/ip").parse::<Ipv4Addr>().ok();
-        let Some(address) = address.filter(|_| items(entry, "/ports").is_empty()) else {
+        let address = entry.ip().parse::<Ipv4Addr>().ok();
+        let Some(address) = address.filter(|_| entry.ports().is_empty()) else {
             continue;
         };
         if let Some(node) = held.get(&address) {

@@ -8,7 +8,7 @@ use skiff_api::identity::USER_RECORD;
 use skiff_api::k8s_openapi::api::core::v1::ConfigMap;
 use skiff_api::{Kind, Millis, Object};
 use skiff_engine::State;
-use skiff_engine::object::references::mentions;
+use skiff_objects::Parse as _;
 
 use crate::observe::Certificate;
 use crate::problem::warning;
@@ -32,7 +32,10 @@ pub(super) fn of_secret(
 ) -> Option<Finding> {
     let key = secret.key();
     let end = Millis(certificate.not_after_millis);
-    if RENEWED_BY.iter().any(|name| mentions(secret, name)) {
+    if RENEWED_BY
+        .iter()
+        .any(|name| secret.annotation(name).is_some())
+    {
         let lifetime = end.since(Millis(certificate.not_before_millis));
         let remedy = format!(
             "Its automatic renewal is late. Find out why: skiff events -n {} --types Warning",

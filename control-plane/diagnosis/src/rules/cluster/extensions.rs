@@ -1,10 +1,9 @@
 //! Findings about APIServices whose extension API server does not respond.
 
-use skiff_api::Millis;
 use skiff_api::finding::{Cause, Finding};
-use skiff_api::json::{condition, text};
 use skiff_engine::State;
 use skiff_engine::policy::extension::{AVAILABLE, ExtensionApi};
+use skiff_objects::AnyObject as _;
 
 use crate::problem::warning;
 use crate::text::{command, one_line};
@@ -12,7 +11,7 @@ use crate::text::{command, one_line};
 pub(super) fn find(state: &State) -> impl Iterator<Item = Finding> {
     ExtensionApi::all(state).filter_map(|api| {
         let (why, key, value) = (api.failure?, api.object.key(), api.object.to_value());
-        let since = Millis::parse(text(condition(&value, AVAILABLE)?, "/lastTransitionTime"));
+        let since = value.condition(AVAILABLE)?.last_transition_time();
         let waiting = if api.stores_objects {
             ", and the deletion of namespaces waits"
         } else {

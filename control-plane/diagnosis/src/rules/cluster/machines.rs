@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::finding::{Cause, Disks, Finding, Reference, Severity};
-use skiff_api::json::{condition, text};
+use skiff_api::quantity::size;
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_engine::State;
 use skiff_engine::object::timestamp;
+use skiff_objects::{AnyObject as _, Condition, NodeStatus, Parse as _};
 
 use crate::observe::Observations;
 use crate::problem::warning;
 use crate::rules::holds;
-use crate::text::{command, percent, size};
+use crate::text::{command, percent};
 
 /// The disk usage that is a warning. Image garbage collection starts at 85%, so it has had its chance.
 const DISK_WARNING_PERCENT: u128 = 90;
@@ -34,9 +35,13 @@ pub(super) fn node(
 ) -> Vec<Finding> {
     let measured = disks.and_then(|disks| disk(node.key().into(), &disks));
     let is_ready = node.node().is_some_and(|view| view.ready);
-    // Parsing is most of the cost in a large cluster, and finds nothing if `Ready` is the only true condition.
-    let body = str::from_utf8(node.body()).unwrap_or_default();
-    if is_ready && body.matches(r#""status":"True""#).count() == 1 {
+    // The rest finds nothing if `Ready` is the only true condition.
+    let status = node.parse_status::<NodeStatus>();
+    let holding = status
+        .conditions()
+        .iter()
+        .filter(|one| one.status() == "True");
+    if is_ready && holding.count() == 1 {
         return measured.into_iter().chain(unsteady(node)).collect();
     }
     let value = node.to_value();
@@ -121,23 +126,30 @@ fn two_servers() -> Finding {
 }
 
 /// A critical finding that quotes a node's condition.
-fn of_condition(cause: Cause, node: &Object, found: &Value, remedy: String) -> Finding {
-    let evidence = format!("{}: {}", text(found, "/reason"), text(found, "/message"));
+fn of_condition(cause: Cause, node: &Object, found: &Condition, remedy: String) -> Finding {
+    let evidence = format!("{}: {}", found.reason(), found.message());
     critical(cause, node, found, &evidence, remedy)
 }
 
 /// A critical finding that began with a node's condition.
-fn critical(cause: Cause, node: &Object, found: &Value, evidence: &str, remedy: String) -> Finding {
+fn critical(
+    cause: Cause,
+    node: &Object,
+    found: &Condition,
+    evidence: &str,
+    remedy: String,
+) -> Finding {
     Finding {
         severity: Severity::Critical,
-        since: Millis::parse(text(found, "/lastTransitionTime")).map(Millis::rfc3339),
+        since: found.last_transition_time().map(Millis::rfc3339),
         ..warning(cause, node.key().into(), evidence, remedy)
     }
 }
 
 /// Whether a condition has had its status for less than [`START_MAX`].
-fn is_recent(found: &Value, now: Millis) -> bool {
-    Millis::parse(text(found, "/lastTransitionTime"))
+fn is_recent(found: &Condition, now: Millis) -> bool {
+    found
+        .last_transition_time()
         .is_some_and(|at| timestamp::is_recent(at, START_MAX, now))
 }
 
@@ -148,9 +160,9 @@ fn readiness(
     observed: &Observations,
     now: Millis,
 ) -> Option<Finding> {
-    let ready = condition(value, "Ready")?;
+    let ready = value.condition("Ready")?;
     let name = &node.key().name;
-    match (text(ready, "/status"), text(ready, "/reason")) {
+    match (ready.status(), ready.reason()) {
         ("True", _) => None,
         ("Unknown", "AgentStopped") => Some(stopped_agent(node, ready, now)),
         ("Unknown", _) if observed.expired_nodes.contains(&**name) => {
@@ -174,7 +186,7 @@ fn readiness(
 }
 
 /// An agent within its restart grace period. Its pods keep running, but its gateway does not.
-fn stopped_agent(node: &Object, ready: &Value, now: Millis) -> Finding {
+fn stopped_agent(node: &Object, ready: &Condition, now: Millis) -> Finding {
     let has_gateway = super::runs_gateway(node);
     let (severity, remedy) = match is_recent(ready, now) && !has_gateway {
         true => (
@@ -197,7 +209,7 @@ fn stopped_agent(node: &Object, ready: &Value, now: Millis) -> Finding {
 /// The cause and the remedy for a node whose agent runs, but cannot run pods.
 fn obstacle(node: &Value, reason: &str) -> (Cause, &'static str) {
     let lacks_network = holds(node, "NetworkUnavailable", "True")
-        .is_some_and(|found| text(found, "/reason") == "PodNetworkMissing");
+        .is_some_and(|found| found.reason() == "PodNetworkMissing");
     match reason {
         skiff_api::fault::DISK_FAILED => (
             Cause::DiskFailing,
@@ -221,10 +233,10 @@ fn obstacle(node: &Value, reason: &str) -> (Cause, &'static str) {
 fn network(node: &Object, value: &Value, now: Millis) -> Option<Finding> {
     let found = holds(value, "NetworkUnavailable", "True")
         .or_else(|| holds(value, "NetworkDegraded", "True"))?;
-    if text(found, "/reason") == "PodNetworkMissing" && is_recent(found, now) {
+    if found.reason() == "PodNetworkMissing" && is_recent(found, now) {
         return None;
     }
-    let advice = match text(found, "/reason") {
+    let advice = match found.reason() {
         "UpstreamDNSDown" => "Repair or replace the machine's name servers.",
         "DNSBlocked" | "DNSServerDown" | "PodNetworkMissing" | "LinkSilent" => {
             "Check the firewalls on and between the nodes."
@@ -262,7 +274,7 @@ fn disk_pressure(node: &Object, value: &Value, measured: Option<&Finding>) -> Op
         "The node reports disk pressure, and gets no new pods.",
         |one| &one.evidence,
     );
-    let evidence = format!("{extent} {}", text(found, "/message"));
+    let evidence = format!("{extent} {}", found.message());
     Some(critical(
         Cause::DiskFilling,
         node,

@@ -9,6 +9,7 @@ use skiff_engine::State;
 use skiff_engine::policy::backup::points;
 use skiff_engine::policy::replicated;
 use skiff_engine::policy::volume::bound_claim;
+use skiff_objects::PersistentVolume;
 
 use crate::problem::warning;
 use crate::text::{command, human, listed};
@@ -16,7 +17,7 @@ use crate::text::{command, human, listed};
 pub(super) fn find(state: &State, now: Millis) -> Vec<Finding> {
     let mut found = Vec::new();
     for (_, volume, record) in replicated::volumes(state) {
-        if let Some(claim) = bound_claim(state, &volume) {
+        if let Some(claim) = bound_claim(state, PersistentVolume::of(&volume)) {
             found.extend(damage(state, claim.key(), &record));
             // A kept copy is also the cause of missing redundancy.
             let diverged = divergence(claim.key(), &record);
@@ -120,7 +121,7 @@ fn damage(state: &State, claim: &Key, record: &Record) -> Option<Finding> {
     let evidence = format!(
         "{} of the volume is damaged, or differs between its copies, and no copy is proven right (blocks {}). \
          Reads of it may fail, and so may backups. The copies on {} are kept as they are.",
-        quantity::format_bytes(bytes),
+        quantity::size(bytes.unsigned_abs()),
         listed(&record.scrub.damaged_blocks),
         listed(record.nodes()),
     );

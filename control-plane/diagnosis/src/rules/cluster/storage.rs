@@ -4,18 +4,20 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::finding::{Cause, Finding, Severity};
-use skiff_api::json::{annotation, text};
+use skiff_api::json::annotation;
+use skiff_api::quantity::size;
 use skiff_api::volume::health::{FileSystem, Hold};
 use skiff_api::volume::replicated::{self, RECORD, Record};
-use skiff_api::volume::{self, BACKUP_EVERY, LAST_BACKUP_AT};
-use skiff_api::{Kind, Millis, Object, duration};
+use skiff_api::volume::{self, LAST_BACKUP_AT};
+use skiff_api::{Kind, Millis, Object};
 use skiff_engine::State;
 use skiff_engine::controllers::storage::holds;
 use skiff_engine::policy::backup::points::{self, Point, Standing};
 use skiff_engine::policy::volume::bound_claim;
+use skiff_objects::{Event, Parse as _, PersistentVolume, settings};
 
 use crate::problem::warning;
-use crate::text::{command, human, percent, size};
+use crate::text::{command, human, percent};
 
 /// The share of its capacity at which a volume is filling up.
 const FILLING_PERCENT: u128 = 90;
@@ -29,7 +31,7 @@ pub(super) fn find(state: &State, now: Millis) -> Vec<Finding> {
     let mut found = Vec::new();
     let rivals = points::in_volumes(&Vec::from_iter(holds::rivals(state)));
     for object in state.list(Kind::PersistentVolume, None) {
-        let volume = object.to_value();
+        let volume = object.parse::<PersistentVolume>();
         if let Some(claim) = bound_claim(state, &volume) {
             found.extend(filling(claim, &volume));
             found.extend(damage(claim, &volume));
@@ -126,7 +128,7 @@ fn ambiguity(claim: &Object, volume: &Value, rivals: &[Point]) -> Option<Finding
 }
 
 fn backup(state: &State, claim: &Object, volume: &Value, now: Millis) -> Option<Finding> {
-    let every = duration::parse(annotation(volume, BACKUP_EVERY)).ok()?;
+    let every = settings::BACKUP_EVERY.given(volume)?;
     let destination = annotation(volume, volume::BACKUP_TO).strip_prefix("node/");
     if destination.is_some() && destination == volume::node(volume) {
         let evidence = "Its scheduled backups go to the node that has its data, so they fail.";
@@ -177,11 +179,13 @@ fn latest_failure(state: &State, claim: &Object) -> Option<(Millis, String)> {
     skiff_engine::object::event::by_prefix(state, claim.key())
         .into_iter()
         .filter(|event| {
-            text(event, "/reason") == FAILED && text(event, "/involvedObject/uid") == uid
+            let event = Event::of(event);
+            event.reason() == FAILED && event.involved_object().uid() == uid
         })
         .filter_map(|event| {
-            let at = Millis::parse(text(&event, "/lastTimestamp"))?;
-            Some((at, text(&event, "/message").to_owned()))
+            let event = Event::of(&event);
+            let at = event.last_timestamp()?;
+            Some((at, event.message().to_owned()))
         })
         .max()
 }

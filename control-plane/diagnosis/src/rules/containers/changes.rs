@@ -23,11 +23,10 @@ impl Container<'_> {
     pub(super) fn stale(&self) -> Option<Problem> {
         let pod = self.pod;
         self.running_since()
-            .filter(|_| pod.value["spec"]["restartPolicy"] == "Always")?;
+            .filter(|_| pod.value.spec().restart_policy() == "Always")?;
         let environment = self.environment();
         if environment.started_with.is_none() {
-            pod.rules
-                .docker_unchecked(text(&pod.value, "/spec/nodeName"));
+            pod.rules.docker_unchecked(pod.value.spec().node_name());
         }
         let outdated = environment.outdated();
         let (source, _) = outdated.first()?;

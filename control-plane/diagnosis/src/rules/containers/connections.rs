@@ -4,8 +4,9 @@
 use std::net::Ipv4Addr;
 
 use skiff_api::finding::Cause;
-use skiff_api::json::{items, text};
+use skiff_api::json::items;
 use skiff_api::{Kind, Object};
+use skiff_objects::{Parse as _, Service};
 
 use super::Container;
 use super::names::Destination;
@@ -22,11 +23,8 @@ impl<'a> Container<'a> {
     pub(super) fn port_conflict(&self, output: &Output) -> Option<Problem> {
         output.about(Complaint::AddressInUse)?;
         let pod = self.pod;
-        let other = match pod.value["spec"]["hostNetwork"] == true {
-            true => format!(
-                "all programs of node {}",
-                text(&pod.value, "/spec/nodeName")
-            ),
+        let other = match pod.value.spec().host_network() {
+            true => format!("all programs of node {}", pod.value.spec().node_name()),
             false => format!(
                 "container {}",
                 self.others()
@@ -208,10 +206,11 @@ impl<'a> Container<'a> {
     /// Follows a connection through a Service.
     pub(super) fn through(&self, address: &Address, service: &Object) -> Option<Problem> {
         let pod = self.pod;
-        let value = service.to_value();
-        if let Some(target) = value["spec"]["externalName"]
-            .as_str()
-            .filter(|_| value["spec"]["type"] == "ExternalName")
+        let value = service.parse::<Service>();
+        if let Some(target) = value
+            .spec()
+            .external_name_opt()
+            .filter(|_| value.spec().type_() == "ExternalName")
         {
             return self.alias(address, service, target);
         }
@@ -251,20 +250,20 @@ impl<'a> Container<'a> {
 
     /// The index of the Service's port that an address uses, if that is known.
     fn port_of(&self, address: &Address, service: &Object) -> Result<Option<usize>, Box<Problem>> {
-        let value = service.to_value();
-        let ports = items(&value, "/spec/ports");
+        let value = service.parse::<Service>();
+        let ports = value.spec().ports();
         let key = service.key();
         let Some(port) = address
             .port
-            .filter(|_| value["spec"]["type"] != "ExternalName")
+            .filter(|_| value.spec().type_() != "ExternalName")
         else {
             return Ok(None);
         };
         let by = |field: &str| ports.iter().position(|one| one[field] == port);
-        let summary = match (value["spec"]["clusterIP"] == "None", by("port")) {
+        let summary = match (value.spec().cluster_ip() == "None", by("port")) {
             (false, Some(index)) => return Ok(Some(index)),
             (false, None) => {
-                let known = listed(ports.iter().map(|one| &one["port"]));
+                let known = listed(ports.iter().map(|one| one.port_json()));
                 let note = by("targetPort").map_or("", |_| " That is its targetPort.");
                 format!(
                     "Service {} has no port {port}, only {known}.{note}",
@@ -303,9 +302,8 @@ impl<'a> Container<'a> {
             .pods_behind(service)
             .iter()
             .any(|pod| pod.pod().is_some_and(|view| view.ready));
-        let is_gated = self.is_init
-            || self.spec["readinessProbe"].is_object()
-            || self.spec["startupProbe"].is_object();
+        let is_gated =
+            self.is_init || self.spec.has_readiness_probe() || self.spec.has_startup_probe();
         let repair = Edit::of(service)
             .set(FIELD, true)
             .untestable()
@@ -392,9 +390,12 @@ impl<'a> Container<'a> {
                 .service()
                 .is_some_and(|view| view.selects(&pod.object.meta().labels));
             !is_own
-                && items(&service.to_value(), "/spec/ports")
+                && service
+                    .parse::<Service>()
+                    .spec()
+                    .ports()
                     .iter()
-                    .any(|one| address.port.is_none_or(|port| one["port"] == port))
+                    .any(|one| address.port.is_none_or(|port| *one.port_json() == port))
         };
         only(
             pod.rules

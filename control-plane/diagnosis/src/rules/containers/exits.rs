@@ -2,19 +2,17 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
 use skiff_api::Millis;
 use skiff_api::fault::{Fault, ProbeKind};
 use skiff_api::finding::{Cause, Finding};
-use skiff_api::json::{int, text};
 use skiff_engine::object::timestamp;
+use skiff_objects::{ContainerStateTerminated, Event};
 
 use super::{Container, conclude, with_output};
 use crate::observe::Run;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::rules::scope::RECOVERED_AFTER;
-use crate::rules::time;
 
 /// How long an OOM kill counts. Longer than the default delay of alerts, so that a single kill is sent.
 const OOM_COUNTS_FOR: Duration = Duration::from_secs(300);
@@ -29,8 +27,8 @@ const BACK_OFF: &str = "BackOff";
 /// The longest back-off between two runs of a container.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
-fn duration_of(exit: &Value) -> Duration {
-    let times = time(exit, "/finishedAt").zip(time(exit, "/startedAt"));
+fn duration_of(exit: &ContainerStateTerminated) -> Duration {
+    let times = exit.finished_at().zip(exit.started_at());
     times.map_or(Duration::ZERO, |(finished, started)| {
         finished.since(started)
     })
@@ -38,25 +36,30 @@ fn duration_of(exit: &Value) -> Duration {
 
 impl Container<'_> {
     pub(super) fn exited(&self) -> Option<Problem> {
-        let (exit, run) = match self.status.pointer("/state/terminated") {
+        let (exit, run) = match Some(self.status.state().terminated()).filter(|exit| exit.exists())
+        {
             Some(exit) => (exit, Run::Newest),
-            None => (self.status.pointer("/lastState/terminated")?, Run::Previous),
+            None => (
+                Some(self.status.last_state().terminated()).filter(|exit| exit.exists())?,
+                Run::Previous,
+            ),
         };
         let policy = self
             .spec
             .get("restartPolicy")
-            .unwrap_or(&self.pod.value["spec"]["restartPolicy"]);
-        let code = int(exit, "/exitCode");
+            .unwrap_or(self.pod.value.spec().restart_policy_json());
+        let code = exit.exit_code();
         let is_final = policy == "Never" || self.pod.object.pod()?.phase.is_terminal();
-        let is_oom = exit["reason"] == "OOMKilled";
-        let is_recent = time(exit, "/finishedAt")
+        let is_oom = exit.reason() == "OOMKilled";
+        let is_recent = exit
+            .finished_at()
             .is_some_and(|at| timestamp::is_recent(at, OOM_COUNTS_FOR, self.pod.rules.now));
         let has_completed = code == 0 && run == Run::Newest && (self.is_init || policy != "Always");
         if has_completed || !(is_final || self.is_looping(exit) || (is_oom && is_recent)) {
             return None;
         }
         let output = self.output(run).ended();
-        let restarts = int(self.status, "/restartCount");
+        let restarts = self.status.restart_count();
         let problem = with_output(self.cause_of(exit, &output), &output);
         let mut problem = problem.seen(format!(
             "Container {} of pod {} exited with code {code}. Restarts: {restarts}.",
@@ -84,21 +87,21 @@ impl Container<'_> {
     }
 
     /// Whether the container keeps exiting. This stays true during its short runs, so that the problem does not flap.
-    fn is_looping(&self, exit: &Value) -> bool {
+    fn is_looping(&self, exit: &ContainerStateTerminated) -> bool {
         if ["CrashLoopBackOff", "RunContainerError"]
-            .contains(&text(self.status, "/state/waiting/reason"))
+            .contains(&self.status.state().waiting().reason())
         {
             return true;
         }
         let is_first = self.runs_without_back_off(exit) && self.killing_probe(exit).is_none();
         // A new sandbox repeats the init containers that have completed.
-        let has_completed = self.is_init && int(exit, "/exitCode") == 0;
-        if is_first || has_completed || exit["reason"] == skiff_api::fault::INTERRUPTED {
+        let has_completed = self.is_init && exit.exit_code() == 0;
+        if is_first || has_completed || exit.reason() == skiff_api::fault::INTERRUPTED {
             return false;
         }
         let ran = duration_of(exit);
         // The run that has just ended is not counted as a restart yet.
-        let exits = int(self.status, "/restartCount") + i64::from(self.running_since().is_none());
+        let exits = self.status.restart_count() + i64::from(self.running_since().is_none());
         let repeats = ran < RECOVERED_AFTER && (exits > 1 || self.killing_probe(exit).is_some());
         let stable_after = (2 * ran).clamp(STABLE_MIN, RECOVERED_AFTER);
         repeats
@@ -109,14 +112,14 @@ impl Container<'_> {
 
     /// Whether the container runs again and had no back-off. The agent omits it only after a first crash, so earlier
     /// restarts were not for crashes then.
-    fn runs_without_back_off(&self, exit: &Value) -> bool {
-        let Some((start, end)) = self.running_since().zip(time(exit, "/finishedAt")) else {
+    fn runs_without_back_off(&self, exit: &ContainerStateTerminated) -> bool {
+        let Some((start, end)) = self.running_since().zip(exit.finished_at()) else {
             return false;
         };
-        let announced = self.events().find(|event| event["reason"] == BACK_OFF);
+        let announced = self.events().find(|event| event.reason() == BACK_OFF);
         if start.since(end) < BACKOFF_MIN {
             // The removal of an exited container ends its back-off early.
-            return announced.is_none_or(|event| time(event, "/lastTimestamp") < Some(end));
+            return announced.is_none_or(|event| event.last_timestamp() < Some(end));
         }
         // A pull or a fault of the host also delays a restart. A short run needs no proof, because Events can be lost.
         duration_of(exit) >= STABLE_MIN && announced.is_none()
@@ -124,10 +127,10 @@ impl Container<'_> {
 
     /// When a container began to fail. Its status has only the last exit, so this is the pod's creation if the restarts
     /// account for the pod's age, and otherwise that exit.
-    fn failing_since(&self, exit: &Value) -> Millis {
+    fn failing_since(&self, exit: &ContainerStateTerminated) -> Millis {
         let created = self.pod.object.meta().created;
-        let finished = time(exit, "/finishedAt").unwrap_or(created);
-        let restarts = u32::try_from(int(self.status, "/restartCount")).unwrap_or(0);
+        let finished = exit.finished_at().unwrap_or(created);
+        let restarts = u32::try_from(self.status.restart_count()).unwrap_or(0);
         let explained = (duration_of(exit) + BACKOFF_MAX).saturating_mul(restarts);
         if self.is_looping(exit) && finished.since(created) <= explained {
             created
@@ -137,15 +140,19 @@ impl Container<'_> {
     }
 
     /// The faults for which the agent may have ended a run.
-    fn faults_during(&self, exit: &Value) -> impl Iterator<Item = (Fault, &Value)> {
+    fn faults_during(
+        &self,
+        exit: &ContainerStateTerminated,
+    ) -> impl Iterator<Item = (Fault, &Event)> {
         // A node reports a repeated Event late, so its time counts only for a container that did not end by a signal.
-        let since =
-            time(exit, "/startedAt").filter(|_| ![0, 137, 143].contains(&int(exit, "/exitCode")));
+        let since = exit
+            .started_at()
+            .filter(|_| ![0, 137, 143].contains(&exit.exit_code()));
         self.faults()
-            .filter(move |(_, event)| time(event, "/lastTimestamp") >= since)
+            .filter(move |(_, event)| event.last_timestamp() >= since)
     }
 
-    fn killing_probe(&self, exit: &Value) -> Option<ProbeKind> {
+    fn killing_probe(&self, exit: &ContainerStateTerminated) -> Option<ProbeKind> {
         self.faults_during(exit).find_map(|(fault, _)| {
             if let Fault::KilledByProbe(kind) = fault {
                 Some(kind)
@@ -155,12 +162,12 @@ impl Container<'_> {
         })
     }
 
-    fn cause_of(&self, exit: &Value, output: &Output) -> Problem {
-        let code = int(exit, "/exitCode");
-        if exit["reason"] == "OOMKilled" {
+    fn cause_of(&self, exit: &ContainerStateTerminated, output: &Output) -> Problem {
+        let code = exit.exit_code();
+        if exit.reason() == "OOMKilled" {
             self.out_of_memory("was killed, because it needs more than")
-        } else if exit["reason"] == "ContainerCannotRun" {
-            self.cannot_run(text(exit, "/message"))
+        } else if exit.reason() == "ContainerCannotRun" {
+            self.cannot_run(exit.message())
         } else if output
             .exec_failure()
             .is_some_and(|why| why.ends_with("exec format error"))
@@ -174,7 +181,7 @@ impl Container<'_> {
             .faults_during(exit)
             .find(|(fault, _)| *fault == Fault::PostStartHook)
         {
-            self.failed_hook().seen(text(event, "/message"))
+            self.failed_hook().seen(event.message())
         } else {
             let cause = self.bad_script().or_else(|| self.explain(output));
             let cause = cause
@@ -212,7 +219,7 @@ impl Container<'_> {
                 "",
                 "fails, so the pod cannot start",
             ),
-            _ if self.pod.value["spec"]["restartPolicy"] == "Never" => {
+            _ if self.pod.value.spec().restart_policy() == "Never" => {
                 self.at(Cause::ContainerFailed, "", "has failed")
             }
             132 => self.at(

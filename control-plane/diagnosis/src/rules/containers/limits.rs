@@ -3,13 +3,14 @@
 use skiff_api::finding::Cause;
 use skiff_api::json::{at, text};
 use skiff_api::quantity;
+use skiff_objects::Volume;
 
 use super::Container;
 use crate::environment::{Backing, Mount};
 use crate::output::{Complaint, Output, paths};
 use crate::problem::{Problem, edit};
 use crate::rules::claims::enlargement;
-use crate::text::size;
+use skiff_api::quantity::size;
 
 const MEMORY: &str = "/resources/limits/memory";
 const CPU: &str = "/resources/limits/cpu";
@@ -41,7 +42,7 @@ impl Container<'_> {
         }
         // Batch work is expected to use all that it is given.
         if own.throttled_percent < THROTTLED_PERCENT
-            || pod.value["spec"]["restartPolicy"] != "Always"
+            || pod.value.spec().restart_policy() != "Always"
         {
             return None;
         }
@@ -81,7 +82,7 @@ impl Container<'_> {
         let in_memory = environment
             .mounts
             .iter()
-            .filter(|one| at(&pod.value, &one.volume)["emptyDir"]["medium"] == "Memory");
+            .filter(|one| Volume::of(at(&pod.value, &one.volume)).empty_dir().medium() == "Memory");
         let variables = environment
             .variables
             .values()
@@ -194,7 +195,10 @@ impl Container<'_> {
                 .or_try(repair)
             }
             Backing::EmptyDir
-                if at(&pod.value, &mount.volume)["emptyDir"]["medium"] == "Memory" =>
+                if Volume::of(at(&pod.value, &mount.volume))
+                    .empty_dir()
+                    .medium()
+                    == "Memory" =>
             {
                 pod.at(Cause::VolumeFull, &limit, summary)
                     .fix(pod.advise("Raise its size limit"))

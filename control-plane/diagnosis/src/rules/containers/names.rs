@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use skiff_api::finding::Cause;
-use skiff_api::json::{items, texts};
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{Parse as _, Workload};
 
 use super::Container;
 use crate::environment::{Address, Origin};
@@ -81,8 +81,8 @@ impl<'a> Container<'a> {
     }
 
     fn has_alias(&self, host: &str) -> bool {
-        let mut aliases = items(&self.pod.value, "/spec/hostAliases").iter();
-        aliases.any(|one| texts(one, "/hostnames").any(|name| name == host))
+        let mut aliases = self.pod.value.spec().host_aliases().iter();
+        aliases.any(|one| one.hostnames().contains(host))
     }
 
     /// A problem whose summary continues "The variable X names HOST,".
@@ -119,13 +119,13 @@ impl<'a> Container<'a> {
     pub(super) fn outside(&self, address: &Address) -> Option<Problem> {
         let pod = self.pod;
         let host = &address.host;
-        let mut aliases = items(&pod.value, "/spec/hostAliases").iter();
-        let alias = aliases
-            .find(|one| one["ip"] == **host || texts(one, "/hostnames").any(|name| name == host));
+        let mut aliases = pod.value.spec().host_aliases().iter();
+        let alias = aliases.find(|one| *one.ip_json() == **host || one.hostnames().contains(host));
         if let Some(alias) = alias {
             let summary = format!(
                 "The pod's hostAliases send {} to {}, in place of DNS.",
-                alias["hostnames"][0], alias["ip"]
+                alias.hostnames()[0],
+                alias.ip_json()
             );
             let problem = pod.at(Cause::WrongAddress, "/spec/hostAliases", summary);
             return Some(
@@ -200,13 +200,13 @@ impl<'a> Container<'a> {
     }
 
     fn missing_peer(&self, address: &Address, name: &str) -> Option<Problem> {
-        let set = self.pod.source.to_value();
+        let set = self.pod.source.parse::<Workload>();
         let ordinal = name
             .strip_prefix(&format!("{}-", self.pod.source.key().name))
             .and_then(|rest| rest.parse::<i64>().ok());
         if ordinal.is_some()
-            && ordinal < set["spec"]["replicas"].as_i64()
-            && set["spec"]["podManagementPolicy"] == "OrderedReady"
+            && ordinal < set.spec().replicas_opt()
+            && set.spec().pod_management_policy() == "OrderedReady"
         {
             let summary = format!(
                 "Pod {} waits for {name}, which OrderedReady creates only after this pod is ready.",

@@ -2,8 +2,9 @@
 
 use serde_json::json;
 use skiff_api::finding::Cause;
-use skiff_api::json::{at, text, texts};
+use skiff_api::json::{at, text};
 use skiff_api::{Kind, Object, Phase};
+use skiff_objects::{Parse as _, ServiceAccount, Volume};
 
 use super::Container;
 use crate::edit::restart;
@@ -86,7 +87,7 @@ impl Container<'_> {
             return own(pointer, &what, "Change defaultMode, or set fsGroup");
         }
         if user.name.is_none() {
-            let dropped = Vec::from_iter(texts(self.spec, "/securityContext/capabilities/drop"));
+            let dropped = Vec::from_iter(self.spec.security_context().capabilities().drop().iter());
             dropped.first()?;
             let what = format!("drops the capabilities {}", listed(dropped));
             return own(
@@ -116,8 +117,11 @@ impl Container<'_> {
 
     /// A mount's title, with the directory of a host path.
     fn kind_of(&self, mount: &Mount) -> String {
-        let node = text(&self.pod.value, "/spec/nodeName");
-        match at(&self.pod.value, &mount.volume)["hostPath"]["path"].as_str() {
+        let node = self.pod.value.spec().node_name();
+        match Volume::of(at(&self.pod.value, &mount.volume))
+            .host_path()
+            .path_opt()
+        {
             Some(path) => format!("the host path {path} of node {node}"),
             None => mount.title(),
         }
@@ -129,10 +133,14 @@ impl Container<'_> {
         let line = output.about(Complaint::NoFile)?;
         let account = pod.key_of(
             Kind::ServiceAccount,
-            text(&pod.value, "/spec/serviceAccountName"),
+            pod.value.spec().service_account_name(),
         );
-        let of_account =
-            || pod.rules.get(&account)?.to_value()["automountServiceAccountToken"].as_bool();
+        let of_account = || {
+            pod.rules
+                .get(&account)?
+                .parse::<ServiceAccount>()
+                .automount_service_account_token_opt()
+        };
         if line.contains(TOKEN_DIRECTORY)
             && pod.written(AUTOMOUNT).as_bool().or_else(of_account) == Some(false)
         {

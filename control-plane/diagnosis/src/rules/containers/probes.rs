@@ -6,7 +6,8 @@ use serde_json::Value;
 use skiff_api::fault::{Fault, ProbeFault, ProbeKind};
 use skiff_api::finding::Cause;
 use skiff_api::gateway::FIRST_ANSWER;
-use skiff_api::json::{at, condition, int, text};
+use skiff_api::json::at;
+use skiff_objects::AnyObject as _;
 
 use super::{Container, conclude, with_output};
 use crate::observe::Run;
@@ -14,7 +15,7 @@ use crate::output::Output;
 use crate::problem::Problem;
 use crate::rules::network::{container_port, open_ports};
 use crate::rules::pods::PATIENCE;
-use crate::rules::{seconds, time};
+use crate::rules::seconds;
 use crate::text::{human, listed, only};
 
 /// How long an init container or a `postStart` hook may run before that needs attention.
@@ -26,7 +27,7 @@ struct Probe<'a> {
     kind: ProbeKind,
     word: &'static str,
     cause: Cause,
-    spec: &'a Value,
+    spec: &'a skiff_objects::Probe,
     handler: &'static str,
     /// The latest failure, and its message.
     failure: Option<(ProbeFault, &'a str)>,
@@ -34,12 +35,24 @@ struct Probe<'a> {
 
 impl Container<'_> {
     fn probe(&self, kind: ProbeKind) -> Probe<'_> {
-        let (word, cause) = match kind {
-            ProbeKind::Startup => ("startup", Cause::StartupProbeFailing),
-            ProbeKind::Liveness => ("liveness", Cause::LivenessProbeFailing),
-            ProbeKind::Readiness => ("readiness", Cause::ReadinessProbeFailing),
+        let (word, cause, spec) = match kind {
+            ProbeKind::Startup => (
+                "startup",
+                Cause::StartupProbeFailing,
+                self.spec.startup_probe(),
+            ),
+            ProbeKind::Liveness => (
+                "liveness",
+                Cause::LivenessProbeFailing,
+                self.spec.liveness_probe(),
+            ),
+            ProbeKind::Readiness => (
+                "readiness",
+                Cause::ReadinessProbeFailing,
+                self.spec.readiness_probe(),
+            ),
         };
-        let spec = &self.spec[format!("{word}Probe")];
+
         let handler = ["httpGet", "tcpSocket", "grpc"]
             .into_iter()
             .find(|name| spec[name].is_object());
@@ -52,8 +65,8 @@ impl Container<'_> {
         // A probe also fails to connect for a moment at each start and stop.
         let usual = failures
             .take(2)
-            .min_by_key(|(fault, event)| *fault == ProbeFault::Connect && int(event, "/count") < 5);
-        let failure = usual.map(|(fault, event)| (fault, text(event, "/message")));
+            .min_by_key(|(fault, event)| *fault == ProbeFault::Connect && event.count() < 5);
+        let failure = usual.map(|(fault, event)| (fault, event.message()));
         Probe {
             container: self,
             kind,
@@ -76,16 +89,16 @@ impl Container<'_> {
         if let Some(problem) = self.held_back(ran) {
             return Some(problem);
         }
-        let kind = if self.status["started"] == false {
+        let kind = if self.status.started_opt() == Some(false) {
             ProbeKind::Startup
         } else {
             ProbeKind::Readiness
         };
-        let probe = (self.status["ready"] != true)
+        let probe = (!self.status.ready())
             .then(|| self.probe(kind))
             .filter(|probe| probe.spec.is_object())?;
-        let delay = seconds(probe.spec, "/initialDelaySeconds");
-        let period = seconds(probe.spec, "/periodSeconds");
+        let delay = seconds(probe.spec.initial_delay_seconds());
+        let period = seconds(probe.spec.period_seconds());
         if let Some(problem) = probe.not_due(ran) {
             return Some(problem);
         }
@@ -124,9 +137,12 @@ impl Container<'_> {
 
     /// A pod of a release that has not passed the check of its first answer.
     fn held_back(&self, ran: Duration) -> Option<Problem> {
-        let check =
-            condition(&self.pod.value, FIRST_ANSWER).filter(|one| one["status"] == "False")?;
-        let answer = text(check, "/message");
+        let check = self
+            .pod
+            .value
+            .condition(FIRST_ANSWER)
+            .filter(|one| one.status() == "False")?;
+        let answer = check.message();
         if ran < PATIENCE {
             return Some(self.pod.starting().seen(answer));
         }
@@ -146,14 +162,13 @@ impl Container<'_> {
     }
 
     fn hanging_hook(&self) -> Option<Problem> {
-        self.spec.pointer("/lifecycle/postStart")?;
-        let is_held = self.status["state"]["waiting"].is_object()
-            || (self.status["started"] == false && self.spec["startupProbe"].is_null());
+        self.spec.lifecycle().has_post_start().then_some(())?;
+        let is_held = self.status.state().has_waiting()
+            || (self.status.started_opt() == Some(false) && !self.spec.has_startup_probe());
         let event = || {
-            time(
-                self.events().find(|event| event["reason"] == "Started")?,
-                "/lastTimestamp",
-            )
+            self.events()
+                .find(|event| event.reason() == "Started")?
+                .last_timestamp()
         };
         let ran = self
             .pod
@@ -234,7 +249,7 @@ impl Probe<'_> {
     /// A problem whose summary continues "… because its probe".
     fn at(&self, field: &str, what: &str, advice: &str) -> Problem {
         let effect = if self.kind == ProbeKind::Readiness
-            || self.container.status["lastState"]["terminated"].is_null()
+            || !self.container.status.last_state().has_terminated()
         {
             "is not ready"
         } else {
@@ -256,8 +271,9 @@ impl Probe<'_> {
     fn not_due(&self, ran: Duration) -> Option<Problem> {
         let field = ["/periodSeconds", "/initialDelaySeconds"]
             .into_iter()
-            .max_by_key(|field| seconds(self.spec, field))?;
-        let due = Some(seconds(self.spec, field)).filter(|due| *due >= 10 * PATIENCE)?;
+            .max_by_key(|field| skiff_api::json::int(self.spec, field))?;
+        let due = Some(seconds(skiff_api::json::int(self.spec, field)))
+            .filter(|due| *due >= 10 * PATIENCE)?;
         let what = format!("is not due for another {}", human(due.checked_sub(ran)?));
         let problem = self.at(field, &what, "Lower that delay");
         Some(problem.info_if(ran < PATIENCE).or_try(self.set(field, 10)))
@@ -265,14 +281,14 @@ impl Probe<'_> {
 
     /// How long after the start it gives up.
     fn patience(&self) -> Duration {
-        let attempts = u32::try_from(int(self.spec, "/failureThreshold")).unwrap_or(1);
-        seconds(self.spec, "/initialDelaySeconds")
-            + seconds(self.spec, "/periodSeconds").saturating_mul(attempts)
+        let attempts = u32::try_from(self.spec.failure_threshold()).unwrap_or(1);
+        seconds(self.spec.initial_delay_seconds())
+            + seconds(self.spec.period_seconds()).saturating_mul(attempts)
     }
 
     /// A setting of the probe that does not fit the program.
     fn mistake(&self) -> Option<Problem> {
-        let path = text(self.spec, "/httpGet/path").split('?').next()?;
+        let path = self.spec.http_get().path().split('?').next()?;
         let fault = self.failure.map_or(ProbeFault::Other, |(fault, _)| fault);
         Some(match fault {
             ProbeFault::Status(404) => self.at(
@@ -304,7 +320,7 @@ impl Probe<'_> {
                 "Use an httpGet or tcpSocket probe, or correct the command",
             ),
             ProbeFault::Protocol if self.handler == "httpGet" => {
-                let scheme = text(self.spec, "/httpGet/scheme");
+                let scheme = self.spec.http_get().scheme();
                 let problem = self.at(
                     "/httpGet/scheme",
                     &format!("uses {scheme}, which the program does not speak on that port"),
@@ -330,7 +346,7 @@ impl Probe<'_> {
         let host_field = format!("/{}/host", self.handler);
         if let Some(host) = at(self.spec, &host_field)
             .as_str()
-            .filter(|_| pod.value["spec"]["hostNetwork"] != true)
+            .filter(|_| !pod.value.spec().host_network())
         {
             let what =
                 format!("connects to the host {host} as the node sees it, and not to the pod");
@@ -406,7 +422,7 @@ impl Probe<'_> {
         let patience = human(self.patience());
         match (self.kind, self.failure.map(|(fault, _)| fault)) {
             (_, Some(ProbeFault::Timeout)) => {
-                let timeout = int(self.spec, "/timeoutSeconds");
+                let timeout = self.spec.timeout_seconds();
                 let problem = self.at(
                     "/timeoutSeconds",
                     &format!("gets no answer within its timeoutSeconds of {timeout}"),
@@ -415,7 +431,7 @@ impl Probe<'_> {
                 problem.or_try(self.set("/timeoutSeconds", timeout.saturating_mul(2).max(10)))
             }
             (ProbeKind::Liveness, Some(ProbeFault::Connect))
-                if self.container.spec["startupProbe"].is_null() =>
+                if !self.container.spec.has_startup_probe() =>
             {
                 let startup = serde_json::json!({self.handler: self.spec[self.handler], "periodSeconds": 5, "failureThreshold": 60});
                 let problem = self.at(
@@ -435,7 +451,7 @@ impl Probe<'_> {
                 );
                 problem.or_try(self.set(
                     "/failureThreshold",
-                    int(self.spec, "/failureThreshold").saturating_mul(10),
+                    self.spec.failure_threshold().saturating_mul(10),
                 ))
             }
             (_, Some(ProbeFault::Connect)) => self.at(

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use skiff_api::finding::Cause;
-use skiff_api::json::{flag, text};
 
 use super::Container;
 use super::names::Destination;
@@ -38,8 +37,8 @@ impl Container<'_> {
     pub(super) fn wrong_resolver(&self, address: &Address, output: &Output) -> Option<Problem> {
         let pod = self.pod;
         let host = Some(&address.host).filter(|host| host.parse::<IpAddr>().is_err())?;
-        let policy = text(&pod.value, "/spec/dnsPolicy");
-        let is_on_host = flag(&pod.value, "/spec/hostNetwork");
+        let policy = pod.value.spec().dns_policy();
+        let is_on_host = pod.value.spec().host_network();
         let fails = output.has(Complaint::Unresolved);
         let destination = self.destination(host);
         let is_internal = matches!(destination, Destination::Service(_) | Destination::Peer(..));

@@ -6,6 +6,7 @@ use skiff_api::Kind;
 use skiff_api::fault::{Fault, PullFault, StartFault};
 use skiff_api::finding::Cause;
 use skiff_api::json::{at, entries, text, texts};
+use skiff_objects::{Parse as _, Secret};
 
 use super::Container;
 use crate::environment::{Backing, Origin, each};
@@ -15,8 +16,8 @@ use crate::text::listed;
 
 impl Container<'_> {
     pub(super) fn cannot_start(&self) -> Option<Problem> {
-        let reason = text(self.status, "/state/waiting/reason");
-        let message = text(self.status, "/state/waiting/message");
+        let reason = self.status.state().waiting().reason();
+        let message = self.status.state().waiting().message();
         let (symptom, problem) = match reason {
             "" | "ContainerCreating" | "PodInitializing" => return None,
             "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => {
@@ -24,7 +25,7 @@ impl Container<'_> {
             }
             // The last exit explains these, unless its container was removed before it was seen.
             "CrashLoopBackOff" | "RunContainerError"
-                if self.status["lastState"]["terminated"]["finishedAt"].is_string() =>
+                if self.status.last_state().terminated().has_finished_at() =>
             {
                 return None;
             }
@@ -55,7 +56,7 @@ impl Container<'_> {
     fn image(&self, reason: &str, message: &str) -> Problem {
         let reported = self.faults().find_map(|(fault, event)| {
             if let Fault::Pull(fault) = fault {
-                Some((fault, text(event, "/message")))
+                Some((fault, event.message()))
             } else {
                 None
             }
@@ -88,7 +89,7 @@ impl Container<'_> {
             self.at(
                 Cause::ImagePullFailing,
                 "/image",
-                &format!("cannot pull its image {}{why}", text(self.spec, "/image")),
+                &format!("cannot pull its image {}{why}", self.spec.image()),
             )
             .fix(self.pod.advise(advice))
         };
@@ -103,14 +104,14 @@ impl Container<'_> {
 
     /// An image that was loaded onto the node, and is pulled all the same.
     fn needless_pull(&self) -> Option<Problem> {
-        let image = text(self.spec, "/image");
+        let image = self.spec.image();
         let node = self
             .pod
             .object
             .pod()?
             .node
             .clone()
-            .filter(|_| self.spec["imagePullPolicy"] == "Always")?;
+            .filter(|_| self.spec.image_pull_policy() == "Always")?;
         let Answer::Image(true) = self.pod.rules.ask(Inquiry::Image(node, image.to_owned()))?
         else {
             return None;
@@ -130,7 +131,9 @@ impl Container<'_> {
     /// A pull secret that is missing or has no login for the image's registry.
     fn pull_secret(&self) -> Option<Problem> {
         let pod = self.pod;
-        let registry = text(self.spec, "/image")
+        let registry = self
+            .spec
+            .image()
             .split_once('/')
             .map(|(first, _)| first)
             .filter(|first| first.contains(['.', ':']));
@@ -141,15 +144,15 @@ impl Container<'_> {
             if pod.rules.is_missing(&key) {
                 return Some(pod.dangling(Cause::ImagePullFailing, &key, &pointer));
             }
-            let secret = Some(pod.rules.get(&key)?.to_value())
-                .filter(|one| one["type"] != "kubernetes.io/dockercfg")?;
+            let secret = Some(pod.rules.get(&key)?.parse::<Secret>())
+                .filter(|one| one.type_() != "kubernetes.io/dockercfg")?;
             let config = base64::engine::general_purpose::STANDARD
-                .decode(text(&secret, "/data/.dockerconfigjson"))
+                .decode(secret.data().text(".dockerconfigjson"))
                 .ok()?;
             pod.rules.note_secret_read();
             let config: Value = serde_json::from_slice(&config).unwrap_or_default();
             let hosts = Vec::from_iter(entries(&config, "/auths").map(|(host, _)| host));
-            let why = match text(&secret, "/type") {
+            let why = match secret.type_() {
                 "kubernetes.io/dockerconfigjson"
                     if hosts.iter().any(|host| host.contains(registry)) =>
                 {
@@ -173,7 +176,7 @@ impl Container<'_> {
     pub(super) fn wrong_architecture(&self) -> Problem {
         let what = format!(
             "cannot run, because {} is not built for the node's architecture",
-            text(self.spec, "/image")
+            self.spec.image()
         );
         let advice = "Build the image for the node's platform (docker build --platform). If its command is a script, add a #! line.";
         self.bad_script().unwrap_or_else(|| {
@@ -185,7 +188,7 @@ impl Container<'_> {
     pub(super) fn cannot_run(&self, message: &str) -> Problem {
         let reported = self.faults().find_map(|(fault, event)| {
             if let Fault::Start(fault) = fault {
-                Some((fault, text(event, "/message")))
+                Some((fault, event.message()))
             } else {
                 None
             }

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::finding::{Cause, Severity};
-use skiff_api::json::{annotation, at, entries, items, text, texts};
+use skiff_api::json::{annotation, at, texts};
 use skiff_api::{Key, Kind, Millis, Object, gateway};
+use skiff_objects::{AnyObject as _, Ingress, Parse as _, Secret};
 
 use super::Client;
 use crate::environment::each;
@@ -25,7 +26,10 @@ fn covers(name: &str, host: &str) -> bool {
 
 fn is_issued(ingress: &Value) -> bool {
     annotation(ingress, gateway::ACME) == "true"
-        || entries(ingress, "/metadata/annotations")
+        || ingress
+            .metadata()
+            .annotations()
+            .entries()
             .any(|(name, _)| name.starts_with("cert-manager.io/"))
 }
 
@@ -33,16 +37,18 @@ impl Classifier<'_> {
     pub(super) fn certificates(
         &self,
         ingress: &Object,
-        value: &Value,
+        value: &Ingress,
         client: &Client<'_>,
     ) -> Vec<Problem> {
         if self.purpose == Purpose::Forecast && is_issued(value) {
             return Vec::new();
         }
         let served = Vec::from_iter(
-            items(value, "/spec/rules")
+            value
+                .spec()
+                .rules()
                 .iter()
-                .filter_map(|rule| rule["host"].as_str()),
+                .filter_map(|rule| rule.host_opt()),
         );
         let mut found = Vec::new();
         for entry in each(value, "/spec/tls") {
@@ -54,7 +60,7 @@ impl Classifier<'_> {
             let mut hosts = served.clone();
             hosts.retain(|host| {
                 listed.iter().any(|name| covers(name, host))
-                    || (listed.is_empty() && items(value, "/spec/tls").len() == 1)
+                    || (listed.is_empty() && value.spec().tls().len() == 1)
             });
             let pointer = entry + "/secretName";
             match self.may_get(&key).then(|| self.get(&key)) {
@@ -85,8 +91,8 @@ impl Classifier<'_> {
         let events = self.events(ingress);
         let failure = events
             .iter()
-            .find(|event| event["reason"] == "CertificateFailed");
-        let warning = failure.or(events.iter().find(|event| event["type"] == "Warning"));
+            .find(|event| event.reason() == "CertificateFailed");
+        let warning = failure.or(events.iter().find(|event| event.type_() == "Warning"));
         let summary = format!(
             "The certificate's Secret {} does not exist, so HTTPS fails.",
             secret.name
@@ -94,7 +100,7 @@ impl Classifier<'_> {
         let mut problem =
             Problem::new(Cause::SecretMissing, key, &field_of(pointer), summary).involving(secret);
         problem.severity = Severity::Critical;
-        let problem = problem.seen_all(warning.map(|event| text(event, "/message").to_owned()));
+        let problem = problem.seen_all(warning.map(|event| event.message().to_owned()));
         if !is_issued(value) {
             return problem
                 .perhaps(self.namesakes(secret))
@@ -130,7 +136,13 @@ impl Classifier<'_> {
         let why = match self.certificate(secret)? {
             None => format!(
                 "is missing: tls.crt holds no PEM certificate. Its keys: {}",
-                listed(entries(&secret.to_value(), "/data").map(|(name, _)| name))
+                listed(
+                    secret
+                        .parse::<Secret>()
+                        .data()
+                        .entries()
+                        .map(|(name, _)| name)
+                )
             ),
             Some(found) if !found.has_key => {
                 "does not belong to the private key in tls.key".to_owned()
@@ -172,24 +184,31 @@ impl Classifier<'_> {
     }
 
     /// A host that no Ingress lists under `tls`, in an Ingress that has HTTPS for others.
-    fn uncovered_host(&self, ingress: &Object, value: &Value, served: &[&str]) -> Option<Problem> {
-        let has = |one: &Value, host: &str| {
-            items(one, "/spec/tls").iter().any(|entry| {
-                entry["hosts"].is_null() || texts(entry, "/hosts").any(|name| covers(name, host))
+    fn uncovered_host(
+        &self,
+        ingress: &Object,
+        value: &Ingress,
+        served: &[&str],
+    ) -> Option<Problem> {
+        let has = |one: &Ingress, host: &str| {
+            one.spec().tls().iter().any(|entry| {
+                !entry.has_hosts() || entry.hosts().iter().any(|name| covers(name, host))
             })
         };
-        items(value, "/spec/tls").first()?;
+        value.spec().tls().first()?;
         let host = served.iter().find(|host| {
             !has(value, host)
                 && !self
                     .state
                     .list(Kind::Ingress, None)
-                    .any(|other| has(&other.to_value(), host))
+                    .any(|other| has(&other.parse(), host))
         })?;
         let names = listed(
-            items(value, "/spec/tls")
+            value
+                .spec()
+                .tls()
                 .iter()
-                .flat_map(|entry| texts(entry, "/hosts")),
+                .flat_map(|entry| entry.hosts().iter()),
         );
         let summary = format!("HTTPS for {host} fails, because spec.tls lists only {names}.");
         let problem = Problem::new(Cause::WrongCertificate, ingress.key(), "spec.tls", summary);

@@ -6,10 +6,13 @@ use serde_json::Value;
 use skiff_api::finding::{Cause, Finding, Reference};
 use skiff_api::gateway::host_names::Owners;
 use skiff_api::gateway::{self, Elsewhere};
-use skiff_api::json::{self, annotation, at, items, text};
+use skiff_api::json::{annotation, at, text};
 use skiff_api::{Key, Kind, Object};
-use skiff_engine::object::references::mentions;
 use skiff_engine::policy::{host_names, ingress_class};
+use skiff_objects::{
+    HTTPIngressPath, Ingress, IngressServiceBackend, Parse as _, Secret, ServiceBackendPort,
+    ServicePort, ServiceSpec, may_contain,
+};
 
 use super::Client;
 use crate::edit::Edit;
@@ -27,7 +30,7 @@ fn routes(value: &Value) -> impl Iterator<Item = (String, (&str, &str, bool))> {
     each(value, "/spec/rules").flat_map(move |rule| {
         let host = text(at(value, &rule), "/host");
         each(value, &format!("{rule}/http/paths")).map(move |pointer| {
-            let is_exact = at(value, &pointer)["pathType"] == "Exact";
+            let is_exact = HTTPIngressPath::of(at(value, &pointer)).path_type() == "Exact";
             let path = text(at(value, &pointer), "/path");
             (
                 pointer,
@@ -48,11 +51,11 @@ fn routes(value: &Value) -> impl Iterator<Item = (String, (&str, &str, bool))> {
 impl Classifier<'_> {
     pub(in crate::rules) fn ingress(&self, ingress: &Object) -> Vec<Problem> {
         let key = ingress.key();
-        let value = ingress.to_value();
+        let value = ingress.parse::<Ingress>();
         let stored = ingress_class::list(self.state);
         let classes = ingress_class::read(&stored);
         let elsewhere = gateway::elsewhere(ingress_class::named(&value), &classes);
-        let has_address = json::len(&value, "/status/loadBalancer/ingress") > 0;
+        let has_address = !value.status().load_balancer().ingress().is_empty();
         let mut failures = Vec::new();
         let mut others = Vec::new();
         let mut client = Client::Any;
@@ -110,10 +113,10 @@ impl Classifier<'_> {
             .collect()
     }
 
-    fn wrong_class(&self, ingress: &Object, value: &Value, why: &Elsewhere<'_>) -> Problem {
+    fn wrong_class(&self, ingress: &Object, value: &Ingress, why: &Elsewhere<'_>) -> Problem {
         let key = ingress.key();
         let named = ingress_class::named(value);
-        let pointer = match value["spec"]["ingressClassName"].is_null() && named.is_some() {
+        let pointer = match !value.spec().has_ingress_class_name() && named.is_some() {
             true => format!("/metadata/annotations/{}", escaped(gateway::OLD_CLASS)),
             false => "/spec/ingressClassName".to_owned(),
         };
@@ -174,7 +177,7 @@ impl Classifier<'_> {
         classes: &[gateway::Class<'_>],
     ) -> Option<Problem> {
         let key = ingress.key();
-        let is_served = |one: &Value| {
+        let is_served = |one: &Ingress| {
             annotation(one, NGINX_CANARY) != "true"
                 && gateway::elsewhere(ingress_class::named(one), classes).is_none()
         };
@@ -183,9 +186,9 @@ impl Classifier<'_> {
             || self
                 .events(ingress)
                 .iter()
-                .any(|event| event["reason"] == "DuplicateRoute");
+                .any(|event| event.reason() == "DuplicateRoute");
         routes(value)
-            .filter(|_| is_likely && is_served(value))
+            .filter(|_| is_likely && is_served(Ingress::of(value)))
             .find_map(|(pointer, route)| {
                 let (host, path, _) = route;
                 let all = self.state.list(Kind::Ingress, None);
@@ -194,12 +197,12 @@ impl Classifier<'_> {
                     (is_guest, one.meta().created, one.key().clone())
                 };
                 let mut preferred = all.filter(|one| {
-                    mentions(one, host)
+                    may_contain(one, host)
                         && rank(one) < rank(ingress)
                         && self.owners().allows(host, &one.key().namespace)
                 });
                 let winner = preferred.find(|one| {
-                    let theirs = one.to_value();
+                    let theirs = one.parse::<Ingress>();
                     let is_same = |other: &str| {
                         one.key().namespace == key.namespace
                             && at(&theirs, other)["backend"] == at(value, &pointer)["backend"]
@@ -235,7 +238,7 @@ impl Classifier<'_> {
         {
             None => (Cause::SecretMissing, "does not exist"),
             Some(found)
-                if found["data"][gateway::PASSWORDS].is_null()
+                if !Secret::of(&found).data().has(gateway::PASSWORDS)
                     && gateway::password_map(&found).is_none() =>
             {
                 (Cause::KeyMissing, "has no key auth")
@@ -317,15 +320,15 @@ impl Classifier<'_> {
                 }
             }];
         };
-        let spec = service.to_value()["spec"].take();
-        let wanted = &at(value, pointer)["port"];
-        let ports = items(&spec, "/ports");
+        let spec = service.parse_spec::<ServiceSpec>();
+        let wanted = IngressServiceBackend::of(at(value, pointer)).port();
+        let ports = spec.ports();
         let index = port_index(ports, wanted);
-        if index.is_some() || spec["type"] == "ExternalName" {
+        if index.is_some() || spec.type_() == "ExternalName" {
             return self.reach(service, index, client);
         }
-        let wanted = wanted.get("name").unwrap_or(&wanted["number"]);
-        let by_target = ports.iter().find(|one| one["targetPort"] == *wanted);
+        let wanted = wanted.get("name").unwrap_or(wanted.number_json());
+        let by_target = ports.iter().find(|one| *one.target_port() == *wanted);
         let summary = format!(
             "Service {} has no port {wanted}.{}",
             key.name,
@@ -333,7 +336,7 @@ impl Classifier<'_> {
         );
         let right = by_target
             .or(only(ports))
-            .map(|one| serde_json::json!({"number": one["port"]}));
+            .map(|one| serde_json::json!({"number": one.port_json()}));
         let known = port_list(ports);
         vec![
             own(Cause::WrongServicePort, "port", summary, right)
@@ -343,14 +346,13 @@ impl Classifier<'_> {
 }
 
 /// The Service's port that a backend names.
-fn port_index(ports: &[Value], wanted: &Value) -> Option<usize> {
-    let is_wanted = |one: &Value| {
-        one["port"] == wanted["number"]
-            || (wanted["name"].is_string() && one["name"] == wanted["name"])
+fn port_index(ports: &[ServicePort], wanted: &ServiceBackendPort) -> Option<usize> {
+    let is_wanted = |one: &ServicePort| {
+        one.port_opt() == wanted.number_opt() || (wanted.has_name() && one.name() == wanted.name())
     };
     ports
         .iter()
-        .position(|one| is_wanted(one) && one["protocol"] == "TCP")
+        .position(|one| is_wanted(one) && one.protocol() == "TCP")
         .or(ports.iter().position(is_wanted))
 }
 
@@ -388,12 +390,14 @@ fn backends(value: &Value) -> impl Iterator<Item = String> {
 
 pub(super) fn leads_to(ingress: &Object, service: &Object) -> bool {
     let value = ingress.to_value();
-    backends(&value).any(|pointer| at(&value, &pointer)["name"] == *service.key().name)
+    Ingress::of(&value)
+        .backends()
+        .any(|backend| backend.service().name() == &*service.key().name)
 }
 
-fn port_list(ports: &[Value]) -> String {
-    listed(ports.iter().map(|one| match one["name"].as_str() {
-        Some(name) => format!("{} ({name})", one["port"]),
-        None => one["port"].to_string(),
+fn port_list(ports: &[ServicePort]) -> String {
+    listed(ports.iter().map(|one| match one.name_opt() {
+        Some(name) => format!("{} ({name})", one.port_json()),
+        None => one.port_json().to_string(),
     }))
 }

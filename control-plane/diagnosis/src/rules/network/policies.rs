@@ -6,10 +6,14 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 use skiff_api::finding::Cause;
 use skiff_api::gateway::{Host, Known};
-use skiff_api::json::{at, items, text, texts};
+use skiff_api::json::{at, items};
 use skiff_api::{Key, Kind, LabelSelector, Labels, Object};
 use skiff_engine::object::owners;
 use skiff_engine::policy::volume::find_node;
+use skiff_objects::{
+    AnyObject as _, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
+    NetworkPolicySpec, Parse as _, Typed as _,
+};
 
 use super::routes::is_tunnelled;
 use super::selectors::as_json;
@@ -38,7 +42,7 @@ struct Connection<'a> {
 /// The other end of a connection.
 struct Peer<'a> {
     /// Whether an item of a rule's peers matches it.
-    matches: &'a dyn Fn(&Value) -> bool,
+    matches: &'a dyn Fn(&NetworkPolicyPeer) -> bool,
     /// The narrowest peers that would.
     needed: Option<Value>,
     /// A sentence about its labels.
@@ -50,26 +54,27 @@ fn selects(selector: &Value, labels: &Labels) -> bool {
         || LabelSelector::from_json(selector).is_ok_and(|selector| selector.matches(labels))
 }
 
-fn is_in_block(peer: &Value, ip: IpAddr) -> bool {
+fn is_in_block(peer: &NetworkPolicyPeer, ip: IpAddr) -> bool {
     let contains = |range: &str| {
         range
             .parse::<IpNet>()
             .is_ok_and(|range| range.contains(&ip))
     };
-    contains(text(peer, "/ipBlock/cidr")) && !texts(peer, "/ipBlock/except").any(contains)
+    contains(peer.ip_block().cidr()) && !peer.ip_block().except().iter().any(contains)
 }
 
 impl Connection<'_> {
-    fn is_in(&self, ports: &[Value]) -> bool {
-        let has = |one: &Value| {
-            let first = container_port(self.server, &one["port"]);
-            let range = first
-                .map(|first| first..=container_port(self.server, &one["endPort"]).unwrap_or(first));
-            let has_port = one["port"].is_null()
+    fn is_in(&self, ports: &[NetworkPolicyPort]) -> bool {
+        let has = |one: &NetworkPolicyPort| {
+            let first = container_port(self.server, one.port());
+            let range = first.map(|first| {
+                first..=container_port(self.server, one.end_port_json()).unwrap_or(first)
+            });
+            let has_port = !one.has_port()
                 || self
                     .port
                     .is_none_or(|port| range.is_some_and(|range| range.contains(&port)));
-            one["protocol"] == self.protocol && has_port
+            one.protocol() == self.protocol && has_port
         };
         ports.is_empty() || ports.iter().any(has)
     }
@@ -94,7 +99,8 @@ impl Classifier<'_> {
         match client {
             Client::Node => None,
             Client::Any => {
-                let matches = |peer: &Value| self.could_match(peer, &pod.key().namespace);
+                let matches =
+                    |peer: &NetworkPolicyPeer| self.could_match(peer, &pod.key().namespace);
                 self.denial(
                     INGRESS,
                     pod,
@@ -140,7 +146,7 @@ impl Classifier<'_> {
         let facts = "The gateway is not a pod, so only an ipBlock with its node's address matches it, or through a \
                      tunnel one with the first address of that node's pod range.";
         remote.find_map(|(known, ips)| {
-            let matches = |peer: &Value| match ips[..] {
+            let matches = |peer: &NetworkPolicyPeer| match ips[..] {
                 [direct, tunnel] if is_in_block(peer, direct) != is_in_block(peer, tunnel) => self
                     .uses_tunnel(known, node)
                     .is_none_or(|uses| uses == is_in_block(peer, tunnel)),
@@ -168,9 +174,9 @@ impl Classifier<'_> {
             protocol: "TCP",
             description: format!("pod {} to reach {host}", pod.key().name),
         };
-        let matches = |peer: &Value| {
+        let matches = |peer: &NetworkPolicyPeer| {
             host.parse()
-                .map_or(peer["ipBlock"].is_object(), |ip| is_in_block(peer, ip))
+                .map_or(peer.has_ip_block(), |ip| is_in_block(peer, ip))
         };
         let facts = "Only an ipBlock matches a host that is not a pod.".to_owned();
         self.denial(
@@ -214,11 +220,11 @@ impl Classifier<'_> {
     }
 
     /// Whether a peer matches anything that exists, or that a workload will create.
-    fn could_match(&self, peer: &Value, own: &str) -> bool {
+    fn could_match(&self, peer: &NetworkPolicyPeer, own: &str) -> bool {
         let has_pods = |namespace: &str| {
-            peer["podSelector"].is_null()
+            !peer.has_pod_selector()
                 || !self.viewer.may_list(Kind::Pod, namespace)
-                || self.has_labels(namespace, &|labels| selects(&peer["podSelector"], labels))
+                || self.has_labels(namespace, &|labels| selects(peer.pod_selector(), labels))
         };
         let Some(selector) = peer.get("namespaceSelector") else {
             return has_pods(own);
@@ -244,8 +250,8 @@ impl Classifier<'_> {
             .get(&Key::cluster(Kind::Namespace, name))
             .map(|one| &one.meta().labels);
         let is_neighbour = *name == subject.key().namespace;
-        let matches = |peer: &Value| {
-            if peer["ipBlock"].is_object() {
+        let matches = |peer: &NetworkPolicyPeer| {
+            if peer.has_ip_block() {
                 return view.ip.is_none_or(|ip| is_in_block(peer, ip));
             }
             let is_in_scope = peer
@@ -253,7 +259,7 @@ impl Classifier<'_> {
                 .map_or(is_neighbour, |selector| {
                     namespace.is_none_or(|labels| selects(selector, labels))
                 });
-            is_in_scope && !view.host_network && selects(&peer["podSelector"], &other.meta().labels)
+            is_in_scope && !view.host_network && selects(peer.pod_selector(), &other.meta().labels)
         };
         let labels = &self.lasting_labels(other);
         let mut needed = json!({"podSelector": {"matchLabels": as_json(labels)}});
@@ -261,8 +267,9 @@ impl Classifier<'_> {
         if view.host_network {
             facts += " It uses the host's network, so only an ipBlock matches it.";
         } else if !is_neighbour {
-            needed["namespaceSelector"] =
-                json!({"matchLabels": {"kubernetes.io/metadata.name": &**name}});
+            NetworkPolicyPeer::of_mut(&mut needed).set_namespace_selector(
+                json!({"matchLabels": {"kubernetes.io/metadata.name": &**name}}),
+            );
             facts += &format!(
                 " It is in another namespace, which a namespaceSelector must match: {}.",
                 namespace.map_or(name.to_string(), pairs)
@@ -283,9 +290,11 @@ impl Classifier<'_> {
     /// The labels that a pod shares with its successors.
     fn lasting_labels(&self, pod: &Object) -> Labels {
         let source = owners::top(self.state, pod);
-        Labels::from_json(
-            at(&source.to_value(), template_of(source.kind())).pointer("/metadata/labels"),
-        )
+        Labels::from_json(Some(
+            at(&source.to_value(), template_of(source.kind()))
+                .metadata()
+                .labels(),
+        ))
     }
 
     /// The fix that adds a policy of its own. A rule in an existing one would open all pods that it selects.
@@ -336,10 +345,13 @@ impl Classifier<'_> {
             .iter()
             .flat_map(|(_, spec)| items(&spec[rules], ""));
         let has_peer = |rule: &&Value| {
-            items(&rule[peers], "").is_empty() || items(&rule[peers], "").iter().any(peer.matches)
+            items(&rule[peers], "").is_empty()
+                || NetworkPolicyPeer::all(items(&rule[peers], ""))
+                    .iter()
+                    .any(peer.matches)
         };
-        let (for_port, other_ports): (Vec<&Value>, Vec<&Value>) =
-            all_rules.partition(|rule| connection.is_in(items(rule, "/ports")));
+        let (for_port, other_ports): (Vec<&Value>, Vec<&Value>) = all_rules
+            .partition(|rule| connection.is_in(NetworkPolicyIngressRule::of(rule).ports()));
         if for_port.iter().any(has_peer) {
             self.checked(format!(
                 "NetworkPolicy {names} allows {}.",
@@ -381,10 +393,11 @@ impl Classifier<'_> {
         let all = self
             .list(Kind::NetworkPolicy, &subject.key().namespace)
             .into_iter()
-            .map(|one| (one, one.to_value()["spec"].take()));
+            .map(|one| (one, one.parse_spec::<NetworkPolicySpec>().0));
         Vec::from_iter(all.filter(|(_, spec)| {
-            texts(spec, "/policyTypes").any(|one| one == kind)
-                && selects(&spec["podSelector"], &subject.meta().labels)
+            let spec = NetworkPolicySpec::of(spec);
+            spec.policy_types().contains(kind)
+                && selects(spec.pod_selector(), &subject.meta().labels)
         }))
     }
 }
@@ -396,7 +409,11 @@ fn closest_rules(
     for_peer: &[&Value],
     peer: &Peer<'_>,
 ) -> String {
-    let ports = Vec::from_iter(for_peer.iter().flat_map(|rule| items(rule, "/ports")));
+    let ports = Vec::from_iter(
+        for_peer
+            .iter()
+            .flat_map(|rule| NetworkPolicyIngressRule::of(rule).ports()),
+    );
     if !for_port.is_empty() {
         format!(
             "For that port it allows only: {}. {}",
@@ -407,7 +424,7 @@ fn closest_rules(
         let ports = listed(
             ports
                 .iter()
-                .map(|one| format!("{}/{}", one["port"], text(one, "/protocol"))),
+                .map(|one| format!("{}/{}", one.port(), one.protocol())),
         );
         format!(
             "It allows only the ports {ports}. A policy applies to the pod's port, not to the Service's."

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::finding::Cause;
-use skiff_api::json::{at, items, text};
+use skiff_api::json::{at, text};
 use skiff_api::observation::PortTest;
 use skiff_api::{Kind, Object};
 use skiff_engine::object::owners;
+use skiff_objects::{Service, ServicePort};
 
 use super::Client;
 use super::selectors::as_json;
@@ -53,7 +54,7 @@ pub(in crate::rules) fn open_ports(test: &PortTest) -> Vec<u16> {
 struct Port<'a> {
     rules: &'a Classifier<'a>,
     service: &'a Object,
-    value: &'a Value,
+    value: &'a Service,
     pointer: String,
     /// Whether a known client needs it. Otherwise it may be declared for a feature that is turned off.
     is_needed: bool,
@@ -82,7 +83,7 @@ impl Classifier<'_> {
     pub(super) fn ports(
         &self,
         service: &Object,
-        value: &Value,
+        value: &Service,
         only: Option<usize>,
         ready: &[&Object],
         client: &Client<'_>,
@@ -92,9 +93,9 @@ impl Classifier<'_> {
             .iter()
             .partition(|pod| seen.insert(pod.meta().controller().map(|owner| &owner.uid)));
         pods.extend(rest);
-        let count = items(value, "/spec/ports").len();
+        let count = value.spec().ports().len();
         // The ports of a headless Service only describe it.
-        let is_needed = only.is_some() || (count == 1 && value["spec"]["clusterIP"] != "None");
+        let is_needed = only.is_some() || (count == 1 && value.spec().cluster_ip() != "None");
         let chosen = each(value, "/spec/ports")
             .enumerate()
             .filter(|(index, _)| only.is_none_or(|only| only == *index));
@@ -110,7 +111,7 @@ impl Classifier<'_> {
         });
         let (mut found, idle): (Vec<Problem>, Vec<Problem>) =
             results.partition(|one| one.is_alarming() || one.is_passing());
-        let is_dead = idle.len() == count && value["spec"]["clusterIP"] != "None";
+        let is_dead = idle.len() == count && value.spec().cluster_ip() != "None";
         for mut problem in idle {
             if is_dead || is_needed {
                 problem.severity = skiff_api::finding::Severity::Warning;
@@ -130,8 +131,8 @@ impl Classifier<'_> {
 }
 
 impl Port<'_> {
-    fn spec(&self) -> &Value {
-        at(self.value, &self.pointer)
+    fn spec(&self) -> &ServicePort {
+        ServicePort::of(at(self.value, &self.pointer))
     }
 
     /// A problem with one of the port's fields, and the value that would be right.
@@ -145,10 +146,10 @@ impl Port<'_> {
     }
 
     fn check(&self, pods: &[&Object], client: &Client<'_>) -> Option<Problem> {
-        let protocol = text(self.spec(), "/protocol");
+        let protocol = self.spec().protocol();
         let targets = pods
             .iter()
-            .filter_map(|pod| Some((*pod, container_port(pod, &self.spec()["targetPort"])?)));
+            .filter_map(|pod| Some((*pod, container_port(pod, self.spec().target_port())?)));
         let targets = Vec::from_iter(targets.take(TESTED_MAX));
         if targets.is_empty() {
             return self.unknown_name(pods.first()?);
@@ -245,7 +246,7 @@ impl Port<'_> {
             view.ready_since
                 .is_some_and(|since| rules.now.since(since) < OPENING_MAX)
         });
-        let is_tcp = self.spec()["protocol"] == "TCP";
+        let is_tcp = self.spec().protocol() == "TCP";
         let is_silent = test.listening.is_empty();
         // A pod that fails for another reason has not opened its port.
         let is_failing = is_silent || crate::rules::scope::is_suspect(trial.pod, rules.now);
@@ -279,7 +280,7 @@ impl Port<'_> {
             };
             self.stranger(trial.pod, working.pod)
                 .unwrap_or_else(alone)
-                .info_if(self.value["spec"]["clusterIP"] == "None" && !self.is_needed)
+                .info_if(self.value.spec().cluster_ip() == "None" && !self.is_needed)
         } else if is_silent
             && test.listening_udp.is_some()
             && self.is_needed
@@ -296,7 +297,7 @@ impl Port<'_> {
     fn with_test(&self, problem: Problem, trial: &Trial<'_>) -> Problem {
         let rules = self.rules;
         let Trial { pod, number, test } = trial;
-        let is_tcp = self.spec()["protocol"] == "TCP";
+        let is_tcp = self.spec().protocol() == "TCP";
         let error = test.error.as_ref().filter(|_| is_tcp).map(|error| {
             format!(
                 "A test connection to port {number} of pod {} failed: {error}",
@@ -313,15 +314,18 @@ impl Port<'_> {
     }
 
     fn wrong_protocol(&self, trial: &Trial<'_>) -> Option<Problem> {
-        let own = text(self.spec(), "/protocol");
+        let own = self.spec().protocol();
         let (right, is_served) = if own == "TCP" {
             ("UDP", trial.has_udp()?)
         } else {
             ("TCP", trial.test.error.is_none())
         };
-        let has_both = items(self.value, "/spec/ports")
+        let has_both = self
+            .value
+            .spec()
+            .ports()
             .iter()
-            .any(|one| one["port"] == self.spec()["port"] && one["protocol"] == right);
+            .any(|one| one.port_opt() == self.spec().port_opt() && one.protocol() == right);
         let summary = format!(
             "The port of Service {} is {own}, but the pods serve port {} only with {right}.",
             self.service.key().name,
@@ -340,19 +344,23 @@ impl Port<'_> {
     fn wrong_target(&self, trial: &Trial<'_>) -> Problem {
         let mut unused = open_ports(&trial.test);
         let targets = Vec::from_iter(
-            items(self.value, "/spec/ports")
+            self.value
+                .spec()
+                .ports()
                 .iter()
-                .filter_map(|one| container_port(trial.pod, &one["targetPort"])),
+                .filter_map(|one| container_port(trial.pod, one.target_port())),
         );
-        unused.retain(|port| !targets.contains(port) && self.spec()["protocol"] == "TCP");
+        unused.retain(|port| !targets.contains(port) && self.spec().protocol() == "TCP");
         let right = only(&unused).filter(|_| self.rules.sees_sockets(trial.pod));
-        let via = self.spec()["targetPort"]
+        let via = self
+            .spec()
+            .target_port()
             .as_str()
             .map(|name| format!(", which is their containerPort named {name}"))
             .unwrap_or_default();
         let summary = format!("Nothing listens on port {} of the pods{via}.", trial.number);
         let is_idle =
-            !self.is_needed && (unused.is_empty() || self.value["spec"]["clusterIP"] == "None");
+            !self.is_needed && (unused.is_empty() || self.value.spec().cluster_ip() == "None");
         self.at(
             Cause::WrongTargetPort,
             "targetPort",

@@ -2,8 +2,8 @@
 
 use ipnet::IpNet;
 use serde_json::Value;
-use skiff_api::json::{items, text};
 use skiff_api::routing;
+use skiff_objects::Node;
 
 /// The entry of a Node's addresses that lists the pod ranges which it reaches directly. That of the node with the higher
 /// range applies to both.
@@ -16,10 +16,11 @@ pub(super) fn is_tunnelled(nodes: [&Value; 2]) -> Option<bool> {
         return Some(true);
     }
     let [first, second] = nodes.map(|node| {
-        let range: IpNet = text(node, "/spec/podCIDR").parse().ok()?;
-        let mut addresses = items(node, "/status/addresses").iter();
-        let direct = addresses.find(|entry| text(entry, "/type") == DIRECT)?;
-        Some((range, text(direct, "/address")))
+        let node = Node::of(node);
+        let range: IpNet = node.spec().pod_cidr().parse().ok()?;
+        let mut addresses = node.status().addresses().iter();
+        let direct = addresses.find(|entry| entry.type_() == DIRECT)?;
+        Some((range, direct.address()))
     });
     let (lower, _) = first?.min(second?);
     let (_, direct) = first?.max(second?);

@@ -8,6 +8,7 @@ use serde_json::Value;
 use skiff_api::json::at;
 use skiff_api::{Key, Kind, Labels, Object};
 use skiff_engine::object::owners::{self, WORKLOADS};
+use skiff_objects::AnyObject as _;
 
 use super::ingresses::leads_to;
 use crate::environment::template_of;
@@ -80,9 +81,11 @@ impl<'a> Classifier<'a> {
 
     pub(in crate::rules) fn templates(&self, namespace: &str) -> Rc<[Template]> {
         let template = |workload: &Object| Template {
-            labels: Labels::from_json(
-                at(&workload.to_value(), template_of(workload.kind())).pointer("/metadata/labels"),
-            ),
+            labels: Labels::from_json(Some(
+                at(&workload.to_value(), template_of(workload.kind()))
+                    .metadata()
+                    .labels(),
+            )),
             workload: workload.clone(),
         };
         let all = WORKLOADS

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 use skiff_api::finding::Cause;
-use skiff_api::json::{flag, items, text, texts};
+use skiff_api::json::text;
 use skiff_api::{Key, Kind, Labels, Object};
-use skiff_engine::object::references::mentions;
+use skiff_objects::{EndpointSlice, Endpoints, Ingress, Parse as _, Service};
 
 use super::{Client, container_port};
 use crate::edit::Edit;
@@ -15,18 +15,25 @@ use crate::rules::pods::PATIENCE;
 use crate::rules::{Classifier, Purpose};
 use crate::text::{listed, pairs};
 
+/// Nodes do not route a Service with this label.
+const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
+
 /// How many other namespaces are searched for the pods that a Service lacks.
 const NAMESPACES_MAX: usize = 200;
 
 impl Classifier<'_> {
     pub(in crate::rules) fn service(&self, service: &Object) -> Vec<Problem> {
         let key = service.key();
-        let reference = format!(r#""service":{{"name":"{}""#, key.name);
+        let leads_to_it = |ingress: Ingress| {
+            ingress
+                .backends()
+                .any(|one| one.service().name() == &*key.name)
+        };
         // Policies are checked from the Ingress, whose controller is the client.
         let is_routed = self
             .list(Kind::Ingress, &key.namespace)
             .iter()
-            .any(|one| mentions(one, &reference));
+            .any(|one| one.parse_if(&key.name).is_some_and(leads_to_it));
         let client = if is_routed && self.purpose != Purpose::Question {
             Client::Node
         } else if is_routed {
@@ -34,6 +41,12 @@ impl Classifier<'_> {
         } else {
             Client::Any
         };
+        if service.meta().labels.get(PROXY_NAME).is_some() {
+            self.unchecked(format!(
+                "the addresses of Service {}, which its label {PROXY_NAME} leaves to another proxy",
+                key.name
+            ));
+        }
         let mut found = self.way_through(service, None, &client);
         let is_unserved = found
             .iter()
@@ -76,10 +89,10 @@ impl Classifier<'_> {
         client: &Client<'_>,
     ) -> Vec<Problem> {
         let key = service.key();
-        let value = service.to_value();
+        let value = service.parse::<Service>();
         let Some(view) = service
             .service()
-            .filter(|view| !view.selector.is_empty() && value["spec"]["type"] != "ExternalName")
+            .filter(|view| !view.selector.is_empty() && value.spec().type_() != "ExternalName")
         else {
             return Vec::from_iter(self.without_selector(service, &value));
         };
@@ -93,7 +106,7 @@ impl Classifier<'_> {
         let selected = self.pods_behind(service);
         let serves = |pod: &&Object| {
             pod.pod().is_some_and(|one| {
-                one.ready || (one.ip.is_some() && flag(&value, "/spec/publishNotReadyAddresses"))
+                one.ready || (one.ip.is_some() && value.spec().publish_not_ready_addresses())
             })
         };
         let ready = Vec::from_iter(selected.iter().copied().filter(serves));
@@ -171,10 +184,12 @@ impl Classifier<'_> {
         port: Option<usize>,
         client: &Object,
     ) -> Option<Problem> {
-        let value = service.to_value();
+        let value = service.parse::<Service>();
         let pods = self.pods_behind(service);
         let target = pods.iter().find(|pod| pod.key() != client.key())?;
-        let ports = items(&value, "/spec/ports")
+        let ports = value
+            .spec()
+            .ports()
             .iter()
             .enumerate()
             .filter(|(index, _)| port.is_none_or(|port| port == *index));
@@ -182,8 +197,8 @@ impl Classifier<'_> {
             self.blocking_policy(
                 &Client::Pod(client),
                 target,
-                container_port(target, &one["targetPort"])?,
-                text(one, "/protocol"),
+                container_port(target, one.target_port())?,
+                one.protocol(),
             )
         });
         blocked
@@ -192,9 +207,9 @@ impl Classifier<'_> {
             .or_else(|| not_local(service, &value, &pods, client))
     }
 
-    fn without_selector(&self, service: &Object, value: &Value) -> Option<Problem> {
+    fn without_selector(&self, service: &Object, value: &Service) -> Option<Problem> {
         let key = service.key();
-        if let Some(target) = value["spec"]["externalName"].as_str() {
+        if let Some(target) = value.spec().external_name_opt() {
             self.checked(format!(
                 "Service {} is a name for {target}. Skiff makes no connection to such a host.",
                 key.name
@@ -215,8 +230,14 @@ impl Classifier<'_> {
         let listing = self
             .state
             .get(&Key::new(Kind::Endpoints, &key.namespace, &key.name))
-            .filter(|one| mentions(one, "\"addresses\""));
-        let Some(source) = listing.or_else(|| slices.find(|one| mentions(one, "\"addresses\"")))
+            .filter(|one| {
+                one.parse::<Endpoints>()
+                    .subsets()
+                    .iter()
+                    .any(|subset| subset.has_addresses())
+            });
+        let Some(source) = listing
+            .or_else(|| slices.find(|one| !one.parse::<EndpointSlice>().endpoints().is_empty()))
         else {
             let summary = format!(
                 "Service {} has no selector, and no Endpoints or EndpointSlice of its name lists an address.",
@@ -226,7 +247,7 @@ impl Classifier<'_> {
                 .fix(edit("Set a selector", key));
             // Programs use a headless one to hold settings, and an operator needs a moment to fill in the endpoints.
             return Some(problem.info_if(
-                value["spec"]["clusterIP"] == "None"
+                value.spec().cluster_ip() == "None"
                     || (self.age(service) < PATIENCE && self.purpose != Purpose::Forecast),
             ));
         };
@@ -234,29 +255,30 @@ impl Classifier<'_> {
     }
 
     /// Compares the names of a Service's ports with those in its Endpoints or EndpointSlice.
-    fn listed_ports(&self, key: &Key, value: &Value, source: &Object) -> Option<Problem> {
+    fn listed_ports(&self, key: &Key, value: &Service, source: &Object) -> Option<Problem> {
         let content = self.get(source.key())?.to_value();
         let theirs = Vec::from_iter(
-            items(&content, "/subsets")
+            Endpoints::of(&content)
+                .subsets()
                 .iter()
-                .chain([&content])
-                .flat_map(|one| items(one, "/ports"))
-                .map(|one| text(one, "/name")),
+                .flat_map(|one| one.ports())
+                .chain(EndpointSlice::of(&content).ports())
+                .map(|one| one.name()),
         );
-        let own = Vec::from_iter(
-            items(value, "/spec/ports")
-                .iter()
-                .map(|one| text(one, "/name")),
-        );
+        let own = Vec::from_iter(value.spec().ports().iter().map(|one| one.name()));
         if own.is_empty() || own.iter().any(|name| theirs.contains(name)) {
             let addresses = listed(
-                items(&content, "/endpoints")
+                EndpointSlice::of(&content)
+                    .endpoints()
                     .iter()
-                    .flat_map(|one| texts(one, "/addresses"))
+                    .flat_map(|one| one.addresses().iter())
                     .chain(
-                        items(&content, "/subsets/0/addresses")
+                        Endpoints::of(&content)
+                            .subsets()
+                            .first()
+                            .map_or(&[][..], |subset| subset.addresses())
                             .iter()
-                            .map(|one| text(one, "/ip")),
+                            .map(|one| one.ip()),
                     ),
             );
             self.checked(format!(

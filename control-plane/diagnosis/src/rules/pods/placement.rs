@@ -3,7 +3,6 @@
 
 use serde_json::json;
 use skiff_api::finding::Cause;
-use skiff_api::json::{self, items, text};
 use skiff_api::{Kind, Object};
 use skiff_engine::object::owners;
 use skiff_engine::policy::node_affinity::Affinity;
@@ -11,6 +10,7 @@ use skiff_engine::policy::queue;
 use skiff_engine::policy::volume::find_node;
 use skiff_engine::schedule::{self, Cluster, Unfit, Verdict};
 use skiff_engine::{Draft, Fork, Write};
+use skiff_objects::{AnyObject as _, Node};
 
 use super::verdicts::{progress, verdict_line};
 use super::{PATIENCE, Pod, are_siblings};
@@ -31,8 +31,10 @@ impl Pod<'_> {
         if !claims.is_empty() {
             return claims;
         }
-        let message = json::condition(&self.value, "PodScheduled")
-            .map_or("", |found| text(found, "/message"));
+        let message = self
+            .value
+            .condition("PodScheduled")
+            .map_or("", |found| found.message());
         if let Some(problem) = self.queued_gang() {
             return vec![problem.seen(message)];
         }
@@ -72,7 +74,7 @@ impl Pod<'_> {
 
     /// A member of a gang that will fit once the running batch pods have ended.
     fn queued_gang(&self) -> Option<Problem> {
-        let name = text(&self.value, "/spec/schedulingGroup/podGroupName");
+        let name = self.value.spec().scheduling_group().pod_group_name();
         let group = self.rules.state.get(&self.key_of(Kind::PodGroup, name))?;
         let place = queue::place(&group.to_value())?;
         let summary = format!(
@@ -89,8 +91,8 @@ impl Pod<'_> {
     /// A batch pod that would fit, if no room were reserved for a gang.
     fn behind_gang(&self) -> Option<Problem> {
         let rules = self.rules;
-        let spec = &self.value["spec"];
-        if spec["restartPolicy"] == "Always" || !spec["schedulingGroup"].is_null() {
+        let spec = self.value.spec();
+        if spec.restart_policy() == "Always" || spec.has_scheduling_group() {
             return None;
         }
         let mut groups = rules.state.list(Kind::PodGroup, None);
@@ -117,7 +119,7 @@ impl Pod<'_> {
         let cluster = rules.scheduler.get_or_init(|| Cluster::read(rules.state));
         let mut verdicts =
             schedule::explain_in(cluster, rules.state, self.object).unwrap_or_default();
-        let affinity = Affinity::read(&self.value["spec"]);
+        let affinity = Affinity::read(self.value.spec());
         for verdict in &mut verdicts {
             if find_node(rules.state, &verdict.node)
                 .is_some_and(|node| !affinity.admits(&verdict.node, &node.meta().labels))
@@ -131,21 +133,18 @@ impl Pod<'_> {
 
     /// The reasons for which the scheduler does not look at any node.
     fn not_submitted(&self) -> Option<Problem> {
-        if let [gate, ..] = items(&self.value, "/spec/schedulingGates") {
-            let summary = format!(
-                "The scheduling gate {} holds the pod back.",
-                text(gate, "/name")
-            );
+        if let [gate, ..] = self.value.spec().scheduling_gates() {
+            let summary = format!("The scheduling gate {} holds the pod back.", gate.name());
             let problem = self.at(Cause::SchedulingGated, "/spec/schedulingGates", summary);
             // Queues hold batch pods for as long as they like.
-            let is_batch = self.value["spec"]["restartPolicy"] != "Always";
+            let is_batch = self.value.spec().restart_policy() != "Always";
             return Some(
                 problem
                     .info_if(is_batch || self.rules.age(self.object) < PATIENCE)
                     .fix("Check the controller that removes the gate."),
             );
         }
-        let scheduler = Some(text(&self.value, "/spec/schedulerName"))
+        let scheduler = Some(self.value.spec().scheduler_name())
             .filter(|name| !["", "default-scheduler"].contains(name))?;
         let problem = self.at(
             Cause::OtherScheduler,
@@ -180,11 +179,18 @@ impl Pod<'_> {
         });
         let repairs = excluded.filter_map(|one| {
             let mut node = Draft::of(find_node(self.rules.state, &one.node)?);
-            let own = items(&node.value, "/spec/taints")
+            let own = node
+                .get::<Node>()
+                .spec()
+                .taints()
                 .iter()
-                .filter(|taint| !text(taint, "/key").starts_with("node.kubernetes.io/"));
-            node.value["spec"] = json!({"taints": Vec::from_iter(own)});
-            node.value["status"]["conditions"] = json!([{"type": "Ready", "status": "True"}]);
+                .filter(|taint| !taint.key().starts_with("node.kubernetes.io/"));
+            let spec = json!({"taints": Vec::from_iter(own)});
+            let edited = node.edit::<Node>();
+            edited.set_spec(spec);
+            edited
+                .status_mut()
+                .set_conditions(json!([{"type": "Ready", "status": "True"}]));
             node.write()
         });
         self.rules

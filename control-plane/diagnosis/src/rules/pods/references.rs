@@ -1,11 +1,11 @@
 //! Rules about what a pod takes from other objects: ConfigMaps, Secrets, claims and defaults.
 
-use serde_json::Value;
 use skiff_api::fault::Fault;
 use skiff_api::finding::Cause;
-use skiff_api::json::{at, entries, items, text};
+use skiff_api::json::at;
 use skiff_api::{Key, Kind, volume};
-use skiff_engine::object::references::{mentions, missing_config};
+use skiff_engine::object::references::missing_config;
+use skiff_objects::{LimitRange, LimitRangeItem, Parse as _, Secret, Volume};
 
 use super::Pod;
 use crate::environment::each;
@@ -14,8 +14,14 @@ use crate::text::{intended, listed, only};
 
 impl Pod<'_> {
     pub(super) fn waits_for_config(&self) -> bool {
-        self.value["status"]["phase"] == "Pending"
-            || mentions(self.object, "\"CreateContainerConfigError\"")
+        let status = self.value.status();
+        let mut containers = status
+            .init_container_statuses()
+            .iter()
+            .chain(status.container_statuses())
+            .chain(status.ephemeral_container_statuses());
+        status.phase() == "Pending"
+            || containers.any(|one| one.state().waiting().reason() == "CreateContainerConfigError")
     }
 
     /// A required ConfigMap, Secret or key that does not exist.
@@ -49,11 +55,14 @@ impl Pod<'_> {
             let hint = twin.map(|_| format!("The object of that name is a {}.", other.info().name));
             return self.dangling(cause, object, pointer).seen_all(hint);
         };
-        let content = self.rules.get(object).map(skiff_api::Object::to_value);
+        let content = self
+            .rules
+            .get(object)
+            .map(skiff_api::Object::parse::<Secret>);
         let keys = Vec::from_iter(
             content
                 .iter()
-                .flat_map(|one| entries(one, "/data"))
+                .flat_map(|one| one.data().entries())
                 .map(|(key, _)| key),
         );
         let summary = format!(
@@ -92,7 +101,7 @@ impl Pod<'_> {
     pub(in crate::rules) fn missing_claim(&self) -> Option<Problem> {
         each(&self.value, "/spec/volumes").find_map(|pointer| {
             let spec =
-                Some(at(&self.value, &pointer)).filter(|spec| spec["ephemeral"].is_null())?;
+                Some(at(&self.value, &pointer)).filter(|spec| !Volume::of(spec).has_ephemeral())?;
             let key = self.key_of(
                 Kind::PersistentVolumeClaim,
                 &volume::claim_name(&self.value, spec)?,
@@ -143,13 +152,18 @@ impl Pod<'_> {
         } else {
             "default"
         };
-        let sets_it = |limit: &Value| text(&limit[field][resource], "") == amount;
+        let sets_it = |limit: &LimitRangeItem| limit[field][resource] == amount;
         let ranges = self
             .rules
             .list(Kind::LimitRange, &self.object.key().namespace)
             .into_iter();
-        let range =
-            only(ranges.filter(|one| items(&one.to_value(), "/spec/limits").iter().any(sets_it)))?;
+        let range = only(ranges.filter(|one| {
+            one.parse::<LimitRange>()
+                .spec()
+                .limits()
+                .iter()
+                .any(sets_it)
+        }))?;
         Some(format!(
             "That {amount} is the {field} of LimitRange {}.",
             range.key().name

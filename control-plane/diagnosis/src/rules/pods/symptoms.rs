@@ -1,7 +1,6 @@
 //! Describes what a problem does to a pod, and whether the pod's siblings share it.
 
 use skiff_api::finding::{Cause, Finding, Reference};
-use skiff_api::json::text;
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_engine::State;
 
@@ -79,10 +78,10 @@ impl Pod<'_> {
                 Cause::PodPending,
                 format!(
                     "Pod {name} cannot be scheduled: {}.",
-                    text(refusal, "/message").trim_end_matches('.')
+                    refusal.message().trim_end_matches('.')
                 ),
             ),
-            None if self.value["status"]["phase"] == "Running" => (
+            None if self.value.status().phase() == "Running" => (
                 Cause::PodNotReady,
                 format!("Pod {name} has not been ready for {waited}."),
             ),
@@ -130,7 +129,7 @@ impl Pod<'_> {
 
     /// Says so if the problem is one of this pod, and not of its template.
     pub(super) fn among_siblings(&self, problem: Problem) -> Problem {
-        let node = text(&self.value, "/spec/nodeName");
+        let node = self.value.spec().node_name();
         if node.is_empty()
             || !problem.is_alarming()
             || self.rules.purpose == crate::rules::Purpose::LargeSurvey

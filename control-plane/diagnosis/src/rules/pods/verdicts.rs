@@ -5,17 +5,19 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use skiff_api::finding::{Cause, Reference};
 use skiff_api::json::{at, entries, items, text};
+use skiff_api::quantity::size;
 use skiff_api::{Kind, LabelSelector, Object, quantity};
 use skiff_engine::object::owners;
 use skiff_engine::policy::network::port_table::{Holder, PortTable};
 use skiff_engine::policy::volume::{bound_volume, claims_of};
 use skiff_engine::schedule::{Unfit, Verdict};
+use skiff_objects::{Parse as _, PersistentVolumeClaim, PodAffinityTerm};
 
 use super::Pod;
 use crate::environment::{containers, each};
 use crate::problem::{Problem, Repair};
 use crate::rules::workloads::without_surge;
-use crate::text::{escaped, intended, listed, resembles, size};
+use crate::text::{escaped, intended, listed, resembles};
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
@@ -150,12 +152,14 @@ impl Pod<'_> {
     /// A term of the pod affinity that no pod of the namespace matches.
     fn absent_neighbours(&self) -> Option<String> {
         let rules = self.rules;
-        let terms = items(&self.value["spec"]["affinity"]["podAffinity"][REQUIRED], "");
-        let mut local = terms
-            .iter()
-            .filter(|term| term["namespaces"].is_null() && term["namespaceSelector"].is_null());
+        let terms = items(&self.value.spec().affinity().pod_affinity()[REQUIRED], "");
+        let mut local = terms.iter().filter(|term| {
+            let term = PodAffinityTerm::of(term);
+            !term.has_namespaces() && !term.has_namespace_selector()
+        });
         local.find_map(|term| {
-            let selector = LabelSelector::from_json(&term["labelSelector"]).ok()?;
+            let selector =
+                LabelSelector::from_json(PodAffinityTerm::of(term).label_selector()).ok()?;
             let has_pods = |namespace: &&str| {
                 !rules
                     .selected(namespace, &|labels| selector.matches(labels))
@@ -222,8 +226,8 @@ impl Pod<'_> {
     fn unbindable_claim(&self) -> Option<Problem> {
         claims_of(self.object).iter().find_map(|key| {
             let claim = self.rules.get(key)?;
-            let value =
-                Some(claim.to_value()).filter(|value| value["status"]["phase"] != "Bound")?;
+            let value = Some(claim.parse::<PersistentVolumeClaim>())
+                .filter(|value| value.status().phase() != "Bound")?;
             Some(self.rules.unbound(claim, &value).below(key))
         })
     }
@@ -245,7 +249,7 @@ impl Pod<'_> {
         let Some((key, value)) = wanted.find(|pair| !labels.contains(pair) && !nodes.is_empty())
         else {
             return Some(
-                match self.value["spec"]["affinity"]["nodeAffinity"].get(REQUIRED) {
+                match self.value.spec().affinity().node_affinity().get(REQUIRED) {
                     None => own(format!("No node has all of the labels {selector}.")),
                     Some(affinity) => own(format!(
                         "No node satisfies both its nodeSelector {selector} and its node affinity."
@@ -322,7 +326,7 @@ impl Pod<'_> {
         let events = self
             .rules
             .events_near(&self.key_of(Kind::Pod, &format!("{owner}-")));
-        let event = events.iter().find(|event| event["reason"] == "Preempted")?;
+        let event = events.iter().find(|event| event.reason() == "Preempted")?;
         let summary = "A pod of higher priority has taken its place, and no node has room for the replacement.";
         let problem = self.at(Cause::Preempted, "/spec/priorityClassName", summary);
         Some(

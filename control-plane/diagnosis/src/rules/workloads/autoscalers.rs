@@ -1,35 +1,42 @@
 //! Rules about autoscalers that cannot scale.
 
-use serde_json::Value;
 use skiff_api::finding::Cause;
-use skiff_api::json::{at, int, items, text};
+use skiff_api::json::at;
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::State;
 use skiff_engine::object::owners;
-use skiff_engine::object::references::mentions;
+use skiff_objects::{Container, HorizontalPodAutoscaler, Parse as _, ResourceRequirements};
 
 use crate::environment::each;
 use crate::problem::{Problem, edit};
 use crate::rules::pods::PATIENCE;
-use crate::rules::{Classifier, Purpose, holds, time};
+use crate::rules::{Classifier, Purpose, holds};
 
-fn scale_target(autoscaler: &Value) -> Option<Key> {
-    let kind = Kind::by_name(text(autoscaler, "/spec/scaleTargetRef/kind"))?;
+fn scale_target(autoscaler: &HorizontalPodAutoscaler) -> Option<Key> {
+    let kind = Kind::by_name(autoscaler.spec().scale_target_ref().kind())?;
     Some(Key::new(
         kind,
         skiff_api::json::namespace(autoscaler),
-        text(autoscaler, "/spec/scaleTargetRef/name"),
+        autoscaler.spec().scale_target_ref().name(),
     ))
 }
 
 pub(crate) fn autoscaler_of<'a>(state: &'a State, workload: &Key) -> Option<&'a Object> {
     let all = state.list(Kind::HorizontalPodAutoscaler, Some(&workload.namespace));
-    all.filter(|one| mentions(one, &workload.name))
-        .find(|one| scale_target(&one.to_value()).as_ref() == Some(workload))
+    all.into_iter().find(|one| {
+        one.parse_if(&workload.name)
+            .and_then(|one| scale_target(&one))
+            .as_ref()
+            == Some(workload)
+    })
 }
 
 impl Classifier<'_> {
-    pub(in crate::rules) fn autoscaler(&self, object: &Object, value: &Value) -> Option<Problem> {
+    pub(in crate::rules) fn autoscaler(
+        &self,
+        object: &Object,
+        value: &HorizontalPodAutoscaler,
+    ) -> Option<Problem> {
         let target = scale_target(value);
         if let Some(missing) = target.as_ref().filter(|target| self.is_missing(target)) {
             return Some(self.missing_target(object, missing));
@@ -38,9 +45,9 @@ impl Classifier<'_> {
         if let Some(problem) = target.and_then(|target| self.missing_request(target, value)) {
             return Some(problem);
         }
-        let maximum = int(value, "/spec/maxReplicas");
+        let maximum = value.spec().max_replicas();
         let limited =
-            holds(value, "ScalingLimited", "True").filter(|one| one["reason"] == "TooManyReplicas");
+            holds(value, "ScalingLimited", "True").filter(|one| one.reason() == "TooManyReplicas");
         let condition = holds(value, "AbleToScale", "False")
             .or(holds(value, "ScalingActive", "False"))
             .or(limited);
@@ -49,7 +56,7 @@ impl Classifier<'_> {
             self.checked("It reports no failure to read its metrics or to scale its target.");
             return None;
         };
-        let problem = match text(condition, "/reason") {
+        let problem = match condition.reason() {
             "ScalingDisabled" => return self.follow(target?).pop(),
             "TooManyReplicas" => cannot_scale(
                 object,
@@ -77,9 +84,10 @@ impl Classifier<'_> {
             ),
         };
         // New pods have no metrics yet, and load comes in bursts.
-        let is_recent = time(condition, "/lastTransitionTime")
+        let is_recent = condition
+            .last_transition_time()
             .is_some_and(|at| self.now.since(at) < 2 * PATIENCE);
-        Some(problem.seen(text(condition, "/message")).info_if(is_recent))
+        Some(problem.seen(condition.message()).info_if(is_recent))
     }
 
     fn missing_target(&self, object: &Object, missing: &Key) -> Problem {
@@ -105,23 +113,33 @@ impl Classifier<'_> {
     }
 
     /// A container without the request that a utilization is a share of.
-    fn missing_request(&self, target: &Object, autoscaler: &Value) -> Option<Problem> {
-        let metrics = items(autoscaler, "/spec/metrics")
-            .iter()
-            .map(|one| one.get("containerResource").unwrap_or(&one["resource"]));
+    fn missing_request(
+        &self,
+        target: &Object,
+        autoscaler: &HorizontalPodAutoscaler,
+    ) -> Option<Problem> {
+        let metrics = autoscaler.spec().metrics().iter().map(|one| {
+            if one.has_container_resource() {
+                one.container_resource()
+            } else {
+                one.resource()
+            }
+        });
         let pod = self.open(owners::pods(self.state, target).max_by_key(|pod| pod.meta().created)?);
-        let mut shares = metrics.filter(|one| one["target"]["type"] == "Utilization");
+        let mut shares = metrics.filter(|one| one.target().type_() == "Utilization");
         let (container, resource) = shares.find_map(|metric| {
-            let resource = text(metric, "/name");
-            let lacks = |spec: &Value| spec["resources"]["requests"][resource].is_null();
+            let resource = metric.name();
+            let lacks = |resources: &ResourceRequirements| !resources.requests().has(resource);
             let container = each(&pod.value, "/spec/containers").find(|pointer| {
-                let spec = at(&pod.value, pointer);
-                let counts = metric["container"].is_null() || metric["container"] == spec["name"];
-                counts && lacks(spec)
+                let spec = Container::of(at(&pod.value, pointer));
+                let counts = metric
+                    .container_opt()
+                    .is_none_or(|name| name == spec.name());
+                counts && lacks(spec.resources())
             })?;
-            lacks(&pod.value["spec"]).then_some((container, resource))
+            lacks(pod.value.spec().resources()).then_some((container, resource))
         })?;
-        let name = text(at(&pod.value, &container), "/name");
+        let name = Container::of(at(&pod.value, &container)).name();
         let summary = format!(
             "The autoscaler cannot compute a utilization, because container {name} requests no {resource}."
         );

@@ -1,31 +1,32 @@
 //! Rules about Jobs and CronJobs.
 
-use serde_json::Value;
 use skiff_api::finding::{Cause, Finding};
-use skiff_api::json::{int, items, text};
 use skiff_api::{Kind, Object, Phase};
 use skiff_engine::object::cron::{Schedule, zone};
 use skiff_engine::object::owners;
 use skiff_engine::policy::queue::{self, Wait};
+use skiff_objects::{
+    Condition, CronJob, Parse as _, ResourceQuotaStatus, Workload, WorkloadStatus,
+};
 
 use crate::problem::{Problem, edit, symptom};
 use crate::rules::pods::{PATIENCE, workload_of};
-use crate::rules::{Classifier, Purpose, holds, seconds, time};
+use crate::rules::{Classifier, Purpose, holds, seconds};
 use crate::text::{command, human, listed};
 
 impl Classifier<'_> {
-    pub(super) fn job(&self, job: &Object, value: &Value) -> Vec<Problem> {
+    pub(super) fn job(&self, job: &Object, value: &Workload) -> Vec<Problem> {
         if holds(value, "Complete", "True").is_some() {
             self.checked("It has completed.");
             return Vec::new();
         }
         if let Some(problem) = Wait::of(value).and_then(|wait| self.waiting_job(job, value, wait)) {
             let queued = holds(value, "Queued", "True");
-            return vec![problem.seen(queued.map_or("", |one| text(one, "/message")))];
+            return vec![problem.seen(queued.map_or("", |one| one.message()))];
         }
         let failure = holds(value, "Failed", "True");
         // A Job is expected to retry, so its failed pods count only once none is left that works.
-        let is_retrying = int(value, "/status/ready") > 0;
+        let is_retrying = value.status().ready() > 0;
         let pods = || owners::pods(self.state, job);
         let mut found = self.sample(pods().filter(|pod| {
             pod.pod()
@@ -34,23 +35,23 @@ impl Classifier<'_> {
         if let Some(failure) = failure {
             return self.failed_job(job, value, failure, found);
         }
-        if found.is_empty() && int(value, "/status/active") == 0 {
+        if found.is_empty() && value.status().active() == 0 {
             found.extend(self.uncreated(job, value));
         }
         if found.is_empty() {
             self.checked(format!(
                 "It has {} active pod(s), and none is failing.",
-                int(value, "/status/active")
+                value.status().active()
             ));
         }
         found
     }
 
     /// `None` if the Job has pods, which know more.
-    fn waiting_job(&self, job: &Object, value: &Value, wait: Wait) -> Option<Problem> {
+    fn waiting_job(&self, job: &Object, value: &Workload, wait: Wait) -> Option<Problem> {
         let place = queue::place(value);
         let (cause, summary, advice) = match wait {
-            Wait::Nodes if int(value, "/status/active") > 0 => return None,
+            Wait::Nodes if value.status().active() > 0 => return None,
             Wait::Reserved if place.is_some() => return Some(self.queued(job)),
             Wait::Nodes | Wait::Reserved => return Some(self.waiting_for_nodes(job, place)),
             Wait::Quota => return Some(self.queued(job)),
@@ -91,19 +92,19 @@ impl Classifier<'_> {
         let namespace = &job.key().namespace;
         let quotas = self.list(Kind::ResourceQuota, namespace);
         let usage = quotas.into_iter().map(|one| {
-            let status = &one.status();
+            let status = one.parse_status::<ResourceQuotaStatus>();
             format!(
                 "ResourceQuota {} allows {}, and {} is in use.",
                 one.key().name,
-                status["hard"],
-                status["used"]
+                status.hard(),
+                status.used()
             )
         });
         let running = (self.purpose == Purpose::Question).then(|| {
             let running = self
                 .list(Kind::Job, namespace)
                 .into_iter()
-                .filter(|one| int(&one.status(), "/active") > 0);
+                .filter(|one| WorkloadStatus::of(&one.status()).active() > 0);
             format!(
                 "The running Jobs: {}.",
                 listed(running.map(|one| &one.key().name))
@@ -126,21 +127,21 @@ impl Classifier<'_> {
     fn failed_job(
         &self,
         job: &Object,
-        value: &Value,
-        failure: &Value,
+        value: &Workload,
+        failure: &Condition,
         mut found: Vec<Problem>,
     ) -> Vec<Problem> {
         let key = job.key();
         let verdict = format!(
             "Job {} failed: {}: {}.",
             key.name,
-            text(failure, "/reason"),
-            text(failure, "/message")
+            failure.reason(),
+            failure.message()
         );
-        if failure["reason"] == "DeadlineExceeded" {
+        if failure.reason() == "DeadlineExceeded" {
             let summary = format!(
                 "The Job was stopped at its deadline of {}.",
-                human(seconds(value, "/spec/activeDeadlineSeconds"))
+                human(seconds(value.spec().active_deadline_seconds()))
             );
             found = vec![
                 Problem::new(Cause::JobFailed, key, "spec.activeDeadlineSeconds", summary)
@@ -162,7 +163,7 @@ impl Classifier<'_> {
                 Cause::JobFailed,
                 key,
                 &dismissal,
-                time(failure, "/lastTransitionTime"),
+                failure.last_transition_time(),
             )
         };
         let failed = found.into_iter().map(|mut problem| {
@@ -175,20 +176,16 @@ impl Classifier<'_> {
     }
 
     /// Examines the newest run, and the newest failed one unless a later run has succeeded.
-    pub(super) fn cron_job(&self, object: &Object, value: &Value) -> Vec<Problem> {
+    pub(super) fn cron_job(&self, object: &Object, value: &CronJob) -> Vec<Problem> {
         let mut jobs = Vec::from_iter(
             self.state
                 .owned_by(&object.meta().uid)
                 .filter(|one| one.kind() == Kind::Job),
         );
         jobs.sort_by_key(|job| std::cmp::Reverse(job.meta().created));
-        let succeeded = time(value, "/status/lastSuccessfulTime");
-        let failed_at = |job: &Object| {
-            time(
-                holds(&job.to_value(), "Failed", "True")?,
-                "/lastTransitionTime",
-            )
-        };
+        let succeeded = value.status().last_successful_time();
+        let failed_at =
+            |job: &Object| holds(&job.to_value(), "Failed", "True")?.last_transition_time();
         let newest = jobs.first().filter(|job| failed_at(job).is_none());
         let failed = jobs
             .iter()
@@ -206,34 +203,38 @@ impl Classifier<'_> {
         found
     }
 
-    fn missed_run(&self, object: &Object, value: &Value) -> Option<Problem> {
+    fn missed_run(&self, object: &Object, value: &CronJob) -> Option<Problem> {
         let key = object.key();
-        let spec = &value["spec"];
+        let spec = value.spec();
         let own = |field: &str, summary: String, advice: &str| {
             Some(Problem::new(Cause::ScheduleMissed, key, field, summary).fix(edit(advice, key)))
         };
-        let schedule =
-            Schedule::parse(text(spec, "/schedule"), zone(text(spec, "/timeZone"))).ok()?;
-        let last = time(value, "/status/lastScheduleTime").unwrap_or(object.meta().created);
+        let schedule = Schedule::parse(spec.schedule(), zone(spec.time_zone())).ok()?;
+        let last = value
+            .status()
+            .last_schedule_time()
+            .unwrap_or(object.meta().created);
         let Some(next) = schedule.around(last, self.now).1 else {
             return own(
                 "spec.schedule",
                 format!(
                     "The schedule {} names no date that exists.",
-                    spec["schedule"]
+                    spec.schedule_json()
                 ),
                 "Correct it",
             );
         };
         self.checked(format!("Its next run is due at {next}."));
         let missed = schedule.around(last, self.now.before(PATIENCE)).0?;
-        if let Some(active) = items(value, "/status/active")
+        if let Some(active) = value
+            .status()
+            .active()
             .first()
-            .filter(|_| spec["concurrencyPolicy"] == "Forbid")
+            .filter(|_| spec.concurrency_policy() == "Forbid")
         {
             let summary = format!(
                 "Job {} has been running for {}, and concurrencyPolicy Forbid skips all runs until it ends.",
-                text(active, "/name"),
+                active.name(),
                 human(self.now.since(last))
             );
             // Skipping one run is what the policy is for.
@@ -249,7 +250,7 @@ impl Classifier<'_> {
         }
         self.events(object)
             .first()
-            .filter(|event| event["reason"] == "MissSchedule")?;
+            .filter(|event| event.reason() == "MissSchedule")?;
         own(
             "spec.startingDeadlineSeconds",
             format!("The run of {missed} could not start within its deadline."),

@@ -3,10 +3,11 @@
 use serde_json::Value;
 use skiff_api::fault::{Fault, Refusal};
 use skiff_api::finding::Cause;
-use skiff_api::json::{at, entries, int, items, text};
+use skiff_api::json::{at, text};
 use skiff_api::{Key, Kind, Object, quantity};
 use skiff_engine::controllers::next_pod;
 use skiff_engine::policy::node_affinity::Affinity;
+use skiff_objects::{Container, Event, LimitRange, Parse as _, ResourceQuota, Workload};
 
 use super::{blocked_surge, template_of};
 use crate::environment::containers;
@@ -39,34 +40,31 @@ impl Classifier<'_> {
             .unwrap_or(object);
         let condition = holds(value, "ReplicaFailure", "True");
         let events = self.events(creator);
-        let is_verdict = |event: &&Value| {
-            event["reason"] == "FailedCreate"
-                || (condition.is_none() && event["reason"] == "SuccessfulCreate")
+        let is_verdict = |event: &&Event| {
+            event.reason() == "FailedCreate"
+                || (condition.is_none() && event.reason() == "SuccessfulCreate")
         };
         let event = events
             .iter()
             .find(is_verdict)
-            .filter(|event| event["reason"] == "FailedCreate");
+            .filter(|event| event.reason() == "FailedCreate");
+        let message = condition
+            .map(|found| found.message())
+            .or(event.map(Event::message));
         let pod = self.open_template(object, value);
-        if let Some(Fault::Refused(refusal)) = event.and_then(Fault::of) {
-            return Some(
-                pod.refused(&refusal)
-                    .seen(text(condition.or(event)?, "/message")),
-            );
+        if let Some(Fault::Refused(refusal)) = event.and_then(|one| Fault::of(one)) {
+            return Some(pod.refused(&refusal).seen(message?));
         }
         // Events expire.
         match next_pod(
             self.state,
             &object.key().namespace,
-            at(value, template_of(object.kind())),
+            skiff_objects::Pod::of(at(value, template_of(object.kind()))),
         ) {
             Err(refused) if object.kind() != Kind::CronJob => {
                 Some(pod.refused(&refused.code).seen(refused.message))
             }
-            Err(_) | Ok(_) => Some(
-                pod.refused(&Refusal::Other)
-                    .seen(text(condition.or(event)?, "/message")),
-            ),
+            Err(_) | Ok(_) => Some(pod.refused(&Refusal::Other).seen(message?)),
         }
     }
 }
@@ -147,12 +145,12 @@ impl Pod<'_> {
     }
 
     fn full_quota(&self, quota: &Key, resource: &str) -> Problem {
-        let workload = self.source.to_value();
+        let workload = self.source.parse::<Workload>();
         let obstacle = format!(
             "ResourceQuota {} has no room for it in {resource}",
             quota.name
         );
-        let is_surge = int(&workload, "/status/replicas") >= int(&workload, "/spec/replicas");
+        let is_surge = workload.status().replicas() >= workload.spec().replicas();
         if let Some(problem) =
             blocked_surge(self.source, Cause::QuotaExceeded, &obstacle).filter(|_| is_surge)
         {
@@ -171,16 +169,15 @@ impl Pod<'_> {
             .list(Kind::ResourceQuota, &self.object.key().namespace)
             .into_iter()
             .find_map(|quota| {
-                let value = Some(quota.to_value()).filter(|one| {
-                    one["spec"]["scopes"].is_null() && one["spec"]["scopeSelector"].is_null()
-                })?;
-                let mut limits = entries(&value, "/spec/hard").filter(|(name, _)| {
+                let value = Some(quota.parse::<ResourceQuota>())
+                    .filter(|one| !one.spec().has_scopes() && !one.spec().has_scope_selector())?;
+                let mut limits = value.spec().hard().entries().filter(|(name, _)| {
                     ["pods", "cpu", "memory"]
                         .iter()
                         .any(|end| name.ends_with(end))
                 });
                 let (resource, _) = limits
-                    .find(|(name, hard)| amount(&value["status"]["used"][name]) > amount(hard))?;
+                    .find(|(name, hard)| amount(&value.status().used()[name]) > amount(hard))?;
                 let summary = format!(
                     "ResourceQuota {} allows less {resource} than is in use.",
                     quota.key().name
@@ -191,20 +188,24 @@ impl Pod<'_> {
 
     /// A request above the limit that a LimitRange supplies.
     fn above_default(&self, range: &Key) -> Option<Problem> {
-        let value = self.rules.get(range)?.to_value();
-        let mut defaults = items(&value, "/spec/limits")
+        let value = self.rules.get(range)?.parse::<LimitRange>();
+        let mut defaults = value
+            .spec()
+            .limits()
             .iter()
-            .flat_map(|one| entries(one, "/default"));
+            .flat_map(|one| one.default().entries());
         let (container, resource, default) = defaults.find_map(|(resource, default)| {
             let container = containers(&self.value).find(|container| {
-                let resources = &at(&self.value, container)["resources"];
-                resources["limits"][resource].is_null()
-                    && amount(&resources["requests"][resource]) > amount(default)
+                let resources = Container::of(at(&self.value, container)).resources();
+                !resources.limits().has(resource)
+                    && amount(&resources.requests()[resource]) > amount(default)
             })?;
             Some((container, resource, text(default, "")))
         })?;
         let request = text(
-            &at(&self.value, &container)["resources"]["requests"][resource],
+            &Container::of(at(&self.value, &container))
+                .resources()
+                .requests()[resource],
             "",
         );
         let summary = format!(
@@ -220,7 +221,7 @@ impl Pod<'_> {
 
     /// A selector or node affinity that no node satisfies.
     pub(super) fn lost_nodes(&self) -> Option<Problem> {
-        let affinity = Affinity::read(&self.value["spec"]);
+        let affinity = Affinity::read(self.value.spec());
         let mut nodes = self.rules.state.list(Kind::Node, None).peekable();
         nodes.peek().filter(|_| {
             self.rules.viewer.may_list(Kind::Node, "") || self.source.kind() == Kind::DaemonSet

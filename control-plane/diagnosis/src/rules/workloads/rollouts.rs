@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::finding::{Cause, Finding};
-use skiff_api::json::{at, flag, int, text};
+use skiff_api::json::{at, int, text};
 use skiff_api::{Kind, Object};
+use skiff_objects::{Parse as _, Workload};
 
 use super::counts;
 use crate::edit::{Edit, replacement};
 use crate::problem::{Problem, Repair, edit, symptom};
-use crate::rules::{Classifier, holds, seconds, time};
+use crate::rules::{Classifier, holds, seconds};
 use crate::text::{command, field_of, human};
 
 const UNAVAILABLE: &str = "/spec/strategy/rollingUpdate/maxUnavailable";
@@ -29,8 +30,8 @@ pub(in crate::rules) fn blocked_surge(
     cause: Cause,
     obstacle: &str,
 ) -> Option<Problem> {
-    let value = workload.to_value();
-    let replicas = int(&value, "/spec/replicas");
+    let value = workload.parse::<Workload>();
+    let replicas = value.spec().replicas();
     let setting = at(&value, UNAVAILABLE);
     let share = || {
         Some(
@@ -44,7 +45,7 @@ pub(in crate::rules) fn blocked_surge(
         )
     };
     let allowed = setting.as_i64().or_else(share)?;
-    if allowed > 0 || int(&value, "/status/replicas") <= int(&value, "/status/updatedReplicas") {
+    if allowed > 0 || value.status().replicas() <= value.status().updated_replicas() {
         return None;
     }
     let summary = format!(
@@ -61,7 +62,12 @@ pub(in crate::rules) fn blocked_surge(
 
 impl Classifier<'_> {
     /// Why a rollout without failing pods is not finished.
-    pub(super) fn unfinished(&self, object: &Object, value: &Value, pods: &[&Object]) -> Problem {
+    pub(super) fn unfinished(
+        &self,
+        object: &Object,
+        value: &Workload,
+        pods: &[&Object],
+    ) -> Problem {
         const PARTITION: &str = "/spec/updateStrategy/rollingUpdate/partition";
         const STRATEGY: &str = "/spec/updateStrategy/type";
         let key = object.key();
@@ -78,8 +84,8 @@ impl Classifier<'_> {
                 .into_iter()
                 .min_by_key(|one| one.cause != Cause::VolumeUnavailable)
         };
-        let delay = seconds(value, "/spec/minReadySeconds");
-        if flag(value, "/spec/paused") {
+        let delay = seconds(value.spec().min_ready_seconds());
+        if value.spec().paused() {
             held("/spec/paused", "The rollout is paused.", Value::Null)
                 .fix(command("rollout resume", key))
         } else if let Some(problem) = stopping.copied().and_then(main_problem) {
@@ -126,6 +132,7 @@ impl Classifier<'_> {
         pods: &[&Object],
         mut found: Vec<Problem>,
     ) -> Vec<Problem> {
+        let value = Workload::of(value);
         found.sort_by_key(|one| !one.is_alarming());
         let mut rest = found.into_iter();
         let Some(mut first) = rest.next() else {
@@ -148,30 +155,30 @@ impl Classifier<'_> {
         std::iter::once(first).chain(rest).collect()
     }
 
-    fn stuck(&self, object: &Object, value: &Value, pods: &[&Object]) -> Option<Finding> {
+    fn stuck(&self, object: &Object, value: &Workload, pods: &[&Object]) -> Option<Finding> {
         let finding = |evidence: &str, since| {
             Some(symptom(Cause::RolloutStuck, object.key(), evidence, since))
         };
         let [wanted, ready, updated] = counts(object.kind(), value);
         if let Some(refused) = holds(value, "ReplicaFailure", "True") {
             return finding(
-                &format!("Its pods cannot be created: {}.", text(refused, "/message")),
-                time(refused, "/lastTransitionTime"),
+                &format!("Its pods cannot be created: {}.", refused.message()),
+                refused.last_transition_time(),
             );
         }
         if object.kind() == Kind::Deployment {
             let progress = holds(value, "Progressing", "False").filter(|one| {
-                one["reason"] == "ProgressDeadlineExceeded" && !flag(value, "/spec/paused")
+                one.reason() == "ProgressDeadlineExceeded" && !value.spec().paused()
             })?;
             // The condition's message is not quoted, because it may include a container's output.
             let evidence = format!(
                 "The rollout has exceeded its progress deadline. Of {wanted} pods, {updated} are updated and {ready} are ready."
             );
-            return finding(&evidence, time(progress, "/lastTransitionTime"));
+            return finding(&evidence, progress.last_transition_time());
         }
         let is_updating = match object.kind() {
             Kind::StatefulSet => {
-                value["status"]["currentRevision"] != value["status"]["updateRevision"]
+                value.status().current_revision_opt() != value.status().update_revision_opt()
             }
             _ => updated < wanted,
         };
@@ -185,7 +192,7 @@ impl Classifier<'_> {
         });
         let since = unready
             .min()
-            .filter(|_| is_updating && value["spec"]["updateStrategy"]["type"] != "OnDelete")?;
+            .filter(|_| is_updating && value.spec().update_strategy().type_() != "OnDelete")?;
         let waited = Some(self.now.since(since)).filter(|waited| *waited >= PROGRESS_DEADLINE)?;
         finding(
             &format!(
@@ -198,7 +205,7 @@ impl Classifier<'_> {
 }
 
 /// A StatefulSet does not update a pod that has started and is not ready, so a fix must also replace that pod.
-fn with_replacement(set: &Object, value: &Value, pod: &Object, mut problem: Problem) -> Problem {
+fn with_replacement(set: &Object, value: &Workload, pod: &Object, mut problem: Problem) -> Problem {
     let name = &pod.key().name;
     if pod
         .pod()
@@ -209,7 +216,7 @@ fn with_replacement(set: &Object, value: &Value, pod: &Object, mut problem: Prob
     }
     let summary = format!("Replace pod {name}, which keeps its claims.");
     let revision = pod.meta().labels.get("controller-revision-hash");
-    if revision.is_some_and(|own| own != text(value, "/status/updateRevision"))
+    if revision.is_some_and(|own| own != value.status().update_revision())
         && problem.object == set.key().into()
     {
         let stuck = format!(
@@ -229,8 +236,7 @@ fn with_replacement(set: &Object, value: &Value, pod: &Object, mut problem: Prob
             command("delete", pod.key())
         ));
     }
-    if problem.object == set.key().into() && revision == value["status"]["currentRevision"].as_str()
-    {
+    if problem.object == set.key().into() && revision == value.status().current_revision_opt() {
         for repair in &mut problem.candidates {
             repair.summary = format!("{} {summary}", repair.summary);
             repair.requests.push(replacement(pod));

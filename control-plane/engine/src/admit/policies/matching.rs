@@ -4,9 +4,13 @@ use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
-use skiff_api::json::{at, items, text};
 use skiff_api::webhook::rule_covers;
 use skiff_api::{Key, Kind, LabelSelector, Object, Resource};
+use skiff_objects::{
+    MatchResources, NamedRuleWithOperations, Parse as _,
+    ValidatingAdmissionPolicyBindingSpec as BindingSpec,
+    ValidatingAdmissionPolicySpec as PolicySpec,
+};
 
 use super::Failure;
 use crate::State;
@@ -18,20 +22,19 @@ use crate::state::bound_policy_kind;
 pub(super) struct Parsed {
     pub(super) spec: Value,
     /// `matchConstraints` or `matchResources`.
-    matching: Value,
+    matching: MatchResources,
     /// For namespaces and for objects.
     selectors: [LabelSelector; 2],
     pub(super) programs: OnceLock<Result<Programs, Failure>>,
 }
 
 impl Parsed {
-    fn of(object: &Object, matching: &str) -> Arc<Self> {
+    fn of(object: &Object, matching: fn(&Value) -> &MatchResources) -> Arc<Self> {
         let Ok(parsed) = object.cached(|| {
-            let spec = at(&object.to_value(), "/spec").clone();
-            let matching = at(&spec, matching).clone();
-            let selector =
-                |pointer| LabelSelector::from_json(at(&matching, pointer)).unwrap_or_default();
-            let selectors = ["/namespaceSelector", "/objectSelector"].map(selector);
+            let spec = object.parse_spec::<PolicySpec>().0;
+            let matching = matching(&spec).clone();
+            let selectors = [matching.namespace_selector(), matching.object_selector()]
+                .map(|selector| LabelSelector::from_json(selector).unwrap_or_default());
             Ok::<_, Infallible>(Self {
                 spec,
                 matching,
@@ -44,29 +47,29 @@ impl Parsed {
 
     /// The version in which the rules match the request. While a new object has no name, it matches if any name would.
     fn version_for(&self, attempt: &Attempt<'_>) -> Option<Resource> {
-        let find = |rules: &[Value], unnamed_matches: bool| {
+        let find = |rules: &[NamedRuleWithOperations], unnamed_matches: bool| {
             let others = attempt
                 .of
                 .versions()
-                .take_while(|_| text(&self.matching, "/matchPolicy") != "Exact");
+                .take_while(|_| self.matching.match_policy() != "Exact");
             std::iter::once(attempt.of.clone())
                 .chain(others)
                 .find(|of| {
                     rules.iter().any(|rule| {
                         rule_covers(rule, attempt.operation.names().0, of, attempt.part)
-                            && match items(rule, "/resourceNames") {
-                                [] => true,
+                            && match rule.resource_names() {
+                                names if names.is_empty() => true,
                                 _ if attempt.name.is_empty() => unnamed_matches,
-                                names => names.iter().any(|name| name == attempt.name),
+                                names => names.contains(attempt.name),
                             }
                     })
                 })
         };
-        let included = match items(&self.matching, "/resourceRules") {
+        let included = match self.matching.resource_rules() {
             [] => attempt.of.clone(),
             rules => find(rules, true)?,
         };
-        find(items(&self.matching, "/excludeResourceRules"), false)
+        find(self.matching.exclude_resource_rules(), false)
             .is_none()
             .then_some(included)
     }
@@ -84,11 +87,11 @@ pub(super) struct Bound<'a> {
 
 impl Bound<'_> {
     pub(super) fn policy_name(&self) -> &str {
-        text(&self.binding.spec, "/policyName")
+        BindingSpec::of(&self.binding.spec).policy_name()
     }
 
     pub(super) fn ignores_failures(&self) -> bool {
-        text(&self.policy.spec, "/failurePolicy") == "Ignore"
+        PolicySpec::of(&self.policy.spec).failure_policy() == "Ignore"
     }
 
     pub(super) fn selects(
@@ -128,10 +131,13 @@ pub(super) fn bound<'s>(
             if is_mutating && attempt.operation == Operation::Delete {
                 return None;
             }
-            let binding = Parsed::of(object, "/matchResources");
+            let binding = Parsed::of(object, |spec| BindingSpec::of(spec).match_resources());
             binding.version_for(attempt)?;
-            let policy = state.get(&Key::cluster(kind, text(&binding.spec, "/policyName")))?;
-            let policy = Parsed::of(policy, "/matchConstraints");
+            let policy = state.get(&Key::cluster(
+                kind,
+                BindingSpec::of(&binding.spec).policy_name(),
+            ))?;
+            let policy = Parsed::of(policy, |spec| PolicySpec::of(spec).match_constraints());
             Some(Bound {
                 name: &object.key().name,
                 is_mutating,

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skiff_api::Status;
-use skiff_api::json::{at, items, text};
 use skiff_api::schema::Type;
+use skiff_objects::MutatingAdmissionPolicySpec;
 
 use super::matching::{self, Bound};
 use super::{Compiled, Context, Failure, charge, compile, report};
@@ -136,7 +136,9 @@ impl Context<'_> {
             if std::mem::take(&mut run.is_changed) {
                 later.due.append(&mut later.current);
             }
-            let is_repeatable = text(&bound.policy.spec, "/reinvocationPolicy") == "IfNeeded";
+            let is_repeatable = MutatingAdmissionPolicySpec::of(&bound.policy.spec)
+                .reinvocation_policy()
+                == "IfNeeded";
             if std::mem::take(&mut run.is_invoked) && is_repeatable {
                 later.current.insert(bound.name.to_owned());
             }
@@ -208,16 +210,16 @@ impl Run<'_> {
             }
         }
         self.is_invoked = true;
-        let written = items(&bound.policy.spec, "/mutations");
+        let written = MutatingAdmissionPolicySpec::of(&bound.policy.spec).mutations();
         for (written, (patch_type, program)) in written.iter().zip(&programs.mutations) {
             let mut request = self.request(bound)?;
             let source = match patch_type {
-                PatchType::ApplyConfiguration => at(written, "/applyConfiguration"),
-                PatchType::JsonPatch => at(written, "/jsonPatch"),
+                PatchType::ApplyConfiguration => written.apply_configuration().expression(),
+                PatchType::JsonPatch => written.json_patch().expression(),
             };
             let patch = self
                 .evaluate(program, programs, &request, params)
-                .map_err(|why| Failure::of_expression(text(source, "/expression"), why));
+                .map_err(|why| Failure::of_expression(source, why));
             let shown = request
                 .get_mut("object")
                 .map(Value::take)

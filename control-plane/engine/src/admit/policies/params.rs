@@ -1,8 +1,9 @@
 //! Finds the objects that a binding passes to its policy as `params`, and checks that the author may read them.
 
 use serde_json::Value;
-use skiff_api::json::{at, text};
+use skiff_api::json::at;
 use skiff_api::{Key, LabelSelector, Object, Resource, Scope, Status};
+use skiff_objects::{AnyObject as _, ParamRef};
 
 use super::matching::{Bound, is_policy_or_binding};
 use crate::State;
@@ -27,10 +28,9 @@ pub(super) enum ParamsError {
 }
 
 fn resource(state: &State, kind: &Value) -> Option<Resource> {
-    state.resources().find(|of| {
-        of.kind().info().name == text(kind, "/kind")
-            && of.api_version() == text(kind, "/apiVersion")
-    })
+    state
+        .resources()
+        .find(|of| of.kind().info().name == kind.kind() && of.api_version() == kind.api_version())
 }
 
 /// One item for each evaluation of the policy; `None` stands for `params: null`. `namespace` is that of the request.
@@ -45,12 +45,9 @@ pub(super) fn find<'s>(
     ) else {
         return Ok(vec![None]);
     };
+    let reference = ParamRef::of(reference);
     let of = resource(state, kind).ok_or_else(|| ParamsError::UnknownKind(kind.clone()))?;
-    let namespace = match (
-        of.kind().info().scope,
-        text(reference, "/namespace"),
-        namespace,
-    ) {
+    let namespace = match (of.kind().info().scope, reference.namespace(), namespace) {
         (Scope::Cluster, "", _) => "",
         (Scope::Cluster, ..) => return Err(ParamsError::NeedlessNamespace),
         (Scope::Namespaced, "", "") => return Err(ParamsError::NoNamespace),
@@ -66,11 +63,11 @@ pub(super) fn find<'s>(
                 .collect()
         }
         None => state
-            .get(&Key::new(of.kind(), namespace, text(reference, "/name")))
+            .get(&Key::new(of.kind(), namespace, reference.name()))
             .into_iter()
             .collect(),
     };
-    if found.is_empty() && text(reference, "/parameterNotFoundAction") != "Allow" {
+    if found.is_empty() && reference.parameter_not_found_action() != "Allow" {
         return Err(ParamsError::NotFound);
     }
     Ok(found
@@ -95,6 +92,7 @@ pub(crate) fn authorize_params(
             .map(|pointer| at(&value, pointer).clone())
     };
     let [mut kind, reference, policy] = fields(new);
+    let reference = ParamRef::of(&reference);
     if (kind.is_null() && reference.is_null()) || old.map(fields) == Some(fields(new)) {
         return Ok(());
     }
@@ -106,10 +104,10 @@ pub(crate) fn authorize_params(
     }
     let (group, plural) =
         resource(state, &kind).map_or(("*", "*"), |of| (of.group(), of.kind().info().plural));
-    let action = Action::new("get", group, plural, at(&reference, "/name").as_str());
+    let action = Action::new("get", group, plural, reference.name_opt());
     if state
         .policy()
-        .allows(who, text(&reference, "/namespace"), &action)
+        .allows(who, reference.namespace(), &action)
         .is_some()
     {
         return Ok(());

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use skiff_api::json::{at, texts};
+use skiff_api::json::texts;
 use skiff_api::{Cause, Reason, Status};
+use skiff_objects::ValidatingAdmissionPolicyBindingSpec;
 
 use super::matching::Bound;
 use crate::admit::webhook::Attempt;
@@ -33,11 +34,10 @@ impl Report {
         reason: &str,
         index: usize,
     ) {
-        let (policy, binding, actions) = (
-            bound.policy_name(),
-            bound.name,
-            at(&bound.binding.spec, "/validationActions"),
-        );
+        let policy = bound.policy_name();
+        let binding = bound.name;
+        let actions =
+            ValidatingAdmissionPolicyBindingSpec::of(&bound.binding.spec).validation_actions();
         let source = format!("ValidatingAdmissionPolicy '{policy}' with binding '{binding}'");
         for action in texts(actions, "") {
             match action {

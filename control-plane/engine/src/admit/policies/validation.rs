@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use skiff_api::Status;
-use skiff_api::json::{items, text};
+use skiff_objects::ValidatingAdmissionPolicySpec;
 
 use super::matching::{self, Bound};
 use super::report::{self, Report};
@@ -91,37 +91,35 @@ impl Run<'_> {
         programs: &'p Programs,
         evaluator: &mut Evaluator<'_, 'p>,
     ) -> Result<(), Failure> {
-        let spec = &self.bound.policy.spec;
-        for (index, (one, (program, message))) in items(spec, "/validations")
+        let spec = ValidatingAdmissionPolicySpec::of(&self.bound.policy.spec);
+        for (index, (one, (program, message))) in spec
+            .validations()
             .iter()
             .zip(&programs.validations)
             .enumerate()
         {
-            let source = text(one, "/expression");
+            let source = one.expression();
             match evaluator.is_true(program) {
                 Ok(true) => {}
                 Ok(false) => {
                     let message = evaluator.message(message.as_ref()).unwrap_or_else(|| {
-                        match excerpt(text(one, "/message")).trim() {
+                        match excerpt(one.message()).trim() {
                             "" => format!("failed expression: {}", excerpt(source).trim()),
                             fixed => fixed.to_owned(),
                         }
                     });
-                    self.violation(&message, text(one, "/reason"), index);
+                    self.violation(&message, one.reason(), index);
                 }
                 Err(why) => self.expression_error(source, why, index)?,
             }
         }
-        for (one, program) in items(spec, "/auditAnnotations")
-            .iter()
-            .zip(&programs.annotations)
-        {
+        for (one, program) in spec.audit_annotations().iter().zip(&programs.annotations) {
             let why = match evaluator.value(program) {
                 Ok(Val::Null) => continue,
                 Ok(Val::Str(value)) => {
                     self.budget.spend(report::COST);
                     self.report.annotate(
-                        format!("{}/{}", self.bound.policy_name(), text(one, "/key")),
+                        format!("{}/{}", self.bound.policy_name(), one.key()),
                         excerpt(&value).trim(),
                     );
                     continue;
@@ -129,7 +127,7 @@ impl Run<'_> {
                 Ok(_) => Error::Failed("the result must be a string or null".into()),
                 Err(why) => why,
             };
-            self.expression_error(text(one, "/valueExpression"), why, 0)?;
+            self.expression_error(one.value_expression(), why, 0)?;
         }
         Ok(())
     }

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use skiff_api::json::items;
 use skiff_api::{Key, Kind, LabelSelector};
+use skiff_objects::Role;
 
 use crate::controllers::{Controller, Reconciliation, all};
 use crate::state::rbac::Rule;
@@ -25,17 +25,18 @@ pub(crate) const CONTROLLER: Controller = Controller {
 fn reconcile(state: &State, key: &Key, _: &mut Stamper) -> Reconciliation {
     let mut result = Reconciliation::default();
     let draft = state.get(key).map(Draft::of);
-    let Some(draft) = draft.filter(|draft| !draft.value["aggregationRule"].is_null()) else {
+    let Some(draft) = draft.filter(|draft| draft.get::<Role>().has_aggregation_rule()) else {
         return result;
     };
     let (mut seen, mut open) = (BTreeSet::from([key]), vec![draft.value.clone()]);
     let mut rules = BTreeSet::new();
     while let Some(role) = open.pop() {
-        if role["aggregationRule"].is_null() {
-            rules.extend(Rule::all(&role));
+        let role = Role::of(&role);
+        if !role.has_aggregation_rule() {
+            rules.extend(Rule::all(role));
         }
-        let selectors = items(&role, "/aggregationRule/clusterRoleSelectors").iter();
-        for selector in selectors.flat_map(LabelSelector::from_json) {
+        let selectors = role.aggregation_rule().cluster_role_selectors().iter();
+        for selector in selectors.flat_map(|one| LabelSelector::from_json(one)) {
             for part in state.list(Kind::ClusterRole, None) {
                 if selector.matches(&part.meta().labels) && seen.insert(part.key()) {
                     open.push(part.to_value());
@@ -43,7 +44,7 @@ fn reconcile(state: &State, key: &Key, _: &mut Stamper) -> Reconciliation {
             }
         }
     }
-    if !rules.iter().eq(&Rule::all(&draft.value)) {
+    if !rules.iter().eq(&Rule::all(draft.get())) {
         result.change(draft.with("rules", json!(rules)));
     }
     result

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skiff_api::json::{flag, items, text, texts};
 use skiff_api::{Millis, Object};
+use skiff_objects::{Parse as _, Service};
 
 use crate::object::condition::{self, Condition};
 use crate::object::names;
@@ -21,8 +22,8 @@ pub fn local(object: &Object, now: Millis) -> Option<Write> {
         reason: "Local",
         message,
     };
-    condition::set(&mut draft.value["status"], &available, now);
-    condition::remove(&mut draft.value["status"], STORES_OBJECTS);
+    condition::set(draft.status_mut(), &available, now);
+    condition::remove(draft.status_mut(), STORES_OBJECTS);
     draft.write()
 }
 
@@ -39,7 +40,7 @@ pub fn checked(
         Err(why) => ("False", failure_reason(state, api), why.as_str()),
     };
     let mut draft = Draft::of(&api.object);
-    let stored = &mut draft.value["status"];
+    let stored = draft.edit::<Service>().status_mut();
     condition::set(
         stored,
         &Condition {
@@ -71,12 +72,14 @@ pub fn checked(
 }
 
 fn failure_reason(state: &State, api: &ExtensionApi) -> &'static str {
-    let Some(service) = state.get(&api.service).map(Object::to_value) else {
+    let Some(service) = state.get(&api.service).map(Object::parse::<Service>) else {
         return "ServiceNotFound";
     };
-    let has_port = items(&service, "/spec/ports")
+    let has_port = service
+        .spec()
+        .ports()
         .iter()
-        .any(|one| one["port"] == api.port);
+        .any(|one| *one.port_json() == api.port);
     match backends(state, &api.service, api.port) {
         Ok(_) => "FailedDiscoveryCheck",
         Err(_) if has_port => "MissingEndpoints",

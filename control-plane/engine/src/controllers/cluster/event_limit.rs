@@ -2,10 +2,10 @@
 //! the pod. Only the namespaces with the most Events lose any, and warnings go last.
 
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{Event, Parse as _};
 
 use crate::Write;
 use crate::controllers::{Controller, Reconciliation};
-use crate::object::references::mentions;
 use crate::state::State;
 
 /// About 30 MB of memory.
@@ -48,7 +48,10 @@ fn surplus(state: &State, most: usize) -> Vec<&Object> {
         left -= kept;
         if kept < events.len() {
             events.sort_by_cached_key(|event| {
-                (mentions(event, r#""type":"Warning""#), event.revision())
+                let is_warning = event
+                    .parse_if::<Event>("Warning")
+                    .is_some_and(|one| one.type_() == "Warning");
+                (is_warning, event.revision())
             });
             surplus.extend(events.iter().take(events.len() - kept));
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{Event, Parse as _};
 
 use crate::controllers::{Controller, Reconciliation, all};
 use crate::object::timestamp::is_future;
@@ -82,9 +83,9 @@ fn expiry(event: &Object, now: Millis) -> Millis {
     if created > now {
         return created;
     }
-    let value = event.to_value();
-    let series = &value["series"]["lastObservedTime"];
-    let times = [&value["lastTimestamp"], &value["eventTime"], series].into_iter();
+    let value = event.parse::<Event>();
+    let series = value.series().last_observed_time_json();
+    let times = [value.last_timestamp_json(), value.event_time_json(), series].into_iter();
     let last = times.filter_map(|time| Millis::parse(time.as_str()?)).max();
     // Clients set these timestamps, so ignore one that is far in the future.
     let last = last.filter(|last| *last <= now.after(EVENT_TTL));

@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 
 use skiff_api::{Key, Kind, Object, Owner, Scope, Uid};
+use skiff_objects::Parse as _;
 
 use crate::admit::Propagation;
 use crate::admit::deletion::{self, DeletionMode, remove_finalizer};
@@ -202,7 +203,7 @@ fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, result: &mut
 
 /// Whether it is a pod on an unreachable node that its ReplicaSet would replace. Its end may never be confirmed.
 fn is_replaceable(state: &State, pod: &Object) -> bool {
-    let data = || ExclusiveData::of(state, &pod.key().namespace, &pod.to_value());
+    let data = || ExclusiveData::of(state, &pod.key().namespace, &pod.parse());
     pod.pod().is_some_and(|view| view.lost && !view.fenced) && !data().is_held_by(pod)
 }
 

@@ -86,10 +86,8 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
             empty(state, namespace, stamper, &mut result);
         }
         Some(namespace) => {
-            match clones::expiry(namespace) {
-                Some(expiry) if expiry > stamper.at() => result.requeue(expiry),
-                Some(_) => result.writes.extend(delete(state, namespace, stamper)),
-                None => {}
+            if clones::is_clone(namespace) {
+                expire(state, namespace, stamper, &mut result);
             }
             let account = Key::new(Kind::ServiceAccount, &key.name, ACCOUNT);
             if state.get(&account).is_none() {
@@ -100,6 +98,19 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         None => {}
     }
     result
+}
+
+fn expire(state: &State, clone: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
+    let mut draft = Draft::of(clone);
+    clones::start_ignored_ttl(&mut draft, stamper.at());
+    match clones::expiry(&draft.value) {
+        Some(expiry) if expiry > stamper.at() => {
+            result.requeue(expiry);
+            result.change(draft);
+        }
+        Some(_) => result.writes.extend(delete(state, clone, stamper)),
+        None => {}
+    }
 }
 
 /// When the deletion of a terminating namespace's contents begins.
@@ -123,9 +134,9 @@ fn empty(state: &State, namespace: &Object, stamper: &mut Stamper, result: &mut 
     let mut draft = Draft::of(namespace);
     let has_extensions = ExtensionApi::all(state).any(|api| api.stores_objects);
     if !has_extensions {
-        ExtensionContent::default().set(&mut draft.value["status"], now);
+        ExtensionContent::default().set(draft.status_mut(), now);
     }
-    conditions::set_remaining(&mut draft.value["status"], content(), now);
+    conditions::set_remaining(draft.status_mut(), content(), now);
     if content().next().is_none() && (!has_extensions || ExtensionContent::is_gone(namespace)) {
         result.writes.extend(finalize(namespace, draft));
     } else {
@@ -148,4 +159,46 @@ fn finalize(namespace: &Object, mut draft: Draft) -> Option<Write> {
         return Some(Write::remove(namespace));
     }
     draft.write()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::controllers::world::World;
+
+    const HOUR: i64 = 3600;
+
+    fn clone_with(ttl: &str) -> Value {
+        let metadata = json!({"name": "c", "labels": {clones::CLONE_OF: "d"}, "annotations": {clones::TTL: ttl}});
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+    }
+
+    fn lasts_until(world: &mut World, hours: i64) {
+        let key = Key::cluster(Kind::Namespace, "c");
+        world.wait(hours * HOUR - 60);
+        assert!(!is_deleted(world.state.get(&key).unwrap()));
+        world.wait(120);
+        assert!(world.state.get(&key).is_none_or(is_deleted));
+    }
+
+    #[test]
+    fn a_lifetime_counts_from_the_creation() {
+        for ttl in ["36h", "1d12h"] {
+            let mut world = World::new(1);
+            world.create(Kind::Namespace, clone_with(ttl)).unwrap();
+            world.now = world.now.after(Duration::from_secs(30 * 3600));
+            lasts_until(&mut world, 6);
+        }
+    }
+
+    #[test]
+    fn a_lifetime_that_an_older_version_ignored_counts_from_the_upgrade() {
+        let mut world = World::new(1);
+        world.put(clone_with("1d12h"));
+        world.now = world.now.after(Duration::from_secs(100 * 3600));
+        world.settle();
+        lasts_until(&mut world, 36);
+    }
 }

@@ -17,8 +17,8 @@ use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
 use skiff_api::address::Report;
-use skiff_api::json::{items, text};
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{EndpointSlice, LoadBalancerIngress, Parse as _, Service, Typed as _};
 
 use self::allocation::Placement;
 use self::holders::Purpose;
@@ -97,10 +97,10 @@ pub fn reconcile(
     };
     let mut services = Vec::new();
     for object in balanced(state) {
-        let value = object.to_value();
-        if value["spec"]["type"] != "LoadBalancer" {
+        let value = object.parse::<Service>();
+        if value.spec().type_() != "LoadBalancer" {
             out.set_ingress(object, Vec::new());
-        } else if value["spec"]["loadBalancerClass"].is_null() {
+        } else if !value.spec().has_load_balancer_class() {
             services.push(Balanced { object, value });
         }
     }
@@ -132,7 +132,7 @@ pub fn reconcile(
 /// A Service of type LoadBalancer that no other controller is responsible for.
 struct Balanced<'a> {
     object: &'a Object,
-    value: Value,
+    value: Service,
 }
 
 /// How well a node can serve a Service with `externalTrafficPolicy: Local`, from worst to best.
@@ -145,29 +145,29 @@ enum LocalEndpoints {
 }
 
 impl Balanced<'_> {
-    fn ingress(&self) -> &[Value] {
-        items(&self.value, "/status/loadBalancer/ingress")
+    fn ingress(&self) -> &[LoadBalancerIngress] {
+        self.value.status().load_balancer().ingress()
     }
 
     /// With `externalTrafficPolicy: Local`, the nodes that have endpoints. `None` if every node can serve the Service.
     fn local_endpoints(&self, state: &State) -> Option<BTreeMap<String, LocalEndpoints>> {
-        if self.value["spec"]["externalTrafficPolicy"] != "Local" {
+        if self.value.spec().external_traffic_policy() != "Local" {
             return None;
         }
         let key = self.object.key();
         let slices = state.list(Kind::EndpointSlice, Some(&key.namespace));
         let slices = slices.filter(|one| one.meta().labels.get(SERVICE_NAME) == Some(&*key.name));
         let mut nodes = BTreeMap::<String, LocalEndpoints>::new();
-        for slice in slices.map(Object::to_value) {
-            for endpoint in items(&slice, "/endpoints") {
-                let conditions = &endpoint["conditions"];
-                let is_terminating = conditions["terminating"] == true;
+        for slice in slices.map(Object::parse::<EndpointSlice>) {
+            for endpoint in slice.endpoints() {
+                let conditions = endpoint.conditions();
+                let is_terminating = conditions.terminating();
                 let found = match is_terminating {
-                    false if conditions["ready"] != false => LocalEndpoints::Ready,
-                    true if conditions["serving"] == true => LocalEndpoints::Terminating,
+                    false if conditions.ready_opt() != Some(false) => LocalEndpoints::Ready,
+                    true if conditions.serving() => LocalEndpoints::Terminating,
                     _ => continue,
                 };
-                let best = nodes.entry(text(endpoint, "/nodeName").to_owned());
+                let best = nodes.entry(endpoint.node_name().to_owned());
                 let best = best.or_default();
                 *best = found.max(*best);
             }
@@ -187,13 +187,18 @@ struct Output<'a> {
 impl Output<'_> {
     fn set_ingress(&mut self, service: &Object, ingress: Vec<Value>) {
         let mut draft = Draft::of(service);
-        if items(&draft.value, "/status/loadBalancer/ingress") == ingress {
+        if draft.get::<Service>().status().load_balancer().ingress()
+            == LoadBalancerIngress::all(&ingress)
+        {
             return;
         }
-        draft.value["status"]["loadBalancer"] = match ingress.is_empty() {
-            true => json!({}),
-            false => json!({"ingress": ingress}),
-        };
+        draft
+            .edit::<Service>()
+            .status_mut()
+            .set_load_balancer(match ingress.is_empty() {
+                true => json!({}),
+                false => json!({"ingress": ingress}),
+            });
         self.writes.extend(draft.write());
     }
 

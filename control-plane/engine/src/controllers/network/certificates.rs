@@ -1,16 +1,12 @@
 //! Finds the TLS certificates that Ingresses request by annotation and that are missing or due for renewal, and builds
 //! the Secrets that store them. Never contacts the ACME server: the control plane's ACME client does that.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing JSON does not panic here: a missing field reads as null and is created on write"
-)]
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use skiff_api::gateway::{ACME, elsewhere};
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{AnyObject as _, Ingress, Parse as _, Secret, settings};
 
 use crate::policy::{host_names, ingress_class};
 use crate::state::State;
@@ -22,7 +18,7 @@ use crate::state::stamp::Stamper;
 const HOSTS: &str = "gateway.skiff.io/acme-hosts";
 
 /// Secret annotation: when the certificate is due for renewal.
-const RENEW_AT: &str = "gateway.skiff.io/acme-renew-at";
+const RENEW_AT: &str = settings::ACME_RENEW_AT.key;
 
 /// Secret annotation: the directory URL of the ACME server that issued the certificate.
 const DIRECTORY: &str = "gateway.skiff.io/acme-directory";
@@ -52,13 +48,13 @@ pub struct StoredCertificate {
 impl StoredCertificate {
     /// Parses a Secret; `None` if it is not managed by Skiff.
     fn read(secret: &Object) -> Option<Self> {
-        let value = secret.to_value();
-        let annotation = |name: &str| value["metadata"]["annotations"][name].as_str();
+        let value = secret.parse::<Secret>();
+        let annotation = |name: &str| value.metadata().annotations().get(name);
         Some(Self {
             hosts: annotation(HOSTS)?.to_owned(),
             directory: annotation(DIRECTORY).map(str::to_owned),
             renew_at: annotation(RENEW_AT).and_then(Millis::parse),
-            chain: value["data"]["tls.crt"].as_str().unwrap_or("").to_owned(),
+            chain: value.data().get("tls.crt").unwrap_or("").to_owned(),
             secret: secret.clone(),
         })
     }
@@ -155,14 +151,14 @@ pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Cert
     // other's certificate.
     let (mut named, mut found) = (BTreeMap::new(), Certificates::default());
     for ingress in asking {
-        let value = ingress.to_value();
+        let value = ingress.parse::<Ingress>();
         if elsewhere(ingress_class::named(&value), &classes).is_some() {
             continue;
         }
-        for section in value["spec"]["tls"].as_array().into_iter().flatten() {
-            let name = section["secretName"].as_str().unwrap_or_default();
+        for section in value.spec().tls().iter() {
+            let name = section.secret_name();
             let secret = Key::new(Kind::Secret, &ingress.key().namespace, name);
-            let hosts = section["hosts"].as_array().into_iter().flatten();
+            let hosts = section.hosts().as_array().into_iter().flatten();
             let hosts = hosts.filter_map(Value::as_str).map(str::to_ascii_lowercase);
             let hosts: BTreeSet<String> = hosts.collect();
             match named.get(&secret) {
@@ -201,7 +197,7 @@ pub(crate) fn is_ordered(object: &Object) -> bool {
 
 fn requests_certificate(ingress: &Object) -> bool {
     let is_deleted = ingress.meta().deletion.is_some();
-    !is_deleted && ingress.to_value()["metadata"]["annotations"][ACME] == "true"
+    !is_deleted && ingress.to_value().metadata().annotations().text(ACME) == "true"
 }
 
 fn is_current(
@@ -277,13 +273,15 @@ pub fn certificate(
             draft.with("type", "kubernetes.io/tls".into())
         }
     };
-    if known.is_some() && draft.value["metadata"]["annotations"][HOSTS].is_null() {
+    if known.is_some() && !draft.value.metadata().annotations().has(HOSTS) {
         return None;
     }
     draft.annotate(HOSTS, Some(&host_list(&lacking.hosts)));
     draft.annotate(DIRECTORY, Some(&issued.directory));
     draft.annotate(RENEW_AT, Some(&issued.renew_at.rfc3339()));
-    draft.value["data"] = json!({"tls.crt": issued.chain, "tls.key": issued.key});
+    draft
+        .edit::<Secret>()
+        .set_data(json!({"tls.crt": issued.chain, "tls.key": issued.key}));
     draft.write()
 }
 

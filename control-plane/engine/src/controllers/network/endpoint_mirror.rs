@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{Endpoint, EndpointAddress, EndpointSlice, Endpoints, Parse as _};
 
 use super::endpoint_slice::{MANAGED_BY, Port, SERVICE_NAME, SLICE_MAX, labels_of, name};
 use crate::controllers::{Controller, Reconciliation, all};
@@ -58,7 +59,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     };
     let mut old = slices(state, endpoints);
     let contents = if is_to_be_mirrored(state, endpoints) {
-        contents(&endpoints.to_value())
+        contents(&endpoints.parse())
     } else {
         Vec::new()
     };
@@ -86,7 +87,7 @@ fn is_to_be_mirrored(state: &State, endpoints: &Object) -> bool {
     let unselected = service
         .and_then(Object::service)
         .is_some_and(|view| view.selector.is_empty());
-    let is_lock = || endpoints.to_value()["metadata"]["annotations"][LEADER].is_string();
+    let is_lock = || endpoints.annotation(LEADER).is_some();
     unselected && endpoints.meta().labels.get(SKIP) != Some("true") && !is_lock()
 }
 
@@ -106,12 +107,13 @@ struct MirroredSlice {
 }
 
 /// Groups the addresses into slices by address family and ports. Subsets with the same ports are merged.
-fn contents(endpoints: &Value) -> Vec<MirroredSlice> {
+fn contents(endpoints: &Endpoints) -> Vec<MirroredSlice> {
     let mut groups: BTreeMap<(&str, Vec<Port>), Vec<Value>> = BTreeMap::new();
-    for subset in endpoints["subsets"].as_array().into_iter().flatten() {
-        let ports = Port::all(&subset["ports"]);
+    for subset in endpoints.subsets().iter() {
+        let ports = Port::all(subset.ports_json());
         for (field, ready) in [("addresses", true), ("notReadyAddresses", false)] {
             for address in subset[field].as_array().into_iter().flatten() {
+                let address = EndpointAddress::of(address);
                 if let Some(family) = family(address) {
                     let group = groups.entry((family, ports.clone())).or_default();
                     group.push(endpoint(address, ready));
@@ -131,16 +133,16 @@ fn contents(endpoints: &Value) -> Vec<MirroredSlice> {
     contents
 }
 
-fn family(address: &Value) -> Option<&'static str> {
-    match address["ip"].as_str()?.parse().ok()? {
+fn family(address: &EndpointAddress) -> Option<&'static str> {
+    match address.ip_opt()?.parse().ok()? {
         IpAddr::V4(_) => Some("IPv4"),
         IpAddr::V6(_) => Some("IPv6"),
     }
 }
 
-fn endpoint(address: &Value, ready: bool) -> Value {
+fn endpoint(address: &EndpointAddress, ready: bool) -> Value {
     let mut endpoint = json!({
-        "addresses": [address["ip"]],
+        "addresses": [address.ip_json()],
         "conditions": {"ready": ready},
     });
     for field in ["hostname", "nodeName", "targetRef"] {
@@ -158,20 +160,25 @@ fn take_best_match<'a>(
     content: &MirroredSlice,
 ) -> Option<&'a Object> {
     let wanted: BTreeSet<&str> = content.endpoints.iter().filter_map(ip).collect();
-    let fitness = |value: &Value| {
-        let endpoints = value["endpoints"].as_array().into_iter().flatten();
-        let kept = endpoints.filter_map(ip).filter(|ip| wanted.contains(ip));
-        (Port::all(&value["ports"]) == content.ports, kept.count())
+    let fitness = |value: &EndpointSlice| {
+        let endpoints = value.endpoints().iter();
+        let kept = endpoints
+            .filter_map(|one| ip(one))
+            .filter(|ip| wanted.contains(ip));
+        (Port::all(value.ports_json()) == content.ports, kept.count())
     };
-    let values = slices.iter().map(|slice| slice.to_value()).enumerate();
-    let can = values.filter(|(_, value)| value["addressType"] == content.family);
+    let values = slices
+        .iter()
+        .map(|slice| slice.parse::<EndpointSlice>())
+        .enumerate();
+    let can = values.filter(|(_, value)| value.address_type() == content.family);
     let ranked = can.map(|(index, value)| (fitness(&value), std::cmp::Reverse(index)));
     let (_, std::cmp::Reverse(index)) = ranked.max()?;
     Some(slices.remove(index))
 }
 
 fn ip(endpoint: &Value) -> Option<&str> {
-    endpoint["addresses"][0].as_str()
+    Endpoint::of(endpoint).addresses().iter().next()
 }
 
 fn write(draft: Draft, endpoints: &Object, content: MirroredSlice) -> Draft {

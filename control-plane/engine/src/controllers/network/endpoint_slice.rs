@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{AnyObject as _, OwnerReference, Parse as _, Service};
 
 pub(crate) use assignment::SLICE_MAX;
 pub(crate) use members::{Group, Member, Port, groups};
@@ -104,8 +105,8 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     if !selected && slices.is_empty() {
         return result;
     }
-    let value = service.to_value();
-    let groups = groups(state, service, &value["spec"]);
+    let value = service.parse::<Service>();
+    let groups = groups(state, service, value.spec());
     let drafts: Vec<Draft> = slices.iter().map(|slice| Draft::of(slice)).collect();
     let mut names: BTreeSet<String> = BTreeSet::new();
     for (slice, content) in assignment::assign(&drafts, groups) {
@@ -158,7 +159,7 @@ pub(crate) fn name(state: &State, owner: &Object, generated: &mut BTreeSet<Strin
 
 /// An object's labels, to be copied to the objects derived from it.
 pub(crate) fn labels_of(object: &Value) -> Value {
-    let labels = object["metadata"]["labels"].as_object();
+    let labels = object.metadata().labels().as_object();
     labels.cloned().unwrap_or_default().into()
 }
 
@@ -166,18 +167,18 @@ pub(crate) fn labels_of(object: &Value) -> Value {
 fn write(
     mut draft: Draft,
     service: &Object,
-    value: &Value,
+    value: &Service,
     content: &assignment::SliceContent,
 ) -> Draft {
     let mut labels = labels_of(value);
     labels[SERVICE_NAME] = service.key().name.as_ref().into();
     labels[MANAGED_BY] = MANAGER.into();
-    if value["spec"]["clusterIP"] == "None" {
+    if value.spec().cluster_ip() == "None" {
         labels[HEADLESS] = "".into();
     }
-    let owners = draft.value["metadata"]["ownerReferences"].as_array();
+    let owners = draft.value.metadata().owner_references_json().as_array();
     let mut owners = owners.into_iter().flatten();
-    if !owners.any(|owner| owner["controller"] == true) {
+    if !owners.any(|owner| OwnerReference::of(owner).controller()) {
         draft = draft.owned_by(service);
     }
     let ports: Vec<Value> = content.ports.iter().map(Port::wire).collect();

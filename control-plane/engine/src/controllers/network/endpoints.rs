@@ -6,6 +6,7 @@
 
 use serde_json::{Map, Value, json};
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{AnyObject as _, EndpointAddress, Parse as _, Service};
 
 use super::endpoint_slice::{Group, HEADLESS, Member, Port, affected_services, groups, labels_of};
 use crate::controllers::{Controller, Reconciliation, all, delete};
@@ -60,9 +61,9 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         None if !accepts_new_objects(state, &key.namespace) => return result,
         None => Draft::new(Kind::Endpoints, &key.namespace, &key.name, stamper),
     };
-    let value = service.to_value();
-    let groups = groups(state, service, &value["spec"]);
-    let publish = value["spec"]["publishNotReadyAddresses"] == true;
+    let value = service.parse::<Service>();
+    let groups = groups(state, service, value.spec());
+    let publish = value.spec().publish_not_ready_addresses();
     result.change(write(draft, service, &value, &groups, publish));
     result
 }
@@ -70,13 +71,13 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
 fn write(
     mut draft: Draft,
     service: &Object,
-    value: &Value,
+    value: &Service,
     groups: &[Group<'_>],
     publish: bool,
 ) -> Draft {
     let mut labels = labels_of(value);
     labels[MANAGED_BY] = MANAGER.into();
-    if value["spec"]["clusterIP"] == "None" {
+    if value.spec().cluster_ip() == "None" {
         labels[HEADLESS] = "".into();
     }
     let mut remaining = ADDRESSES_MAX;
@@ -93,10 +94,10 @@ fn write(
             (!members.is_empty()).then(|| subset(ports, &members))
         })
         .collect();
-    if !draft.value["metadata"]["ownerReferences"].is_array() {
+    if !draft.value.metadata().has_owner_references() {
         draft = draft.owned_by(service);
     }
-    let had = draft.value["metadata"]["annotations"][OVER_CAPACITY].is_string();
+    let had = draft.value.metadata().annotations().has(OVER_CAPACITY);
     if had || all > ADDRESSES_MAX {
         draft.annotate(OVER_CAPACITY, (all > ADDRESSES_MAX).then_some("truncated"));
     }
@@ -128,7 +129,7 @@ fn subset(ports: &[Port], members: &[&Member<'_>]) -> Value {
 }
 
 fn address(member: &Member<'_>) -> Value {
-    member.identify(json!({"ip": member.ip.to_string()}))
+    member.identify(EndpointAddress(json!({"ip": member.ip.to_string()})))
 }
 
 #[cfg(test)]

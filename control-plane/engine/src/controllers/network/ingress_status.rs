@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use serde_json::{Value, json};
 use skiff_api::Kind;
 use skiff_api::gateway::{Elsewhere, elsewhere};
-use skiff_api::json::{int, items, text};
+use skiff_objects::{Ingress, LoadBalancerIngress, Parse as _, Service, Typed as _};
 
 use super::addresses;
 use crate::controllers::warning;
@@ -45,18 +45,18 @@ pub fn ingress_statuses(
     let listed = ingress_class::list(state);
     let classes = ingress_class::read(&listed);
     let copied = LazyCell::new(|| balancer_ports(state));
-    let is_skiffs = |entry: &Value| ports_of(entry).any(|port| !copied.contains(&port));
+    let is_skiffs =
+        |entry: &LoadBalancerIngress| ports_of(entry).any(|port| !copied.contains(&port));
     let mut writes = Vec::new();
     for ingress in state.list(Kind::Ingress, None) {
         let mut draft = Draft::of(ingress);
-        let why = elsewhere(ingress_class::named(&draft.value), &classes);
+        let why = elsewhere(ingress_class::named(draft.get()), &classes);
         let has_no_controller = matches!(why, Some(Elsewhere::Unknown(_) | Elsewhere::NoDefault));
         let why = why.map(|why| format!("Skiff's gateways do not serve this Ingress: {why}"));
         let note = why
             .as_deref()
             .map(|why| warning(ingress, SOURCE, "NotServed", why));
-        let known = draft.value["status"]["loadBalancer"]["ingress"].as_array();
-        let known = known.map_or(&[][..], Vec::as_slice);
+        let known = draft.get::<Ingress>().status().load_balancer().ingress();
         let wanted = if why.is_none() { &here[..] } else { &[] };
         if let Some(note) = note.filter(|_| has_no_controller && known.is_empty())
             && accepts_new_objects(state, &ingress.key().namespace)
@@ -71,14 +71,19 @@ pub fn ingress_statuses(
                 writes.push(event::record(state, &note, stamper));
             }
         }
-        if known == wanted || (why.is_some() && !known.iter().all(is_skiffs)) {
+        if known == LoadBalancerIngress::all(wanted)
+            || (why.is_some() && !known.iter().all(is_skiffs))
+        {
             continue;
         }
-        draft.value["status"]["loadBalancer"] = if wanted.is_empty() {
-            json!({})
-        } else {
-            json!({ "ingress": wanted })
-        };
+        draft
+            .edit::<Ingress>()
+            .status_mut()
+            .set_load_balancer(if wanted.is_empty() {
+                json!({})
+            } else {
+                json!({ "ingress": wanted })
+            });
         writes.extend(note.map(|note| event::record(state, &note, stamper)));
         writes.extend(draft.write());
     }
@@ -97,16 +102,16 @@ fn entry((address, ports): (&String, &BTreeSet<u16>)) -> Value {
 }
 
 /// The ports that a status entry lists, each with the entry's address.
-fn ports_of(entry: &Value) -> impl Iterator<Item = (String, i64)> {
-    let ports = items(entry, "/ports").iter();
-    ports.map(|port| (text(entry, "/ip").to_owned(), int(port, "/port")))
+fn ports_of(entry: &LoadBalancerIngress) -> impl Iterator<Item = (String, i64)> {
+    let ports = entry.ports().iter();
+    ports.map(|port| (entry.ip().to_owned(), port.port()))
 }
 
 /// The addresses and ports in the statuses of all LoadBalancer Services.
 fn balancer_ports(state: &State) -> BTreeSet<(String, i64)> {
     let mut ports = BTreeSet::new();
-    for service in addresses::balanced(state).map(|service| service.to_value()) {
-        let entries = items(&service, "/status/loadBalancer/ingress");
+    for service in addresses::balanced(state).map(|service| service.parse::<Service>()) {
+        let entries = service.status().load_balancer().ingress();
         ports.extend(entries.iter().flat_map(ports_of));
     }
     ports

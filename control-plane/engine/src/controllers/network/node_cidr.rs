@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::Node;
 
 use crate::controllers::{Controller, Reconciliation, warning};
 use crate::policy::network::{Range, Settings};
@@ -75,8 +76,8 @@ fn reconcile(state: &State, _key: &Key, stamper: &mut Stamper) -> Reconciliation
             Some(range) => {
                 let mut draft = Draft::of(node);
                 let text = range.to_string();
-                draft.value["spec"]["podCIDR"] = text.as_str().into();
-                draft.value["spec"]["podCIDRs"] = json!([text]);
+                draft.edit::<Node>().spec_mut().set_pod_cidr(text.as_str());
+                draft.edit::<Node>().spec_mut().set_pod_cidrs(json!([text]));
                 result.change(draft);
             }
             None => {

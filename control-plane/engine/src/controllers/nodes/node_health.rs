@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use skiff_api::{Effect, Kind, Millis, Object, Taint, UNREACHABLE, json};
+use skiff_objects::AnyObject as _;
 
 use self::mass_failure::NodeFailures;
 use crate::controllers::Reconciliation;
@@ -99,8 +100,8 @@ impl Health {
         if silence >= UNREACHABLE_AFTER || restart_grace::is_shutting_down(node) {
             return Self::Unreachable;
         }
-        let ready = condition::find(&node.value["status"], "Ready");
-        match ready.and_then(|ready| ready["status"].as_str()) {
+        let ready = node.value.condition("Ready");
+        match ready.and_then(|ready| ready.status_opt()) {
             Some("True") => Self::Ready,
             Some("Unknown") => Self::Reconnected,
             Some(_) | None => Self::Unready,
@@ -160,7 +161,7 @@ fn report_stall(state: &State, node: &Object, stamper: &mut Stamper, result: &mu
         message: "The agent sends heartbeats, but does not receive the changes of its pods.",
     };
     let mut draft = Draft::of(node);
-    condition::set(&mut draft.value["status"], &condition, stamper.at());
+    condition::set(draft.status_mut(), &condition, stamper.at());
     result.writes.extend(draft.write());
     result.requeue(stamper.at());
     let note = crate::controllers::warning(node, SOURCE, "NodeNotReady", condition.message);
@@ -244,7 +245,7 @@ fn update_node(
             reason,
             message: &message,
         };
-        condition::set(&mut draft.value["status"], &unknown, now);
+        condition::set(draft.status_mut(), &unknown, now);
         let (reason, message) = match severity {
             Severity::Normal => (reason, message),
             Severity::Warning => (
@@ -292,8 +293,8 @@ fn without_heartbeat(
     grace: Option<Millis>,
     now: Millis,
 ) -> Option<NodeNotice> {
-    let ready = condition::find(&node.value["status"], "Ready");
-    let reason = ready.map(|ready| ready["reason"].as_str().unwrap_or(""));
+    let ready = node.value.condition("Ready");
+    let reason = ready.map(|ready| ready.reason());
     if let Some(REASON_UNREACHABLE | REASON_NEVER_REPORTED | SHUTDOWN) = reason {
         return None;
     }

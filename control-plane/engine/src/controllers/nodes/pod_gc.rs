@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use skiff_api::{Key, Kind, Object, Phase, json};
+use skiff_api::{Key, Kind, Object, Phase};
+use skiff_objects::PodStatus;
 
 use crate::admit::deletion::{self, DeletionMode};
 use crate::controllers::{Controller, Reconciliation};
@@ -54,7 +55,7 @@ fn missing_node(state: &State, pod: &Object) -> Option<Key> {
 fn awaits_node(pod: &Object) -> bool {
     pod.meta().deletion.is_none()
         && pod.pod().is_some_and(|view| view.phase == Phase::Pending)
-        && json::items(&pod.status(), "/conditions").is_empty()
+        && PodStatus::of(&pod.status()).conditions().is_empty()
 }
 
 fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {

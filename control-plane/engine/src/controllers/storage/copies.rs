@@ -7,7 +7,7 @@ pub mod exchange;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::{self, annotation, text};
+use skiff_api::json::{self, annotation};
 use skiff_api::volume::health::{FILE_SYSTEM, HELD, awaits_restore};
 use skiff_api::volume::inventory::{FORMER_ROLE, PURPOSE, is_missing};
 use skiff_api::volume::replicated::{RECORD, Record};
@@ -15,6 +15,9 @@ use skiff_api::volume::{
     self, BACKUP_TO, COPY_OF, COPYING_AT, LAST_BACKUP, LAST_BACKUP_AT, Purpose, Step, TAKEN, USED,
 };
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{
+    AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim, WorkloadSpec,
+};
 
 use crate::admit::deletion::{self, DeletionMode};
 use crate::controllers::controller_key;
@@ -113,7 +116,7 @@ pub(crate) fn follow_backups(state: &State, claim: &Value, volume: &mut Draft) {
         return;
     }
     let of = format!("{}/{}", json::namespace(claim), json::name(claim));
-    let created = text(claim, "/metadata/creationTimestamp");
+    let created = claim.metadata().creation_timestamp_text();
     let volumes = state.list(Kind::PersistentVolume, None);
     let copies = volumes.filter(is_kept).map(Object::to_value);
     // After a cluster restore, the newest backup is unknown data. Only the node that was trusted with the last one counts.
@@ -140,8 +143,13 @@ pub(crate) fn follow_backups(state: &State, claim: &Value, volume: &mut Draft) {
 /// Advice on how to stop a pod without losing its claims.
 fn how_to_stop(state: &State, pod: &Object) -> &'static str {
     let set = controller_key(pod, Kind::StatefulSet).and_then(|key| state.get(&key));
-    let policy = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
-    if set.is_some_and(|set| text(&set.to_value(), policy) == "Delete") {
+
+    if set.is_some_and(|set| {
+        set.parse_spec::<WorkloadSpec>()
+            .persistent_volume_claim_retention_policy()
+            .when_scaled()
+            == "Delete"
+    }) {
         "scaling its StatefulSet down DELETES the claim, so set `whenScaled: Retain` before you stop it"
     } else {
         "stop it first, for example with `skiff scale KIND/NAME --replicas 0`, or wait if it is already terminating; a restore can also replace it, with --restart-pods"
@@ -231,7 +239,7 @@ impl<'a> CopiedClaim<'a> {
         let volume = self.volume.map(Object::to_value).unwrap_or_default();
         let is_replicated = match self.volume {
             Some(_) => Record::of(&volume).is_some(),
-            None => replicated::is_wanted(self.state, &self.claim.to_value()),
+            None => replicated::is_wanted(self.state, &self.claim.parse()),
         };
         match purpose {
             Purpose::Restore if is_replicated => {
@@ -272,7 +280,7 @@ impl<'a> CopiedClaim<'a> {
         purpose: Purpose,
         stamper: &mut Stamper,
     ) -> Result<Vec<Write>, String> {
-        replicated::mode_refusal(&self.claim.to_value()).map_or(Ok(()), Err)?;
+        replicated::mode_refusal(&self.claim.parse()).map_or(Ok(()), Err)?;
         let data = self
             .volume
             .and_then(|volume| DataLocation::of(&volume.to_value()));
@@ -294,14 +302,20 @@ impl<'a> CopiedClaim<'a> {
     fn new_copy(&self, node: &str, purpose: Purpose, stamper: &mut Stamper) -> [Draft; 2] {
         let name = format!("pvc-{}", stamper.uid());
         let mut claim = Draft::of(self.claim);
-        let mut copy = draft_for(&claim.value, &name, Some(node), stamper);
+        let mut copy = draft_for(claim.get(), &name, Some(node), stamper);
         // This directory may become the claim's while the copy gets the old one, so it must not have the copy's name.
-        copy.value["spec"]["local"] = match purpose {
-            Purpose::Backup => local_source(&name),
-            Purpose::Restore | Purpose::Move => local_source(&format!("data-{}", stamper.uid())),
-        };
+        copy.edit::<PersistentVolume>()
+            .spec_mut()
+            .set_local(match purpose {
+                Purpose::Backup => local_source(&name),
+                Purpose::Restore | Purpose::Move => {
+                    local_source(&format!("data-{}", stamper.uid()))
+                }
+            });
         // No StorageClass has this name, so the scheduler never matches the copy to a claim.
-        copy.value["spec"]["storageClassName"] = "copy.skiff.io".into();
+        copy.edit::<PersistentVolume>()
+            .spec_mut()
+            .set_storage_class_name("copy.skiff.io");
         copy.annotate(COPY_OF, Some(&self.name()));
         copy.annotate(PURPOSE, Some(&format!("{purpose:?}")));
         if purpose == Purpose::Move {
@@ -384,28 +398,30 @@ impl<'a> CopiedClaim<'a> {
         if let Some(volume) = &mut volume {
             if is_move && Record::of(&copy.value).is_some() {
                 claim.annotate(CONVERTED, Some("true"));
-                volume.value["spec"]["capacity"] = copy.value["spec"]["capacity"].clone();
+                volume
+                    .edit::<PersistentVolume>()
+                    .spec_mut()
+                    .set_capacity(copy.get::<PersistentVolume>().spec().capacity().clone());
             }
             swap_data(volume, &mut copy);
             mark_existing(volume);
             copy.annotate(TAKEN, Some(&now.rfc3339()));
         } else {
-            self.adopt(&mut claim.value, &mut copy);
+            self.adopt(claim.edit(), &mut copy);
         }
         writes([copy, claim].into_iter().chain(volume))
     }
 
     /// Makes a copy's PersistentVolume the volume of a claim that has none yet, and binds the two.
-    fn adopt(&self, claim: &mut Value, copy: &mut Draft) {
+    fn adopt(&self, claim: &mut PersistentVolumeClaim, copy: &mut Draft) {
         copy.annotate(COPY_OF, None);
         copy.annotate(PURPOSE, None);
         mark_existing(copy);
         let class = class_of(self.state, claim).unwrap_or_default();
-        let spec = &mut copy.value["spec"];
-        spec["persistentVolumeReclaimPolicy"] =
-            class["reclaimPolicy"].as_str().unwrap_or("Retain").into();
-        spec["storageClassName"] = text(claim, "/spec/storageClassName").into();
-        bind(claim, &mut copy.value);
+        let spec = copy.edit::<PersistentVolume>().spec_mut();
+        spec.set_persistent_volume_reclaim_policy(class.reclaim_policy_opt().unwrap_or("Retain"));
+        spec.set_storage_class_name(claim.spec().storage_class_name());
+        bind(claim, copy.edit());
     }
 
     fn discard(&self, name: &str, stamper: &mut Stamper) -> Result<Vec<Write>, String> {
@@ -430,13 +446,13 @@ pub(super) fn swap_data(one: &mut Draft, other: &mut Draft) {
             set_or_remove(
                 entry(&mut draft.value, "spec"),
                 field,
-                source["spec"].get(field),
+                PersistentVolume::of(source).spec().get(field),
             );
         }
         draft.annotate(FILE_SYSTEM, None);
         draft.annotate(HELD, None);
         draft.annotate(crate::policy::anonymous::EMPTY, None);
-        draft.annotate(RECORD, source["metadata"]["annotations"][RECORD].as_str());
+        draft.annotate(RECORD, source.metadata().annotations().get(RECORD));
     }
 }
 

@@ -1,15 +1,14 @@
 //! The ephemeral volume controller: creates the claim `POD-VOLUME`, owned by the pod, for each generic ephemeral
 //! volume. Its keys are pods.
 
-use serde_json::{Value, json};
-use skiff_api::json::items;
+use serde_json::json;
 use skiff_api::volume::claim_name;
 use skiff_api::{Key, Kind, Object, Phase, Status};
+use skiff_objects::{AnyObject as _, Parse as _, PersistentVolumeClaim, Pod, may_contain};
 
 use crate::admit::ownership::Writer;
 use crate::admit::{self, Request};
 use crate::controllers::{Controller, Reconciliation, controllers_of, keys_of, warning};
-use crate::object::references::mentions;
 use crate::state::stamp::Stamp;
 use crate::{Stamper, State, Write};
 
@@ -29,7 +28,7 @@ pub(crate) const CONTROLLER: Controller = Controller {
 fn needs_claims(pod: &Object) -> bool {
     pod.meta().deletion.is_none()
         && pod.pod().is_some_and(|pod| pod.phase == Phase::Pending)
-        && mentions(pod, "volumeClaimTemplate")
+        && may_contain(pod, "volumeClaimTemplate")
 }
 
 fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
@@ -37,9 +36,9 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     let Some(pod) = state.get(key).filter(|pod| needs_claims(pod)) else {
         return result;
     };
-    let value = pod.to_value();
-    for volume in items(&value, "/spec/volumes") {
-        let template = &volume["ephemeral"]["volumeClaimTemplate"];
+    let value = pod.parse::<Pod>();
+    for volume in value.spec().volumes() {
+        let template = volume.ephemeral().volume_claim_template();
         let Some(name) = claim_name(&value, volume).filter(|_| template.is_object()) else {
             continue;
         };
@@ -70,7 +69,7 @@ fn claim(
     state: &State,
     pod: &Object,
     name: &str,
-    template: &Value,
+    template: &PersistentVolumeClaim,
     stamper: &mut Stamper,
 ) -> Result<Object, Status> {
     // Omit blockOwnerDeletion: the claim's deletion waits for the pod, so the pod's deletion must not wait for the
@@ -78,10 +77,10 @@ fn claim(
     let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": pod.key().name,
         "uid": pod.meta().uid.as_str(), "controller": true});
     let mut claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
-        "metadata": {"name": name, "ownerReferences": [owner]}, "spec": template["spec"]});
+        "metadata": {"name": name, "ownerReferences": [owner]}, "spec": template.spec()});
     for field in ["labels", "annotations"] {
-        if let Some(given) = template["metadata"].get(field) {
-            claim["metadata"][field] = given.clone();
+        if let Some(given) = template.metadata().get(field) {
+            claim.metadata_mut()[field] = given.clone();
         }
     }
     let request = Request {

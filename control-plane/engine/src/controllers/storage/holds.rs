@@ -8,9 +8,9 @@ use skiff_api::volume::health::{HELD, Hold, IMAGE_VERSION, Inventory};
 use skiff_api::volume::inventory::{FORMER_ROLE, Role, data_name};
 use skiff_api::volume::replicated::Record;
 use skiff_api::{Kind, Object};
+use skiff_objects::may_contain;
 
 use super::inventory::{claim_of, held};
-use crate::object::references::mentions;
 use crate::policy::backup::points::was_live;
 use crate::{Draft, State, Write};
 
@@ -32,7 +32,7 @@ pub fn restored(state: &State) -> impl Iterator<Item = Object> {
 pub fn rivals(state: &State) -> impl Iterator<Item = Value> {
     let volumes = state.list(Kind::PersistentVolume, None);
     volumes
-        .filter(|one| mentions(one, FORMER_ROLE))
+        .filter(|one| may_contain(one, FORMER_ROLE))
         .map(Object::to_value)
         .filter(was_live)
 }

@@ -5,16 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use skiff_api::finding::DiskSpace;
-use skiff_api::json::{self, annotation, text};
+use skiff_api::json::{self, annotation};
 use skiff_api::volume::inventory::{
     FORMER_ROLE, Label, Labels, MISSING, NO_CLAIM, PURPOSE, Report, Role, data_name, holders,
 };
 use skiff_api::volume::{self, COPY_OF, TAKEN, USED};
 use skiff_api::{Kind, Millis, Object, quantity};
+use skiff_objects::{
+    AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim, may_contain,
+};
 
 use super::trash;
 use crate::object::event::Severity;
-use crate::object::references::mentions;
 use crate::policy::volume::{draft_for, find_node, local_source};
 use crate::{Draft, Stamper, State, Write};
 
@@ -46,7 +48,7 @@ pub fn labels(state: &State) -> BTreeMap<String, Labels> {
     let mut all = BTreeMap::<_, Labels>::new();
     for volume in state
         .list(Kind::PersistentVolume, None)
-        .map(Object::to_value)
+        .map(Object::parse::<PersistentVolume>)
     {
         let role = Role::of(&volume);
         let is_certain = role != Role::Unknown && volume::health::Hold::of(&volume).is_none();
@@ -60,7 +62,7 @@ pub fn labels(state: &State) -> BTreeMap<String, Labels> {
                     role,
                     claim: claim_of(&volume),
                     volume: json::name(&volume).into(),
-                    capacity: text(&volume, "/spec/capacity/storage").into(),
+                    capacity: volume.spec().capacity().text("storage").into(),
                     taken: annotation(&volume, TAKEN).into(),
                 };
             }
@@ -73,7 +75,7 @@ pub fn labels(state: &State) -> BTreeMap<String, Labels> {
 pub(super) fn held<'a>(state: &'a State, node: &str) -> Vec<(&'a Object, Value)> {
     let volumes = state
         .list(Kind::PersistentVolume, None)
-        .filter(|one| mentions(one, node));
+        .filter(|one| may_contain(one, node));
     let is_held =
         |value: &Value| data_name(value).is_some() && holders(value).iter().any(|one| one == node);
     volumes
@@ -164,12 +166,12 @@ fn free_space(
     let volumes = is_short(state, node, disk).then(|| held(state, node))?;
     // The report may predate the end of a purge, so one that was running when the node was asked counts too.
     let is_purging = held(before, node).iter().chain(&volumes).any(|(_, value)| {
-        let since = Millis::parse(text(value, "/metadata/deletionTimestamp"));
+        let since = value.metadata().deletion_timestamp();
         since.is_some_and(|since| stamper.at().since(since) < PURGE_WAIT)
     });
     let expiring = volumes
         .iter()
-        .filter(|(_, value)| trash::expiry(value).is_some());
+        .filter(|(_, value)| trash::expiry(PersistentVolume::of(value)).is_some());
     let (oldest, _) = expiring.min_by_key(|(object, _)| object.meta().created)?;
     let why = format!(
         "node {node} has only {} MiB of disk space left",
@@ -180,9 +182,7 @@ fn free_space(
 }
 
 fn is_short(state: &State, node: &str, disk: DiskSpace) -> bool {
-    let has_pressure = |node: &Object| {
-        json::condition(&node.to_value(), "DiskPressure").is_some_and(|one| one["status"] == "True")
-    };
+    let has_pressure = |node: &Object| node.has_condition("DiskPressure");
     disk.free_bytes < disk.total_bytes / 10
         && (disk.free_bytes < AMPLE_BYTES || find_node(state, node).is_some_and(has_pressure))
 }
@@ -193,13 +193,19 @@ fn unknown(node: &str, directory: &str, label: &Label, stamper: &mut Stamper) ->
     let size = if is_size { &label.capacity } else { "1Gi" };
     let terms = json!({"spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": "unknown.skiff.io", "resources": {"requests": {"storage": size}}}});
     let mut draft = draft_for(
-        &terms,
+        PersistentVolumeClaim::of(&terms),
         &format!("unknown-{}", stamper.uid()),
         Some(node),
         stamper,
     );
-    draft.value["spec"]["local"] = local_source(directory);
-    draft.value["spec"]["persistentVolumeReclaimPolicy"] = "Retain".into();
+    draft
+        .edit::<PersistentVolume>()
+        .spec_mut()
+        .set_local(local_source(directory));
+    draft
+        .edit::<PersistentVolume>()
+        .spec_mut()
+        .set_persistent_volume_reclaim_policy("Retain");
     let is_named = label
         .claim
         .split_once('/')

@@ -16,10 +16,10 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::Value;
 use skiff_api::volume::replicated::{self, Health, Record};
 use skiff_api::volume::replication::{Assignment, Instruction, Placement, Report};
 use skiff_api::{Millis, Object};
+use skiff_objects::{PersistentVolume, PersistentVolumeClaim};
 
 use self::nodes::Nodes;
 use super::tasks;
@@ -77,7 +77,7 @@ struct Volume<'a> {
     image: &'a str,
     claim: Option<&'a Object>,
     /// The claim's JSON; null without a claim.
-    claim_value: Value,
+    claim_value: PersistentVolumeClaim,
     /// The scheduled pods that use the claim, each with its node.
     users: Vec<(&'a Object, &'a str)>,
     /// The record with this pass's changes.
@@ -109,6 +109,7 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
         .iter()
         .any(|(.., record)| is_scrubbing(record, stamper.at()));
     for (object, value, stored) in &all {
+        let value = PersistentVolume::of(value);
         let claim = bound_claim(state, value);
         let users = claim.iter().flat_map(|one| active_users(state, one.key()));
         let mut volume = Volume {
@@ -118,7 +119,7 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
             object,
             image: replicated::image(value).unwrap_or_default(),
             claim,
-            claim_value: claim.map(Object::to_value).unwrap_or_default(),
+            claim_value: PersistentVolumeClaim(claim.map(Object::to_value).unwrap_or_default()),
             users: users.collect(),
             record: stored.clone(),
             obstacles: Vec::new(),

@@ -1,14 +1,14 @@
 //! Volume tasks: the work that the leader requests from nodes for a volume, and the writes that record the results.
 
 use serde_json::Value;
-use skiff_api::json::{self, annotation, text};
+use skiff_api::json::{self, annotation};
 use skiff_api::volume::health::{FILE_SYSTEM, FileSystem};
 use skiff_api::volume::replicated::{self, Record};
-use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, DOCKER, LAST_BACKUP_AT, USED};
-use skiff_api::{Key, Kind, Millis, Object, duration};
+use skiff_api::volume::{self, BACKUP_TO, DOCKER, LAST_BACKUP_AT, USED};
+use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{Parse as _, PersistentVolume, may_contain, settings};
 
 use crate::admit::deletion::remove_finalizer;
-use crate::object::references::mentions;
 use crate::object::timestamp::is_recent;
 use crate::policy::anonymous::{EMPTY, Replacement};
 use crate::policy::volume::{
@@ -74,7 +74,7 @@ pub enum VolumeTask {
 /// The tasks that are due for a volume. The caller must rate-limit the recurring ones.
 #[must_use]
 pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<VolumeTask> {
-    let volume = volume.to_value();
+    let volume = volume.parse::<PersistentVolume>();
     let is_up = |data: &DataLocation| is_ready(state, &data.node);
     let (Some(claim), Some(data)) = (
         bound_claim(state, &volume),
@@ -84,8 +84,8 @@ pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<VolumeTask> {
         return data.map(VolumeTask::Remove).into_iter().collect();
     };
     let last = Millis::parse(annotation(&volume, LAST_BACKUP_AT));
-    let every = duration::parse(annotation(&volume, BACKUP_EVERY));
-    let is_due = every.is_ok_and(|every| last.is_none_or(|last| !is_recent(last, every, now)));
+    let every = settings::BACKUP_EVERY.given(&volume);
+    let is_due = every.is_some_and(|every| last.is_none_or(|last| !is_recent(last, every, now)));
     let destination = annotation(&volume, BACKUP_TO);
     let backup = || VolumeTask::Backup(data.clone(), claim.key().clone(), destination.into());
     let tasks = is_due.then(backup).into_iter();
@@ -93,15 +93,15 @@ pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<VolumeTask> {
 }
 
 /// Whether a volume's data is deleted with the volume. Skiff never deletes data under a user-specified path.
-pub(crate) fn is_disposable(volume: &Value) -> bool {
-    volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
-        && (DataLocation::of(volume).is_some() || volume["spec"]["csi"]["driver"] == DOCKER)
+pub(crate) fn is_disposable(volume: &PersistentVolume) -> bool {
+    volume.spec().persistent_volume_reclaim_policy() == "Delete"
+        && (DataLocation::of(volume).is_some() || volume.spec().csi().driver() == DOCKER)
 }
 
 /// Whether a volume is terminating, and waits for its data to be deleted.
-pub(crate) fn is_discarded(state: &State, volume: &Value) -> bool {
-    volume["metadata"]["deletionTimestamp"].is_string()
-        && json::texts(volume, "/metadata/finalizers").any(|one| one == VOLUME_PROTECTION)
+pub(crate) fn is_discarded(state: &State, volume: &PersistentVolume) -> bool {
+    volume.metadata().has_deletion_timestamp()
+        && volume.metadata().finalizers().contains(VOLUME_PROTECTION)
         && is_disposable(volume)
         && bound_claim(state, volume).is_none()
         && !super::trash::is_wanted(state, volume)
@@ -109,21 +109,21 @@ pub(crate) fn is_discarded(state: &State, volume: &Value) -> bool {
 
 /// The data that must be deleted before a terminating volume can be removed. Data on a node that has left the cluster
 /// is left there. The replication controller deletes the images of replicated volumes.
-pub(crate) fn removal(state: &State, volume: &Value) -> Option<DataLocation> {
+pub(crate) fn removal(state: &State, volume: &PersistentVolume) -> Option<DataLocation> {
     if !is_discarded(state, volume) || replicated::image(volume).is_some() {
         return None;
     }
-    let handle = text(volume, "/spec/csi/volumeHandle");
+    let handle = volume.spec().csi().volume_handle();
     let name = volume::directory(volume).unwrap_or(handle);
     let others = state
         .list(Kind::PersistentVolume, None)
         .filter(|other| *other.key().name != *json::name(volume));
     let mut others = others
-        .filter(|other| mentions(other, name))
-        .map(Object::to_value);
+        .filter(|other| may_contain(other, name))
+        .map(Object::parse::<PersistentVolume>);
     if others.any(|other| {
         managed_location(&other) == managed_location(volume)
-            && text(&other, "/spec/csi/volumeHandle") == handle
+            && other.spec().csi().volume_handle() == handle
     }) {
         return None;
     }
@@ -131,7 +131,7 @@ pub(crate) fn removal(state: &State, volume: &Value) -> Option<DataLocation> {
         Some(node) => &*find_node(state, node)?.key().name,
         // Any ready node can delete a volume without node affinity. If no node is ready, the node name is empty and
         // the deletion waits.
-        None if volume["spec"]["nodeAffinity"].is_null() => any_node(state).unwrap_or_default(),
+        None if !volume.spec().has_node_affinity() => any_node(state).unwrap_or_default(),
         None => return None,
     };
     DataLocation::of(volume).or_else(|| {
@@ -163,7 +163,7 @@ pub struct Measurement {
 /// Whether a volume is that of an anonymous claim.
 #[must_use]
 pub fn is_anonymous(state: &State, volume: &Object) -> bool {
-    let claim = bound_claim(state, &volume.to_value());
+    let claim = bound_claim(state, &volume.parse());
     claim.is_some_and(|claim| Replacement::of(&claim.to_value()).is_some())
 }
 

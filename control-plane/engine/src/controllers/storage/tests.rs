@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use skiff_api::json::text;
 use skiff_api::volume::{Purpose, Step};
 use skiff_api::{Key, Kind, Object, volume};
+use skiff_objects::may_contain;
 
 use super::tasks::VolumeTask;
 use super::{copies, tasks};
@@ -18,7 +19,6 @@ use crate::controllers::controllers;
 use crate::controllers::world::World;
 use crate::object::edit::entry;
 use crate::object::field::{At, Errors};
-use crate::object::references::mentions;
 use crate::policy::volume::*;
 
 fn world() -> World {
@@ -168,7 +168,7 @@ fn a_claim_is_bound_to_a_matching_volume_or_gets_an_event() {
         world.put(claim("c", asked));
         world.settle();
         assert!(
-            mentions(world.state.get(&key()).unwrap(), "Pending"),
+            may_contain(world.state.get(&key()).unwrap(), "Pending"),
             "{name}"
         );
         start_pod(&mut world);
@@ -255,7 +255,9 @@ fn data_is_deleted_only_after_a_deletion_and_after_its_pods() {
         assert!(removals(&mut world).is_empty(), "{name}");
         world.apply(vec![Write::remove(&pod)]);
         assert!(removals(&mut world).is_empty(), "{name}");
-        world.now = world.now.after(super::trash::DEFAULT_RETENTION);
+        world.now = world
+            .now
+            .after(skiff_objects::settings::TRASH_RETENTION.default());
         assert_eq!(removals(&mut world).len(), expected, "{name}");
         assert!(world.state.get(&key()).is_none(), "{name}");
     }
@@ -362,10 +364,10 @@ fn a_deleted_backup_is_not_offered() {
     let copy = reserve(&mut world, Purpose::Backup).unwrap();
     let (place, taken) = (format!("pv/{copy}"), world.now.rfc3339());
     step(&mut world, &Step::Record { place, taken }).unwrap();
-    assert!(mentions(&bound(&world), volume::LAST_BACKUP));
+    assert!(may_contain(&bound(&world), volume::LAST_BACKUP));
     delete(&mut world, &Key::cluster(Kind::PersistentVolume, &copy));
     world.settle();
-    assert!(!mentions(&bound(&world), volume::LAST_BACKUP));
+    assert!(!may_contain(&bound(&world), volume::LAST_BACKUP));
 }
 
 proptest! {
@@ -391,7 +393,7 @@ proptest! {
                     drop(world.state.apply(&crate::Command { term: 1, at: world.now, writes }));
                 }
             }
-            for claim in world.list(key.kind).iter().filter(|claim| mentions(claim, "volumeName")) {
+            for claim in world.list(key.kind).iter().filter(|claim| may_contain(claim, "volumeName")) {
                 let volume = bound_volume(&world.state, &claim.to_value());
                 prop_assert!(volume.is_some(), "{claim:?} names a volume of another claim");
                 let (ours, its) = (&claim.meta().uid, &volume.unwrap().meta().uid);

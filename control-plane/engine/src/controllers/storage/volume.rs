@@ -2,10 +2,11 @@
 //! removed only after the claim or the volume is explicitly deleted, never because a claim is merely missing.
 
 use serde_json::{Value, json};
-use skiff_api::json::{annotation, text};
+use skiff_api::json::annotation;
 use skiff_api::volume::inventory::Role;
 use skiff_api::volume::{self, COPY_OF, TAKEN, replicated};
 use skiff_api::{Key, Kind};
+use skiff_objects::{PersistentVolume, PersistentVolumeClaim};
 
 use crate::admit::deletion::remove_finalizer;
 use crate::controllers::storage::copies::is_abandoned;
@@ -40,7 +41,8 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         return result;
     };
     let mut draft = Draft::of(object);
-    let (meta, volume) = (object.meta(), &mut draft.value);
+    let meta = object.meta();
+    let volume = draft.edit::<PersistentVolume>();
     if bound_claim(state, volume).is_some() {
         // The claim controller updates volumes that have a claim.
         return result;
@@ -49,9 +51,12 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     let has_images = replicated::image(volume).is_some() && is_disposable(volume);
     let expiry = trash::expiry(volume);
     if meta.deletion.is_some() && is_protected && trash::is_wanted(state, volume) {
-        result
-            .writes
-            .extend(trash::reclaim(state, object, &Value::Null, stamper));
+        result.writes.extend(trash::reclaim(
+            state,
+            object,
+            &PersistentVolumeClaim::default(),
+            stamper,
+        ));
     } else if expiry.is_some_and(|expiry| stamper.at().since(expiry) > trash::OVERDUE_MAX) {
         trash::postpone(&mut draft, stamper.at());
         result.change(draft);
@@ -69,12 +74,16 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
             .writes
             .push(remove_finalizer(object, VOLUME_PROTECTION));
     } else if meta.deletion.is_none() && is_abandoned(object, stamper.at()) {
-        result
-            .writes
-            .extend(trash::reclaim(state, object, &Value::Null, stamper));
+        result.writes.extend(trash::reclaim(
+            state,
+            object,
+            &PersistentVolumeClaim::default(),
+            stamper,
+        ));
     } else {
         protect(volume, VOLUME_PROTECTION);
-        volume["status"] = status(volume);
+        let status = status(volume);
+        volume.set_status(status);
         result.change(draft);
         result.requeue_at = expiry;
     }
@@ -83,15 +92,15 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
 }
 
 /// The status of a volume without a claim.
-fn status(volume: &Value) -> Value {
+fn status(volume: &PersistentVolume) -> Value {
     if let Some(why) = unsupported(volume) {
         return json!({"phase": "Failed", "reason": "Unsupported", "message": why});
     }
     let (reason, message) = match annotation(volume, COPY_OF) {
-        _ if volume["metadata"]["deletionTimestamp"].is_string() && is_disposable(volume) => {
+        _ if volume.metadata().has_deletion_timestamp() && is_disposable(volume) => {
             ("Removing", "waiting for the volume's node to delete the data".into())
         }
-        "" if text(volume, "/spec/claimRef/uid").is_empty() => return json!({"phase": "Available"}),
+        "" if volume.spec().claim_ref().uid().is_empty() => return json!({"phase": "Available"}),
         "" => (
             "DataKept",
             "its claim was deleted; remove spec.claimRef.uid to keep the data for a new claim of that \

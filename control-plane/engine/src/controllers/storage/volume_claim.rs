@@ -5,17 +5,17 @@ mod anonymous;
 mod choose;
 
 use serde_json::Value;
-use skiff_api::json::{self, annotation, text};
+use skiff_api::json::{self, annotation};
 use skiff_api::volume::health::{FileSystem, HELD, Hold};
 use skiff_api::volume::replicated::{Health, Record};
 use skiff_api::volume::{self, COPY_OF};
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{Parse as _, PersistentVolume, PersistentVolumeClaim};
 
 use crate::controllers::storage::copies::{MOVING, follow_backups};
 use crate::controllers::{Controller, Reconciliation, all};
 use crate::object::condition::{self, Condition};
 use crate::object::event::{self, Note, Severity};
-use crate::object::references::mentions;
 use crate::policy::backup::points;
 use crate::policy::volume::{
     CLAIM_PROTECTION, active_users, bind, bound_volume, claims_of, complete_claim, find_node,
@@ -44,7 +44,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let unbound = || {
         let claims = state.list(Kind::PersistentVolumeClaim, None);
         claims
-            .filter(|claim| !mentions(claim, r#""phase":"Bound""#))
+            .filter(|claim| !crate::policy::volume::is_bound(claim))
             .map(|claim| claim.key().clone())
     };
     let is_placed = |pod: Option<&Object>| {
@@ -59,7 +59,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         }
         Kind::Node if failed(was) != failed(now) => all(state, Kind::PersistentVolumeClaim),
         Kind::StorageClass => unbound().collect(),
-        Kind::PersistentVolume if mentions(change.object(), COPY_OF) => {
+        Kind::PersistentVolume if change.object().annotation(COPY_OF).is_some() => {
             let copy = change.object().to_value();
             let claim = annotation(&copy, COPY_OF).split_once('/');
             claim
@@ -101,7 +101,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         draft.annotate(MOVING, None);
     }
     let (other, problem) = if claim.meta().deletion.is_none() {
-        complete_claim(state, &mut draft.value);
+        complete_claim(state, draft.edit());
         sync_binding(state, &mut draft, stamper)
     } else if let Some((pod, _)) = users(state, key).next() {
         let pod = &pod.key().name;
@@ -111,7 +111,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         result.writes.extend(release(state, claim, stamper));
         return result;
     };
-    let event = report(state, claim, &mut draft.value, problem, stamper);
+    let event = report(state, claim, draft.edit(), problem, stamper);
     let own = draft
         .write()
         .or_else(|| other.is_some().then(|| Write::unchanged(claim)));
@@ -132,14 +132,22 @@ fn sync_binding(
     let mut found = match found.and_then(mountable) {
         Ok(found) => found,
         Err(problem) => {
-            let was_bound = matches!(text(&claim.value, "/status/phase"), "Bound" | "Lost");
-            claim.value["status"]["phase"] = if was_bound { "Lost" } else { "Pending" }.into();
+            let was_bound = matches!(
+                claim.get::<PersistentVolumeClaim>().status().phase(),
+                "Bound" | "Lost"
+            );
+            claim
+                .edit::<PersistentVolumeClaim>()
+                .status_mut()
+                .set_phase(if was_bound { "Lost" } else { "Pending" });
             return (None, Some(problem));
         }
     };
     follow_backups(state, &claim.value, &mut found);
     anonymous::report(claim, &found.value);
     let (claim, volume) = (&mut claim.value, &mut found.value);
+    let volume = PersistentVolume::of_mut(volume);
+    let claim = PersistentVolumeClaim::of_mut(claim);
     // To expand a volume that is a Skiff-managed directory, just raise its recorded capacity. Admission has checked
     // that the storage class allows expansion. A replicated volume's images must have grown first.
     let record = Record::of(volume);
@@ -147,8 +155,10 @@ fn sync_binding(
     let has_room = volume::directory(volume).is_some()
         || image_bytes >= Some(volume::request(claim).unsigned_abs());
     if has_room && volume::request(claim) > volume::capacity(volume) {
-        volume["spec"]["capacity"]["storage"] =
-            claim["spec"]["resources"]["requests"]["storage"].clone();
+        volume.spec_mut().capacity_mut().insert(
+            "storage",
+            claim.spec().resources().requests().text("storage"),
+        );
     }
     bind(claim, volume);
     let problem = match record {
@@ -173,7 +183,7 @@ fn replication_problem(record: Record) -> Option<ClaimProblem> {
 
 /// Keeps a claim waiting if its volume cannot be mounted. A new, empty volume in its place would look like lost data.
 fn mountable(volume: Draft) -> Result<Draft, ClaimProblem> {
-    match unsupported(&volume.value) {
+    match unsupported(volume.get()) {
         Some(why) => Err((
             "Unsupported",
             format!("volume {}: {why}", json::name(&volume.value)),
@@ -238,7 +248,7 @@ fn superseded(state: &State, claim: &Value, volume: &Value) -> Option<ClaimProbl
 }
 
 /// Sets Kubernetes' condition for a file system that is smaller than its volume.
-fn report_resize(claim: &mut Value, volume: &Value, stamper: &Stamper) {
+fn report_resize(claim: &mut PersistentVolumeClaim, volume: &Value, stamper: &Stamper) {
     let pending = Condition {
         kind: "FileSystemResizePending",
         status: "True",
@@ -246,14 +256,14 @@ fn report_resize(claim: &mut Value, volume: &Value, stamper: &Stamper) {
         message: "The file system cannot grow while it is mounted; back it up, and then stop the claim's pods and start them again.",
     };
     if FileSystem::of(volume).is_some_and(|found| found.awaits_resize) {
-        condition::set(&mut claim["status"], &pending, stamper.at());
+        condition::set(claim.status_mut(), &pending, stamper.at());
     } else {
-        condition::remove(&mut claim["status"], pending.kind);
+        condition::remove(claim.status_mut(), pending.kind);
     }
 }
 
-fn overfull(volume: &Value) -> Option<ClaimProblem> {
-    let size = text(volume, "/spec/capacity/storage");
+fn overfull(volume: &PersistentVolume) -> Option<ClaimProblem> {
+    let size = volume.spec().capacity().text("storage");
     (volume::used(volume)? > volume::capacity(volume)).then(|| {
         ("OverCapacity", format!("the volume holds more than its {size} capacity and can fill the node's disk; delete data or increase the claim's storage request"))
     })
@@ -263,17 +273,17 @@ fn overfull(volume: &Value) -> Option<ClaimProblem> {
 fn report(
     state: &State,
     about: &Object,
-    claim: &mut Value,
+    claim: &mut PersistentVolumeClaim,
     problem: Option<ClaimProblem>,
     stamper: &mut Stamper,
 ) -> Option<Write> {
-    let status = &mut claim["status"];
+    let status = claim.status_mut();
     let Some((reason, message)) = &problem else {
         condition::remove(status, ATTENTION);
         return None;
     };
     let has_changed =
-        condition::find(status, ATTENTION).is_none_or(|old| old["message"] != *message);
+        condition::find(status, ATTENTION).is_none_or(|old| old.message() != *message);
     let (severity, word) = if *reason == FIRST_CONSUMER {
         (Severity::Normal, "False")
     } else {
@@ -304,6 +314,6 @@ fn release(state: &State, claim: &Object, stamper: &mut Stamper) -> Option<Write
     }
     let volume = bound_volume(state, &claim.to_value());
     let reclaimed =
-        volume.and_then(|volume| super::trash::reclaim(state, volume, &claim.to_value(), stamper));
+        volume.and_then(|volume| super::trash::reclaim(state, volume, &claim.parse(), stamper));
     Some(reclaimed.into_iter().fold(Write::remove(claim), Write::and))
 }

@@ -21,9 +21,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::{annotation, items};
-use skiff_api::usage::{Duties, Duty, Traffics, ZERO_AFTER};
-use skiff_api::{Kind, Uid, duration};
+use skiff_api::usage::{Duties, Duty, Traffics};
+use skiff_api::{Kind, Uid};
+use skiff_objects::{HorizontalPodAutoscaler, Parse as _, settings};
 
 use self::behavior::History;
 use self::decision::Decision;
@@ -60,15 +60,15 @@ type ReasonMessage = (&'static str, String);
 pub fn needs(state: &State) -> (BTreeSet<Arc<str>>, Duties) {
     let (mut nodes, mut duties) = (BTreeSet::new(), Duties::new());
     for autoscaler in state.list(Kind::HorizontalPodAutoscaler, None) {
-        let value = autoscaler.to_value();
+        let value = autoscaler.parse::<HorizontalPodAutoscaler>();
         let duty = zero_after(&value).map_or(Duty::Count, |_| Duty::Hold);
         for service in services(&value) {
             let known = duties.entry(service).or_insert(duty);
             *known = duty.max(*known);
         }
-        let mut metrics = items(&value, "/spec/metrics").iter();
+        let mut metrics = value.spec().metrics().iter();
         if metrics
-            .any(|metric| metric["type"] == "Resource" || metric["type"] == "ContainerResource")
+            .any(|metric| metric.type_() == "Resource" || metric.type_() == "ContainerResource")
         {
             let pods = Target::find(state, &value).and_then(|target| target.pods(state));
             let pods = pods.iter().flatten();
@@ -139,14 +139,14 @@ pub fn wake(state: &State, traffic: &Traffics, stamper: &mut Stamper) -> Vec<Wri
 }
 
 /// The Services whose gateway metrics an autoscaler uses.
-fn services(autoscaler: &Value) -> impl Iterator<Item = String> {
-    let metrics = items(autoscaler, "/spec/metrics").iter();
+fn services(autoscaler: &HorizontalPodAutoscaler) -> impl Iterator<Item = String> {
+    let metrics = autoscaler.spec().metrics().iter();
     let sources = metrics
-        .map(|metric| &metric["object"])
+        .map(|metric| metric.object())
         .filter(|source| is_from_gateways(source));
     sources.map(|source| metric::service(autoscaler, source))
 }
 
 fn zero_after(autoscaler: &Value) -> Option<Duration> {
-    duration::parse(annotation(autoscaler, ZERO_AFTER)).ok()
+    settings::SCALE_TO_ZERO_AFTER.given(autoscaler)
 }

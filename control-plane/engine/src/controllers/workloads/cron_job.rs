@@ -6,8 +6,9 @@
 mod tests;
 
 use serde_json::{Value, json};
-use skiff_api::json::{annotation, flag, text};
+use skiff_api::json::annotation;
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{CronJob, CronJobStatus, Parse as _, Workload};
 
 use super::job;
 use super::workload::is_deleted;
@@ -16,7 +17,6 @@ use crate::admit::deletion::{self, DeletionMode};
 use crate::controllers::{Controller, Reconciliation, all, controllers_of, dependents};
 use crate::kinds::cron_job::RESCHEDULED;
 use crate::object::cron::{Schedule, zone};
-use crate::object::edit::entry;
 use crate::object::event::{self, Note, Severity};
 use crate::object::timestamp::is_future;
 use crate::state::accepts_new_objects;
@@ -84,24 +84,27 @@ impl<'a> CronJobPass<'a> {
         let now = self.stamper.at();
         let order = |at: Millis| (!is_future(at, now), at);
         jobs.sort_by_key(|job| order(job.meta().created));
-        let limit = |field| self.draft.value["spec"][field].as_i64().unwrap_or(i64::MAX);
-        let (mut successes, mut failures) = (
-            limit("successfulJobsHistoryLimit"),
-            limit("failedJobsHistoryLimit"),
-        );
+        let spec = self.draft.get::<CronJob>().spec();
+        let mut successes = spec.successful_jobs_history_limit_opt().unwrap_or(i64::MAX);
+        let mut failures = spec.failed_jobs_history_limit_opt().unwrap_or(i64::MAX);
         let mut active = Vec::new();
         for job in jobs.into_iter().rev() {
-            let value = job.to_value();
+            let value = job.parse::<Workload>();
             let Some(end) = job::end(&value) else {
                 // A manually started Job does not count as active, so `concurrencyPolicy` ignores it.
                 active.extend(Some(job).filter(|_| !annotation(&value, SCHEDULED).is_empty()));
                 continue;
             };
-            let done = text(&value, "/status/completionTime");
-            if Millis::parse(done).map(order) > self.time("/status/lastSuccessfulTime").map(order) {
-                self.draft.value["status"]["lastSuccessfulTime"] = done.into();
+            let done = value.status().completion_time();
+            if let Some(done) = done
+                .filter(|done| Some(order(*done)) > self.status().last_successful_time().map(order))
+            {
+                self.draft
+                    .edit::<CronJob>()
+                    .status_mut()
+                    .set_last_successful_time(done);
             }
-            let left = if end["type"] == "Complete" {
+            let left = if end.type_() == "Complete" {
                 &mut successes
             } else {
                 &mut failures
@@ -117,31 +120,27 @@ impl<'a> CronJobPass<'a> {
     }
 
     fn set_active(&mut self, active: &[&Object]) {
-        let status = entry(&mut self.draft.value, "status");
-        status.remove("active");
-        if !active.is_empty() {
-            let references = active.iter().map(|job| reference(job));
-            status.insert("active".into(), references.collect());
+        let status = self.draft.edit::<CronJob>().status_mut();
+        status.set_active(Vec::from_iter(active.iter().map(|job| reference(job))));
+        if active.is_empty() {
+            status.remove_active();
         }
     }
 
     /// Records an Event for each Job in `status.active` that has ended or is gone.
     fn record_ends(&mut self, jobs: &[&Object]) {
         let now = self.stamper.at();
-        let cron_job = self.owner.to_value();
-        for listed in skiff_api::json::items(&cron_job, "/status/active") {
-            let name = text(listed, "/name");
+        let cron_job = self.owner.parse::<CronJob>();
+        for listed in cron_job.status().active() {
+            let name = listed.name();
             let mut jobs = jobs.iter();
-            let Some(job) = jobs.find(|job| job.meta().uid.as_str() == text(listed, "/uid")) else {
+            let Some(job) = jobs.find(|job| job.meta().uid.as_str() == listed.uid()) else {
                 let message = format!("Active job went missing: {name}");
                 self.record_once(now, Severity::Normal, "MissingJob", &message);
                 continue;
             };
             if let Some(end) = job::end(&job.to_value()) {
-                let message = format!(
-                    "Saw completed job: {name}, condition: {}",
-                    text(end, "/type")
-                );
+                let message = format!("Saw completed job: {name}, condition: {}", end.type_());
                 self.record_once(now, Severity::Normal, "SawCompletedJob", &message);
             }
         }
@@ -149,10 +148,9 @@ impl<'a> CronJobPass<'a> {
 
     /// The scheduled time of the run that should start now, if any.
     fn due(&mut self) -> Option<Millis> {
-        let spec = Some(&self.draft.value["spec"]).filter(|spec| !flag(spec, "/suspend"))?;
-        let schedule =
-            Schedule::parse(text(spec, "/schedule"), zone(text(spec, "/timeZone"))).ok()?;
-        let deadline = spec["startingDeadlineSeconds"].as_u64();
+        let spec = Some(self.draft.get::<CronJob>().spec()).filter(|spec| !spec.suspend())?;
+        let schedule = Schedule::parse(spec.schedule(), zone(spec.time_zone())).ok()?;
+        let deadline = spec.starting_deadline_seconds_json().as_u64();
         let since = self.scheduled_since();
         let (last, next) = schedule.around(since, self.stamper.at());
         self.result.requeue_at = next;
@@ -171,7 +169,8 @@ impl<'a> CronJobPass<'a> {
     fn scheduled_since(&mut self) -> Millis {
         let now = self.stamper.at();
         let last = self
-            .time("/status/lastScheduleTime")
+            .status()
+            .last_schedule_time()
             .unwrap_or(self.owner.meta().created);
         let last = Some(last).filter(|last| !is_future(*last, now));
         let rescheduled = Millis::parse(annotation(&self.draft.value, RESCHEDULED));
@@ -188,13 +187,16 @@ impl<'a> CronJobPass<'a> {
     fn start(&mut self, at: Millis, active: &[&Object]) -> Vec<Write> {
         let namespace = &self.owner.key().namespace;
         let name = format!("{}-{}", self.owner.key().name, at.0 / 60_000);
-        let spec = self.draft.value["spec"].clone();
-        if spec["concurrencyPolicy"] == "Forbid" && !active.is_empty() {
+        let spec = self.draft.get::<CronJob>().spec().clone();
+        if spec.concurrency_policy() == "Forbid" && !active.is_empty() {
             let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
             self.record_once(at, Severity::Normal, "JobAlreadyActive", message);
             return Vec::new();
         }
-        self.draft.value["status"]["lastScheduleTime"] = at.rfc3339().into();
+        self.draft
+            .edit::<CronJob>()
+            .status_mut()
+            .set_last_schedule_time(at);
         if !annotation(&self.draft.value, RESCHEDULED).is_empty() {
             self.draft.annotate(RESCHEDULED, None);
         }
@@ -206,14 +208,14 @@ impl<'a> CronJobPass<'a> {
         }
         let mut job = Draft::new(Kind::Job, namespace, &name, self.stamper)
             .owned_by(self.owner)
-            .with_template(&spec["jobTemplate"])
+            .with_template(spec.job_template())
             .with_meta("generation", 1.into())
             .with("status", json!({}));
         job.annotate(SCHEDULED, Some(&at.rfc3339()));
         (kinds::rules(Kind::Job).default)(&mut job.value);
         let message = format!("Created job {name}");
         self.record_once(at, Severity::Normal, "SuccessfulCreate", &message);
-        if spec["concurrencyPolicy"] != "Replace" {
+        if spec.concurrency_policy() != "Replace" {
             return vec![job.create()];
         }
         self.set_active(&[]);
@@ -240,8 +242,8 @@ impl<'a> CronJobPass<'a> {
         Some(write)
     }
 
-    fn time(&self, pointer: &str) -> Option<Millis> {
-        Millis::parse(text(&self.draft.value, pointer))
+    fn status(&self) -> &CronJobStatus {
+        self.draft.get::<CronJob>().status()
     }
 
     /// Records an Event, unless an identical one was recorded at or after `since`.

@@ -6,9 +6,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
-use skiff_api::json::{flag, items, text};
+use serde_json::json;
+use skiff_api::json::text;
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{Pod, PodSpec, Toleration};
 
 use super::workload::revisions::{self, LABEL, TemplateRevision};
 use super::workload::{self, Workload, has_ended, is_deleted, is_ready, reload};
@@ -82,7 +83,7 @@ impl<'a> NodePods<'a> {
 
 pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     let (latest, _) = revisions::sync(set, pods);
-    let mut spec = latest.template["spec"].clone();
+    let mut spec = latest.template.spec().clone();
     tolerate(&mut spec);
     let eligibility = daemon_eligibility(&spec);
     let mut strays: BTreeMap<String, Vec<&Object>> = BTreeMap::new();
@@ -106,10 +107,10 @@ pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
         strays.values().flatten().for_each(|pod| set.delete(pod));
         for node in roll(set, &targets) {
             let mut pod = set.next_pod("").with_label(LABEL, &latest.label);
-            let spec = &mut pod.value["spec"];
+            let spec = pod.edit::<Pod>().spec_mut();
             tolerate(spec);
             let only = json!({"key": "metadata.name", "operator": "In", "values": [node]});
-            spec["affinity"]["nodeAffinity"][REQUIRED] =
+            spec.affinity_mut().node_affinity_mut()[REQUIRED] =
                 json!({"nodeSelectorTerms": [{"matchFields": [only]}]});
             if set.create(pod).is_none() {
                 break;
@@ -120,15 +121,19 @@ pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     set.result.requeue_if_written(set.now());
 }
 
-fn tolerate(spec: &mut Value) {
-    let mut all = items(spec, "/tolerations").to_vec();
-    let network = flag(spec, "/hostNetwork").then_some(("network-unavailable", "NoSchedule"));
+fn tolerate(spec: &mut PodSpec) {
+    let mut all = spec.tolerations().to_vec();
+    let network = spec
+        .host_network()
+        .then_some(("network-unavailable", "NoSchedule"));
     for (key, effect) in TOLERATED.into_iter().chain(network) {
         let key = format!("node.kubernetes.io/{key}");
-        all.retain(|other| other["key"] != key || other["effect"] != effect);
-        all.push(json!({"key": key, "operator": "Exists", "effect": effect}));
+        all.retain(|other| other.key() != key || other.effect() != effect);
+        all.push(Toleration(
+            json!({"key": key, "operator": "Exists", "effect": effect}),
+        ));
     }
-    spec["tolerations"] = all.into();
+    spec.set_tolerations(all);
 }
 
 /// The node that a DaemonSet pod is bound to, or else the node that its affinity targets.
@@ -144,10 +149,11 @@ fn node_of(pod: &Object) -> String {
 
 /// Advances the rollout: deletes surplus and outdated pods, and returns the nodes that need a new pod.
 fn roll<'a>(set: &mut Workload<'_>, targets: &[NodePods<'a>]) -> Vec<&'a str> {
-    let strategy = &set.spec["updateStrategy"];
+    let strategy = set.spec.update_strategy();
     let nodes = i64::try_from(targets.len()).unwrap_or(i64::MAX);
     let bound = |name| {
-        strategy["rollingUpdate"]
+        strategy
+            .rolling_update()
             .get(name)
             .map_or(0, |most| scaled(most, nodes, Round::Up))
     };
@@ -171,7 +177,7 @@ fn roll<'a>(set: &mut Workload<'_>, targets: &[NodePods<'a>]) -> Vec<&'a str> {
         match (node_pods.old, node_pods.new) {
             (None, None) if node_pods.spare.is_empty() => need_pod.push(node_pods.node),
             (Some(old), Some(new)) if set.is_available(new) || !is_ready(old) => set.delete(old),
-            (Some(old), None) if strategy["type"] != "OnDelete" => {
+            (Some(old), None) if strategy.type_() != "OnDelete" => {
                 let is_up = set.is_available(old);
                 if is_up && (left <= 0 || !node_pods.spare.is_empty()) {
                     continue;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use skiff_api::{Key, Kind};
+use skiff_objects::PodDisruptionBudget;
 
 use crate::admit::budget::Budget;
 use crate::controllers::{Controller, Reconciliation, all, keys_of};
@@ -44,7 +45,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     let draft = Draft::of(object);
     let allowed = (budget.healthy - budget.needed).max(0);
     let mut report = json!({
-        "conditions": draft.value["status"]["conditions"],
+        "conditions": draft.get::<PodDisruptionBudget>().status().conditions_json(),
         "currentHealthy": budget.healthy,
         "desiredHealthy": budget.needed,
         "disruptionsAllowed": allowed,

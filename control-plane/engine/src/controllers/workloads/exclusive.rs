@@ -7,10 +7,9 @@ mod tests;
 
 use std::path::Path;
 
-use serde_json::Value;
 use skiff_api::exclusive::{Data, EXCLUSIVE_VOLUMES, is_listed, written};
-use skiff_api::json::{text, texts};
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{Parse as _, PersistentVolumeClaim, Pod, Volume};
 
 use super::workload::{is_deleted, is_lost, may_run};
 use crate::object::condition::Condition;
@@ -71,13 +70,13 @@ impl ReplacementWait {
 
 impl ExclusiveData {
     /// Finds the volumes of a pod or pod template that must have only one writer at a time.
-    pub(crate) fn of(state: &State, namespace: &str, template: &Value) -> Self {
-        let listed = template["metadata"]["annotations"][EXCLUSIVE_VOLUMES].as_str();
-        let exclusive = written(&template["spec"]).filter(|(volume, data)| match listed {
+    pub(crate) fn of(state: &State, namespace: &str, template: &Pod) -> Self {
+        let listed = template.metadata().annotations().get(EXCLUSIVE_VOLUMES);
+        let exclusive = written(template.spec()).filter(|(volume, data)| match listed {
             Some(list) => is_listed(list, volume),
-            None => is_exclusive(state, namespace, volume, data),
+            None => is_exclusive(state, namespace, Volume::of(volume), data),
         });
-        let named = exclusive.map(|(volume, data)| (text(volume, "/name").to_owned(), data));
+        let named = exclusive.map(|(volume, data)| (Volume::of(volume).name().to_owned(), data));
         let volumes: Vec<_> = named.collect();
         let is_replicated = |data: &Data| {
             let key = |name| Key::new(Kind::PersistentVolumeClaim, namespace, name);
@@ -115,7 +114,7 @@ impl ExclusiveData {
     /// Lists a new pod's single-writer volumes in an annotation. The node's agent needs the list, because only the
     /// agent can see whether the containers of a force-deleted pod are still running.
     pub(crate) fn annotate(state: &State, namespace: &str, pod: &mut Draft) {
-        let Self { volumes, .. } = Self::of(state, namespace, &pod.value);
+        let Self { volumes, .. } = Self::of(state, namespace, pod.get());
         if !volumes.is_empty() {
             let names: Vec<&str> = volumes.iter().map(|(name, _)| name.as_str()).collect();
             pod.annotate(EXCLUSIVE_VOLUMES, Some(&names.join(",")));
@@ -123,8 +122,8 @@ impl ExclusiveData {
     }
 
     /// The single-writer volumes that `template`, another pod or pod template, also writes.
-    pub(crate) fn shared_with(&self, template: &Value) -> impl Iterator<Item = Data> {
-        let all = written(&template["spec"]).map(|(_, data)| data);
+    pub(crate) fn shared_with(&self, template: &Pod) -> impl Iterator<Item = Data> {
+        let all = written(template.spec()).map(|(_, data)| data);
         all.filter(|data| self.volumes.iter().any(|(_, own)| own == data))
     }
 
@@ -140,7 +139,7 @@ impl ExclusiveData {
         // For a pod evicted from an unreachable node, ignore host paths: the same path on another node is different
         // data. If the replacement lands on the same node, the agent starts it only after the old pod has stopped.
         let is_evicted = is_deleted(pod) && is_lost(pod);
-        let value = pod.to_value();
+        let value = pod.parse::<Pod>();
         let mut shared = self.shared_with(&value);
         shared.find(|data| !(is_evicted && matches!(data, Data::HostPath(_))))
     }
@@ -196,15 +195,20 @@ impl ExclusiveData {
     }
 }
 
-fn is_exclusive(state: &State, namespace: &str, volume: &Value, data: &Data) -> bool {
+fn is_exclusive(state: &State, namespace: &str, volume: &Volume, data: &Data) -> bool {
     match data {
         // A claim that does not exist yet will most likely be ReadWriteOnce.
         Data::Claim(name) => state
             .get(&Key::new(Kind::PersistentVolumeClaim, namespace, name))
             .is_none_or(|claim| {
-                !texts(&claim.to_value(), "/spec/accessModes").any(|mode| mode == "ReadWriteMany")
+                !claim
+                    .parse::<PersistentVolumeClaim>()
+                    .spec()
+                    .access_modes()
+                    .iter()
+                    .any(|mode| mode == "ReadWriteMany")
             }),
-        Data::HostPath(path) => holds_data(path, text(volume, "/hostPath/type")),
+        Data::HostPath(path) => holds_data(path, volume.host_path().type_()),
         _ => true,
     }
 }

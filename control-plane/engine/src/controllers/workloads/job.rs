@@ -16,8 +16,8 @@ mod verdict;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::{flag, text};
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{AnyObject as _, WorkloadSpec};
 
 pub(crate) use self::gang::requests;
 use self::tally::Tally;
@@ -25,7 +25,7 @@ use super::workload::{self, BURST, BURST_BYTES, Workload, has_ended, is_deleted,
 use crate::admit::Propagation;
 use crate::admit::deletion::{self, DeletionMode, remove_finalizer};
 use crate::controllers::{Controller, Reconciliation, controller_key, keys_of};
-use crate::object::condition::{self, Condition};
+use crate::object::condition::Condition;
 use crate::object::event::Severity;
 use crate::{Change, Stamper, State, Write};
 
@@ -72,25 +72,22 @@ fn is_stray(state: &State, pod: &Object) -> bool {
 }
 
 /// Whether `spec.managedBy` assigns the Job to this controller.
-fn is_ours(spec: &Value) -> bool {
-    matches!(
-        text(spec, "/managedBy"),
-        "" | "kubernetes.io/job-controller"
-    )
+fn is_ours(spec: &WorkloadSpec) -> bool {
+    matches!(spec.managed_by(), "" | "kubernetes.io/job-controller")
 }
 
 /// The `Complete` or `Failed` condition of a finished Job.
-pub(crate) fn end(job: &Value) -> Option<&Value> {
+pub(crate) fn end(job: &Value) -> Option<&skiff_objects::Condition> {
     holds(job, "Complete").or_else(|| holds(job, "Failed"))
 }
 
-fn holds<'a>(job: &'a Value, kind: &str) -> Option<&'a Value> {
-    condition::find(&job["status"], kind).filter(|found| found["status"] == "True")
+fn holds<'a>(job: &'a Value, kind: &str) -> Option<&'a skiff_objects::Condition> {
+    job.condition(kind).filter(|found| found.status() == "True")
 }
 
 /// Whether a Job has yet to start, or to start again.
-fn is_new(job: &Value) -> bool {
-    job["status"]["startTime"].is_null()
+fn is_new(job: &skiff_objects::Workload) -> bool {
+    !job.status().has_start_time()
 }
 
 fn number(of: &Value, field: &str) -> Option<usize> {
@@ -113,7 +110,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
 
 pub(crate) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Reconciliation {
     if let Some(end) = end(&job.draft.value) {
-        let ended = condition::time(end, "lastTransitionTime").unwrap_or_default();
+        let ended = end.last_transition_time().unwrap_or_default();
         return expire(job, pods, ended);
     }
     if !is_ours(job.spec) {
@@ -150,7 +147,7 @@ pub(crate) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Reconciliation 
         queue::leave(&mut job);
         run::delete_uncounted(&mut job, &running);
     } else if to_count.is_empty() && job.may_change_pods() && queue::admits(&mut job, &running) {
-        if is_new(&job.draft.value) {
+        if is_new(job.draft.get()) {
             job.report("startTime", Some(job.now().rfc3339()));
         }
         run::adjust(&mut job, &tally, pods);
@@ -177,7 +174,7 @@ fn report(job: &mut Workload<'_>, running: &[&Object]) {
 
 /// Syncs the `Suspended` condition with `spec.suspend`, and returns that flag. Resuming a Job resets its start time.
 fn is_suspended(job: &mut Workload<'_>) -> bool {
-    let is_suspended = flag(job.spec, "/suspend");
+    let is_suspended = job.spec.suspend();
     if is_suspended != holds(&job.draft.value, "Suspended").is_some() {
         let (status, reason, message) = match is_suspended {
             true => ("True", "JobSuspended", "Job suspended"),
@@ -203,7 +200,9 @@ fn expire(mut job: Workload<'_>, pods: &[&Object], ended: Millis) -> Reconciliat
     job.result
         .writes
         .extend(late.take(BURST).map(|pod| remove_finalizer(pod, TRACKING)));
-    let life = job.spec["ttlSecondsAfterFinished"]
+    let life = job
+        .spec
+        .ttl_seconds_after_finished_json()
         .as_u64()
         .map(Duration::from_secs);
     if life.is_some_and(|life| job.is_due(ended.after(life))) {

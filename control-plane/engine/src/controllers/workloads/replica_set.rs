@@ -32,7 +32,7 @@ pub(crate) const CONTROLLER: Controller = Controller {
 
 pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     let staying = pods.iter().copied().filter(|pod| !is_deleted(pod)).cloned();
-    let desired = set.spec["replicas"].as_u64().unwrap_or(1);
+    let desired = set.spec.replicas_json().as_u64().unwrap_or(1);
     let desired = usize::try_from(desired).unwrap_or(usize::MAX);
     let (mut ended, others): (Vec<Object>, Vec<Object>) = staying.partition(has_ended);
     let completed = take_completed(set, &mut ended, desired);
@@ -153,7 +153,7 @@ fn shrink(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], des
 }
 
 fn report(set: &mut Workload<'_>, active: &[Object], completed: usize) {
-    let labels = Labels::from_json(set.spec["template"]["metadata"].get("labels"));
+    let labels = Labels::from_json(set.spec.template().metadata().get("labels"));
     let labelled = active
         .iter()
         .filter(|pod| pod.meta().labels.contains(&labels));

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use skiff_api::{Key, Kind, Object, Phase, fence, json};
+use skiff_objects::Pod;
 
 use super::workload::revisions::{self, LABEL, TemplateRevision};
 use super::workload::{self, Workload, has_ended, is_deleted, is_ready, reload};
@@ -64,17 +65,17 @@ fn ordinal(prefix: &str, name: &str) -> Option<i64> {
 pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     let (latest, current) = revisions::sync(set, pods);
     let name = &set.owner.key().name;
-    let start = json::int(set.spec, "/ordinals/start");
+    let start = set.spec.ordinals().start();
     let members = StatefulSetPods {
         pods: pods
             .iter()
             .filter_map(|pod| Some((ordinal(name, &pod.key().name)?, *pod)))
             .collect(),
-        wanted: start..start + json::int(set.spec, "/replicas"),
-        partition: start + json::int(set.spec, "/updateStrategy/rollingUpdate/partition"),
+        wanted: start..start + set.spec.replicas(),
+        partition: start + set.spec.update_strategy().rolling_update().partition(),
         current: current.unwrap_or_else(|| latest.clone()),
         latest,
-        is_ordered: set.spec["podManagementPolicy"] != "Parallel",
+        is_ordered: set.spec.pod_management_policy() != "Parallel",
     };
     if set.may_change_pods()
         && claims::sync_owners(set, &members)
@@ -141,13 +142,15 @@ impl StatefulSetPods<'_> {
             .with_label(LABEL, &revision.label)
             .with_label("statefulset.kubernetes.io/pod-name", &name)
             .with_label("apps.kubernetes.io/pod-index", &ordinal.to_string());
-        pod.value["spec"]["hostname"] = name.into();
-        if !json::text(set.spec, "/serviceName").is_empty() {
-            pod.value["spec"]["subdomain"] = set.spec["serviceName"].clone();
+        pod.edit::<Pod>().spec_mut().set_hostname(name);
+        if !set.spec.service_name().is_empty() {
+            pod.edit::<Pod>()
+                .spec_mut()
+                .set_subdomain(set.spec.service_name());
         }
-        let new_claims = claims::provide(set, &mut pod.value)?;
+        let new_claims = claims::provide(set, pod.edit())?;
         if json::annotation(&pod.value, fence::FENCED).is_empty()
-            && claims::can_move(set.state, &pod.value, &new_claims)
+            && claims::can_move(set.state, pod.get(), &new_claims)
         {
             pod.annotate(fence::FENCED, Some("true"));
         }
@@ -194,7 +197,11 @@ impl StatefulSetPods<'_> {
             return;
         }
         let replicas = self.wanted.end - self.wanted.start;
-        let most = set.spec["updateStrategy"]["rollingUpdate"].get("maxUnavailable");
+        let most = set
+            .spec
+            .update_strategy()
+            .rolling_update()
+            .get("maxUnavailable");
         let most = most.map_or(1, |most| scaled(most, replicas, Round::Down).max(1));
         let pods = || self.pods.range(self.wanted.clone());
         let available: i64 = pods()
@@ -228,11 +235,21 @@ impl StatefulSetPods<'_> {
         let is_done = self.pods.keys().copied().eq(self.wanted.clone())
             && pods().all(|pod| is_ready(pod) && self.latest.has(pod));
         let current = if is_done { &self.latest } else { &self.current };
-        if set.draft.value["status"]["currentRevision"] != current.label {
+        if set
+            .draft
+            .get::<skiff_objects::Workload>()
+            .status()
+            .current_revision()
+            != current.label
+        {
             set.result.requeue(set.now());
         }
         let available = pods().filter(|pod| set.is_available(pod)).count();
-        let collisions = json::int(&set.draft.value, "/status/collisionCount");
+        let collisions = set
+            .draft
+            .get::<skiff_objects::Workload>()
+            .status()
+            .collision_count();
         set.report("collisionCount", Some(collisions));
         set.report("replicas", Some(self.pods.len()));
         set.report("availableReplicas", Some(available));
@@ -245,5 +262,5 @@ impl StatefulSetPods<'_> {
 }
 
 fn is_rolling(set: &Workload<'_>) -> bool {
-    set.spec["updateStrategy"]["type"] != "OnDelete"
+    set.spec.update_strategy().type_() != "OnDelete"
 }

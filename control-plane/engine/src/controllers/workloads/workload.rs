@@ -15,6 +15,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::fault::Fault;
 use skiff_api::{Key, Kind, LabelSelector, Millis, Object};
+use skiff_objects::{Parse as _, WorkloadSpec};
 
 pub use self::pods::next_pod;
 use super::exclusive::{ExclusiveData, REPLACEMENT_WAITING, ReplacementWait};
@@ -23,7 +24,6 @@ use crate::admit::deletion;
 use crate::controllers::{Reconciliation, controllers_of, keys_of, warning};
 use crate::object::condition::{self, Condition, REPLICA_FAILURE};
 use crate::object::event::{self, Note, Severity};
-use crate::object::references::mentions;
 use crate::object::timestamp::{delay_end, is_future};
 use crate::policy::pod_security;
 use crate::policy::quota::Quotas;
@@ -48,7 +48,7 @@ pub(crate) struct Workload<'a> {
     pub(crate) state: &'a State,
     pub(crate) owner: &'a Object,
     /// The workload's `spec`.
-    pub(crate) spec: &'a Value,
+    pub(crate) spec: &'a WorkloadSpec,
     /// The workload object, with the changes of this pass.
     pub(crate) draft: Draft,
     pub(crate) stamper: &'a mut Stamper,
@@ -84,7 +84,7 @@ pub fn workload(
         return result;
     };
     let draft = Draft::of(owner);
-    let Some(selector) = selector(&draft.value) else {
+    let Some(selector) = selector(draft.get()) else {
         return result;
     };
     let pods = adoption::claim(state, owner, &selector, Kind::Pod, &mut result);
@@ -99,7 +99,7 @@ pub fn workload(
         result.requeue(stamper.at());
         return result;
     }
-    let spec = draft.value["spec"].clone();
+    let spec = draft.get::<skiff_objects::Workload>().spec().clone();
     let mut workload = Workload {
         state,
         owner,
@@ -107,7 +107,7 @@ pub fn workload(
         draft,
         stamper,
         result,
-        exclusive: ExclusiveData::of(state, &key.namespace, &spec["template"]),
+        exclusive: ExclusiveData::of(state, &key.namespace, spec.template()),
         wait: None,
         selector,
         denial,
@@ -124,7 +124,11 @@ pub fn workload(
         Kind::DaemonSet => daemon_set::decide(&mut workload, &pods),
         _ => replica_set::decide(&mut workload, &pods),
     }
-    workload.draft.value["status"]["observedGeneration"] = owner.meta().generation.into();
+    workload
+        .draft
+        .edit::<skiff_objects::Workload>()
+        .status_mut()
+        .set_observed_generation(owner.meta().generation);
     let (mut result, draft) = workload.finish();
     result.change(draft);
     result
@@ -141,7 +145,7 @@ pub(crate) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
     let namespace = Some(&*object.key().namespace);
     let refused = |namespace| {
         let all = state.list(kind, namespace);
-        keys_of(all.filter(|one| mentions(one, REPLICA_FAILURE)))
+        keys_of(all.filter(|one| one.has_condition(REPLICA_FAILURE)))
     };
     match object.kind() {
         own if own == kind => vec![object.key().clone()],
@@ -163,13 +167,13 @@ pub(crate) fn adopters(state: &State, kind: Kind, orphan: &Object) -> Vec<Key> {
 }
 
 /// A workload's selector; `None` if it is invalid or empty, so that it selects nothing.
-pub(crate) fn selector(workload: &Value) -> Option<LabelSelector> {
+pub(crate) fn selector(workload: &skiff_objects::Workload) -> Option<LabelSelector> {
     let selector = LabelSelector::from_json(&kinds::pod_selector(workload)).ok()?;
     (!selector.is_empty()).then_some(selector)
 }
 
 fn selects(owner: &Object, object: &Object) -> bool {
-    selector(&owner.to_value()).is_some_and(|selector| selector.matches(&object.meta().labels))
+    selector(&owner.parse()).is_some_and(|selector| selector.matches(&object.meta().labels))
 }
 
 /// Whether a workload controls a pod and its selector still matches the pod.
@@ -228,7 +232,8 @@ impl Workload<'_> {
 
     /// Whether a pod has been ready for `minReadySeconds`.
     pub(crate) fn is_available(&mut self, pod: &Object) -> bool {
-        let min_ready = Duration::from_secs(self.spec["minReadySeconds"].as_u64().unwrap_or(0));
+        let min_ready =
+            Duration::from_secs(self.spec.min_ready_seconds_json().as_u64().unwrap_or(0));
         let since = pod.pod().and_then(|view| view.ready_since);
         // If the node's clock is ahead, count from the pod's creation, which a server has dated.
         let now = self.now();
@@ -294,9 +299,9 @@ impl Workload<'_> {
     /// Sets a condition, unless its message is unchanged. Returns whether it did.
     fn set_condition(&mut self, condition: &Condition<'_>) -> bool {
         let now = self.now();
-        let status = &mut self.draft.value["status"];
+        let status = self.draft.edit::<skiff_objects::Workload>().status_mut();
         let known = condition::find(status, condition.kind);
-        if known.is_some_and(|known| known["message"] == condition.message) {
+        if known.is_some_and(|known| known.message() == condition.message) {
             return false;
         }
         condition::set(status, condition, now);
@@ -344,11 +349,11 @@ impl Workload<'_> {
         self.record_pod_events("SuccessfulDelete", "Deleted", &deleted);
         match self.refusal.take() {
             Some(refusal) => self.declare_refusal(refusal),
-            None => condition::remove(&mut self.draft.value["status"], REPLICA_FAILURE),
+            None => condition::remove(self.draft.status_mut(), REPLICA_FAILURE),
         }
         match self.wait.take() {
             Some(wait) => self.declare(wait.severity, &wait.condition()),
-            None => condition::remove(&mut self.draft.value["status"], REPLACEMENT_WAITING),
+            None => condition::remove(self.draft.status_mut(), REPLACEMENT_WAITING),
         }
         (self.result, self.draft)
     }

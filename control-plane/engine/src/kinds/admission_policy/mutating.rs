@@ -1,6 +1,6 @@
 //! What MutatingAdmissionPolicies and their bindings add to the rules of all admission policies.
 
-use skiff_api::json::len;
+use skiff_objects::MutatingAdmissionPolicy;
 
 use super::{BINDING, PARAM_KIND, default, validate_binding, validate_policy, warn};
 use crate::cel::{Budget, Declarations, Program, Type};
@@ -17,7 +17,11 @@ pub(in crate::kinds) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::number("Mutations", |policy, _| {
-            len(policy, "/spec/mutations").into()
+            MutatingAdmissionPolicy::of(policy)
+                .spec()
+                .mutations()
+                .len()
+                .into()
         }),
         PARAM_KIND,
         AGE,

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 use skiff_api::{Kind, Object};
+use skiff_objects::{Node, Parse as _};
 
 use crate::kinds::address;
 use crate::object::field::{At, Errors};
@@ -18,16 +19,15 @@ pub(super) fn validate(
     node: &At<'_, '_>,
     errors: &mut Errors,
 ) {
-    let old = old.map(Object::to_value).unwrap_or_default();
+    let old = old.map(Object::parse::<Node>).unwrap_or_default();
     let (spec, status) = (node.field("spec"), node.field("status"));
     let (range, ranges) = (spec.field("podCIDR"), spec.field("podCIDRs"));
     let addresses = status.field("addresses");
-    let differs =
-        |at: &At<'_, '_>, pointer: &str| at.exists() && at.value() != old.pointer(pointer);
-    if differs(&range, "/spec/podCIDR") {
+    let differs = |at: &At<'_, '_>, before: &Value| at.exists() && at.value() != Some(before);
+    if differs(&range, old.spec().pod_cidr_json()) {
         validate_pod_cidr(state, node, &range, errors);
     }
-    if differs(&ranges, "/spec/podCIDRs") {
+    if differs(&ranges, old.spec().pod_cidrs()) {
         let mut all = ranges.each();
         if all.next().is_none_or(|first| first.text() != range.text()) || all.next().is_some() {
             errors.invalid(
@@ -36,8 +36,8 @@ pub(super) fn validate(
             );
         }
     }
-    if differs(&addresses, "/status/addresses") {
-        let known = old.pointer("/status/addresses").and_then(Value::as_array);
+    if differs(&addresses, old.status().addresses_json()) {
+        let known = old.status().addresses_json().as_array();
         let is_new = |one: &At<'_, '_>| {
             known.is_none_or(|known| !known.iter().any(|old| Some(old) == one.value()))
         };

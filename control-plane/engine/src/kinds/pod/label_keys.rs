@@ -2,7 +2,7 @@
 //! schedulers and autoscalers expect them.
 
 use serde_json::{Map, Value, json};
-use skiff_api::json::at;
+use skiff_objects::AnyObject as _;
 
 use crate::kinds::port::each;
 use crate::object::edit::{entry, map};
@@ -13,7 +13,7 @@ pub(super) fn merge(pod: &mut Value) {
     if !spec.contains_key("affinity") && !spec.contains_key("topologySpreadConstraints") {
         return;
     }
-    let labels = at(pod, "/metadata/labels").clone();
+    let labels = pod.metadata().labels().clone();
     for side in [
         "/spec/affinity/podAffinity",
         "/spec/affinity/podAntiAffinity",

@@ -5,8 +5,9 @@ use std::cmp::Ordering;
 
 use serde_json::Value;
 use skiff_api::fault::Refusal;
-use skiff_api::json::{at, entries, items, text};
+use skiff_api::json::{entries, text};
 use skiff_api::{Kind, Requests, quantity};
+use skiff_objects::{LimitRange, Parse as _, PersistentVolumeClaim, Pod};
 
 use crate::State;
 use crate::kinds::limit_range::thousandths;
@@ -21,10 +22,13 @@ use crate::policy::refused::Refused;
 fn bounds(state: &State, namespace: &str, of: &str) -> Vec<(Refusal, Value)> {
     let mut found = Vec::new();
     for range in state.list(Kind::LimitRange, Some(namespace)) {
-        for item in items(&range.to_value(), "/spec/limits") {
-            if text(item, "/type") == of {
+        for item in range.parse::<LimitRange>().spec().limits() {
+            if item.type_() == of {
                 let name = range.key().name.to_string();
-                found.push((Refusal::LimitRange { name }, as_enforced(item.clone())));
+                found.push((
+                    Refusal::LimitRange { name },
+                    as_enforced(item.clone().into()),
+                ));
             }
         }
     }
@@ -65,11 +69,12 @@ fn apply_defaults(item: &Value, pod: &mut Value) {
 }
 
 /// Rejects a pod that violates a LimitRange, reporting the first violation.
-pub(crate) fn admit(state: &State, namespace: &str, pod: &Value) -> Result<(), Refused> {
+pub(crate) fn admit(state: &State, namespace: &str, pod: &Pod) -> Result<(), Refused> {
     let containers = || {
-        items(pod, "/spec/initContainers")
+        pod.spec()
+            .init_containers()
             .iter()
-            .chain(items(pod, "/spec/containers"))
+            .chain(pod.spec().containers())
     };
     for (code, item) in bounds(state, namespace, "Container") {
         let checked =
@@ -77,7 +82,7 @@ pub(crate) fn admit(state: &State, namespace: &str, pod: &Value) -> Result<(), R
         checked.map_err(|message| Refused { code, message })?;
     }
     for (code, item) in bounds(state, namespace, "Pod") {
-        let spec = at(pod, "/spec");
+        let spec = pod.spec();
         let total = |list: &str, name: &str| {
             let is_named = containers().any(|one| amount(one, list, name).is_some());
             let peak = Requests::peak(spec, |one| amount(one, list, name).unwrap_or(0));
@@ -89,8 +94,12 @@ pub(crate) fn admit(state: &State, namespace: &str, pod: &Value) -> Result<(), R
 }
 
 /// Rejects a claim whose size violates a LimitRange.
-pub(crate) fn admit_claim(state: &State, namespace: &str, claim: &Value) -> Result<(), Refused> {
-    let size = |_: &str, resource: &str| amount(at(claim, "/spec"), "requests", resource);
+pub(crate) fn admit_claim(
+    state: &State,
+    namespace: &str,
+    claim: &PersistentVolumeClaim,
+) -> Result<(), Refused> {
+    let size = |_: &str, resource: &str| amount(claim.spec(), "requests", resource);
     for (code, item) in bounds(state, namespace, "PersistentVolumeClaim") {
         check(&item, size).map_err(|why| Refused {
             code,
@@ -125,7 +134,7 @@ pub(crate) fn admit_template(
     let mut pod = plain.clone();
     complete(state, namespace, &mut pod);
     let Err(invalid) = validate(&pod) else {
-        return admit(state, namespace, &pod).map_err(|why| why.about(Kind::Pod, name));
+        return admit(state, namespace, Pod::of(&pod)).map_err(|why| why.about(Kind::Pod, name));
     };
     let mut pod = plain.clone();
     let cause = bounds(state, namespace, "Container")

@@ -5,14 +5,13 @@ use crate::object::field::{At, Errors};
 use crate::object::names;
 
 use super::container::{self, Pod};
-use super::{dns, fencing, resources, scheduling, security, volume};
+use super::{dns, resources, scheduling, security, volume};
 
 const RESTART_POLICIES: [&str; 3] = ["Always", "OnFailure", "Never"];
 
 /// Checks the pod template of a workload: labels, annotations and spec.
 pub(in crate::kinds) fn template(template: &At<'_, '_>, errors: &mut Errors) {
     metadata::validate_template(&template.field("metadata"), errors);
-    fencing::validate(template, errors);
     validate(&template.field("spec"), errors);
     super::ephemeral::forbid(
         template,
@@ -23,7 +22,6 @@ pub(in crate::kinds) fn template(template: &At<'_, '_>, errors: &mut Errors) {
 
 /// Checks the spec of a pod.
 pub(super) fn pod(pod: &At<'_, '_>, errors: &mut Errors) {
-    fencing::validate(pod, errors);
     let spec = pod.field("spec");
     validate(&spec, errors);
     if spec.field("schedulingGates").len() > 0 {

@@ -1,41 +1,39 @@
 //! The `kubectl get` cells of a Service.
 
-use serde_json::Value;
-use skiff_api::json::{entries, int, items, text};
+use skiff_objects::{Service, ServicePort};
 
 use crate::kinds::balancer;
 use crate::kinds::column::or_none;
 
-pub(super) fn address(service: &Value) -> &str {
-    or_none(text(service, "/spec/clusterIP"))
+pub(super) fn address(service: &Service) -> &str {
+    or_none(service.spec().cluster_ip())
 }
 
 /// The `Port(s)` cell: `80/TCP`, or `80:30080/TCP` with a node port.
-pub(super) fn ports(service: &Value) -> String {
-    let port = |port: &Value| {
-        let inner = int(port, "/port");
-        let outer = match int(port, "/nodePort") {
+pub(super) fn ports(service: &Service) -> String {
+    let port = |port: &ServicePort| {
+        let inner = port.port();
+        let outer = match port.node_port() {
             0 => String::new(),
             outer => format!(":{outer}"),
         };
-        format!("{inner}{outer}/{}", text(port, "/protocol"))
+        format!("{inner}{outer}/{}", port.protocol())
     };
-    let ports: Vec<String> = items(service, "/spec/ports").iter().map(port).collect();
+    let ports: Vec<String> = service.spec().ports().iter().map(port).collect();
     or_none(&ports.join(",")).to_owned()
 }
 
-pub(super) fn selector(service: &Value) -> String {
-    let pairs = entries(service, "/spec/selector");
-    let pairs = pairs.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or("")));
+pub(super) fn selector(service: &Service) -> String {
+    let pairs = service.spec().selector().iter();
+    let pairs = pairs.map(|(key, value)| format!("{key}={value}"));
     or_none(&pairs.collect::<Vec<_>>().join(",")).to_owned()
 }
 
 /// The `External-IP` cell.
-pub(super) fn external(service: &Value) -> String {
-    let own = items(service, "/spec/externalIPs").iter();
-    let own: Vec<&str> = own.filter_map(Value::as_str).collect();
-    match text(service, "/spec/type") {
-        "ExternalName" => text(service, "/spec/externalName").to_owned(),
+pub(super) fn external(service: &Service) -> String {
+    let own = Vec::from_iter(service.spec().external_ips().iter());
+    match service.spec().type_() {
+        "ExternalName" => service.spec().external_name().to_owned(),
         "LoadBalancer" => {
             let given = balancer::addresses(service);
             let both = [given, own.join(",")];

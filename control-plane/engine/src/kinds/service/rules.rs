@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde::Serialize;
 use serde_json::Value;
+use skiff_objects::Service;
 
 use super::Type;
 use crate::kinds::port::{port, port_number, protocol};
@@ -26,7 +27,7 @@ const ONLY_BALANCED: &str = "may only be used when `type` is 'LoadBalancer'";
 /// Validates a Service's spec.
 pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
-    let of = object.value().and_then(Type::of);
+    let of = object.value().and_then(|one| Type::of(Service::of(one)));
     let word = spec.field("type");
     if of.is_none() {
         errors.not_supported(&word, &TYPES);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
+use skiff_objects::Service;
 
 use super::rules::is_headless;
 use super::{Type, is_manual};
@@ -15,7 +16,8 @@ type Fields = Map<String, Value>;
 /// Copies the allocated IPs and node ports from the stored Service if an update omits them. If the Service's type
 /// changes, drops the fields that only applied to the previous type.
 pub(super) fn keep(before: &Value, value: &mut Value) {
-    let (Some(was), Some(is)) = (Type::of(before), Type::of(value)) else {
+    let before = Service::of(before);
+    let (Some(was), Some(is)) = (Type::of(before), Type::of(Service::of(value))) else {
         return;
     };
     let Some(old) = before.get("spec").and_then(Value::as_object) else {
@@ -156,7 +158,7 @@ fn drop_same(old: &Fields, new: &mut Fields, names: &[&str]) {
 
 /// Rejects changes to immutable fields.
 pub(super) fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
-    let of = |at: &At<'_, '_>| at.value().and_then(Type::of);
+    let of = |at: &At<'_, '_>| at.value().and_then(|one| Type::of(Service::of(one)));
     let (was, is) = (of(old), of(new));
     let (old, new) = (old.field("spec"), new.field("spec"));
     if was == Some(Type::LoadBalancer) && was == is {

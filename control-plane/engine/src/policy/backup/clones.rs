@@ -3,14 +3,15 @@
 mod hosts;
 mod shared;
 
+use serde_json::Value;
 use skiff_api::json::annotation;
-use skiff_api::volume::inventory::parse_retention;
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{AnyObject as _, settings};
 
 pub use self::hosts::CloneHosts;
 pub(crate) use self::hosts::confine_ingress;
 pub use self::shared::{Shared, all_shared, shared};
-use crate::State;
+use crate::{Draft, State};
 
 /// Namespace label: the name of the original. Without it, a namespace is no clone. On a RoleBinding of a clone, it means
 /// that users keep the binding only while they have it in the original.
@@ -18,7 +19,9 @@ pub const CLONE_OF: &str = "skiff.io/clone-of";
 /// Namespace label: the same, on the clone of a drill or a rehearsal.
 pub const DRILL_OF: &str = "skiff.io/drill-of";
 /// Namespace annotation: how long after its creation a clone is deleted.
-pub const TTL: &str = "skiff.io/clone-ttl";
+pub const TTL: &str = settings::CLONE_TTL.key;
+/// Namespace annotation: from when a [`TTL`] counts that versions up to 0.2.0 ignored, such as `1d12h`.
+const TTL_FROM: &str = "skiff.io/clone-ttl-from";
 /// The command in the journal that works on the clone of a scheduled drill or a rehearsal. It is nobody's last command.
 pub const TEMPORARY_CLONE_PROGRAM: &str = "skiff temporary clone";
 
@@ -41,12 +44,49 @@ pub fn is_drill(state: &State, namespace: &str) -> bool {
     found.is_some_and(|one| one.meta().labels.get(DRILL_OF).is_some())
 }
 
-/// When a namespace is deleted; `None` unless it is a clone with a valid [`TTL`].
-pub(crate) fn expiry(namespace: &Object) -> Option<Millis> {
-    let value = is_clone(namespace).then(|| namespace.to_value())?;
-    let ttl = parse_retention(annotation(&value, TTL)).ok()?;
+/// When a namespace is deleted; `None` unless it is a clone with a valid [`TTL`] that has begun.
+#[must_use]
+pub fn expiry(namespace: &Value) -> Option<Millis> {
+    let metadata = namespace.metadata();
+    metadata.labels().get(CLONE_OF)?;
     // Zero is more likely to mean "never" than "now".
-    (!ttl.is_zero()).then(|| namespace.meta().created.after(ttl))
+    let ttl = settings::CLONE_TTL
+        .given(namespace)
+        .filter(|ttl| !ttl.is_zero())?;
+    let from = match has_newer_ttl(namespace) {
+        true => Millis::parse(annotation(namespace, TTL_FROM)),
+        false => metadata.creation_timestamp(),
+    };
+    Some(from?.after(ttl))
+}
+
+/// Whether the [`TTL`] is valid, and was ignored up to 0.2.0, which knew days only alone.
+fn has_newer_ttl(namespace: &Value) -> bool {
+    let text = annotation(namespace, TTL);
+    let is_days = text
+        .strip_suffix('d')
+        .is_some_and(|days| days.parse::<u16>().is_ok());
+    text.contains('d') && !is_days && settings::CLONE_TTL.given(namespace).is_some()
+}
+
+/// For a write that sets the [`TTL`]: it counts from the namespace's creation, like any other.
+pub(crate) fn admit_ttl(old: Option<&Value>, new: &mut Value) {
+    if old.is_some_and(|old| annotation(old, TTL) == annotation(new, TTL)) || !has_newer_ttl(new) {
+        return;
+    }
+    let created = new.metadata().creation_timestamp_text().to_owned();
+    new.metadata_mut()
+        .annotations_mut()
+        .insert(TTL_FROM, created);
+}
+
+/// Starts a [`TTL`] that was stored while it had no effect. Counted from the creation, it could delete the clone at once.
+pub(crate) fn start_ignored_ttl(namespace: &mut Draft, now: Millis) {
+    if has_newer_ttl(&namespace.value)
+        && Millis::parse(annotation(&namespace.value, TTL_FROM)).is_none()
+    {
+        namespace.annotate(TTL_FROM, Some(&now.rfc3339()));
+    }
 }
 
 #[cfg(test)]

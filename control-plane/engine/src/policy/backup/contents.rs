@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::{self, annotation, items, text};
+use skiff_api::json::{self, annotation};
 use skiff_api::volume;
-use skiff_api::{Key, Kind, Object, duration, exclusive};
+use skiff_api::{Key, Kind, Object, exclusive};
+use skiff_objects::{
+    AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim, Pod, Service, settings,
+};
 
 use super::catalog::Coverage;
 use super::{NAMESPACE, PASSWORD, SCHEDULE, clones, drill};
@@ -18,14 +21,10 @@ use crate::policy::volume::{active_users, bound_volume, is_ready, managed_locati
 /// The `spec.volumeName` of a restored claim until it has its data. No volume has this name, so no pod starts.
 pub const AWAITING_DATA: &str = "skiff-restore-pending";
 /// Annotation: `false` excludes the data of a claim, or the host paths and shares of a workload.
-pub const INCLUDE: &str = "skiff.io/backup";
+pub const INCLUDE: &str = settings::BACKUP.key;
 /// Pod annotation: a shell command, or a JSON array of words, that runs instead of the pause.
-const HOOK: &str = "skiff.io/backup-hook";
-const HOOK_CONTAINER: &str = "skiff.io/backup-hook-container";
-const HOOK_TIMEOUT: &str = "skiff.io/backup-hook-timeout";
-const DEFAULT_HOOK_TIMEOUT: Duration = Duration::from_secs(600);
-/// A hook holds up all other backups.
-const HOOK_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+const HOOK: &str = settings::BACKUP_HOOK.key;
+const HOOK_CONTAINER: &str = settings::BACKUP_HOOK_CONTAINER.key;
 
 /// The starts of the reserved names that hold an administrator's settings. The others belong to one cluster.
 const SETTINGS: [&str; 8] = [
@@ -59,9 +58,8 @@ const SHARED: [Kind; 4] = [
 
 /// Whether Skiff stores the volume's data, and can therefore back it up.
 #[must_use]
-pub fn is_managed(volume: &Value) -> bool {
-    managed_location(volume).is_some()
-        || text(volume, "/spec/csi/driver") == volume::replicated::DRIVER
+pub fn is_managed(volume: &PersistentVolume) -> bool {
+    managed_location(volume).is_some() || volume.spec().csi().driver() == volume::replicated::DRIVER
 }
 
 /// The objects to back up. An empty `namespaces` means the whole cluster, without its clones.
@@ -76,7 +74,7 @@ pub fn objects<'a>(state: &'a State, namespaces: &BTreeSet<String>) -> Vec<&'a O
     let is_covered = |object: &Object| match (object.kind(), &*object.key().namespace) {
         (Kind::Namespace, _) => covers(&object.key().name),
         (Kind::PersistentVolume, _) => {
-            let value = object.to_value();
+            let value = object.parse::<PersistentVolume>();
             volume::claim_ref(&value)
                 .map_or(namespaces.is_empty() && !is_managed(&value), |claim| {
                     covers(&claim.namespace)
@@ -125,7 +123,7 @@ pub fn is_derived(state: &State, object: &Object) -> bool {
         Kind::PersistentVolumeClaim => parent == Some(Kind::Pod),
         Kind::Endpoints => {
             let service = state.get(&Key::new(Kind::Service, namespace, name));
-            service.is_some_and(|service| json::len(&service.to_value(), "/spec/selector") > 0)
+            service.is_some_and(|service| !service.parse::<Service>().spec().selector().is_empty())
         }
         Kind::ConfigMap | Kind::Secret => {
             let is_reserved = &**namespace == NAMESPACE
@@ -136,7 +134,10 @@ pub fn is_derived(state: &State, object: &Object) -> bool {
         }
         Kind::ClusterRole | Kind::ClusterRoleBinding | Kind::Role => {
             let value = object.to_value();
-            json::entries(&value, "/metadata/labels")
+            value
+                .metadata()
+                .labels()
+                .entries()
                 .any(|(key, _)| key == "kubernetes.io/bootstrapping")
         }
         Kind::PersistentVolume => !annotation(&object.to_value(), volume::COPY_OF).is_empty(),
@@ -148,12 +149,11 @@ pub fn is_derived(state: &State, object: &Object) -> bool {
 
 /// A claim's state before any data is copied: [`Coverage::Missing`] if it must be copied.
 #[must_use]
-pub fn coverage(state: &State, claim: &Value) -> Coverage {
-    let had_data =
-        text(claim, "/status/phase") == "Lost" || text(claim, "/spec/volumeName") == AWAITING_DATA;
+pub fn coverage(state: &State, claim: &PersistentVolumeClaim) -> Coverage {
+    let had_data = claim.status().phase() == "Lost" || claim.spec().volume_name() == AWAITING_DATA;
     match bound_volume(state, claim) {
-        _ if annotation(claim, INCLUDE) == "false" => Coverage::Excluded,
-        Some(volume) if !is_managed(&volume.to_value()) => Coverage::Unsupported,
+        _ if !settings::BACKUP.of(claim) => Coverage::Excluded,
+        Some(volume) if !is_managed(&volume.parse()) => Coverage::Unsupported,
         Some(volume) if never_had_an_image(&volume.to_value()) => Coverage::Empty,
         None if !had_data => Coverage::Empty,
         Some(_) | None => Coverage::Missing,
@@ -177,10 +177,12 @@ pub fn may_be_unused(state: &State, claim: &Key, volume: &Value) -> bool {
 #[must_use]
 pub fn running_users(state: &State, claim: &Key) -> Vec<Object> {
     let is_running = |pod: &Object| {
-        let value = pod.to_value();
-        items(&value, "/status/containerStatuses")
+        let value = pod.parse::<Pod>();
+        value
+            .status()
+            .container_statuses()
             .iter()
-            .any(|one| json::at(one, "/state/running").is_object())
+            .any(|one| one.state().has_running())
     };
     active_users(state, claim)
         .map(|(pod, _)| pod.clone())
@@ -196,8 +198,8 @@ pub fn has_hook(pod: &Object) -> bool {
 
 /// The claims that a pod writes to without having a hook.
 fn unprepared_claims(pod: &Object) -> BTreeSet<String> {
-    let value = pod.to_value();
-    let written = exclusive::written(json::at(&value, "/spec")).filter(|_| !has_hook(pod));
+    let value = pod.parse::<Pod>();
+    let written = exclusive::written(value.spec()).filter(|_| !has_hook(pod));
     written
         .filter_map(|(one, _)| volume::claim_name(&value, one))
         .collect()
@@ -226,7 +228,9 @@ pub fn split_warning(pod: &Object) -> Option<String> {
 /// The longest pause for a claim. Its annotation can lower the schedule's limit, but not turn the pause off.
 #[must_use]
 pub fn pause_max(claim: &Object, limit: Duration) -> Duration {
-    let own = duration::parse(annotation(&claim.to_value(), "skiff.io/backup-max-pause"));
+    let own = settings::BACKUP_MAX_PAUSE
+        .stored(claim)
+        .filter(|own| !own.is_zero());
     own.map_or(limit, |own| own.min(limit))
 }
 
@@ -258,6 +262,7 @@ impl Hook {
     /// # Errors
     /// Which annotation is invalid.
     pub fn of(pod: &Value) -> Result<Option<Self>, String> {
+        let pod = Pod::of(pod);
         let script = annotation(pod, HOOK).trim();
         if script.is_empty() {
             return Ok(None);
@@ -265,22 +270,18 @@ impl Hook {
         let command = command(script)
             .ok_or_else(|| format!("{HOOK} must be a shell command or a JSON array of strings"))?;
         let wanted = annotation(pod, HOOK_CONTAINER);
-        let containers = ["/spec/containers", "/spec/initContainers"]
-            .into_iter()
-            .flat_map(|list| items(pod, list));
+        let containers = pod
+            .spec()
+            .containers()
+            .iter()
+            .chain(pod.spec().init_containers());
         let container = containers
-            .map(|one| text(one, "/name"))
+            .map(|one| one.name())
             .find(|name| wanted.is_empty() || *name == wanted);
         let container = container
             .ok_or_else(|| format!("{HOOK_CONTAINER} must name a container of the pod"))?
             .to_owned();
-        let timeout = match annotation(pod, HOOK_TIMEOUT) {
-            "" => DEFAULT_HOOK_TIMEOUT,
-            text => duration::parse(text)
-                .ok()
-                .filter(|timeout| *timeout <= HOOK_TIMEOUT_MAX)
-                .ok_or_else(|| format!("{HOOK_TIMEOUT} must be a duration of at most 1h"))?,
-        };
+        let timeout = settings::BACKUP_HOOK_TIMEOUT.of(pod);
         Ok(Some(Self {
             container,
             command,

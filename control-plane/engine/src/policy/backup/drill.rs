@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use skiff_api::json::text;
 use skiff_api::{Key, Kind, Millis};
+use skiff_objects::{ConfigMap, Parse as _};
 
 use super::{Damaged, NAMESPACE, Stored, named};
 use crate::object::edit::entry;
@@ -110,10 +110,10 @@ impl Drill {
     ///
     /// # Errors
     /// The settings cannot be parsed.
-    pub fn read(config: &Value) -> Result<Self, Damaged> {
+    pub fn read(config: &ConfigMap) -> Result<Self, Damaged> {
         Ok(Self {
-            settings: serde_json::from_str(text(config, "/data/settings")).map_err(|_| Damaged)?,
-            result: serde_json::from_str(text(config, "/data/result")).ok(),
+            settings: serde_json::from_str(config.data().text("settings")).map_err(|_| Damaged)?,
+            result: serde_json::from_str(config.data().text("result")).ok(),
         })
     }
 
@@ -145,7 +145,7 @@ impl Drill {
     #[must_use]
     pub fn record(&self, state: &State, namespace: &str, result: &Outcome) -> Option<Write> {
         let mut config = Draft::of(state.get(&key(namespace))?);
-        Self::read(&config.value)
+        Self::read(ConfigMap::of(&config.value))
             .ok()
             .filter(|stored| stored == self)?;
         entry(&mut config.value, "data").insert("result".into(), json!(result).to_string().into());
@@ -162,7 +162,7 @@ pub fn key(namespace: &str) -> Key {
 /// All drills, with their namespaces.
 pub fn all(state: &State) -> impl Iterator<Item = (&str, Result<Drill, Damaged>)> {
     let configs = named(state, PREFIX).into_iter();
-    configs.map(|(namespace, config)| (namespace, Drill::read(&config.to_value())))
+    configs.map(|(namespace, config)| (namespace, Drill::read(&config.parse())))
 }
 
 /// The drills to run now. One waits for a run of its schedule, during which the newest backup is partial.
@@ -209,7 +209,7 @@ mod tests {
             };
             assert_eq!(drill.due(day(5)), day(expected), "{name}");
             assert_eq!(
-                Drill::read(&json!({"data": drill.data()})),
+                Drill::read(skiff_objects::ConfigMap::of(&json!({"data": drill.data()}))),
                 Ok(drill),
                 "{name}"
             );

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use skiff_api::json::{self, annotation, text};
+use skiff_api::json::{self, annotation};
 use skiff_api::volume::health::{Hold, IMAGE_VERSION};
 use skiff_api::volume::inventory::{FORMER_ROLE, Role, data_name, is_missing};
 use skiff_api::volume::{self, COPY_OF, LAST_BACKUP, LAST_BACKUP_AT, TAKEN};
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{AnyObject as _, may_contain};
 
 use crate::State;
-use crate::object::references::mentions;
 use crate::policy::volume::is_lost;
 
 /// The start of the location of a schedule's newest backup.
@@ -69,7 +69,7 @@ pub fn was_live(volume: &Value) -> bool {
 fn is_usable(copy: &Value) -> bool {
     !annotation(copy, TAKEN).is_empty()
         && !is_missing(copy)
-        && text(copy, "/metadata/deletionTimestamp").is_empty()
+        && copy.metadata().deletion_timestamp_text().is_empty()
 }
 
 /// The restore points that these PersistentVolumes are or record.
@@ -132,7 +132,7 @@ fn standing(copy: &Value, live: &Value, volumes: &[Value]) -> Standing {
         return Standing::Outdated;
     }
     let is_eligible = if Role::of(copy) == Role::Backup {
-        !live.is_null() && annotation(copy, TAKEN) >= text(live, "/metadata/creationTimestamp")
+        !live.is_null() && annotation(copy, TAKEN) >= live.metadata().creation_timestamp_text()
     } else if was_live(copy) {
         Hold::of(live) == Some(Hold::Superseded) || is_missing(live)
     } else {
@@ -208,7 +208,7 @@ pub fn lose_nodes(points: &mut [Point], is_lost: impl Fn(&str) -> bool) {
 /// The command that restores a claim, and what it brings back, as a phrase that starts with "run".
 #[must_use]
 pub fn advice(state: &State, claim: &Key) -> String {
-    advice_from(&collect(state, |one| mentions(one, &claim.name)), claim)
+    advice_from(&collect(state, |one| may_contain(one, &claim.name)), claim)
 }
 
 /// Like [`advice`], from a catalogue that has been read already.

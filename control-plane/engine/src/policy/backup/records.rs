@@ -6,9 +6,8 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use skiff_api::Millis;
-use skiff_api::json::text;
+use skiff_objects::{ConfigMap, Secret};
 
 use super::Location;
 use super::catalog::{Backup, Coverage};
@@ -75,9 +74,9 @@ pub struct Run {
 }
 
 impl Status {
-    pub(super) fn read(secret: &Value) -> Result<Self, Damaged> {
+    pub(super) fn read(secret: &Secret) -> Result<Self, Damaged> {
         let bytes = STANDARD
-            .decode(text(secret, "/data/status"))
+            .decode(secret.data().text("status"))
             .map_err(|_| Damaged)?;
         let mut status: Self = serde_json::from_slice(&bytes).map_err(|_| Damaged)?;
         status.note_saved_claims();
@@ -166,12 +165,12 @@ impl RestoreRecord {
     ///
     /// # Errors
     /// The ConfigMap has no valid record.
-    pub fn read(config: &Value, now: Millis) -> Result<Option<Self>, Damaged> {
+    pub fn read(config: &ConfigMap, now: Millis) -> Result<Option<Self>, Damaged> {
         if config.is_null() {
             return Ok(None);
         }
         let record: Self =
-            serde_json::from_str(text(config, "/data/record")).map_err(|_| Damaged)?;
+            serde_json::from_str(config.data().text("record")).map_err(|_| Damaged)?;
         let updated = Millis::parse(&record.updated).ok_or(Damaged)?;
         Ok((now.since(updated) < RESTORE_LIFE).then_some(record))
     }

@@ -142,7 +142,7 @@ fn parse<T>(
 }
 
 fn within(text: &str, seconds: RangeInclusive<u64>, range: &str) -> Result<Duration, String> {
-    let found = duration::parse_go(text).filter(|found| seconds.contains(&found.as_secs()));
+    let found = duration::read(text).filter(|found| seconds.contains(&found.as_secs()));
     found.ok_or_else(|| format!("must be a duration from {range}"))
 }
 

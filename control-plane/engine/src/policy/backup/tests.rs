@@ -1,6 +1,7 @@
 //! Tests of schedules, the catalog and retention.
 
 use proptest::prelude::*;
+use serde_json::Value;
 use skiff_api::Revision;
 
 use super::catalog::{Claim, Coverage, Data};

@@ -5,8 +5,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use skiff_api::json::{annotation, at};
+use skiff_api::json::at;
 use skiff_api::{Key, Kind};
+use skiff_objects::{PodSpec, settings};
 
 use super::clones::{Shared, all_shared};
 use super::contents::INCLUDE;
@@ -117,9 +118,9 @@ pub fn of(key: &Key, value: &Value, template: &str, images: &BTreeSet<String>) -
     let used = crate::policy::images::of_template(value, template).into_iter();
     let lacking = used.filter(|image| images.contains(image));
     let mut all = Vec::from_iter(lacking.map(|name| Unsaved::new(key, What::Image, &name)));
-    let is_excluded = annotation(value, INCLUDE) == "false";
+    let is_excluded = !settings::BACKUP.of(value);
     let spec = at(value, &format!("{template}/spec"));
-    for shared in all_shared(spec).filter(|_| !is_excluded) {
+    for shared in all_shared(PodSpec::of(spec)).filter(|_| !is_excluded) {
         all.extend(match shared {
             Shared::HostPath(path) => Some(Unsaved::new(key, What::HostPath, path)),
             Shared::Nfs { server, path } => {

@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
 use skiff_api::{Cause, Key, Kind, Malformed, Object, Reason, ServiceView, Status};
+use skiff_objects::{Parse as _, Service};
 
 use super::port_table::PortTable;
 use super::{API_SERVICE, Settings, ports};
@@ -31,13 +32,13 @@ const STATIC_BAND_DIVISOR: u64 = 16;
 /// # Errors
 /// 422 in Kubernetes' wording if a requested value is unavailable, 500 if the range is full.
 pub fn allocate(state: &State, service: Object) -> Result<Object, Status> {
-    let mut value = service.to_value();
+    let mut value = service.parse::<Service>();
     let settings = Settings::read(state);
     let others = OtherServices::of(state, service.key());
     let mut causes = Vec::new();
-    if value["spec"]["clusterIP"] == "None" {
-        value["spec"]["clusterIPs"] = json!(["None"]);
-    } else if value["spec"]["type"] != "ExternalName" {
+    if value.spec().cluster_ip() == "None" {
+        value.spec_mut().set_cluster_ips(json!(["None"]));
+    } else if value.spec().type_() != "ExternalName" {
         address(&mut value, &service, &settings, &others, &mut causes)?;
     }
     ports::allocate(&mut value, service.key(), &settings, &others, &mut causes)?;
@@ -45,7 +46,7 @@ pub fn allocate(state: &State, service: Object) -> Result<Object, Status> {
     if !causes.is_empty() {
         return Err(Status::invalid(Kind::Service, &service.key().name, causes));
     }
-    Object::from_value(value).map_err(|err: Malformed| internal_error(&err.to_string()))
+    Object::from_value(value.into()).map_err(|err: Malformed| internal_error(&err.to_string()))
 }
 
 /// All Services except the one whose IP and node ports are being allocated.
@@ -91,14 +92,14 @@ impl<'a> OtherServices<'a> {
 }
 
 fn address(
-    value: &mut Value,
+    value: &mut Service,
     service: &Object,
     settings: &Settings,
     others: &OtherServices<'_>,
     causes: &mut Vec<Cause>,
 ) -> Result<(), Status> {
-    let spec = &mut value["spec"];
-    let asked = [&spec["clusterIPs"][0], &spec["clusterIP"]]
+    let spec = value.spec_mut();
+    let asked = [&spec.cluster_ips()[0], spec.cluster_ip_json()]
         .into_iter()
         .filter_map(Value::as_str)
         .find(|ip| !ip.is_empty())
@@ -123,12 +124,13 @@ fn address(
             .ok_or_else(|| exhausted("a serviceIP"))?
             .to_string(),
     };
-    spec["clusterIP"] = ip.as_str().into();
-    if spec["clusterIPs"]
+    spec.set_cluster_ip(ip.as_str());
+    if spec
+        .cluster_ips()
         .as_array()
         .is_none_or(|all| all.len() <= 1)
     {
-        spec["clusterIPs"] = json!([ip]);
+        spec.set_cluster_ips(json!([ip]));
     }
     Ok(())
 }

@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
 use serde_json::json;
-use skiff_api::json::{entries, text};
 use skiff_api::{Key, Kind};
+use skiff_objects::{ConfigMap, Parse as _};
 
 use super::{CONFIG_NAMESPACE, Range, Settings};
 use crate::state::State;
@@ -55,8 +55,8 @@ fn is_unicast(address: Ipv4Addr) -> bool {
 /// The cluster's virtual IP, if it has one.
 #[must_use]
 pub fn virtual_ip(state: &State) -> Option<Ipv4Addr> {
-    let config = state.get(&key(VIRTUAL_IP))?.to_value();
-    parse_address(text(&config, "/data/address")).ok()
+    let config = state.get(&key(VIRTUAL_IP))?.parse::<ConfigMap>();
+    parse_address(config.data().text("address")).ok()
 }
 
 /// The write that makes `address` the cluster's virtual IP; `None` if it already is.
@@ -139,9 +139,13 @@ fn parse_range(text: &str) -> Result<RangeInclusive<Ipv4Addr>, String> {
 /// The valid address pools, by name.
 #[must_use]
 pub fn pools(state: &State) -> BTreeMap<String, Pool> {
-    let config = state.get(&key(POOLS)).map(|config| config.to_value());
+    let config = state
+        .get(&key(POOLS))
+        .map(|config| config.parse::<ConfigMap>());
     let config = config.unwrap_or_default();
-    let parsed = entries(&config, "/data")
+    let parsed = config
+        .data()
+        .entries()
         .filter_map(|(name, pool)| Some((name.to_owned(), Pool::parse(pool.as_str()?).ok()?)));
     parsed.collect()
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skiff_api::{Cause, Key, Status, json};
+use skiff_api::{Cause, Key, Status};
+use skiff_objects::{Service, ServicePort};
 
 use super::Settings;
 use super::allocate::{OtherServices, around, exhausted};
@@ -17,16 +18,16 @@ const STATIC_BAND_MAX: u64 = 128;
 const STATIC_BAND_DIVISOR: u64 = 32;
 
 pub(super) fn allocate(
-    value: &mut Value,
+    value: &mut Service,
     key: &Key,
     settings: &Settings,
     others: &OtherServices<'_>,
     causes: &mut Vec<Cause>,
 ) -> Result<(), Status> {
-    let spec = &mut value["spec"];
-    let missing_too = match spec["type"].as_str() {
+    let spec = value.spec_mut();
+    let missing_too = match spec.type_opt() {
         Some("NodePort") => true,
-        Some("LoadBalancer") => spec["allocateLoadBalancerNodePorts"] != false,
+        Some("LoadBalancer") => spec.allocate_load_balancer_node_ports_opt() != Some(false),
         Some(_) | None => return Ok(()),
     };
     let Some(ports) = spec.get_mut("ports").and_then(Value::as_array_mut) else {
@@ -35,6 +36,7 @@ pub(super) fn allocate(
     let taken = others.ports();
     let mut own = AssignedPorts::default();
     for (index, port) in ports.iter().enumerate() {
+        let port = ServicePort::of(port);
         let Some(asked) = asked(port) else { continue };
         let why = if !settings.node_ports.contains(&asked) {
             let (first, last) = (settings.node_ports.start(), settings.node_ports.end());
@@ -49,45 +51,48 @@ pub(super) fn allocate(
         };
         causes.push(Cause {
             reason: "FieldValueInvalid".into(),
-            message: format!("Invalid value: {}: {why}", port["nodePort"]),
+            message: format!("Invalid value: {}: {why}", port.node_port_json()),
             field: format!("spec.ports[{index}].nodePort"),
         });
     }
-    let lacking = ports.iter_mut().filter(|port| asked(port).is_none());
+    let lacking = ports
+        .iter_mut()
+        .filter(|port| asked(ServicePort::of(port)).is_none());
     for port in lacking.filter(|_| missing_too) {
+        let port = ServicePort::of_mut(port);
         let shared = own.shared(port);
         let found = shared.or_else(|| free(key, port, settings, &taken, &own));
         let found = found.ok_or_else(|| exhausted("a nodePort"))?;
         own.claim(port, found);
-        port["nodePort"] = found.into();
+        port.set_node_port(found);
     }
     Ok(())
 }
 
 /// Allocates the `healthCheckNodePort` of a LoadBalancer Service with `externalTrafficPolicy: Local`.
 pub(super) fn allocate_health_check(
-    value: &mut Value,
+    value: &mut Service,
     key: &Key,
     settings: &Settings,
     others: &OtherServices<'_>,
     causes: &mut Vec<Cause>,
 ) -> Result<(), Status> {
-    let spec = &mut value["spec"];
-    if spec["type"] != "LoadBalancer" || spec["externalTrafficPolicy"] != "Local" {
+    let spec = value.spec_mut();
+    if spec.type_() != "LoadBalancer" || spec.external_traffic_policy() != "Local" {
         return Ok(());
     }
     let mut taken = others.ports();
-    taken.extend(json::items(spec, "/ports").iter().filter_map(asked));
-    match u16::try_from(json::int(spec, "/healthCheckNodePort")).unwrap_or(u16::MAX) {
+    taken.extend(spec.ports().iter().filter_map(asked));
+    match u16::try_from(spec.health_check_node_port()).unwrap_or(u16::MAX) {
         0 => {
             let found = free(
                 key,
-                &Value::Null,
+                ServicePort::of(&Value::Null),
                 settings,
                 &taken,
                 &AssignedPorts::default(),
             );
-            spec["healthCheckNodePort"] = found.ok_or_else(|| exhausted("a nodePort"))?.into();
+            spec.set_health_check_node_port(found.ok_or_else(|| exhausted("a nodePort"))?);
         }
         port if others.held.contains(&port) => {}
         port if settings.node_ports.contains(&port) && !taken.contains(&port) => {}
@@ -101,8 +106,8 @@ pub(super) fn allocate_health_check(
 }
 
 /// The port's `nodePort`, if it is set.
-fn asked(port: &Value) -> Option<u16> {
-    let number = port["nodePort"].as_i64().filter(|number| *number != 0)?;
+fn asked(port: &ServicePort) -> Option<u16> {
+    let number = port.node_port_opt().filter(|number| *number != 0)?;
     // No range contains 0, so a number that is no port is rejected as out of range instead of being treated as unset.
     Some(u16::try_from(number).unwrap_or(0))
 }
@@ -113,17 +118,18 @@ struct AssignedPorts(BTreeSet<(u16, String, u64)>);
 
 impl AssignedPorts {
     /// Assigns a node port. Returns false if the Service already uses it with the same protocol.
-    fn claim(&mut self, port: &Value, number: u16) -> bool {
+    fn claim(&mut self, port: &ServicePort, number: u16) -> bool {
         let protocol = protocol(port);
         let twice = self.uses(number, &protocol);
         self.0
-            .insert((number, protocol, port["port"].as_u64().unwrap_or(0)));
+            .insert((number, protocol, port.port_json().as_u64().unwrap_or(0)));
         !twice
     }
 
     /// The node port of another entry with the same Service port and a different protocol, if it can be shared.
-    fn shared(&self, port: &Value) -> Option<u16> {
-        let (protocol, at) = (protocol(port), port["port"].as_u64().unwrap_or(0));
+    fn shared(&self, port: &ServicePort) -> Option<u16> {
+        let protocol = protocol(port);
+        let at = port.port_json().as_u64().unwrap_or(0);
         let mut same = self.0.iter().filter(|(_, p, n)| *n == at && *p != protocol);
         let number = same.next()?.0;
         (!self.uses(number, &protocol)).then_some(number)
@@ -138,13 +144,13 @@ impl AssignedPorts {
     }
 }
 
-fn protocol(port: &Value) -> String {
-    port["protocol"].as_str().unwrap_or("TCP").to_owned()
+fn protocol(port: &ServicePort) -> String {
+    port.protocol_opt().unwrap_or("TCP").to_owned()
 }
 
 fn free(
     key: &Key,
-    port: &Value,
+    port: &ServicePort,
     settings: &Settings,
     taken: &BTreeSet<u16>,
     own: &AssignedPorts,
@@ -153,7 +159,7 @@ fn free(
     let (first, end) = (u64::from(*first), u64::from(*last) + 1);
     let static_band = (end - first) / STATIC_BAND_DIVISOR;
     let low = (first + static_band.clamp(STATIC_BAND_MIN, STATIC_BAND_MAX)).min(end);
-    let name = port["name"].as_str().unwrap_or("");
+    let name = port.name();
     let at = [
         key.namespace.as_bytes(),
         key.name.as_bytes(),

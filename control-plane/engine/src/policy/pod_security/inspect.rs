@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skiff_objects::{Container, PodSpec, SecurityContext};
 
 /// A pod or pod template, with the version of the Pod Security Standards to check it against.
 pub(super) struct Pod<'a> {
     pub(super) annotations: &'a Value,
-    pub(super) spec: &'a Value,
+    pub(super) spec: &'a PodSpec,
     /// Init, regular and ephemeral containers.
-    pub(super) containers: Vec<&'a Value>,
+    pub(super) containers: Vec<&'a Container>,
     /// The Kubernetes minor version whose checks apply.
     pub(super) minor: u16,
 }
@@ -26,12 +27,11 @@ pub(super) struct Found<'a> {
 }
 
 impl<'a> Pod<'a> {
-    pub(super) fn new(pod: &'a Value, minor: u16) -> Self {
-        let spec = &pod["spec"];
-        let lists = ["initContainers", "containers", "ephemeralContainers"];
-        let containers = lists.iter().flat_map(|list| items(&spec[*list])).collect();
+    pub(super) fn new(pod: &'a skiff_objects::Pod, minor: u16) -> Self {
+        let spec = pod.spec();
+        let containers = spec.all_containers().collect();
         Self {
-            annotations: &pod["metadata"]["annotations"],
+            annotations: pod.metadata().annotations(),
             spec,
             containers,
             minor,
@@ -39,12 +39,12 @@ impl<'a> Pod<'a> {
     }
 
     /// Collects the forbidden values that `bad` returns for each container.
-    pub(super) fn containers(&self, bad: impl Fn(&'a Value) -> Vec<String>) -> Found<'a> {
+    pub(super) fn containers(&self, bad: impl Fn(&'a Container) -> Vec<String>) -> Found<'a> {
         let mut found = Found::default();
         for container in &self.containers {
             let settings = bad(container);
             if !settings.is_empty() {
-                found.by.push(container["name"].as_str().unwrap_or(""));
+                found.by.push(container.name());
                 found.what.extend(settings);
             }
         }
@@ -52,9 +52,9 @@ impl<'a> Pod<'a> {
     }
 
     /// Collects the forbidden values that `bad` returns for the pod's and each container's security context.
-    pub(super) fn contexts(&self, bad: impl Fn(&'a Value) -> Vec<String>) -> Found<'a> {
-        let of_pod = bad(&self.spec["securityContext"]);
-        let mut found = self.containers(|container| bad(&container["securityContext"]));
+    pub(super) fn contexts(&self, bad: impl Fn(&'a SecurityContext) -> Vec<String>) -> Found<'a> {
+        let of_pod = bad(self.spec.security_context());
+        let mut found = self.containers(|container| bad(container.security_context()));
         found.by_pod = !of_pod.is_empty();
         found.what.extend(of_pod);
         found

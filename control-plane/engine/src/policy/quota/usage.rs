@@ -1,8 +1,11 @@
 //! Parses the resource names of a ResourceQuota, measures objects against them, and evaluates quota scopes.
 
 use serde_json::Value;
-use skiff_api::json::{items, text, texts};
 use skiff_api::{Kind, Object, Requests, quantity};
+use skiff_objects::{
+    Affinity, Container, PersistentVolumeClaim, Pod, ResourceQuotaSpec, ResourceRequirements,
+    ScopedResourceSelectorRequirement, Service,
+};
 
 /// The supported quota scopes. All of them select pods.
 pub(crate) const SCOPES: [&str; 6] = [
@@ -95,7 +98,9 @@ impl Measure {
     /// How much an object counts against this kind of quota limit. A lost pod (one on an unreachable node) uses no pod
     /// or compute quota, so that its replacement fits.
     pub(super) fn of(&self, object: &Object, value: &Value) -> i64 {
-        let spec = &value["spec"];
+        let spec = Pod::of(value).spec();
+        let claim = PersistentVolumeClaim::of(value).spec();
+        let service = Service::of(value).spec();
         let is_idle = object
             .pod()
             .is_some_and(|pod| pod.phase.is_terminal() || pod.lost);
@@ -103,78 +108,85 @@ impl Measure {
             _ if !self.concerns(object.kind()) => 0,
             Self::Pods | Self::Compute(..) if is_idle => 0,
             Self::Claims(class) | Self::Storage(Some(class))
-                if spec["storageClassName"] != *class =>
+                if claim.storage_class_name_opt() != Some(class) =>
             {
                 0
             }
             Self::Count(_) | Self::Pods | Self::Claims(_) => 1,
             Self::Compute(list, resource) => {
-                let of = |holder: &Value| amount(resource, &holder["resources"][list][resource]);
+                let of = |holder: &Value| {
+                    amount(resource, &Container::of(holder).resources()[list][resource])
+                };
                 // Count a pod-level limit once for each container that has no limit of its own, not once for the whole
                 // pod.
                 let whole = of(spec);
                 let own = whole.filter(|_| *list != "limits").unwrap_or_else(|| {
                     Requests::peak(spec, |container| of(container).or(whole).unwrap_or(0))
                 });
-                let overhead = amount(resource, &spec["overhead"][resource]).unwrap_or(0);
+                let overhead = amount(resource, &spec.overhead()[resource]).unwrap_or(0);
                 own.saturating_add(overhead.max(0))
             }
             Self::Storage(_) => {
-                amount("storage", &spec["resources"]["requests"]["storage"]).unwrap_or(0)
+                amount("storage", &claim.resources().requests()["storage"]).unwrap_or(0)
             }
-            Self::NodePorts => items(spec, "/ports")
+            Self::NodePorts => service
+                .ports()
                 .iter()
-                .map(|port| i64::from(port["nodePort"].is_number()))
+                .map(|port| i64::from(port.has_node_port()))
                 .sum(),
-            Self::Balancers => i64::from(spec["type"] == "LoadBalancer"),
+            Self::Balancers => i64::from(service.type_() == "LoadBalancer"),
         }
     }
 
     /// The comma-separated names of the containers that lack the CPU or memory request or limit that this quota entry
     /// restricts.
-    pub(super) fn unspecified(&self, pod: &Value) -> Option<String> {
+    pub(super) fn unspecified(&self, pod: &Pod) -> Option<String> {
         let Self::Compute(list, resource) = self else {
             return None;
         };
-        let is_unset = |holder: &&Value| holder["resources"][list][resource].is_null();
-        let all = items(pod, "/spec/initContainers")
+        let is_unset = |resources: &ResourceRequirements| resources[list][resource].is_null();
+        let all = pod
+            .spec()
+            .init_containers()
             .iter()
-            .chain(items(pod, "/spec/containers"));
+            .chain(pod.spec().containers());
         let names: Vec<&str> = all
-            .filter(is_unset)
-            .map(|container| text(container, "/name"))
+            .filter(|container| is_unset(container.resources()))
+            .map(|container| container.name())
             .collect();
-        let is_needed = matches!(&**resource, "cpu" | "memory") && is_unset(&&pod["spec"]);
+        let is_needed = matches!(&**resource, "cpu" | "memory") && is_unset(pod.spec().resources());
         (is_needed && !names.is_empty()).then(|| names.join(","))
     }
 }
 
 /// Whether a pod matches all scopes in a quota's spec.
-pub(super) fn in_scope(quota: &Value, pod: &Value) -> bool {
-    let class = text(pod, "/spec/priorityClassName");
+pub(super) fn in_scope(quota: &ResourceQuotaSpec, pod: &Pod) -> bool {
+    let class = pod.spec().priority_class_name();
     let has = |scope: &str| match scope.trim_start_matches("Not") {
-        "Terminating" => pod["spec"]["activeDeadlineSeconds"].is_number(),
-        "BestEffort" => pod["status"]["qosClass"] == "BestEffort",
+        "Terminating" => pod.spec().has_active_deadline_seconds(),
+        "BestEffort" => pod.status().qos_class() == "BestEffort",
         "PriorityClass" => !class.is_empty(),
-        _ => names_namespaces(&pod["spec"]["affinity"]),
+        _ => names_namespaces(pod.spec().affinity()),
     } != scope.starts_with("Not");
-    let holds = |term: &Value| match text(term, "/operator") {
-        "In" => texts(term, "/values").any(|value| value == class),
-        "NotIn" => texts(term, "/values").all(|value| value != class),
-        operator => has(text(term, "/scopeName")) == (operator == "Exists"),
+    let holds = |term: &ScopedResourceSelectorRequirement| match term.operator() {
+        "In" => term.values().iter().any(|value| value == class),
+        "NotIn" => term.values().iter().all(|value| value != class),
+        operator => has(term.scope_name()) == (operator == "Exists"),
     };
-    texts(quota, "/scopes").all(has)
-        && items(quota, "/scopeSelector/matchExpressions")
-            .iter()
-            .all(holds)
+    quota.scopes().iter().all(has) && quota.scope_selector().match_expressions().iter().all(holds)
 }
 
-/// Whether any pod affinity term below `affinity` selects namespaces explicitly.
-fn names_namespaces(affinity: &Value) -> bool {
-    affinity["namespaceSelector"].is_object()
-        || !items(affinity, "/namespaces").is_empty()
-        || items(affinity, "").iter().any(names_namespaces)
-        || affinity
-            .as_object()
-            .is_some_and(|fields| fields.values().any(names_namespaces))
+/// Whether a term of the pod's affinity or anti-affinity reaches beyond its namespace.
+fn names_namespaces(affinity: &Affinity) -> bool {
+    let sides = [affinity.pod_affinity(), affinity.pod_anti_affinity()];
+    let mut terms = sides.into_iter().flat_map(|side| {
+        let preferred = side
+            .preferred_during_scheduling_ignored_during_execution()
+            .iter();
+        let required = side.required_during_scheduling_ignored_during_execution();
+        preferred
+            .map(|entry| entry.pod_affinity_term())
+            .chain(required)
+    });
+    terms.any(|term| term.has_namespace_selector() || !term.namespaces().is_empty())
 }

@@ -1,8 +1,7 @@
 //! RBAC policy rules, and matching actions against them.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use skiff_api::json::items;
+use skiff_objects::Role;
 
 /// An action to authorize. A `*` in an action is not a wildcard: it is matched only by a `*` in a rule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,10 +83,10 @@ pub struct Rule {
 
 impl Rule {
     /// Parses a role's rules. Malformed rules are skipped, so they allow nothing.
-    pub(crate) fn all(role: &Value) -> Vec<Self> {
-        items(role, "/rules")
+    pub(crate) fn all(role: &Role) -> Vec<Self> {
+        role.rules()
             .iter()
-            .filter_map(|rule| Self::deserialize(rule).ok())
+            .filter_map(|rule| Self::deserialize(&rule.0).ok())
             .collect()
     }
 

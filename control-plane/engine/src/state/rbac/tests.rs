@@ -4,7 +4,10 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
+use serde_json::Value;
 use serde_json::json;
+use skiff_api::json::items;
+use skiff_api::json::text;
 use skiff_api::json::texts;
 
 use super::*;

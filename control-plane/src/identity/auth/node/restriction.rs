@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use serde_json::{Map, Value};
-use skiff_api::json::{annotation, at, items, text};
+use skiff_api::json::{annotation, at, text};
 use skiff_api::{Key, Kind, Object, fault};
 use skiff_engine::State;
 use skiff_engine::policy::network::Range;
+use skiff_objects::{Event, Parse as _, Pod, may_contain};
 
 use super::is_on;
 use crate::identity::auth::{Origin, gateway};
@@ -108,10 +109,7 @@ pub(super) fn wireguard_key(node: &str, old: &Object, new: &Object, state: &Stat
     if key.is_empty() || key == of(old) {
         return Ok(());
     }
-    // Parse only the Nodes whose JSON has the key somewhere.
-    let quoted = Value::from(key.as_str()).to_string();
-    let has_key =
-        |other: &&Object| str::from_utf8(other.body()).is_ok_and(|body| body.contains(&quoted));
+    let has_key = |other: &&Object| may_contain(other, &key);
     let mut others = state.list(Kind::Node, None).filter(has_key);
     let holder = others.find(|other| other.key().name.as_ref() != node && of(other) == key);
     holder.map_or(Ok(()), |holder| {
@@ -199,11 +197,9 @@ pub(super) fn pod_reason(node: &str, old: &Object, new: &Object) -> Allowed {
 /// policies trust the IP that the node reports.
 pub(super) fn pod_address(node: &str, old: &Object, new: &Object, state: &State) -> Allowed {
     let of = |pod: &Object| pod.pod()?.ip.map(|address| address.to_canonical());
-    let value = new.to_value();
-    for other in items(&value, "/status/podIPs") {
-        let other = other["ip"]
-            .as_str()
-            .and_then(|ip| ip.parse::<IpAddr>().ok());
+    let value = new.parse::<Pod>();
+    for other in value.status().pod_ips() {
+        let other = other.ip_opt().and_then(|ip| ip.parse::<IpAddr>().ok());
         if other.map(|address| address.to_canonical()) != of(new) {
             return Err(format!(
                 "node {node:?} is not allowed to set podIPs that differ from the pod's podIP"
@@ -243,16 +239,16 @@ pub(super) fn pod_deletion(node: &str, pod: &Object) -> Allowed {
 /// A node may write only Events that name it as their source. They must be about its own Node, one of its pods or, for
 /// an approved gateway, an Ingress.
 pub(super) fn event(node: &str, old: Option<&Object>, new: &Object, state: &State) -> Allowed {
-    let is_source = |event: &Value| {
-        let host = event.pointer("/source/host").and_then(Value::as_str);
+    let is_source = |event: &Event| {
+        let host = event.source().host_opt();
         host == Some(node)
     };
-    if old.is_some_and(|old| !is_source(&old.to_value())) {
+    if old.is_some_and(|old| !is_source(&old.parse())) {
         return Err(format!(
             "node {node:?} is not allowed to modify events from other sources"
         ));
     }
-    let new = new.to_value();
+    let new = new.parse::<Event>();
     if !is_source(&new) {
         return Err(format!(
             "node {node:?} must be the source.host of its events"

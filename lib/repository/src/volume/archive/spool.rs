@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use skiff_api::Millis;
+use skiff_util::disk::Space;
 
 use super::pack::{Consistency, Packer, estimate};
 use super::sparse::{Content, EXTENTS_MAX};
@@ -35,13 +36,12 @@ impl<'a> Spool<'a> {
         dir: &'a Path,
         is_cancelled: &'a dyn Fn() -> bool,
     ) -> io::Result<Self> {
-        let disk = rustix::fs::statvfs(dir)?;
+        let disk = Space::of(dir)?;
         // Below a tenth, a node reports disk pressure and its trash is purged.
-        let floor_blocks = match disk.f_blocks / 10 {
-            tenth if tenth < disk.f_bavail => tenth,
-            _ => disk.f_bavail - disk.f_bavail / 10,
+        let floor_bytes = match disk.total_bytes / 10 {
+            tenth if tenth < disk.free_bytes => tenth,
+            _ => disk.free_bytes - disk.free_bytes / 10,
         };
-        let floor_bytes = floor_blocks.saturating_mul(disk.f_frsize);
         scratch::check_reserve(dir, estimate(volume)?, floor_bytes)?;
         Ok(Self {
             file: BufWriter::new(scratch::file(dir)?),

@@ -109,6 +109,7 @@ async fn a_pod_that_the_node_refuses_fails_unless_it_would_be_replaced_without_e
             if fails {
                 assert_eq!(status["phase"], "Failed", "{field} of {owner}");
                 assert_eq!(status["reason"], reason);
+                assert_eq!(status["containerStatuses"][0], json!(null));
             } else {
                 assert_eq!(status["phase"], "Pending", "{field} of {owner}");
             }

@@ -3,6 +3,7 @@
 use serde_json::json;
 use skiff_api::volume::replicated::RECORD;
 use skiff_api::volume::replication::Placement;
+use skiff_objects::{Node, PersistentVolume, Pod};
 use skiff_upgrade::wire::Report;
 
 use super::*;
@@ -55,20 +56,21 @@ fn cluster(facts: &str) -> Snapshot {
                 "containerStatuses": [{"state": {"running": {"startedAt": has("started", name).to_string()}}}]}})
     };
     let pods = names().chain(has("added", "x").then_some("x"));
+    let pods = pods.filter(|name| !has("deleted", name));
     let ids = names().flat_map(|name| [format!("server/{name}"), format!("agent/{name}")]);
-    let members: Vec<Value> = names().map(|name| json!({"name": name})).collect();
+
     let budget = json!({"metadata": {"namespace": "shop", "name": "web"}, "spec": {"selector": {}},
         "status": {"desiredHealthy": 2, "expectedPods": 3}});
     Snapshot {
-        nodes: names().map(node).collect(),
-        status: json!({"members": members}),
+        nodes: names().map(node).map(Node).collect(),
+        status: json!({"members": Vec::from_iter(names().map(|name| json!({"name": name})))}),
         view: View {
             pending: None,
             processes: ids.map(process).collect(),
         },
-        volumes: names().map(volume).collect(),
-        budgets: vec![budget],
-        pods: pods.filter(|name| !has("deleted", name)).map(pod).collect(),
+        volumes: names().map(volume).map(PersistentVolume).collect(),
+        budgets: vec![skiff_objects::PodDisruptionBudget(budget)],
+        pods: pods.map(pod).map(Pod).collect(),
     }
 }
 

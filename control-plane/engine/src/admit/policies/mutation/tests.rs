@@ -1,4 +1,5 @@
 use serde_json::json;
+use skiff_api::json::text;
 use skiff_api::{Key, Kind};
 
 use super::*;

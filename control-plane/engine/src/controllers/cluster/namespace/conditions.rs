@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use skiff_api::{Kind, Millis, Object};
+use skiff_objects::AnyObject as _;
 
 use crate::object::condition::{self, Condition};
 use crate::{Draft, State, Write};
@@ -115,8 +116,9 @@ impl ExtensionContent {
     pub(super) fn is_gone(namespace: &Object) -> bool {
         let value = namespace.to_value();
         [DISCOVERY, DELETION].iter().all(|of| {
-            condition::find(&value["status"], of.name)
-                .is_some_and(|found| found["status"] == "False")
+            value
+                .condition(of.name)
+                .is_some_and(|found| found.status() == "False")
         })
     }
 
@@ -124,7 +126,7 @@ impl ExtensionContent {
     #[must_use]
     pub fn report(self, namespace: &Object, now: Millis) -> Option<Write> {
         let mut draft = Draft::of(namespace);
-        self.set(&mut draft.value["status"], now);
+        self.set(draft.status_mut(), now);
         draft.write()
     }
 

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use skiff_api::address::POOL;
-use skiff_api::json::text;
 
 use super::choice::Choice;
 use super::hosts::Host;
@@ -95,8 +94,8 @@ pub(super) fn place(
 /// The pool address in a Service's status. Entries for nodes list ports, and this one does not.
 fn current(service: &Balanced<'_>) -> Option<Ipv4Addr> {
     let entry = service.ingress().first()?;
-    let address = text(entry, "/ip").parse().ok();
-    address.filter(|_| entry["ports"].is_null())
+    let address = entry.ip().parse().ok();
+    address.filter(|_| !entry.has_ports())
 }
 
 fn request<'a>(
@@ -114,7 +113,7 @@ fn request<'a>(
         .is_some_and(|(address, request)| request.allows(address));
     // A `Local` Service is without an address whenever it has no pod.
     let may_be_in_use =
-        !service.ingress().is_empty() || service.value["spec"]["externalTrafficPolicy"] == "Local";
+        !service.ingress().is_empty() || service.value.spec().external_traffic_policy() == "Local";
     if is_met || !may_be_in_use || !is_open(out.state) {
         return request;
     }

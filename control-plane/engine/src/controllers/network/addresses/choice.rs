@@ -3,7 +3,8 @@
 
 use serde_json::Value;
 use skiff_api::address::POOL;
-use skiff_api::json::{annotation, entries, text};
+use skiff_api::json::annotation;
+use skiff_objects::{AnyObject as _, Service};
 
 /// Annotations that name addresses.
 const ADDRESSES: [&str; 8] = [
@@ -69,11 +70,11 @@ pub(super) struct Choice<'a> {
 
 impl<'a> Choice<'a> {
     /// Without the annotations of other load balancers.
-    pub(super) fn own(service: &'a Value) -> Self {
+    pub(super) fn own(service: &'a Service) -> Self {
         Self {
             address: Named {
                 source: "loadBalancerIP",
-                value: text(service, "/spec/loadBalancerIP"),
+                value: service.spec().load_balancer_ip(),
             },
             pool: Named {
                 source: POOL,
@@ -84,7 +85,7 @@ impl<'a> Choice<'a> {
     }
 
     /// By the annotations of other load balancers. `None` if there are none, or the own fields take precedence.
-    pub(super) fn foreign(service: &'a Value) -> Option<Self> {
+    pub(super) fn foreign(service: &'a Service) -> Option<Self> {
         let own = Self::own(service);
         if !own.address.value.is_empty() || !own.pool.value.is_empty() {
             return None;
@@ -102,7 +103,7 @@ impl<'a> Choice<'a> {
 
 /// Whether a Service asks for one certain address.
 #[must_use]
-pub fn requests_address(service: &Value) -> bool {
+pub fn requests_address(service: &Service) -> bool {
     let choice = Choice::foreign(service).unwrap_or(Choice::own(service));
     !choice.address.value.is_empty()
 }
@@ -129,7 +130,10 @@ fn restriction(service: &Value) -> Option<&str> {
         (is_listed && !is("") && !is("false"))
             || (name.contains("balancer") && PRIVATE.into_iter().any(is))
     };
-    entries(service, "/metadata/annotations")
+    service
+        .metadata()
+        .annotations()
+        .entries()
         .find(restricts)
         .map(|(name, _)| name)
 }

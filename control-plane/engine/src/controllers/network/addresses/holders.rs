@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 
 use serde_json::json;
 use skiff_api::Kind;
-use skiff_api::json::entries;
+use skiff_objects::{ConfigMap, Parse as _};
 
 use super::hosts::Host;
 use super::{Balanced, LocalEndpoints, Observations, Output, SOURCE};
@@ -47,8 +47,12 @@ struct Fitness {
 #[must_use]
 pub fn holders(state: &State) -> BTreeMap<Ipv4Addr, String> {
     let record = state.get(&floating::key(HOLDERS));
-    let record = record.map(|record| record.to_value()).unwrap_or_default();
-    let parsed = entries(&record, "/data")
+    let record = record
+        .map(|record| record.parse::<ConfigMap>())
+        .unwrap_or_default();
+    let parsed = record
+        .data()
+        .entries()
         .filter_map(|(address, node)| Some((address.parse().ok()?, node.as_str()?.to_owned())));
     parsed.collect()
 }

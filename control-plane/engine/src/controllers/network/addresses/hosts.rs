@@ -7,6 +7,7 @@ use std::time::Duration;
 use skiff_api::address::{RESTART_HOLD, Report};
 use skiff_api::grace::Probes;
 use skiff_api::{Kind, NodeView, Object, gateway};
+use skiff_objects::{Node, Parse as _};
 
 use super::{Observations, ServerHost};
 use crate::controllers::UNREACHABLE_AFTER;
@@ -79,8 +80,8 @@ pub(super) fn read<'a>(state: &'a State, seen: &'a Observations) -> Vec<Host<'a>
 
 fn external(node: &Object) -> Option<Ipv4Addr> {
     // This runs several times a second, so it parses only the Nodes that have one.
-    str::from_utf8(node.body()).ok()?.find("ExternalIP")?;
-    match skiff_api::routing::external_address(&node.to_value())? {
+    let node = node.parse_if::<Node>("ExternalIP")?;
+    match skiff_api::routing::external_address(&node)? {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(_) => None,
     }

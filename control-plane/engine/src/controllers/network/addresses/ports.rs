@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
 use skiff_api::address::{POOL, Report};
-use skiff_api::json::{int, items, text};
 use skiff_api::{HostPort, Key, Kind};
+use skiff_objects::{LoadBalancerIngress, ServiceSpec};
 
 use super::hosts::Host;
 use super::{Balanced, Output, ServerHost};
@@ -24,9 +24,15 @@ const NAMES_MAX: usize = 5;
 type Port<'a> = (u16, &'a str);
 
 /// The entries of `ports` in a Service's spec, or in an entry of its status.
-fn ports_of(parent: &Value) -> BTreeSet<Port<'_>> {
-    let all = items(parent, "/ports").iter();
-    all.filter_map(|port| Some((int(port, "/port").try_into().ok()?, text(port, "/protocol"))))
+fn ports_of(spec: &ServiceSpec) -> BTreeSet<Port<'_>> {
+    let all = spec.ports().iter();
+    all.filter_map(|port| Some((port.port().try_into().ok()?, port.protocol())))
+        .collect()
+}
+
+fn served_ports(entry: &LoadBalancerIngress) -> BTreeSet<Port<'_>> {
+    let all = entry.ports().iter();
+    all.filter_map(|port| Some((port.port().try_into().ok()?, port.protocol())))
         .collect()
 }
 
@@ -41,7 +47,7 @@ pub(super) fn publish(
     // If no node responds, the fault is probably on the leader's side.
     let is_leader_cut_off = !hosts.iter().any(Host::forwards);
     for service in services {
-        let wanted = ports_of(&service.value["spec"]);
+        let wanted = ports_of(service.value.spec());
         let mut free = BTreeSet::new();
         for port in &wanted {
             match cluster_conflict(out.state, service, *port, &owners, servers) {
@@ -95,14 +101,15 @@ pub(super) fn publish(
 fn owners<'a>(services: &[&'a Balanced<'_>]) -> BTreeMap<Port<'a>, &'a Key> {
     let mut owners = BTreeMap::new();
     for service in services {
-        let wanted = ports_of(&service.value["spec"]);
-        let served = service.ingress().iter().flat_map(ports_of);
+        let wanted = ports_of(service.value.spec());
+        let served = service.ingress().iter().flat_map(served_ports);
         for port in served.filter(|port| wanted.contains(port)) {
             owners.entry(port).or_insert(service.object.key());
         }
     }
     for service in services {
-        let (key, wanted) = (service.object.key(), ports_of(&service.value["spec"]));
+        let key = service.object.key();
+        let wanted = ports_of(service.value.spec());
         let is_ours = |port: &Port<'a>| owners.get(port).is_none_or(|owner| *owner == key);
         // A Service that cannot start anyway must not keep its other ports from younger ones.
         let can_start = wanted
@@ -176,8 +183,8 @@ fn user(state: &State, host: &Host<'_>, report: &Report, port: Port<'_>) -> Opti
 
 fn served_at<'a>(service: &'a Balanced<'_>, address: Ipv4Addr) -> BTreeSet<Port<'a>> {
     let mut entries = service.ingress().iter();
-    let entry = entries.find(|entry| text(entry, "/ip").parse() == Ok(address));
-    entry.map(ports_of).unwrap_or_default()
+    let entry = entries.find(|entry| entry.ip().parse() == Ok(address));
+    entry.map(served_ports).unwrap_or_default()
 }
 
 fn conflict(service: &Balanced<'_>, (number, protocol): Port<'_>, why: &str, out: &mut Output<'_>) {

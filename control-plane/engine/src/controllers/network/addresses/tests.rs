@@ -1,5 +1,7 @@
 //! Tests of the address controller, on three nodes `n1` to `n3` at 192.0.2.1 to 192.0.2.3.
 
+use skiff_api::json::items;
+use skiff_api::json::text;
 use std::time::Duration;
 
 use skiff_api::address::POOL;

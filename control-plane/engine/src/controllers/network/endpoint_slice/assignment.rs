@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use skiff_objects::{Endpoint, EndpointAddress, EndpointSlice};
 
 use super::{Group, Member, Port};
 use crate::state::draft::Draft;
@@ -54,7 +55,7 @@ fn take_matching(slices: &[Draft], ports: &[Port], free: &mut BTreeSet<usize>) -
 }
 
 fn ports_of(slice: &Draft) -> Vec<Port> {
-    Port::all(&slice.value["ports"])
+    Port::all(slice.get::<EndpointSlice>().ports_json())
 }
 
 /// Distributes one group's endpoints over its existing slices, adding new slices as needed.
@@ -70,10 +71,12 @@ fn fill(
         .collect();
     let mut filled: Vec<(Option<usize>, Vec<Value>)> = Vec::new();
     for index in group_slices {
-        let old = slices.get(*index).map(|slice| &slice.value["endpoints"]);
+        let old = slices
+            .get(*index)
+            .map(|slice| slice.get::<EndpointSlice>().endpoints_json());
         let old = old.and_then(Value::as_array).into_iter().flatten();
         let kept = old.filter_map(|endpoint| {
-            let uid = endpoint["targetRef"]["uid"].as_str()?;
+            let uid = Endpoint::of(endpoint).target_ref().uid_opt()?;
             waiting.remove(uid).map(wire)
         });
         filled.push((Some(*index), kept.take(SLICE_MAX).collect()));
@@ -102,12 +105,12 @@ fn fill(
 }
 
 fn wire(member: &Member<'_>) -> Value {
-    member.identify(json!({
+    member.identify(EndpointAddress(json!({
         "addresses": [member.ip.to_string()],
         "conditions": {
             "ready": member.ready,
             "serving": member.serving,
             "terminating": member.terminating,
         },
-    }))
+    })))
 }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 use skiff_api::{Kind, Object, PodView, ServiceView};
+use skiff_objects::{EndpointAddress, EndpointPort, ServicePort, ServiceSpec};
 
 use crate::state::State;
 
@@ -25,7 +26,7 @@ impl Port {
     pub(crate) fn wire(&self) -> Value {
         let mut wire = json!({"name": self.name, "port": self.number, "protocol": self.protocol});
         if let Some(word) = &self.app_protocol {
-            wire["appProtocol"] = word.as_str().into();
+            EndpointPort::of_mut(&mut wire).set_app_protocol(word.as_str());
         }
         wire
     }
@@ -35,10 +36,14 @@ impl Port {
         let ports = wire.as_array().into_iter().flatten();
         ports
             .map(|port| Self {
-                name: port["name"].as_str().unwrap_or("").to_owned(),
-                number: u16::try_from(port["port"].as_u64().unwrap_or(0)).unwrap_or(0),
-                protocol: port["protocol"].as_str().unwrap_or("TCP").to_owned(),
-                app_protocol: port["appProtocol"].as_str().map(str::to_owned),
+                name: EndpointPort::of(port).name().to_owned(),
+                number: u16::try_from(EndpointPort::of(port).port_json().as_u64().unwrap_or(0))
+                    .unwrap_or(0),
+                protocol: EndpointPort::of(port)
+                    .protocol_opt()
+                    .unwrap_or("TCP")
+                    .to_owned(),
+                app_protocol: EndpointPort::of(port).app_protocol_opt().map(str::to_owned),
             })
             .collect()
     }
@@ -59,21 +64,21 @@ pub(crate) struct Member<'a> {
 
 impl Member<'_> {
     /// Adds the fields that identify the pod, which are the same in EndpointSlices and Endpoints.
-    pub(crate) fn identify(&self, mut entry: Value) -> Value {
+    pub(crate) fn identify(&self, mut entry: EndpointAddress) -> Value {
         let key = self.pod.key();
-        entry["targetRef"] = json!({
+        entry.set_target_ref(json!({
             "kind": "Pod",
             "namespace": key.namespace.as_ref(),
             "name": key.name.as_ref(),
             "uid": self.pod.meta().uid.as_str(),
-        });
+        }));
         if let Some(node) = self.node {
-            entry["nodeName"] = node.into();
+            entry.set_node_name(node);
         }
         if let Some(hostname) = self.hostname {
-            entry["hostname"] = hostname.into();
+            entry.set_hostname(hostname);
         }
-        entry
+        entry.into()
     }
 }
 
@@ -82,9 +87,13 @@ pub(crate) type Group<'a> = (Vec<Port>, Vec<Member<'a>>);
 
 /// Groups a Service's pods by their resolved ports, each group sorted by name. A Service without pods has one empty
 /// group.
-pub(crate) fn groups<'a>(state: &'a State, service: &'a Object, spec: &Value) -> Vec<Group<'a>> {
+pub(crate) fn groups<'a>(
+    state: &'a State,
+    service: &'a Object,
+    spec: &ServiceSpec,
+) -> Vec<Group<'a>> {
     let mut groups: BTreeMap<Vec<Port>, Vec<Member<'a>>> = BTreeMap::new();
-    let publish = spec["publishNotReadyAddresses"] == true;
+    let publish = spec.publish_not_ready_addresses();
     if let Some(view) = service.service() {
         for (pod, seen, ip) in selected(state, service, view) {
             let member = member(service, pod, seen, ip, publish);
@@ -141,26 +150,26 @@ fn member<'a>(
 }
 
 /// Resolves a Service's ports for one pod. Named ports that the pod does not declare are skipped.
-fn ports(spec: &Value, pod: Option<&PodView>) -> Vec<Port> {
-    let ports = spec["ports"].as_array().into_iter().flatten();
+fn ports(spec: &ServiceSpec, pod: Option<&PodView>) -> Vec<Port> {
+    let ports = spec.ports().iter();
     ports.filter_map(|port| resolve(port, pod)).collect()
 }
 
-fn resolve(port: &Value, pod: Option<&PodView>) -> Option<Port> {
-    let protocol = port["protocol"].as_str().unwrap_or("TCP");
+fn resolve(port: &ServicePort, pod: Option<&PodView>) -> Option<Port> {
+    let protocol = port.protocol_opt().unwrap_or("TCP");
     let number = |value: &Value| u16::try_from(value.as_u64()?).ok().filter(|n| *n != 0);
-    let number = match port["targetPort"].as_str() {
+    let number = match port.target_port().as_str() {
         Some(name) if !name.is_empty() => {
             let named = pod.into_iter().flat_map(|pod| &pod.named_ports);
             let mut found = named.filter(|one| *one.0 == *name && *one.2 == *protocol);
             Some(found.next()?.1)
         }
-        Some(_) | None => number(&port["targetPort"]).or_else(|| number(&port["port"])),
+        Some(_) | None => number(port.target_port()).or_else(|| number(port.port_json())),
     };
     Some(Port {
-        name: port["name"].as_str().unwrap_or("").to_owned(),
+        name: port.name().to_owned(),
         number: number?,
         protocol: protocol.to_owned(),
-        app_protocol: port["appProtocol"].as_str().map(str::to_owned),
+        app_protocol: port.app_protocol_opt().map(str::to_owned),
     })
 }

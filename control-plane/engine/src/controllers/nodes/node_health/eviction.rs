@@ -8,6 +8,7 @@ use std::time::Duration;
 use skiff_api::{
     Effect, Key, Millis, NOT_READY, Object, Taint, Toleration, UNREACHABLE, tolerated,
 };
+use skiff_objects::{Parse as _, Pod};
 
 use super::mass_failure::{FailureGroup, NodeFailures};
 use super::{Health, SOURCE, UpdatedNode};
@@ -134,8 +135,8 @@ fn due(pod: &Object, taints: &[Taint], heartbeat_age: Duration, now: Millis) -> 
 }
 
 fn tolerations(pod: &Object) -> Vec<Toleration> {
-    let value = pod.to_value();
-    let list = value["spec"]["tolerations"].as_array();
+    let value = pod.parse::<Pod>();
+    let list = value.spec().tolerations_json().as_array();
     list.into_iter().flatten().map(Toleration::read).collect()
 }
 

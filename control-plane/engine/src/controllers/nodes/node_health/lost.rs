@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use skiff_api::{Key, Millis, NODE_LOST, Object};
+use skiff_objects::{Parse as _, Pod};
 
 use super::eviction::is_running;
 use super::mass_failure::{FailureGroup, NodeFailures};
@@ -85,8 +86,8 @@ fn mark(pod: &Object, node: &str, mark_lost: bool, now: Millis) -> Option<Write>
     if !ready && !mark_lost {
         return None;
     }
-    let mut value = pod.to_value();
-    let status = &mut value["status"];
+    let mut value = pod.parse::<Pod>();
+    let status = value.status_mut();
     if ready {
         let doubt = Condition {
             kind: "Ready",
@@ -98,9 +99,10 @@ fn mark(pod: &Object, node: &str, mark_lost: bool, now: Millis) -> Option<Write>
     }
     if mark_lost {
         let name = &pod.key().name;
-        status["reason"] = NODE_LOST.into();
-        status["message"] =
-            format!("Node {node} which was running pod {name} is unresponsive").into();
+        status.set_reason(NODE_LOST);
+        status.set_message(format!(
+            "Node {node} which was running pod {name} is unresponsive"
+        ));
     }
-    Some(Write::replace(pod, whole(pod.kind(), value)))
+    Some(Write::replace(pod, whole(pod.kind(), value.into())))
 }

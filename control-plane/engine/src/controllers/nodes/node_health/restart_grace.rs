@@ -6,9 +6,9 @@ use std::time::Duration;
 use skiff_api::grace::{Probes, SHUTDOWN};
 use skiff_api::json::annotation;
 use skiff_api::{BACK_WITHIN, Millis, UNREACHABLE, duration};
+use skiff_objects::AnyObject as _;
 
 use super::{NodeNotice, taints};
-use crate::object::condition;
 use crate::object::event::Severity;
 use crate::state::draft::Draft;
 
@@ -37,8 +37,8 @@ pub(super) fn has_failed(node: &Draft) -> bool {
 
 /// The report for a node whose agent has just stopped; `None` if that is already reported.
 pub(super) fn notice(node: &Draft, until: Millis) -> Option<NodeNotice> {
-    let ready = condition::find(&node.value["status"], "Ready");
-    let known = ready.is_some_and(|ready| ready["reason"] == STOPPED);
+    let ready = node.value.condition("Ready");
+    let known = ready.is_some_and(|ready| ready.reason() == STOPPED);
     (!known).then(|| NodeNotice {
         reason: STOPPED,
         severity: Severity::Normal,

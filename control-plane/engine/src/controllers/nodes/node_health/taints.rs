@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use skiff_api::{
     DISK_PRESSURE, Effect, Key, Kind, Millis, NOT_READY, NodeView, UNREACHABLE, UNSTEADY,
 };
+use skiff_objects::{AnyObject as _, Node, Taint};
 
 use super::{Health, STRANDED_TIMEOUT, UNREADY_TIMEOUT, steadiness};
-use crate::object::condition;
 use crate::object::timestamp::is_future;
 use crate::state::State;
 use crate::state::draft::Draft;
@@ -36,7 +36,7 @@ pub(crate) fn unsettled_until(state: &State, node: &str, now: Millis) -> Option<
         return Some(now.after(RECHECK_DELAY));
     }
     let value = node.to_value();
-    let since = value["metadata"]["annotations"][HEALTHY_SINCE].as_str();
+    let since = value.metadata().annotations().get(HEALTHY_SINCE);
     let since = Millis::parse(since?)?;
     // Ignore a timestamp in the future: it was written by a wrong clock.
     let until = since.after(SETTLED_AFTER);
@@ -45,11 +45,11 @@ pub(crate) fn unsettled_until(state: &State, node: &str, now: Millis) -> Option<
 
 /// When the node got the taint with this key. The time comes from a leader's clock, because the agent's may be wrong.
 pub(super) fn added(node: &Draft, key: &str) -> Option<Millis> {
-    let taints = node.value["spec"]["taints"].as_array()?;
+    let taints = node.get::<Node>().spec().taints_json().as_array()?;
     let found = taints
         .iter()
-        .find(|taint| is(taint, key, Effect::NoSchedule))?;
-    Millis::parse(found["timeAdded"].as_str()?)
+        .find(|taint| is(Taint::of(taint), key, Effect::NoSchedule))?;
+    Taint::of(found).time_added()
 }
 
 /// Dates this controller's taints `now` if they are dated in the future, so that the timeouts that count from them end.
@@ -59,22 +59,23 @@ fn correct_times(node: &mut Draft, now: Millis) {
         .pointer_mut("/spec/taints")
         .and_then(Value::as_array_mut);
     for taint in taints.into_iter().flatten() {
-        let added = taint["timeAdded"].as_str().and_then(Millis::parse);
+        let taint = Taint::of_mut(taint);
+        let added = taint.time_added();
         if is_managed(taint) && added.is_some_and(|added| is_future(added, now)) {
-            taint["timeAdded"] = now.rfc3339().into();
+            taint.set_time_added(now);
         }
     }
 }
 
-fn is_managed(taint: &Value) -> bool {
-    MANAGED.iter().any(|key| taint["key"] == *key)
+fn is_managed(taint: &Taint) -> bool {
+    MANAGED.iter().any(|key| taint.key() == *key)
 }
 
 /// Updates the node's taints to match its health and cordon. Returns since when it has been not ready; `None` if it is
 /// ready or in its restart grace period.
 pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Millis> {
     correct_times(node, now);
-    let old = skiff_api::json::items(&node.value, "/spec/taints").to_vec();
+    let old = node.get::<Node>().spec().taints().to_vec();
     let has = |key: &str, effect| old.iter().any(|taint| is(taint, key, effect));
     let both = [Effect::NoSchedule, Effect::NoExecute];
     let since = match health {
@@ -116,9 +117,9 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
 }
 
 /// Makes `wanted` the taints of this controller. Those that exist keep their time.
-fn replace(node: &mut Draft, old: &[Value], wanted: &[(&str, Effect)], now: Millis) {
+fn replace(node: &mut Draft, old: &[Taint], wanted: &[(&str, Effect)], now: Millis) {
     let has = |key: &str, effect| old.iter().any(|taint| is(taint, key, effect));
-    let wants = |taint: &Value| wanted.iter().any(|(key, effect)| is(taint, key, *effect));
+    let wants = |taint: &Taint| wanted.iter().any(|(key, effect)| is(taint, key, *effect));
     let kept = old
         .iter()
         .filter(|taint| !is_managed(taint) || wants(taint))
@@ -127,13 +128,13 @@ fn replace(node: &mut Draft, old: &[Value], wanted: &[(&str, Effect)], now: Mill
     let added = missing.map(
         |(key, effect)| json!({"key": key, "effect": effect.word(), "timeAdded": now.rfc3339()}),
     );
-    let new: Vec<Value> = kept.chain(added).collect();
+    let new: Vec<Taint> = kept.chain(added.map(Taint)).collect();
     if new.is_empty() {
-        if let Some(spec) = node.value.get_mut("spec").and_then(Value::as_object_mut) {
-            spec.remove("taints");
+        if !old.is_empty() {
+            node.edit::<Node>().spec_mut().remove_taints();
         }
     } else if new != old {
-        node.value["spec"]["taints"] = new.into();
+        node.edit::<Node>().spec_mut().set_taints(new);
     }
 }
 
@@ -167,18 +168,17 @@ pub(super) fn are_set(node: &NodeView, is_unreachable: bool, now: Millis) -> boo
 
 /// The taints for a cordon and for disk pressure, where they apply.
 fn cordon_and_disk_taints(node: &Draft) -> impl Iterator<Item = (&'static str, Effect)> {
-    let disk = condition::find(&node.value["status"], "DiskPressure");
-    let has_pressure = disk.is_some_and(|disk| disk["status"] == "True");
+    let has_pressure = node.value.is("DiskPressure");
     let known = [
-        (CORDONED, node.value["spec"]["unschedulable"] == true),
+        (CORDONED, node.get::<Node>().spec().unschedulable()),
         (DISK_PRESSURE, has_pressure),
     ];
     let held = known.into_iter().filter(|(_, holds)| *holds);
     held.map(|(key, _)| (key, Effect::NoSchedule))
 }
 
-fn is(taint: &Value, key: &str, effect: Effect) -> bool {
-    taint["key"] == key && taint["effect"] == effect.word()
+fn is(taint: &Taint, key: &str, effect: Effect) -> bool {
+    taint.key() == key && taint.effect() == effect.word()
 }
 
 #[cfg(test)]

@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::{self, text};
 use skiff_api::volume::replicated::CopyState;
 use skiff_api::{Kind, Object};
+use skiff_objects::{Parse as _, Pod, Workload};
 
 use super::nodes::Nodes;
 use super::status::is_unreachable;
@@ -16,8 +16,7 @@ use crate::admit::deletion::{self, DeletionMode};
 use crate::controllers::nodes::fencing::is_fenced;
 use crate::controllers::workloads::exclusive::ExclusiveData;
 use crate::controllers::{controller_key, warning};
-use crate::object::references::mentions;
-use crate::object::{condition, event};
+use crate::object::event;
 use crate::policy::node_affinity::Affinity;
 use crate::policy::replicated::record_of;
 use crate::policy::volume::claims_of;
@@ -118,10 +117,11 @@ impl<'a> Volume<'a> {
         pods.find(|pod| {
             pod.pod()
                 .is_some_and(|view| view.node.is_none() && view.nominated.is_none())
-                && mentions(pod, &reason)
                 && claims_of(pod).contains(claim)
-                && json::condition(&pod.to_value(), "PodScheduled")
-                    .and_then(|found| condition::time(found, "lastTransitionTime"))
+                && pod
+                    .parse_condition("PodScheduled")
+                    .filter(|found| found.message().contains(&reason))
+                    .and_then(|found| found.last_transition_time())
                     .is_some_and(|since| self.now.since(since) >= UNSCHEDULABLE_MAX)
         })
     }
@@ -150,7 +150,8 @@ fn workload(state: &State, pod: &Object) -> Option<Value> {
 
 /// Why deleting a pod would not move its work off `node`, or would not be safe.
 fn pin(state: &State, pod: &Object, node: &str) -> Option<String> {
-    let (value, namespace) = (pod.to_value(), &pod.key().namespace);
+    let value = pod.parse::<Pod>();
+    let namespace = &pod.key().namespace;
     let exclusive = ExclusiveData::of(state, namespace, &value);
     if let Some(data) = exclusive.unreplicated().filter(|_| !is_fenced(pod)) {
         return Some(format!("it also writes to {data}, which is not replicated"));
@@ -161,12 +162,17 @@ fn pin(state: &State, pod: &Object, node: &str) -> Option<String> {
     if pod.meta().controller().is_none() {
         return Some("no controller would replace it".into());
     }
-    let affinity = Affinity::read(&value["spec"]);
+    let affinity = Affinity::read(value.spec());
     let mut others = state
         .list(Kind::Node, None)
         .filter(|other| &*other.key().name != node);
     let owner = workload(state, pod).unwrap_or_default();
-    let is_free = text(&owner, "/spec/template/spec/nodeName").is_empty()
+    let is_free = Workload::of(&owner)
+        .spec()
+        .template()
+        .spec()
+        .node_name()
+        .is_empty()
         && others.any(|other| affinity.admits(&other.key().name, &other.meta().labels));
     (!is_free).then(|| "its spec allows no other node".into())
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use skiff_api::volume::replicated::CopyState;
 use skiff_api::volume::replication::{MAX_COPIES, Placement};
-use skiff_api::{Effect, Kind, Object, Toleration, json};
+use skiff_api::{Effect, Kind, Object, Toleration};
+use skiff_objects::{Parse as _, Pod};
 
 use super::Volume;
 use super::nodes::Nodes;
@@ -172,7 +173,7 @@ impl Volume<'_> {
     fn choose(&mut self, nodes: &Nodes<'_>) -> Option<String> {
         let pod = self.pod();
         let claims = pod.map(claims_of).unwrap_or_default();
-        let affinity = Affinity::read(&pod.map(Object::to_value).unwrap_or_default()["spec"]);
+        let affinity = Affinity::read(&pod.map(Object::parse_spec).unwrap_or_default());
         let zone = |node: &str| find_node(self.state, node)?.meta().labels.get(ZONE);
         let (mut ranked, mut refusals) = (Vec::new(), Vec::new());
         for node in self.state.list(Kind::Node, None) {
@@ -215,11 +216,12 @@ impl Volume<'_> {
         else {
             return Some("is not in the cluster");
         };
-        let pod = self.pod().map(Object::to_value).unwrap_or_default();
+        let pod = self.pod().map(Object::parse::<Pod>).unwrap_or_default();
         let tolerations = || {
-            json::items(&pod, "/spec/tolerations")
+            pod.spec()
+                .tolerations()
                 .iter()
-                .map(Toleration::read)
+                .map(|one| Toleration::read(one))
         };
         let is_repelled = view.taints.iter().any(|taint| {
             taint.effect != Effect::PreferNoSchedule

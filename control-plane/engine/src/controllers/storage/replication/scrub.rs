@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use skiff_api::quantity;
+use skiff_api::quantity::size;
 use skiff_api::volume::replication::Placement;
 use skiff_api::volume::scrub::{LISTED_BLOCKS_MAX, ScrubReport};
 
@@ -11,10 +11,6 @@ use super::Volume;
 use super::status::PERCENT_STEP;
 use crate::object::event::Severity;
 use crate::policy::replicated::{scrub_interval, wanted_copies};
-
-fn size(bytes: u64) -> String {
-    quantity::format_bytes(bytes.try_into().unwrap_or(i64::MAX))
-}
 
 impl<'a> Volume<'a> {
     fn scrub_report(&self) -> Option<&'a ScrubReport> {

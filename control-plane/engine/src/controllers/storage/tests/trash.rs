@@ -5,6 +5,7 @@ use std::time::Duration;
 use skiff_api::finding::DiskSpace;
 use skiff_api::json::{annotation, name};
 use skiff_api::volume::inventory::{Label, Operation, RETENTION, Report, Role};
+use skiff_objects::Parse as _;
 
 use super::super::{inventory, trash};
 use super::*;
@@ -109,7 +110,7 @@ fn an_invalid_retention_is_refused() {
         let mut claim = claim("c", &json!({}));
         claim["metadata"]["annotations"] = json!({RETENTION: value});
         let (kind, mut errors) = (Kind::PersistentVolumeClaim, Errors::default());
-        (crate::kinds::rules(kind).validate)(&At::root(&claim), &mut errors);
+        crate::kinds::settings::validate(kind, &At::root(&claim), &mut errors);
         assert!(
             errors
                 .into_result(kind, "c")
@@ -130,7 +131,13 @@ fn deleting_the_volume_itself_does_not_bypass_the_trash() {
         delete(&mut world, own.key());
         if is_claim_removed {
             world.apply(vec![Write::remove(world.state.get(&key()).unwrap())]);
-            assert!(tasks::removal(&world.state, &world.value(own.key())).is_none());
+            assert!(
+                tasks::removal(
+                    &world.state,
+                    skiff_objects::PersistentVolume::of(&world.value(own.key()))
+                )
+                .is_none()
+            );
         } else {
             discard(&mut world, &pod);
         }
@@ -208,7 +215,7 @@ fn a_short_disk_purges_the_oldest_trash_first() {
     }
     let purged = having(&world, Role::Deleted)
         .iter()
-        .find_map(|one| tasks::removal(&world.state, one));
+        .find_map(|one| tasks::removal(&world.state, skiff_objects::PersistentVolume::of(one)));
     assert_eq!(purged, tasks::DataLocation::of(&oldest));
     assert!(world.event_messages("TrashPurged")[0].contains("1024 MiB"));
 }
@@ -217,8 +224,7 @@ fn a_short_disk_purges_the_oldest_trash_first() {
 fn the_trash_of_a_restored_state_does_not_expire() {
     let (mut world, pod) = in_use();
     discard(&mut world, &pod);
-    let held =
-        Vec::from_iter(trash::restored(&world.state).map(|one| trash::expiry(&one.to_value())));
+    let held = Vec::from_iter(trash::restored(&world.state).map(|one| trash::expiry(&one.parse())));
     assert_eq!(held, [None]);
 }
 

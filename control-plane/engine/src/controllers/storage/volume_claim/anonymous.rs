@@ -7,6 +7,7 @@ use skiff_api::exclusive::{Data, written};
 use skiff_api::json::annotation;
 use skiff_api::k8s_openapi::api::core::v1::Pod;
 use skiff_api::{Key, Kind, Object, volume};
+use skiff_objects::{Parse as _, PersistentVolumeClaim};
 
 use crate::admit::deletion::{self, DeletionMode};
 use crate::controllers::storage::trash;
@@ -30,7 +31,7 @@ pub(super) fn is_stuck(pod: &Object) -> bool {
     let is_refused = || {
         let status = pod.status();
         let found = crate::object::condition::find(&status, "PodScheduled");
-        found.is_some_and(|condition| condition["status"] == "False")
+        found.is_some_and(|condition| condition.status() == "False")
     };
     is_lost(pod) || pod.pod().is_some_and(|view| view.node.is_none()) && is_refused()
 }
@@ -69,7 +70,7 @@ fn can_be_given_up(state: &State, pod: &Object) -> bool {
     };
     is_lost(pod)
         && pod.meta().controller().is_some()
-        && written(&pod.to_value()["spec"]).all(|(_, data)| is_replaceable(data))
+        && written(pod.parse::<skiff_objects::Pod>().spec()).all(|(_, data)| is_replaceable(data))
 }
 
 /// The atomic write that frees the claim, if its service is stuck.
@@ -85,7 +86,7 @@ pub(super) fn give_up(state: &State, claim: &Object, stamper: &mut Stamper) -> O
     if !users.iter().all(|pod| can_be_given_up(state, pod)) || !pods.any(waits) {
         return None;
     }
-    let trashed = trash::reclaim(state, volume, &draft.value, stamper)?;
+    let trashed = trash::reclaim(state, volume, draft.get(), stamper)?;
     let note = Note {
         about: claim,
         severity: Severity::Normal,
@@ -94,7 +95,9 @@ pub(super) fn give_up(state: &State, claim: &Object, stamper: &mut Stamper) -> O
         source: "persistentvolume-controller",
     };
     entry(&mut draft.value, "spec").remove("volumeName");
-    draft.value["status"] = serde_json::json!({"phase": "Pending"});
+    draft
+        .edit::<PersistentVolumeClaim>()
+        .set_status(serde_json::json!({"phase": "Pending"}));
     for name in [SELECTED_NODE, CARRIED_FROM, HAS_FILES] {
         draft.annotate(name, None);
     }

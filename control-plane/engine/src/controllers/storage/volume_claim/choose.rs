@@ -2,13 +2,16 @@
 //! smallest that fits, or a new one.
 
 use serde_json::{Value, json};
-use skiff_api::json::{self, annotation, items, text};
+use skiff_api::json::{self, annotation};
 use skiff_api::volume::replicated::DRIVER;
 use skiff_api::volume::{self, COPY_OF, DOCKER};
 use skiff_api::{Key, Kind, LabelSelector, Object};
+use skiff_objects::{
+    Parse as _, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, StorageClass,
+    may_contain,
+};
 
 use super::{ClaimProblem, FIRST_CONSUMER};
-use crate::object::references::mentions;
 use crate::policy::anonymous::{self, EMPTY, Replacement};
 use crate::policy::replicated;
 use crate::policy::volume::{
@@ -25,26 +28,23 @@ pub(super) fn volume(
     draft: &mut Draft,
     stamper: &mut Stamper,
 ) -> Result<Draft, ClaimProblem> {
-    let spec = &draft.value["spec"];
+    let spec = draft.get::<PersistentVolumeClaim>().spec();
     // Admission rejects block volumes and data sources, but claims created from templates bypass it, so check again
     // here.
-    if spec["volumeMode"] != "Filesystem"
-        || !spec["dataSource"].is_null()
-        || !spec["dataSourceRef"].is_null()
-    {
+    if spec.volume_mode() != "Filesystem" || spec.has_data_source() || spec.has_data_source_ref() {
         let why = "block volumes and data sources are not supported";
         return Err(("Unsupported", why.into()));
     }
     if let Some(key) = volume::volume_ref(&draft.value) {
-        return named(state, &draft.value, &key);
+        return named(state, draft.get(), &key);
     }
-    let class = class_of(state, &draft.value);
+    let class = class_of(state, draft.get());
     let node = select_node(state, draft);
     let waits = node.is_none()
         && class
             .as_ref()
-            .is_some_and(|class| class["volumeBindingMode"] == FIRST_CONSUMER);
-    match existing(state, &draft.value, node) {
+            .is_some_and(|class| class.volume_binding_mode() == FIRST_CONSUMER);
+    match existing(state, draft.get(), node) {
         Some((found, is_reserved)) if is_reserved || !waits => return Ok(Draft::of(found)),
         _ if waits => {
             let why = "waiting for first consumer to be created before binding";
@@ -52,25 +52,28 @@ pub(super) fn volume(
         }
         _ => {}
     }
-    let class = class.ok_or_else(|| match text(&draft.value, "/spec/storageClassName") {
-        "" => (
-            "FailedBinding",
-            "no persistent volume fits, and the claim has no storage class".into(),
-        ),
-        name => (
-            "ProvisioningFailed",
-            format!("no persistent volume fits, and there is no storage class {name:?}"),
-        ),
-    })?;
-    draft.annotate(PROVISIONER, Some(text(&class, "/provisioner")));
+    let class =
+        class.ok_or_else(
+            || match draft.get::<PersistentVolume>().spec().storage_class_name() {
+                "" => (
+                    "FailedBinding",
+                    "no persistent volume fits, and the claim has no storage class".into(),
+                ),
+                name => (
+                    "ProvisioningFailed",
+                    format!("no persistent volume fits, and there is no storage class {name:?}"),
+                ),
+            },
+        )?;
+    draft.annotate(PROVISIONER, Some(class.provisioner()));
     let node = node.map(|node| &*node.key().name);
-    provision(state, &draft.value, &class, node, stamper)
+    provision(state, draft.get(), &class, node, stamper)
 }
 
-fn named(state: &State, claim: &Value, key: &Key) -> Result<Draft, ClaimProblem> {
+fn named(state: &State, claim: &PersistentVolumeClaim, key: &Key) -> Result<Draft, ClaimProblem> {
     let refuse = |why| ("FailedBinding", format!("volume {} {why}", key.name));
     let found = Draft::of(state.get(key).ok_or_else(|| refuse("does not exist"))?);
-    mismatch(claim, &found.value).map_or(Ok(found), |why| Err(refuse(why)))
+    mismatch(claim, PersistentVolume::of(&found.value)).map_or(Ok(found), |why| Err(refuse(why)))
 }
 
 /// The node of a pod that uses the claim, or else the node that the scheduler selected.
@@ -91,22 +94,24 @@ fn select_node<'a>(state: &'a State, claim: &mut Draft) -> Option<&'a Object> {
 /// The existing volume that best fits the claim, and whether that volume is reserved for the claim.
 fn existing<'a>(
     state: &'a State,
-    claim: &Value,
+    claim: &PersistentVolumeClaim,
     node: Option<&Object>,
 ) -> Option<(&'a Object, bool)> {
-    let selector = claim["spec"]
+    let selector = claim
+        .spec()
         .get("selector")
         .map(LabelSelector::from_json)
         .transpose()
         .ok()?;
     let volumes = state.list(Kind::PersistentVolume, None);
-    let open =
-        volumes.filter(|one| !mentions(one, r#""claimRef":{"#) || mentions(one, json::name(claim)));
+    let open = volumes.filter(|one| {
+        may_contain(one, json::name(claim))
+            || !one.parse_spec::<PersistentVolumeSpec>().has_claim_ref()
+    });
     let fitting = open.filter_map(|one| {
-        let value = one.to_value();
+        let value = one.parse::<PersistentVolume>();
         let is_reserved = volume::claim_ref(&value).is_some();
-        let matches = text(&value, "/spec/storageClassName")
-            == text(claim, "/spec/storageClassName")
+        let matches = value.spec().storage_class_name() == claim.spec().storage_class_name()
             && selector
                 .as_ref()
                 .is_none_or(|selector| selector.matches(&one.meta().labels))
@@ -122,25 +127,26 @@ fn existing<'a>(
 }
 
 /// Why a claim cannot be bound to a volume; `None` if it can.
-fn mismatch(claim: &Value, volume: &Value) -> Option<&'static str> {
+fn mismatch(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<&'static str> {
     let reserved = volume::claim_ref(volume);
-    let uid = text(volume, "/spec/claimRef/uid");
+    let uid = volume.spec().claim_ref().uid();
     let is_taken = reserved
         .as_ref()
         .is_some_and(|key| *key != json::key(Kind::PersistentVolumeClaim, claim))
-        || !(uid.is_empty() || claim["metadata"]["uid"] == uid);
-    let class = claim["spec"]["storageClassName"]
-        .as_str()
+        || !(uid.is_empty() || claim.metadata().uid() == uid);
+    let class = claim
+        .spec()
+        .storage_class_name_opt()
         .filter(|_| reserved.is_none());
-    let modes = items(volume, "/spec/accessModes");
-    let wanted_modes = items(claim, "/spec/accessModes");
+    let modes = Vec::from_iter(volume.spec().access_modes().iter());
+    let wanted_modes = Vec::from_iter(claim.spec().access_modes().iter());
     if is_taken {
         Some("belongs to another claim")
     } else if !annotation(volume, COPY_OF).is_empty() {
         Some("is a copy")
-    } else if volume["metadata"]["deletionTimestamp"].is_string() {
+    } else if volume.metadata().has_deletion_timestamp() {
         Some("is being deleted")
-    } else if class.is_some_and(|class| class != text(volume, "/spec/storageClassName")) {
+    } else if class.is_some_and(|class| class != volume.spec().storage_class_name()) {
         Some("has a different storage class")
     } else if volume::capacity(volume) < volume::request(claim) {
         Some("is too small")
@@ -154,18 +160,18 @@ fn mismatch(claim: &Value, volume: &Value) -> Option<&'static str> {
 /// Creates the object of a new volume. The node creates the directory or Docker volume when the first pod starts.
 fn provision(
     state: &State,
-    claim: &Value,
-    class: &Value,
+    claim: &PersistentVolumeClaim,
+    class: &StorageClass,
     node: Option<&str>,
     stamper: &mut Stamper,
 ) -> Result<Draft, ClaimProblem> {
     let failed = |why: &str| ("ProvisioningFailed", why.to_owned());
-    let name = format!("pvc-{}", text(claim, "/metadata/uid"));
-    let mut options = class["parameters"].as_object().cloned().unwrap_or_default();
+    let name = format!("pvc-{}", claim.metadata().uid());
+    let mut options = class.parameters().as_object().cloned().unwrap_or_default();
     let is_global = options
         .remove("scope")
         .is_some_and(|scope| scope == "global");
-    let provisioner = text(class, "/provisioner");
+    let provisioner = class.provisioner();
     let (field, source) = match provisioner {
         LOCAL | DRIVER => ("local", local_source(&name)),
         DOCKER => (
@@ -182,7 +188,7 @@ fn provision(
             return Err(("ExternalProvisioning", why));
         }
     };
-    if !claim["spec"]["selector"].is_null() {
+    if claim.spec().has_selector() {
         return Err(failed(
             "no persistent volume fits, and claims with a selector are not provisioned dynamically",
         ));
@@ -207,8 +213,9 @@ fn provision(
     };
     let mut draft = draft_for(claim, &name, node, stamper);
     draft.annotate("pv.kubernetes.io/provisioned-by", Some(provisioner));
-    draft.value["spec"][field] = source;
-    draft.value["spec"]["persistentVolumeReclaimPolicy"] = class["reclaimPolicy"].clone();
+    let spec = draft.edit::<PersistentVolume>().spec_mut();
+    spec[field] = source;
+    spec.set_persistent_volume_reclaim_policy(class.reclaim_policy());
     if let Some(node) = node.filter(|_| is_replicated) {
         replicated::initialize(&mut draft.value, claim, node);
     } else if provisioner == LOCAL && Replacement::of(claim).is_some() {
@@ -222,5 +229,8 @@ fn place_anonymous(state: &State, claim: &Value, volume: &mut Draft, stamper: &m
     let carried = anonymous::carried_directory(state, claim);
     volume.annotate(EMPTY, carried.is_none().then_some("true"));
     let directory = carried.unwrap_or_else(|| format!("data-{}", stamper.uid()));
-    volume.value["spec"]["local"] = local_source(&directory);
+    volume
+        .edit::<PersistentVolume>()
+        .spec_mut()
+        .set_local(local_source(&directory));
 }

@@ -6,6 +6,10 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use skiff_api::json::{items, namespace, text};
 use skiff_api::{Kind, LabelSelector, Uid};
+use skiff_objects::{
+    CrossVersionObjectReference, HorizontalPodAutoscaler, MetricSpec, ObjectMetricSource,
+    Parse as _,
+};
 
 use super::metric::milli;
 use super::target::Target;
@@ -39,9 +43,9 @@ impl Query {
         state: &State,
         autoscaler: &Value,
         target: &Target<'_>,
-        metric: &Value,
+        metric: &MetricSpec,
     ) -> Result<Option<Self>, String> {
-        let field = source_field(text(metric, "/type")).unwrap_or_default();
+        let field = source_field(metric.type_()).unwrap_or_default();
         let source = &metric[field];
         let selector = source
             .pointer("/metric/selector")
@@ -60,9 +64,12 @@ impl Query {
                 ];
                 (CUSTOM, vec!["pods".to_owned(), "*".to_owned()], selectors)
             }
-            "object" if !is_from_gateways(source) => (
+            "object" if !is_from_gateways(ObjectMetricSource::of(source)) => (
                 CUSTOM,
-                described(state, &source["describedObject"])?,
+                described(
+                    state,
+                    CrossVersionObjectReference::of(&source["describedObject"]),
+                )?,
                 vec![("metricLabelSelector", selector)],
             ),
             _ => return Ok(None),
@@ -99,25 +106,30 @@ impl Query {
 }
 
 /// The path segments of an `Object` metric's object. As in Kubernetes, a Namespace always means the autoscaler's own.
-fn described(state: &State, reference: &Value) -> Result<Vec<String>, String> {
-    let (version, name) = (text(reference, "/apiVersion"), text(reference, "/kind"));
+fn described(
+    state: &State,
+    reference: &CrossVersionObjectReference,
+) -> Result<Vec<String>, String> {
+    let version = reference.api_version();
+    let name = reference.kind();
     let group = version.split_once('/').map_or("", |(group, _)| group);
     match state
         .kinds()
         .find(|kind| (kind.info().group, kind.info().name) == (group, name))
     {
         Some(Kind::Namespace) => Ok(vec!["metrics".to_owned()]),
-        Some(kind) => Ok(vec![
-            kind.info().qualified(),
-            text(reference, "/name").to_owned(),
-        ]),
+        Some(kind) => Ok(vec![kind.info().qualified(), reference.name().to_owned()]),
         None => Err(format!("no matches for kind {name:?} in group {group:?}")),
     }
 }
 
 /// The valid queries of one autoscaler.
-pub(super) fn queries_of(state: &State, autoscaler: &Value, target: &Target<'_>) -> Vec<Query> {
-    let metrics = items(autoscaler, "/spec/metrics").iter();
+pub(super) fn queries_of(
+    state: &State,
+    autoscaler: &HorizontalPodAutoscaler,
+    target: &Target<'_>,
+) -> Vec<Query> {
+    let metrics = autoscaler.spec().metrics().iter();
     metrics
         .filter_map(|metric| Query::of(state, autoscaler, target, metric).ok()?)
         .collect()
@@ -129,7 +141,7 @@ pub fn queries(state: &State) -> BTreeMap<Uid, Vec<Query>> {
     let all = state
         .list(Kind::HorizontalPodAutoscaler, None)
         .filter_map(|autoscaler| {
-            let value = autoscaler.to_value();
+            let value = autoscaler.parse::<HorizontalPodAutoscaler>();
             let target = Target::find(state, &value)
                 .ok()
                 .filter(|target| target.replicas > 0)?;

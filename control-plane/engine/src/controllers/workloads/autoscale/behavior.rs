@@ -3,9 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use serde_json::Value;
 use skiff_api::Uid;
-use skiff_api::json::{int, items, text};
+use skiff_objects::{HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscaler};
 
 use super::metric::milli;
 use super::ratio::Baseline;
@@ -53,13 +52,13 @@ const SCALE_DOWN_WINDOW_SECONDS: i64 = 300;
 
 /// `spec.behavior` with defaults applied.
 pub(super) struct Behavior {
-    up: Value,
-    down: Value,
+    up: HPAScalingRules,
+    down: HPAScalingRules,
 }
 
 impl Behavior {
-    pub(super) fn of(autoscaler: &Value) -> Self {
-        let mut behavior = autoscaler["spec"]["behavior"].clone();
+    pub(super) fn of(autoscaler: &HorizontalPodAutoscaler) -> Self {
+        let mut behavior = autoscaler.spec().behavior().clone();
         complete_behavior(&mut behavior);
         fill(
             entry(&mut behavior, "scaleDown"),
@@ -67,13 +66,14 @@ impl Behavior {
             SCALE_DOWN_WINDOW_SECONDS,
         );
         Self {
-            up: behavior["scaleUp"].take(),
-            down: behavior["scaleDown"].take(),
+            up: behavior.scale_up().clone(),
+            down: behavior.scale_down().clone(),
         }
     }
 
     pub(super) fn baseline(&self, replicas: i64) -> Baseline {
-        let tolerance = |rules: &Value| milli(&rules["tolerance"]).unwrap_or(100.0) / 1000.0;
+        let tolerance =
+            |rules: &HPAScalingRules| milli(rules.tolerance_json()).unwrap_or(100.0) / 1000.0;
         Baseline {
             replicas,
             tolerance_down: tolerance(&self.down),
@@ -82,7 +82,7 @@ impl Behavior {
     }
 
     pub(super) fn may_scale_down(&self) -> bool {
-        self.down["selectPolicy"] != "Disabled"
+        self.down.select_policy() != "Disabled"
     }
 
     /// Records a recommended replica count and returns the stabilized count: the smallest change that all
@@ -96,9 +96,7 @@ impl Behavior {
         recommended: i64,
     ) -> i64 {
         let (up, down) = (window(&self.up), window(&self.down));
-        let policies = items(&self.up, "/policies")
-            .iter()
-            .chain(items(&self.down, "/policies"));
+        let policies = self.up.policies().iter().chain(self.down.policies());
         let kept = policies.map(period).fold(up.max(down), Duration::max);
         history
             .passes
@@ -131,7 +129,7 @@ impl Behavior {
         } else {
             (&self.down, -1)
         };
-        let steps = items(rules, "/policies").iter().map(|policy| {
+        let steps = rules.policies().iter().map(|policy| {
             let age = now.saturating_sub(history.began);
             // A previous leader scaled the target within this policy's period, and may have used up the change that
             // the policy allows.
@@ -146,13 +144,13 @@ impl Behavior {
                 .within(period(policy), now)
                 .next()
                 .map_or(replicas, |pass| pass.replicas);
-            let allowed = match text(policy, "/type") {
-                "Percent" => (start * int(policy, "/value") + 99) / 100,
-                _ => int(policy, "/value"),
+            let allowed = match policy.type_() {
+                "Percent" => (start * policy.value() + 99) / 100,
+                _ => policy.value(),
             };
             allowed - sign * (replicas - start)
         });
-        let step = match text(rules, "/selectPolicy") {
+        let step = match rules.select_policy() {
             "Max" => steps.max(),
             "Min" => steps.min(),
             _ => None,
@@ -161,10 +159,10 @@ impl Behavior {
     }
 }
 
-fn window(rules: &Value) -> Duration {
-    Duration::from_secs(int(rules, "/stabilizationWindowSeconds").unsigned_abs())
+fn window(rules: &HPAScalingRules) -> Duration {
+    Duration::from_secs(rules.stabilization_window_seconds().unsigned_abs())
 }
 
-fn period(policy: &Value) -> Duration {
-    Duration::from_secs(int(policy, "/periodSeconds").unsigned_abs())
+fn period(policy: &HPAScalingPolicy) -> Duration {
+    Duration::from_secs(policy.period_seconds().unsigned_abs())
 }

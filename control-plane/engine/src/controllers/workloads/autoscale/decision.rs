@@ -4,9 +4,9 @@ use std::cmp::Ordering;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::json::{int, items, text};
+use skiff_api::Object;
 use skiff_api::usage::Traffics;
-use skiff_api::{Millis, Object};
+use skiff_objects::{HorizontalPodAutoscaler, HorizontalPodAutoscalerStatus, Parse as _};
 
 use super::behavior::{Behavior, History, WARM_UP};
 use super::metric::Inputs;
@@ -32,18 +32,18 @@ pub(super) struct Decision<'a, 's> {
     autoscaler: &'a Object,
     stamper: &'s mut Stamper,
     /// The stored autoscaler.
-    value: Value,
+    value: HorizontalPodAutoscaler,
     /// The autoscaler's new status.
-    status: Value,
+    status: HorizontalPodAutoscalerStatus,
     scaling: Option<Write>,
     events: Vec<Write>,
 }
 
 impl<'a, 's> Decision<'a, 's> {
     pub(super) fn new(state: &'a State, autoscaler: &'a Object, stamper: &'s mut Stamper) -> Self {
-        let value = autoscaler.to_value();
-        let mut status = value["status"].clone();
-        status["observedGeneration"] = autoscaler.meta().generation.into();
+        let value = autoscaler.parse::<HorizontalPodAutoscaler>();
+        let mut status = value.status().clone();
+        status.set_observed_generation(autoscaler.meta().generation);
         Self {
             state,
             autoscaler,
@@ -59,14 +59,14 @@ impl<'a, 's> Decision<'a, 's> {
         let target = Target::find(self.state, &self.value)
             .map_err(|why| self.fail(ABLE, &why))
             .ok()?;
-        self.status["currentReplicas"] = target.replicas.into();
-        self.status["desiredReplicas"] = target.replicas.into();
+        self.status.set_current_replicas(target.replicas);
+        self.status.set_desired_replicas(target.replicas);
         self.set_condition(ABLE, true, "ReadyForNewScale", "the target can be scaled");
         Some(target)
     }
 
     pub(super) fn new_history(&self, target: &Target<'_>, clock: Duration) -> History {
-        let scaled = Millis::parse(text(&self.status, "/lastScaleTime"));
+        let scaled = self.status.last_scale_time();
         History {
             target: target.object.meta().uid.clone(),
             began: clock,
@@ -78,7 +78,7 @@ impl<'a, 's> Decision<'a, 's> {
 
     pub(super) fn is_scaled_to_zero(&self) -> bool {
         condition::find(&self.status, SCALED_TO_ZERO)
-            .is_some_and(|asleep| asleep["status"] == "True")
+            .is_some_and(|asleep| asleep.status() == "True")
     }
 
     /// Whether this pass lacks a reading that the autoscaler needs from an adapter.
@@ -155,8 +155,8 @@ impl<'a, 's> Decision<'a, 's> {
         } else if desired < replicas {
             self.scale(target, desired, "All metrics below target");
         }
-        if self.status != self.value["status"] || now >= history.metrics_due {
-            self.status["currentMetrics"] = current;
+        if self.status != *self.value.status() || now >= history.metrics_due {
+            self.status.set_current_metrics(current);
             history.metrics_due = now.saturating_add(METRICS_WRITE_INTERVAL);
         }
     }
@@ -165,7 +165,7 @@ impl<'a, 's> Decision<'a, 's> {
     /// unavailable, only scaling up is allowed.
     fn recommend(&mut self, inputs: &Inputs<'_>) -> (Option<(i64, String)>, Value) {
         let (mut highest, mut failure, mut current) = (None, None, Vec::new());
-        for metric in items(inputs.autoscaler, "/spec/metrics") {
+        for metric in inputs.autoscaler.spec().metrics() {
             match inputs.recommend(metric) {
                 Ok(found) => {
                     highest = highest.max(Some((found.replicas, found.name)));
@@ -249,16 +249,16 @@ impl<'a, 's> Decision<'a, 's> {
     }
 
     fn bounds(&self) -> (i64, i64) {
-        let min = int(&self.value, "/spec/minReplicas");
-        (min, int(&self.value, "/spec/maxReplicas").max(min))
+        let min = self.value.spec().min_replicas();
+        (min, self.value.spec().max_replicas().max(min))
     }
 
     /// Scales the target to `replicas`. Returns false if admission rejects the new count.
     fn scale(&mut self, target: &Target<'_>, replicas: i64, why: &str) -> bool {
-        self.status["desiredReplicas"] = replicas.into();
+        self.status.set_desired_replicas(replicas);
         match target.scale(self.state, replicas, self.stamper) {
             Ok(write) => {
-                self.status["lastScaleTime"] = self.stamper.at().rfc3339().into();
+                self.status.set_last_scale_time(self.stamper.at());
                 let message = format!("New size: {replicas}; reason: {why}");
                 self.set_condition(ABLE, true, "SucceededRescale", &message);
                 self.record_event(Severity::Normal, "SuccessfulRescale", &message);
@@ -271,7 +271,7 @@ impl<'a, 's> Decision<'a, 's> {
 
     /// Sets a condition. If called repeatedly for one type, only the last call takes effect.
     fn set_condition(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
-        let stored = condition::find(&self.value["status"], kind);
+        let stored = condition::find(self.value.status(), kind);
         if let Some((entry, stored)) = condition::find_mut(&mut self.status, kind).zip(stored) {
             entry.clone_from(stored);
         }
@@ -287,8 +287,8 @@ impl<'a, 's> Decision<'a, 's> {
 
     /// Sets a condition to false, and records a warning Event if its reason changed.
     fn fail(&mut self, kind: &str, (reason, message): &ReasonMessage) {
-        if condition::find(&self.value["status"], kind)
-            .is_none_or(|stored| stored["reason"] != *reason)
+        if condition::find(self.value.status(), kind)
+            .is_none_or(|stored| stored.reason() != *reason)
         {
             self.record_event(Severity::Warning, reason, message);
         }
@@ -311,7 +311,7 @@ impl<'a, 's> Decision<'a, 's> {
     /// setting [`SCALED_TO_ZERO`].
     pub(super) fn writes(self) -> Option<Write> {
         let status = Draft::of(self.autoscaler)
-            .with("status", self.status)
+            .with("status", self.status.into())
             .write();
         self.scaling
             .into_iter()

@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::json::{items, namespace, text};
+use skiff_api::json::{namespace, text};
 use skiff_api::usage::{REQUESTS, Usage};
 use skiff_api::{Millis, Object, Phase, PodView, quantity};
+use skiff_objects::{
+    Container, HorizontalPodAutoscaler, MetricSpec, MetricTarget, ObjectMetricSource, Parse as _,
+    Pod, ResourceMetricSource,
+};
 
 use super::adapter::{Query, Readings, Values};
 use super::ratio::{Baseline, Load, Reading, Sample, whole};
@@ -21,8 +25,8 @@ const INITIALIZATION: Duration = Duration::from_secs(300);
 const READINESS_DELAY: Duration = Duration::from_secs(30);
 
 /// The Service that a metric of type `Object` describes, as `NAMESPACE/NAME`.
-pub(super) fn service(autoscaler: &Value, source: &Value) -> String {
-    let name = text(source, "/describedObject/name");
+pub(super) fn service(autoscaler: &Value, source: &ObjectMetricSource) -> String {
+    let name = source.described_object().name();
     format!("{}/{name}", namespace(autoscaler))
 }
 
@@ -37,7 +41,7 @@ pub(super) struct Recommendation {
 
 /// The inputs for evaluating an autoscaler's metrics.
 pub(super) struct Inputs<'a> {
-    pub(super) autoscaler: &'a Value,
+    pub(super) autoscaler: &'a HorizontalPodAutoscaler,
     pub(super) state: &'a State,
     pub(super) target: &'a Target<'a>,
     pub(super) readings: Option<&'a Readings>,
@@ -48,8 +52,8 @@ pub(super) struct Inputs<'a> {
 }
 
 impl Inputs<'_> {
-    pub(super) fn recommend(&self, metric: &Value) -> Result<Recommendation, ReasonMessage> {
-        let field = source_field(text(metric, "/type")).unwrap_or_default();
+    pub(super) fn recommend(&self, metric: &MetricSpec) -> Result<Recommendation, ReasonMessage> {
+        let field = source_field(metric.type_()).unwrap_or_default();
         let source = &metric[field];
         let reason = match field {
             "external" => "FailedGetExternalMetric",
@@ -59,9 +63,9 @@ impl Inputs<'_> {
             _ => "FailedGetContainerResourceMetric",
         };
         let found = match Query::of(self.state, self.autoscaler, self.target, metric) {
-            Ok(Some(query)) => self.of_adapter(field, &source["target"], &query),
-            Ok(None) if field == "object" => self.of_service(source),
-            Ok(None) => self.of_pods(source),
+            Ok(Some(query)) => self.of_adapter(field, MetricTarget::of(&source["target"]), &query),
+            Ok(None) if field == "object" => self.of_service(ObjectMetricSource::of(source)),
+            Ok(None) => self.of_pods(ResourceMetricSource::of(source)),
             Err(why) => Err(why),
         };
         let name = text(source.get("metric").unwrap_or(source), "/name").to_owned();
@@ -75,7 +79,7 @@ impl Inputs<'_> {
         Ok(Recommendation {
             replicas,
             name,
-            status,
+            status: status.into(),
         })
     }
 
@@ -89,7 +93,7 @@ impl Inputs<'_> {
     fn of_adapter(
         &self,
         field: &str,
-        target: &Value,
+        target: &MetricTarget,
         query: &Query,
     ) -> Result<(i64, Value), String> {
         let reading = self
@@ -104,8 +108,8 @@ impl Inputs<'_> {
             ));
         }
         let is_total = field != "pods"
-            && target["value"].is_string()
-            && (target["type"] == "Value" || target["averageValue"].is_null());
+            && target.has_value()
+            && (target.type_() == "Value" || !target.has_average_value());
         let name = if is_total { "value" } else { "averageValue" };
         let target = milli(&target[name]).ok_or("its target is not a quantity")?;
         let used = values.iter().map(|(_, value)| value).sum();
@@ -152,21 +156,21 @@ impl Inputs<'_> {
         Ok((replicas, load.used / load.pods))
     }
 
-    fn of_service(&self, source: &Value) -> Result<(i64, Value), String> {
+    fn of_service(&self, source: &ObjectMetricSource) -> Result<(i64, Value), String> {
         let service = service(self.autoscaler, source);
         let Some(traffic) = self.measured.traffic.0.get(&service) else {
             return Err(format!(
                 "no gateway has reported metrics for Service {service} yet; check that an Ingress routes to it"
             ));
         };
-        let (field, load, shown) = if source["metric"]["name"] == REQUESTS {
+        let (field, load, shown) = if source.metric().name() == REQUESTS {
             let (used, pods) = (traffic.requests as f64, self.baseline.replicas as f64);
-            let target = milli(&source["target"]["averageValue"]).unwrap_or(0.0) * pods;
+            let target = milli(source.target().average_value_json()).unwrap_or(0.0) * pods;
             ("averageValue", Load { used, target, pods }, used / pods)
         } else {
             let mean_micros = traffic.latency_micros.checked_div(traffic.answers);
             let used = mean_micros.unwrap_or(0) as f64 / 1000.0;
-            let target = milli(&source["target"]["value"]).unwrap_or(0.0);
+            let target = milli(source.target().value_json()).unwrap_or(0.0);
             let pods = self.ready_pods() as f64;
             if pods == 0.0 || (traffic.requests > 0 && traffic.answers == 0) {
                 return Err(format!("no pod of Service {service} is responding"));
@@ -177,7 +181,7 @@ impl Inputs<'_> {
         Ok((self.baseline.for_load(load), current))
     }
 
-    fn of_pods(&self, source: &Value) -> Result<(i64, Value), String> {
+    fn of_pods(&self, source: &ResourceMetricSource) -> Result<(i64, Value), String> {
         let samples = self.pods.iter().map(|pod| self.sample(source, pod));
         let samples = samples.collect::<Result<Vec<_>, _>>()?;
         let (replicas, load) = self
@@ -185,11 +189,11 @@ impl Inputs<'_> {
             .for_pods(&samples)
             .ok_or("no metrics are available for any ready pod")?;
         let mean = whole(load.used / load.pods);
-        let mut current = match source["name"] == "cpu" {
+        let mut current = match source.name() == "cpu" {
             true => json!({"averageValue": quantity::format_millicores(mean)}),
             false => json!({"averageValue": quantity::format_bytes(mean / 1000)}),
         };
-        if let Some(percent) = source["target"]["averageUtilization"].as_f64() {
+        if let Some(percent) = source.target().average_utilization_json().as_f64() {
             current["averageUtilization"] = whole(load.used * percent / load.target)
                 .min(i32::MAX.into())
                 .into();
@@ -197,23 +201,27 @@ impl Inputs<'_> {
         Ok((replicas, current))
     }
 
-    fn sample(&self, source: &Value, pod: &Object) -> Result<Sample, String> {
-        let (value, resource) = (pod.to_value(), text(source, "/name"));
-        let sidecars = items(&value, "/spec/initContainers")
+    fn sample(&self, source: &ResourceMetricSource, pod: &Object) -> Result<Sample, String> {
+        let value = pod.parse::<Pod>();
+        let resource = source.name();
+        let sidecars = value
+            .spec()
+            .init_containers()
             .iter()
-            .filter(|one| one["restartPolicy"] == "Always");
-        let containers = items(&value, "/spec/containers").iter().chain(sidecars);
-        let named = source.get("container");
-        let is_meant = |one: &&Value| named.is_none_or(|name| one["name"] == *name);
+            .filter(|one| one.restart_policy() == "Always");
+        let containers = value.spec().containers().iter().chain(sidecars);
+        let named = source.container_opt();
+        let is_meant = |one: &&Container| named.is_none_or(|name| one.name() == name);
         let containers: Vec<_> = containers.filter(is_meant).collect();
         if containers.is_empty() {
-            let (pod, container) = (&pod.key().name, &source["container"]);
+            let pod = &pod.key().name;
+            let container = source.container_json();
             return Err(format!("Pod {pod} has no container {container}"));
         }
         let reading = self
             .reading(resource == "cpu", pod, &value, &containers)
             .unwrap_or(Reading::Missing);
-        if let Some(target) = milli(&source["target"]["averageValue"]) {
+        if let Some(target) = milli(source.target().average_value_json()) {
             return Ok(Sample {
                 reading,
                 target,
@@ -221,13 +229,14 @@ impl Inputs<'_> {
             });
         }
         let requests = containers.iter().map(|container| {
-            milli(&container["resources"]["requests"][resource]).ok_or_else(|| {
-                let (name, pod) = (text(container, "/name"), &pod.key().name);
+            milli(&container.resources().requests()[resource]).ok_or_else(|| {
+                let name = container.name();
+                let pod = &pod.key().name;
                 format!("missing request for {resource} in container {name} of Pod {pod}")
             })
         });
         let request = requests.sum::<Result<f64, _>>()?;
-        let percent = source["target"]["averageUtilization"].as_f64();
+        let percent = source.target().average_utilization_json().as_f64();
         let target = request * percent.unwrap_or(0.0) / 100.0;
         Ok(Sample {
             reading,
@@ -240,8 +249,8 @@ impl Inputs<'_> {
         &self,
         is_cpu: bool,
         pod: &Object,
-        value: &Value,
-        containers: &[&Value],
+        value: &Pod,
+        containers: &[&Container],
     ) -> Option<Reading> {
         let view = pod.pod()?;
         if view.phase == Phase::Pending {
@@ -254,9 +263,9 @@ impl Inputs<'_> {
         };
         let used = containers
             .iter()
-            .map(|one| usage.get(text(one, "/name")).map(amount));
+            .map(|one| usage.get(one.name()).map(amount));
         let used = used.sum::<Option<f64>>()?;
-        let started = Millis::parse(text(value, "/status/startTime")).unwrap_or(pod.meta().created);
+        let started = value.status().start_time().unwrap_or(pod.meta().created);
         Some(match is_cpu && self.is_starting(view, started, window) {
             true => Reading::Unready,
             false => Reading::Used(used),

@@ -1,8 +1,9 @@
 //! An autoscaler's target workload, accessed through its `scale` subresource.
 
-use serde_json::{Value, json};
-use skiff_api::json::{int, namespace, text};
+use serde_json::json;
+use skiff_api::json::{namespace, text};
 use skiff_api::{Key, Kind, LabelSelector, Object, Resource, Scope, Status, Subresource};
+use skiff_objects::{HorizontalPodAutoscaler, Scale};
 
 use super::ReasonMessage;
 use crate::admit::ownership::Writer;
@@ -22,8 +23,11 @@ pub(super) struct Target<'a> {
 
 impl<'a> Target<'a> {
     /// Resolves `scaleTargetRef`, only within the autoscaler's namespace.
-    pub(super) fn find(state: &'a State, autoscaler: &Value) -> Result<Self, ReasonMessage> {
-        let reference = &autoscaler["spec"]["scaleTargetRef"];
+    pub(super) fn find(
+        state: &'a State,
+        autoscaler: &HorizontalPodAutoscaler,
+    ) -> Result<Self, ReasonMessage> {
+        let reference = autoscaler.spec().scale_target_ref();
         let [version, kind, name] =
             ["/apiVersion", "/kind", "/name"].map(|field| text(reference, field));
         let group = version.split_once('/').map_or("", |(group, _)| group);
@@ -53,11 +57,12 @@ impl<'a> Target<'a> {
                 })?,
         };
         let scale = admit::read_scale(&of, object);
+        let scale = Scale::of(&scale);
         Ok(Self {
             object,
-            replicas: int(&scale, "/spec/replicas").clamp(0, i32::MAX.into()),
+            replicas: scale.spec().replicas().clamp(0, i32::MAX.into()),
             of,
-            selector: text(&scale, "/status/selector").to_owned(),
+            selector: scale.status().selector().to_owned(),
         })
     }
 

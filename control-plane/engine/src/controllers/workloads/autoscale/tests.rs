@@ -6,6 +6,7 @@ mod numbers;
 
 use serde_json::json;
 use skiff_api::json::{condition, int, text};
+use skiff_api::usage::ZERO_AFTER;
 use skiff_api::usage::{LATENCY, NodeUsage, REQUESTS, Traffic, Usage};
 use skiff_api::{Key, Object, Status};
 

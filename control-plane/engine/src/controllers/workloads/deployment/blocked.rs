@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 use skiff_api::{Object, Phase};
+use skiff_objects::{Container, ContainerStateTerminated, ContainerStatus, PodStatus, may_contain};
 
 use crate::object::condition::{self, REPLICA_FAILURE};
-use crate::object::references::mentions;
 use crate::state::State;
 
 /// Which unready pods count as blocking the rollout.
@@ -23,7 +23,7 @@ const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 /// pulling image "nope"`.
 pub(super) fn first(state: &State, set: &Object, deadline: DeadlineState) -> Option<String> {
     if let Some(refused) = condition::find(&set.status(), REPLICA_FAILURE) {
-        return Some(reason_and_message(refused));
+        return Some(reason_and_message(refused.reason(), refused.message()));
     }
     let pods = state.owned_by(&set.meta().uid).filter(|pod| {
         let view = pod.pod();
@@ -31,7 +31,8 @@ pub(super) fn first(state: &State, set: &Object, deadline: DeadlineState) -> Opt
             && view.is_some_and(|view| !view.ready && !view.lost && view.phase != Phase::Succeeded)
     });
     let pods = pods.filter(|pod| deadline == DeadlineState::Exceeded || may_have_failed(pod));
-    let mut causes = pods.filter_map(|pod| Some((pod, cause(&pod.status(), deadline)?)));
+    let mut causes =
+        pods.filter_map(|pod| Some((pod, cause(PodStatus::of(&pod.status()), deadline)?)));
     causes
         .next()
         .map(|(pod, cause)| format!("pod {}: {cause}", pod.key().name))
@@ -40,56 +41,61 @@ pub(super) fn first(state: &State, set: &Object, deadline: DeadlineState) -> Opt
 /// Rules out, without parsing, a pod that was not refused and on which no agent has reported.
 fn may_have_failed(pod: &Object) -> bool {
     pod.pod().is_some_and(|view| view.phase == Phase::Failed)
-        || mentions(pod, r#""status":"False""#)
-        || mentions(pod, r#"ontainerStatuses":"#)
+        || ["False", "containerStatuses", "initContainerStatuses"]
+            .iter()
+            .any(|word| may_contain(pod, word))
 }
 
-fn cause(status: &Value, deadline: DeadlineState) -> Option<String> {
+fn cause(status: &PodStatus, deadline: DeadlineState) -> Option<String> {
     let scheduled = condition::find(status, "PodScheduled");
-    if let Some(unscheduled) = scheduled.filter(|found| found["status"] == "False") {
-        return Some(reason_and_message(unscheduled));
+    if let Some(unscheduled) = scheduled.filter(|found| found.status() == "False") {
+        return Some(reason_and_message(
+            unscheduled.reason(),
+            unscheduled.message(),
+        ));
     }
-    if status["phase"] == "Failed"
-        && status["containerStatuses"].is_null()
-        && status["reason"].is_string()
-    {
-        return Some(reason_and_message(status));
+    if status.phase() == "Failed" && !status.has_container_statuses() && status.has_reason() {
+        return Some(reason_and_message(status.reason(), status.message()));
     }
     let containers = ["initContainerStatuses", "containerStatuses"]
         .into_iter()
         .flat_map(|list| status[list].as_array().into_iter().flatten());
     let mut failing = containers.filter_map(|container| {
-        let name = container["name"].as_str().unwrap_or("");
-        Some(format!("container {name}: {}", failure(container)?))
+        let name = Container::of(container).name();
+        Some(format!(
+            "container {name}: {}",
+            failure(ContainerStatus::of(container))?
+        ))
     });
     failing.next().or_else(|| unready(status, deadline))
 }
 
 /// Describes a container's failure; `None` if it is running or starting normally.
-fn failure(container: &Value) -> Option<String> {
-    let (now, last) = (&container["state"], &container["lastState"]["terminated"]);
-    let waiting = &now["waiting"];
-    let reason = waiting["reason"].as_str().unwrap_or("");
+fn failure(container: &ContainerStatus) -> Option<String> {
+    let now = container.state();
+    let last = container.last_state().terminated();
+    let waiting = now.waiting();
+    let reason = waiting.reason();
     if !reason.is_empty() && !STARTING.contains(&reason) {
         let exit = exit(last)
             .map(|exit| format!(" ({exit})"))
             .unwrap_or_default();
-        return Some(reason_and_message(waiting) + &exit);
+        return Some(reason_and_message(waiting.reason(), waiting.message()) + &exit);
     }
-    exit(&now["terminated"])
+    exit(now.terminated())
 }
 
 /// Describes a container's exit, if the exit code is not zero.
-fn exit(terminated: &Value) -> Option<String> {
-    let code = terminated["exitCode"].as_i64().filter(|code| *code != 0)?;
-    let detail = reason_and_message(terminated);
+fn exit(terminated: &ContainerStateTerminated) -> Option<String> {
+    let code = terminated.exit_code_opt().filter(|code| *code != 0)?;
+    let detail = reason_and_message(terminated.reason(), terminated.message());
     let separator = if detail.is_empty() { "" } else { ": " };
     Some(format!("exit code {code}{separator}{detail}"))
 }
 
 /// Joins the `reason` and `message` fields, skipping empty ones.
-fn reason_and_message(of: &Value) -> String {
-    let texts = [&of["reason"], &of["message"]].map(|text| text.as_str().unwrap_or("").trim());
+fn reason_and_message(reason: &str, message: &str) -> String {
+    let texts = [reason.trim(), message.trim()];
     texts
         .into_iter()
         .filter(|text| !text.is_empty())
@@ -102,7 +108,8 @@ fn unready(status: &Value, deadline: DeadlineState) -> Option<String> {
     if deadline == DeadlineState::NotReached {
         return None;
     }
-    let detail = condition::find(status, "Ready").map(reason_and_message);
+    let detail = condition::find(status, "Ready")
+        .map(|ready| reason_and_message(ready.reason(), ready.message()));
     let detail = detail.filter(|detail| !detail.is_empty());
     Some(detail.unwrap_or_else(|| "not ready".to_owned()))
 }

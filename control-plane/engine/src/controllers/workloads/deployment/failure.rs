@@ -5,6 +5,7 @@ use super::rollout::Rollout;
 use crate::controllers::workloads::exclusive::REPLACEMENT_WAITING;
 use crate::object::condition::{self, Condition, REPLICA_FAILURE};
 use skiff_api::Millis;
+use skiff_objects::{AnyObject as _, Workload};
 
 pub(super) fn report(rollout: &mut Rollout<'_>, now: Millis) {
     copy(rollout, REPLICA_FAILURE, now);
@@ -13,7 +14,7 @@ pub(super) fn report(rollout: &mut Rollout<'_>, now: Millis) {
     let pods = old.flat_map(|set| set.pods(rollout.state));
     let wait = rollout.exclusive.wait(rollout.state, pods);
     match wait.filter(|_| size < rollout.bounds.replicas) {
-        Some(wait) => condition::set(&mut rollout.draft.value["status"], &wait.condition(), now),
+        Some(wait) => condition::set(rollout.draft.status_mut(), &wait.condition(), now),
         None => copy(rollout, REPLACEMENT_WAITING, now),
     }
 }
@@ -21,9 +22,9 @@ pub(super) fn report(rollout: &mut Rollout<'_>, now: Millis) {
 /// Copies a condition from the ReplicaSets to the Deployment, or removes it if no ReplicaSet has it.
 fn copy(rollout: &mut Rollout<'_>, kind: &str, now: Millis) {
     let sets = rollout.new.iter().chain(&rollout.old);
-    let mut failures = sets.filter_map(|set| condition::find(&set.draft.value["status"], kind));
+    let mut failures = sets.filter_map(|set| set.draft.value.condition(kind));
     let failure = failures.next().cloned();
-    let status = &mut rollout.draft.value["status"];
+    let status = rollout.draft.edit::<Workload>().status_mut();
     let Some(failure) = failure else {
         condition::remove(status, kind);
         return;
@@ -37,7 +38,7 @@ fn copy(rollout: &mut Rollout<'_>, kind: &str, now: Millis) {
     };
     condition::set(status, &condition, now);
     if let Some(copy) = condition::find_mut(status, kind) {
-        copy["lastTransitionTime"] = failure["lastTransitionTime"].clone();
-        copy["lastUpdateTime"] = failure["lastTransitionTime"].clone();
+        copy["lastTransitionTime"] = failure.last_transition_time_json().clone();
+        copy["lastUpdateTime"] = failure.last_transition_time_json().clone();
     }
 }

@@ -5,6 +5,7 @@ use serde_json::Value;
 use skiff_api::Key;
 use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::json::annotation;
+use skiff_objects::Workload;
 
 use super::rollout::{OwnedReplicaSet, Rollout, annotations};
 use crate::controllers::workloads::workload::is_deleted;
@@ -60,15 +61,24 @@ pub(super) fn sync(rollout: &mut Rollout<'_>) {
     if had < latest {
         set.draft.annotate(REVISION, Some(&latest.to_string()));
         if had > 0 {
-            let earlier = set.draft.value["metadata"]["annotations"][REVISION_HISTORY].as_str();
+            let earlier = set
+                .draft
+                .get::<Workload>()
+                .metadata()
+                .annotations()
+                .get(REVISION_HISTORY);
             let earlier = earlier.map_or_else(|| had.to_string(), |list| format!("{list},{had}"));
             set.draft.annotate(REVISION_HISTORY, Some(&earlier));
         }
     }
-    let min_ready = |object: &Value| object["spec"]["minReadySeconds"].as_u64().unwrap_or(0);
-    let wanted = min_ready(&rollout.draft.value);
-    if min_ready(&set.draft.value) != wanted {
-        set.draft.value["spec"]["minReadySeconds"] = wanted.into();
+    let min_ready =
+        |object: &Workload| object.spec().min_ready_seconds_json().as_u64().unwrap_or(0);
+    let wanted = min_ready(rollout.draft.get());
+    if min_ready(set.draft.get()) != wanted {
+        set.draft
+            .edit::<Workload>()
+            .spec_mut()
+            .set_min_ready_seconds(wanted);
     }
     let current = revision(set).to_string();
     rollout.draft.annotate(REVISION, Some(&current));
@@ -80,7 +90,11 @@ pub(super) fn surplus(rollout: &Rollout<'_>) -> Vec<Key> {
         && (rollout.is_paused() || super::progress::is_complete(rollout));
     let is_kept = |set: &&OwnedReplicaSet| set.object.as_ref().is_some_and(|set| !is_deleted(set));
     let mut kept: Vec<_> = rollout.old.iter().filter(is_kept).collect();
-    let limit = &rollout.draft.value["spec"]["revisionHistoryLimit"];
+    let limit = rollout
+        .draft
+        .get::<Workload>()
+        .spec()
+        .revision_history_limit_json();
     let limit = usize::try_from(limit.as_u64().unwrap_or(LIMIT_DEFAULT)).unwrap_or(usize::MAX);
     let excess = kept.len().saturating_sub(limit);
     if !settled || excess == 0 {

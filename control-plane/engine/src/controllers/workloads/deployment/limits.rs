@@ -1,6 +1,6 @@
 //! How far a rolling update may deviate from the desired replica count: `maxSurge` and `maxUnavailable`.
 
-use serde_json::Value;
+use skiff_objects::WorkloadSpec;
 
 use crate::object::share::{Round, scaled};
 
@@ -17,9 +17,9 @@ pub(super) struct RolloutLimits {
 
 impl RolloutLimits {
     /// Reads a Deployment's spec. The `Recreate` strategy allows no surge and no unavailable pods.
-    pub(super) fn read(spec: &Value) -> Self {
-        let replicas = spec["replicas"].as_i64().unwrap_or(1);
-        let rolling = &spec["strategy"]["rollingUpdate"];
+    pub(super) fn read(spec: &WorkloadSpec) -> Self {
+        let replicas = spec.replicas_opt().unwrap_or(1);
+        let rolling = spec.strategy().rolling_update();
         if is_recreate(spec) {
             return Self {
                 replicas,
@@ -27,8 +27,8 @@ impl RolloutLimits {
                 unavailable: 0,
             };
         }
-        let surge = scaled(&rolling["maxSurge"], replicas, Round::Up);
-        let mut unavailable = scaled(&rolling["maxUnavailable"], replicas, Round::Down);
+        let surge = scaled(rolling.max_surge(), replicas, Round::Up);
+        let mut unavailable = scaled(rolling.max_unavailable(), replicas, Round::Down);
         // If both were zero the rollout could not progress, so allow one unavailable pod, as Kubernetes does.
         if surge == 0 && unavailable == 0 {
             unavailable = 1;
@@ -52,8 +52,8 @@ impl RolloutLimits {
 }
 
 /// Whether the strategy is `Recreate`.
-pub(super) fn is_recreate(spec: &Value) -> bool {
-    spec["strategy"]["type"] == "Recreate"
+pub(super) fn is_recreate(spec: &WorkloadSpec) -> bool {
+    spec.strategy().type_() == "Recreate"
 }
 
 #[cfg(test)]
@@ -105,7 +105,7 @@ mod tests {
         for (name, replicas, surge, unavailable, expected) in cases {
             let spec = json!({"replicas": replicas, "strategy": {"type": "RollingUpdate",
                 "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}}});
-            let bounds = RolloutLimits::read(&spec);
+            let bounds = RolloutLimits::read(skiff_objects::WorkloadSpec::of(&spec));
             assert_eq!(
                 (bounds.max_total(), bounds.min_available()),
                 expected,
@@ -114,7 +114,7 @@ mod tests {
         }
         let recreate = json!({"replicas": 4, "strategy": {"type": "Recreate"}});
         assert_eq!(
-            RolloutLimits::read(&recreate),
+            RolloutLimits::read(skiff_objects::WorkloadSpec::of(&recreate)),
             RolloutLimits {
                 replicas: 4,
                 surge: 0,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 use skiff_api::{Millis, Object};
+use skiff_objects::{AnyObject as _, Workload, WorkloadStatus};
 
 use super::blocked::{self, DeadlineState};
 use super::failure;
@@ -30,16 +31,17 @@ const DEADLINE_DEFAULT: u64 = 600;
 const NEVER: u64 = i32::MAX as u64;
 
 /// Sets `Progressing` to report that this pass created a ReplicaSet.
-pub(super) fn note_new_set(deployment: &mut Value, set: &str, now: Millis) {
+pub(super) fn note_new_set(deployment: &mut Workload, set: &str, now: Millis) {
     if deadline(deployment).is_some() {
         progressing(deployment, "True", CREATED, &sentence(CREATED, set), now);
     }
 }
 
 /// Sets `Progressing` when the rollout has been paused or resumed.
-pub(super) fn note_pause(deployment: &mut Value, paused: bool, now: Millis) {
-    let reason = condition::find(&deployment["status"], PROGRESSING)
-        .map_or("", |found| found["reason"].as_str().unwrap_or(""));
+pub(super) fn note_pause(deployment: &mut Workload, paused: bool, now: Millis) {
+    let reason = deployment
+        .condition(PROGRESSING)
+        .map_or("", |found| found.reason());
     if deadline(deployment).is_none() || reason == TIMED_OUT || paused == (reason == PAUSED) {
         return;
     }
@@ -57,7 +59,7 @@ pub(super) fn report(
     now: Millis,
     result: &mut Reconciliation,
 ) {
-    let before = Counts::read(&rollout.draft.value["status"]);
+    let before = Counts::read(rollout.draft.get::<Workload>().status());
     let counts = Counts::of(rollout);
     counts.write(rollout);
     failure::report(rollout, now);
@@ -75,7 +77,7 @@ pub(super) fn report(
             "Deployment does not have minimum availability.",
         )
     };
-    let deployment = &mut rollout.draft.value;
+    let deployment = Workload::of_mut(&mut rollout.draft.value);
     let available = Condition {
         kind: AVAILABLE,
         status,
@@ -87,7 +89,7 @@ pub(super) fn report(
         return;
     }
     let Some(deadline) = deadline(deployment) else {
-        condition::remove(&mut deployment["status"], PROGRESSING);
+        condition::remove(deployment.status_mut(), PROGRESSING);
         return;
     };
     let requeue_at = update_progress(rollout, &before, &counts, deadline, now);
@@ -99,10 +101,8 @@ pub(super) fn report(
 
 /// The `Progressing` message, if the rollout has exceeded its deadline.
 pub(super) fn failure(deployment: &Value) -> Option<String> {
-    let found = condition::find(&deployment["status"], PROGRESSING)?;
-    let message = found["message"]
-        .as_str()
-        .filter(|_| found["reason"] == TIMED_OUT);
+    let found = deployment.condition(PROGRESSING)?;
+    let message = found.message_opt().filter(|_| found.reason() == TIMED_OUT);
     message.map(str::to_owned)
 }
 
@@ -160,7 +160,7 @@ impl Counts {
     /// Writes the counts to the status, omitting zeros as Kubernetes does.
     fn write(self, rollout: &mut Rollout<'_>) {
         let generation = rollout.deployment.meta().generation;
-        let status = &mut rollout.draft.value["status"];
+        let status = rollout.draft.edit::<Workload>().status_mut();
         let mut fields = status.as_object().cloned().unwrap_or_else(Map::new);
         for (field, number) in [
             ("observedGeneration", generation),
@@ -176,7 +176,7 @@ impl Counts {
                 fields.insert(field.to_owned(), number.into());
             }
         }
-        *status = Value::Object(fields);
+        *status = WorkloadStatus(Value::Object(fields));
     }
 }
 
@@ -191,9 +191,9 @@ fn update_progress(
 ) -> Option<Millis> {
     let set = rollout.new.as_ref().map_or("", |set| &set.size.name);
     let deployment = &mut rollout.draft.value;
-    let found = condition::find(&deployment["status"], PROGRESSING);
-    let reason = found.map_or("", |found| found["reason"].as_str().unwrap_or(""));
-    let since = found.and_then(|found| condition::time(found, "lastUpdateTime"));
+    let found = deployment.condition(PROGRESSING);
+    let reason = found.map_or("", |found| found.reason());
+    let since = found.and_then(|found| found.last_update_time());
     if counts.replicas == counts.updated && reason == COMPLETE {
         return None;
     }
@@ -214,7 +214,13 @@ fn update_progress(
         }
         ("False", TIMED_OUT, None)
     };
-    progressing(deployment, status, reason, &sentence(reason, set), now);
+    progressing(
+        Workload::of_mut(deployment),
+        status,
+        reason,
+        &sentence(reason, set),
+        now,
+    );
     expiry
 }
 
@@ -223,8 +229,8 @@ fn expires_at(since: Millis, deadline: Duration) -> Millis {
     since.after(deadline + Duration::from_secs(1))
 }
 
-fn deadline(deployment: &Value) -> Option<Duration> {
-    let seconds = deployment["spec"]["progressDeadlineSeconds"].as_u64();
+fn deadline(deployment: &Workload) -> Option<Duration> {
+    let seconds = deployment.spec().progress_deadline_seconds_json().as_u64();
     let seconds = seconds.unwrap_or(DEADLINE_DEFAULT);
     (seconds != NEVER).then(|| Duration::from_secs(seconds))
 }
@@ -242,32 +248,31 @@ fn sentence(reason: &str, set: &str) -> String {
 }
 
 /// Sets `Progressing` and updates its `lastUpdateTime`.
-fn progressing(deployment: &mut Value, status: &str, reason: &str, message: &str, now: Millis) {
+fn progressing(deployment: &mut Workload, status: &str, reason: &str, message: &str, now: Millis) {
     let condition = Condition {
         kind: PROGRESSING,
         status,
         reason,
         message,
     };
-    condition::set(&mut deployment["status"], &condition, now);
+    condition::set(deployment.status_mut(), &condition, now);
     stamp(deployment, PROGRESSING, now);
 }
 
 /// Sets a condition, unless its status and reason are unchanged.
-fn update(deployment: &mut Value, condition: &Condition<'_>, now: Millis) {
-    let found = condition::find(&deployment["status"], condition.kind);
-    if found
-        .is_some_and(|old| old["status"] == condition.status && old["reason"] == condition.reason)
+fn update(deployment: &mut Workload, condition: &Condition<'_>, now: Millis) {
+    let found = deployment.condition(condition.kind);
+    if found.is_some_and(|old| old.status() == condition.status && old.reason() == condition.reason)
     {
         return;
     }
-    condition::set(&mut deployment["status"], condition, now);
+    condition::set(deployment.status_mut(), condition, now);
     stamp(deployment, condition.kind, now);
 }
 
-fn stamp(deployment: &mut Value, kind: &str, now: Millis) {
-    if let Some(found) = condition::find_mut(&mut deployment["status"], kind) {
-        found["lastUpdateTime"] = now.rfc3339().into();
+fn stamp(deployment: &mut Workload, kind: &str, now: Millis) {
+    if let Some(found) = condition::find_mut(deployment.status_mut(), kind) {
+        found.set_last_update_time(now);
     }
 }
 
@@ -276,10 +281,10 @@ fn name_blocker(rollout: &mut Rollout<'_>) {
     let set: Option<&OwnedReplicaSet> = rollout.new.as_ref();
     let object: Option<&Object> = set.and_then(|set| set.object.as_ref());
     let name = set.map_or("", |set| &set.size.name).to_owned();
-    let Some(found) = condition::find_mut(&mut rollout.draft.value["status"], PROGRESSING) else {
+    let Some(found) = condition::find_mut(rollout.draft.status_mut(), PROGRESSING) else {
         return;
     };
-    let reason = found["reason"].as_str().unwrap_or("").to_owned();
+    let reason = found.reason().to_owned();
     let deadline = match reason.as_str() {
         CREATED | FOUND | UPDATED => DeadlineState::NotReached,
         TIMED_OUT => DeadlineState::Exceeded,

@@ -2,13 +2,13 @@
 //! rollout exceeds `progressDeadlineSeconds`.
 
 use skiff_api::{Labels, json};
+use skiff_objects::{Workload, settings::AUTO_ROLLBACK};
 
 use super::rollout::{OwnedReplicaSet, Rollout};
 use super::{SOURCE, history, progress};
 use crate::Stamper;
 use crate::controllers::workloads::workload::template::HASH_LABEL;
 use crate::controllers::{Reconciliation, warning};
-use crate::kinds::AUTO_ROLLBACK;
 use crate::object::condition::{self, Condition};
 use crate::object::edit::entry;
 
@@ -28,7 +28,7 @@ pub(super) fn decide(
     let is_complete = progress::is_complete(rollout) && rollout.bounds.replicas > 0;
     let generation = rollout.deployment.meta().generation;
     if history::number(&rollout.draft.value, RESTORED) != Some(generation) {
-        condition::remove(&mut rollout.draft.value["status"], ROLLED_BACK);
+        condition::remove(rollout.draft.status_mut(), ROLLED_BACK);
     }
     let Some(new) = &mut rollout.new else { return };
     let failed = history::revision(new);
@@ -36,8 +36,8 @@ pub(super) fn decide(
     if history::number(&new.draft.value, RESTORED) == Some(failed) {
         return;
     }
-    let deployment = &mut rollout.draft.value;
-    if json::annotation(deployment, AUTO_ROLLBACK) != "true" {
+    let deployment = Workload::of_mut(&mut rollout.draft.value);
+    if !AUTO_ROLLBACK.of(deployment) {
         return;
     }
     if is_complete {
@@ -47,7 +47,14 @@ pub(super) fn decide(
     // Skip adopted ReplicaSets whose template does not match the Deployment's selector.
     let selector = super::selector(deployment);
     let fits = |set: &OwnedReplicaSet| {
-        let labels = Labels::from_json(set.draft.value.pointer("/spec/template/metadata/labels"));
+        let labels = Labels::from_json(Some(
+            set.draft
+                .get::<Workload>()
+                .spec()
+                .template()
+                .metadata()
+                .labels(),
+        ));
         selector
             .as_ref()
             .is_some_and(|selector| selector.matches(&labels))
@@ -67,9 +74,9 @@ pub(super) fn decide(
     good.draft.annotate(GOOD, Some("true"));
     good.draft
         .annotate(RESTORED, Some(&failed.saturating_add(1).to_string()));
-    let mut template = good.draft.value["spec"]["template"].clone();
-    entry(&mut template["metadata"], "labels").remove(HASH_LABEL);
-    deployment["spec"]["template"] = template;
+    let mut template = good.draft.get::<Workload>().spec().template().clone();
+    entry(template.metadata_mut(), "labels").remove(HASH_LABEL);
+    deployment.spec_mut().set_template(template);
     announce(rollout, &message, stamper, result);
 }
 
@@ -85,7 +92,7 @@ fn announce(
         reason: "RolloutFailed",
         message,
     };
-    let status = &mut rollout.draft.value["status"];
+    let status = rollout.draft.edit::<Workload>().status_mut();
     condition::set(status, &rolled_back, stamper.at());
     let note = warning(rollout.deployment, SOURCE, ROLLED_BACK, message);
     result.note(rollout.state, &note, stamper);

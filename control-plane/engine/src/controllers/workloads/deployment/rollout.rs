@@ -2,8 +2,8 @@
 //! writes.
 
 use serde_json::{Value, json};
-use skiff_api::json::int;
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{AnyObject as _, Workload};
 
 use super::history::{self, DESIRED, MAX_REPLICAS};
 use super::limits::{RolloutLimits, is_recreate};
@@ -34,8 +34,8 @@ impl OwnedReplicaSet {
         let size = SetSize {
             name: object.key().name.to_string(),
             created: object.meta().created,
-            replicas: draft.value["spec"]["replicas"].as_i64().unwrap_or(1),
-            available: int(&draft.value, "/status/availableReplicas"),
+            replicas: draft.get::<Workload>().spec().replicas_opt().unwrap_or(1),
+            available: draft.get::<Workload>().status().available_replicas(),
             desired: note(DESIRED),
             max_total: note(MAX_REPLICAS),
             ..SetSize::default()
@@ -58,15 +58,16 @@ impl OwnedReplicaSet {
     /// How many of the ReplicaSet's pods may write to one of the single-writer volumes in `exclusive`. Includes pods
     /// that the ReplicaSet may still create.
     fn writers(&self, state: &State, exclusive: &ExclusiveData) -> i64 {
-        let value = &self.draft.value;
-        let mut shared = exclusive.shared_with(&value["spec"]["template"]);
+        let value = Workload::of(&self.draft.value);
+        let mut shared = exclusive.shared_with(value.spec().template());
         if shared.next().is_none() {
             return 0;
         }
         let pods = self.pods(state).into_iter();
         let writers: i64 = pods.map(|pod| i64::from(exclusive.is_held_by(pod))).sum();
         // The ReplicaSet controller may still create a pod until it has observed the scale-down.
-        let is_unseen = value["metadata"]["generation"] != value["status"]["observedGeneration"];
+        let is_unseen =
+            value.metadata().generation_opt() != value.status().observed_generation_opt();
         writers.max(self.size.replicas).max(i64::from(is_unseen))
     }
 
@@ -99,7 +100,7 @@ impl<'a> Rollout<'a> {
         result: &mut Reconciliation,
     ) -> Option<Self> {
         let draft = Draft::of(deployment);
-        let selector = selector(&draft.value)?;
+        let selector = selector(draft.get())?;
         let claimed = adoption::claim(state, deployment, &selector, Kind::ReplicaSet, result);
         if !result.writes.is_empty() {
             return None;
@@ -107,12 +108,12 @@ impl<'a> Rollout<'a> {
         let mut old: Vec<OwnedReplicaSet> =
             claimed.into_iter().map(OwnedReplicaSet::read).collect();
         old.sort_by(|a, b| (a.size.created, &a.size.name).cmp(&(b.size.created, &b.size.name)));
-        let wanted = &draft.value["spec"]["template"];
+        let wanted = draft.get::<Workload>().spec().template();
         let new = old
             .iter()
-            .position(|set| template::same(&set.draft.value["spec"]["template"], wanted))
+            .position(|set| template::same(set.draft.get::<Workload>().spec().template(), wanted))
             .map(|at| old.remove(at));
-        let bounds = RolloutLimits::read(&draft.value["spec"]);
+        let bounds = RolloutLimits::read(draft.get::<Workload>().spec());
         let exclusive = ExclusiveData::of(state, &deployment.key().namespace, wanted);
         for set in &mut old {
             set.size.writers = set.writers(state, &exclusive);
@@ -130,7 +131,7 @@ impl<'a> Rollout<'a> {
 
     /// Whether `spec.paused` is set.
     pub(super) fn is_paused(&self) -> bool {
-        self.draft.value["spec"]["paused"] == true
+        self.draft.get::<Workload>().spec().paused()
     }
 
     /// Scales the ReplicaSets. Returns `false` if the new ReplicaSet's name is already taken.
@@ -138,9 +139,9 @@ impl<'a> Rollout<'a> {
         let paused = self.is_paused();
         // An anonymous volume may have got its files after `skiff compose up` chose the strategy.
         let namespace = &self.deployment.key().namespace;
-        let recreate = is_recreate(&self.draft.value["spec"])
+        let recreate = is_recreate(self.draft.get::<Workload>().spec())
             || self.exclusive.has_anonymous_files(self.state, namespace);
-        progress::note_pause(&mut self.draft.value, paused, stamper.at());
+        progress::note_pause(self.draft.edit(), paused, stamper.at());
         let all = self.new.iter().chain(&self.old).map(|set| &set.size);
         if paused || sizes::is_rescaled(&self.bounds, all) {
             let (new, old) = parts(&mut self.new, &mut self.old);
@@ -187,29 +188,34 @@ impl<'a> Rollout<'a> {
 
     /// Creates the ReplicaSet of the current template with zero replicas. Returns `false` if its name is taken.
     fn create_new(&mut self, stamper: &mut Stamper) -> bool {
-        let deployment = &self.draft.value;
-        let spec = &deployment["spec"];
-        let collisions = deployment["status"]["collisionCount"].as_i64().unwrap_or(0);
-        let hash = template::hash(&spec["template"], collisions);
+        let deployment = Workload::of(&self.draft.value);
+        let spec = deployment.spec();
+        let collisions = deployment.status().collision_count();
+        let hash = template::hash(spec.template(), collisions);
         let namespace = &self.deployment.key().namespace;
         let name = format!("{}-{hash}", self.deployment.key().name);
         let key = Key::new(Kind::ReplicaSet, namespace, &name);
         if self.state.get(&key).is_some() {
             return false;
         }
-        let mut template = spec["template"].clone();
-        template["metadata"]["labels"][HASH_LABEL] = hash.as_str().into();
-        let mut selector = spec["selector"].clone();
-        selector["matchLabels"][HASH_LABEL] = hash.as_str().into();
-        let labels = template["metadata"]["labels"].clone();
+        let mut template = spec.template().clone();
+        template
+            .metadata_mut()
+            .labels_mut()
+            .insert(HASH_LABEL, hash.as_str());
+        let mut selector = spec.selector().clone();
+        selector
+            .match_labels_mut()
+            .insert(HASH_LABEL, hash.as_str());
+        let labels = template.metadata().labels().clone();
         let set_spec = json!({"replicas": 0, "selector": selector, "template": template});
         let draft = Draft::new(Kind::ReplicaSet, namespace, &name, stamper)
-            .with_meta("labels", labels)
+            .with_meta("labels", labels.into())
             .with_meta("generation", 1.into())
             .owned_by(self.deployment)
             .with("spec", set_spec)
             .with("status", json!({"replicas": 0}));
-        progress::note_new_set(&mut self.draft.value, &name, stamper.at());
+        progress::note_new_set(self.draft.edit(), &name, stamper.at());
         let size = SetSize {
             name,
             created: stamper.at(),
@@ -225,7 +231,7 @@ impl<'a> Rollout<'a> {
 
     /// Increments `status.collisionCount`, so that the next pass derives a different name for the new ReplicaSet.
     pub(super) fn report_collision(mut self, now: Millis, result: &mut Reconciliation) {
-        let count = &mut self.draft.value["status"]["collisionCount"];
+        let count = &mut self.draft.status_mut()["collisionCount"];
         *count = count.as_i64().unwrap_or(0).saturating_add(1).into();
         result.change(self.draft);
         result.requeue(now);
@@ -248,7 +254,10 @@ impl<'a> Rollout<'a> {
                 result.requeue(stamper.at());
                 continue;
             }
-            set.draft.value["spec"]["replicas"] = set.size.replicas.into();
+            set.draft
+                .edit::<Workload>()
+                .spec_mut()
+                .set_replicas(set.size.replicas);
             for (name, number) in [
                 (DESIRED, set.size.desired),
                 (MAX_REPLICAS, set.size.max_total),
@@ -299,7 +308,9 @@ fn scaling(set: &str, (from, to): (i64, i64)) -> String {
 
 /// An object's annotations; empty if it has none.
 pub(super) fn annotations(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    object["metadata"]["annotations"]
+    object
+        .metadata()
+        .annotations()
         .as_object()
         .into_iter()
         .flatten()

@@ -372,7 +372,7 @@ proptest! {
         let mut value = deployment("web", replicas, "one");
         value["spec"]["strategy"]["rollingUpdate"] =
             json!({"maxSurge": surge, "maxUnavailable": unavailable});
-        let bounds = super::limits::RolloutLimits::read(&value["spec"]);
+        let bounds = super::limits::RolloutLimits::read(skiff_objects::Workload::of(&value).spec());
         world.put(value);
         finish(&mut world);
         set_image(&mut world, "two");

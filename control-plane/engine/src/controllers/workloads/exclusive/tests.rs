@@ -1,4 +1,6 @@
+use serde_json::Value;
 use serde_json::json;
+use skiff_api::json::text;
 
 use super::*;
 use crate::Write;

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
-use skiff_api::json::{flag, int, text};
+use serde_json::json;
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{Parse as _, Pod, PodGroup, WorkloadSpec};
 
 use super::order::Rank;
 use super::{end, is_new, is_ours, number, run};
@@ -13,15 +13,13 @@ use crate::controllers::driver::reviews::is_reviewed;
 use crate::controllers::workloads::workload::{Workload, has_ended, is_deleted, is_lost};
 use crate::controllers::{controller_key, dependents, next_pod};
 use crate::object::condition::{self, REPLICA_FAILURE};
-use crate::object::references::mentions;
-use crate::policy::queue::{self, GROUP_FIELD, Wait};
+use crate::policy::queue::{self, Wait};
 use crate::policy::quota::Quotas;
 use crate::schedule::{self, Fit, Request};
 use crate::{Draft, Stamper, State, Write, kinds};
 
 /// The most pods of a gang that are tried. The scheduler cannot bind more than these at once.
 const PODS_MAX: usize = 2000;
-const GROUP_NAME: &str = "/spec/schedulingGroup/podGroupName";
 
 /// Why a Job has no pods, and the message that says so.
 pub(super) type Obstacle = (Wait, String);
@@ -33,7 +31,7 @@ pub(super) struct Pods {
 }
 
 impl Pods {
-    pub(super) fn of(state: &State, job: &Object, spec: &Value, count: usize) -> Self {
+    pub(super) fn of(state: &State, job: &Object, spec: &WorkloadSpec, count: usize) -> Self {
         Self {
             sample: sample(state, job, spec).object(),
             count,
@@ -44,7 +42,7 @@ impl Pods {
 /// An unfinished Job of a PodGroup that is not suspended.
 struct Member<'a> {
     job: &'a Object,
-    value: Value,
+    value: skiff_objects::Workload,
     /// How many pods it runs in parallel.
     wanted: usize,
     pods: Vec<&'a Object>,
@@ -73,7 +71,11 @@ impl<'a> Gang<'a> {
             let message = format!("PodGroup {} does not exist", group.name);
             return Err((Wait::GangIncomplete, message));
         };
-        let succeeded = number(&job.draft.value["status"], "succeeded").unwrap_or(0);
+        let succeeded = number(
+            job.draft.get::<skiff_objects::Workload>().status(),
+            "succeeded",
+        )
+        .unwrap_or(0);
         let least = least.saturating_sub(succeeded);
         let needed = least - other_members(state, &group).take(least).count();
         Ok((needed > 0).then(|| Self {
@@ -91,7 +93,7 @@ impl<'a> Gang<'a> {
 
     /// The members that have not started.
     fn waiting(&self) -> impl Iterator<Item = &Member<'a>> {
-        let is_waiting = |one: &&Member<'a>| is_new(&one.value) && is_ours(&one.value["spec"]);
+        let is_waiting = |one: &&Member<'a>| is_new(&one.value) && is_ours(one.value.spec());
         self.members.iter().filter(is_waiting)
     }
 
@@ -107,8 +109,8 @@ impl<'a> Gang<'a> {
     /// Whether the scheduler can be asked for room: no pod has a node, and it will place all of them.
     pub(super) fn may_request(&self) -> bool {
         let is_placed = |one: &Member<'_>| {
-            let template = &one.value["spec"]["template"];
-            schedule::is_ours(&template["spec"]) && text(template, "/spec/nodeName").is_empty()
+            let template = one.value.spec().template();
+            schedule::is_ours(template.spec()) && template.spec().node_name().is_empty()
         };
         self.pods().all(is_unbound) && self.members.iter().all(is_placed)
     }
@@ -137,7 +139,7 @@ impl<'a> Gang<'a> {
         members.sort_by_key(|one| Some(one.job.key()) != first.map(Object::key));
         let missing = |one: &Member<'_>| {
             let count = one.wanted.saturating_sub(one.pods.len());
-            Pods::of(self.state, one.job, &one.value["spec"], count)
+            Pods::of(self.state, one.job, one.value.spec(), count)
         };
         members.into_iter().map(missing).collect()
     }
@@ -189,7 +191,7 @@ impl<'a> Gang<'a> {
         let mut admitted = 0_usize;
         let mut why = None;
         for one in &self.members {
-            let template = &one.value["spec"]["template"];
+            let template = one.value.spec().template();
             match next_pod(self.state, &self.group.namespace, template) {
                 Ok(_) => admitted = admitted.saturating_add(one.wanted),
                 Err(refusal) => why = Some((&one.job.key().name, refusal.message)),
@@ -221,7 +223,7 @@ impl Member<'_> {
     }
 
     fn is_stuck(&self) -> bool {
-        condition::find(&self.value["status"], REPLICA_FAILURE).is_some()
+        condition::find(self.value.status(), REPLICA_FAILURE).is_some()
             || self.wait().is_some_and(Wait::is_blocked)
     }
 }
@@ -230,7 +232,8 @@ impl Member<'_> {
 /// keep them until it has tried their real pods.
 pub(crate) fn requests(state: &State, namespace: &str, known: &[Key]) -> BTreeMap<Key, Request> {
     let requesting = queue::requesting(state, namespace).filter(|(job, _)| !is_deleted(job));
-    let requested = requesting.filter_map(|(job, value)| group_of(job, &value["spec"]));
+    let requested = requesting
+        .filter_map(|(job, value)| group_of(job, skiff_objects::Workload::of(&value).spec()));
     let requested = BTreeSet::from_iter(requested);
     let request = |group: &Key| {
         let least = min_count(state.get(group)?).min(PODS_MAX);
@@ -250,16 +253,16 @@ pub(crate) fn requests(state: &State, namespace: &str, known: &[Key]) -> BTreeMa
 }
 
 /// The key of the PodGroup of a Job's pods.
-pub(super) fn group_of(job: &Object, spec: &Value) -> Option<Key> {
-    let name = text(&spec["template"], GROUP_NAME);
+pub(super) fn group_of(job: &Object, spec: &WorkloadSpec) -> Option<Key> {
+    let name = spec.template().spec().scheduling_group().pod_group_name();
     (!name.is_empty()).then(|| Key::new(Kind::PodGroup, &job.key().namespace, name))
 }
 
 /// The Jobs whose text names a PodGroup. Only parsing them shows whether they belong to it.
 pub(super) fn jobs_naming<'a>(state: &'a State, group: &Key) -> impl Iterator<Item = &'a Object> {
-    let field = format!(r#""{GROUP_FIELD}":"{}""#, group.name);
+    let name = group.name.clone();
     let jobs = state.list(Kind::Job, Some(&group.namespace));
-    jobs.filter(move |job| mentions(job, &field))
+    jobs.filter(move |job| queue::group_name(job).is_some_and(|own| own == *name))
 }
 
 pub(super) fn is_unbound(pod: &Object) -> bool {
@@ -271,7 +274,12 @@ fn is_live(pod: &Object) -> bool {
 }
 
 fn min_count(group: &Object) -> usize {
-    let least = int(&group.to_value(), "/spec/schedulingPolicy/gang/minCount");
+    let least = group
+        .parse::<PodGroup>()
+        .spec()
+        .scheduling_policy()
+        .gang()
+        .min_count();
     usize::try_from(least).unwrap_or(0)
 }
 
@@ -293,11 +301,11 @@ pub(super) fn fitting(mut quotas: Quotas, pods: &[Pods], most: usize) -> usize {
 }
 
 /// A pod as a Job would create it. No stored pod has its name.
-fn sample(state: &State, job: &Object, spec: &Value) -> Draft {
+fn sample(state: &State, job: &Object, spec: &WorkloadSpec) -> Draft {
     let namespace = &job.key().namespace;
     let mut stamper = Stamper::new(job.meta().created, 0);
     let pod = Draft::new(Kind::Pod, namespace, schedule::PLACEHOLDER, &mut stamper);
-    let mut pod = pod.owned_by(job).with_template(&spec["template"]);
+    let mut pod = pod.owned_by(job).with_template(spec.template());
     kinds::complete_pod(state, namespace, &mut pod.value);
     pod
 }
@@ -306,18 +314,17 @@ fn sample(state: &State, job: &Object, spec: &Value) -> Draft {
 fn other_members<'a>(state: &'a State, group: &'a Key) -> impl Iterator<Item = &'a Object> {
     let pods = state.list(Kind::Pod, Some(&group.namespace));
     pods.filter(|pod| controller_key(pod, Kind::Job).is_none())
-        .filter(|pod| is_live(pod) && mentions(pod, GROUP_FIELD))
-        .filter(|pod| text(&pod.to_value(), GROUP_NAME) == &*group.name)
+        .filter(|pod| is_live(pod) && queue::group_name(pod).as_deref() == Some(&group.name))
 }
 
 fn members<'a>(state: &'a State, group: &Key) -> Vec<Member<'a>> {
     let member = |job: &'a Object| {
-        let value = job.to_value();
-        let spec = &value["spec"];
-        let done = number(&value["status"], "succeeded").unwrap_or(0);
+        let value = job.parse::<skiff_objects::Workload>();
+        let spec = value.spec();
+        let done = number(value.status(), "succeeded").unwrap_or(0);
         let wanted = run::wanted(spec, done);
         let is_member = group_of(job, spec).as_ref() == Some(group);
-        if !is_member || wanted == 0 || end(&value).is_some() || flag(spec, "/suspend") {
+        if !is_member || wanted == 0 || end(&value).is_some() || spec.suspend() {
             return None;
         }
         // A Job that has returned to the queue is deleting its pods.
@@ -345,11 +352,13 @@ fn placeholders(
     let mut total = 0;
     for one in members {
         let count = one.wanted.min(most);
-        let mut pod = sample(state, one.job, &one.value["spec"]);
+        let mut pod = sample(state, one.job, one.value.spec());
         // Claims may be created only together with the pods, and a webhook may add tolerations.
-        pod.value["spec"]["volumes"] = json!([]);
+        pod.edit::<Pod>().spec_mut().set_volumes(json!([]));
         if is_reviewed(state, &Write::create(pod.clone().object())) {
-            pod.value["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
+            pod.edit::<Pod>()
+                .spec_mut()
+                .set_tolerations(json!([{"operator": "Exists"}]));
         }
         let named = |index| {
             let name = format!("{}{index}-{}", schedule::PLACEHOLDER, group.name);

@@ -6,16 +6,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skiff_api::json::{annotation, flag};
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_objects::{Parse as _, Pod, Workload, may_contain, settings};
 
 use super::gang::{self, group_of};
 use super::{end, is_new, is_ours};
 use crate::controllers::keys_of;
 use crate::controllers::workloads::workload::is_deleted;
-use crate::object::references::mentions;
 use crate::policy::priority;
-use crate::policy::queue::{self, QUEUE, QUEUED, Wait};
+use crate::policy::queue::{self, QUEUED, Wait};
 use crate::policy::quota::Quotas;
 use crate::{Change, State};
 
@@ -42,9 +41,9 @@ impl<'a> Rank<'a> {
         }
     }
 
-    pub(super) fn of(state: &'a State, job: &'a Object, value: &Value) -> Self {
-        let priority = priority::of(state, &value["spec"]["template"]);
-        let group = group_of(job, &value["spec"]).and_then(|key| state.get(&key));
+    pub(super) fn of(state: &'a State, job: &'a Object, value: &Workload) -> Self {
+        let priority = priority::of(state, value.spec().template());
+        let group = group_of(job, value.spec()).and_then(|key| state.get(&key));
         match group.filter(|_| Wait::of(value) == Some(Wait::Reserved)) {
             // The members share the rank, so that no Job starts between them.
             Some(group) => Self {
@@ -57,7 +56,7 @@ impl<'a> Rank<'a> {
 
     /// The place in the queue, up to one more than [`PLACES_MAX`].
     pub(super) fn place(self, state: &State) -> usize {
-        let usual = priority::of(state, &Value::Null);
+        let usual = priority::of(state, Pod::of(&Value::Null));
         let jobs = state.list(Kind::Job, Some(&self.key.namespace));
         let ranks = jobs
             .filter(|other| Rank::by_age(usual, other) < self || may_overtake(other))
@@ -68,7 +67,7 @@ impl<'a> Rank<'a> {
     /// Whether a preceding gang has room on the nodes, and lacks only quota.
     pub(super) fn delays_gang(self, state: &State) -> bool {
         queue::requesting(state, &self.key.namespace).any(|(job, value)| {
-            queue::lacks_only_quota(&value) && Rank::of(state, job, &value) < self
+            queue::lacks_only_quota(&value) && Rank::of(state, job, Workload::of(&value)) < self
         })
     }
 
@@ -76,32 +75,32 @@ impl<'a> Rank<'a> {
     pub(super) fn gangs_waiting_for_nodes(self, state: &State) -> usize {
         let waiting = queue::requesting(state, &self.key.namespace).filter(|(job, value)| {
             Wait::of(value) == Some(Wait::Nodes)
-                && Rank::of(state, job, value).priority <= self.priority
+                && Rank::of(state, job, Workload::of(value)).priority <= self.priority
         });
-        let groups = waiting.filter_map(|(job, value)| group_of(job, &value["spec"]));
+        let groups = waiting.filter_map(|(job, value)| group_of(job, Workload::of(&value).spec()));
         BTreeSet::from_iter(groups).len()
     }
 }
 
 pub(super) fn is_enabled(state: &State, namespace: &str) -> bool {
     let mut quotas = state.list(Kind::ResourceQuota, Some(namespace));
-    quotas.any(|quota| annotation(&quota.to_value(), QUEUE) == "true")
+    quotas.any(|quota| settings::QUEUE.stored(quota) == Some(true))
 }
 
 /// Whether a Job's rank may depend on more than its age.
 fn may_overtake(job: &Object) -> bool {
-    mentions(job, "priorityClassName") || mentions(job, Wait::Reserved.reason())
+    may_contain(job, "priorityClassName") || may_contain(job, Wait::Reserved.reason())
 }
 
 /// The rank of a Job that is in its namespace's queue.
 fn rank_in_queue<'a>(state: &'a State, job: &'a Object) -> Option<Rank<'a>> {
-    if is_deleted(job) || (queue::may_have_started(job) && !mentions(job, QUEUED)) {
+    if is_deleted(job) || (!may_contain(job, QUEUED) && queue::has_started(job)) {
         return None;
     }
-    let value = job.to_value();
-    let spec = &value["spec"];
+    let value = job.parse::<Workload>();
+    let spec = value.spec();
     let has_left = Wait::of(&value).is_some_and(|wait| wait.is_blocked() || wait == Wait::Nodes);
-    let is_active = end(&value).is_none() && is_ours(spec) && !flag(spec, "/suspend");
+    let is_active = end(&value).is_none() && is_ours(spec) && !spec.suspend();
     (is_new(&value) && is_active && !has_left).then(|| Rank::of(state, job, &value))
 }
 
@@ -109,7 +108,7 @@ fn rank_in_queue<'a>(state: &'a State, job: &'a Object) -> Option<Rank<'a>> {
 fn front<'a>(state: &'a State, namespace: &str, most: usize) -> Vec<(Rank<'a>, &'a Key)> {
     let jobs = state.list(Kind::Job, Some(namespace));
     let (overtaking, mut others): (Vec<_>, Vec<_>) = jobs
-        .filter(|job| mentions(job, QUEUED))
+        .filter(|job| may_contain(job, QUEUED))
         .partition(|job| may_overtake(job));
     others.sort_by_key(|job| job.meta().created);
     let ranked = |job: &'a Object| Some((rank_in_queue(state, job)?, job.key()));
@@ -122,11 +121,11 @@ fn front<'a>(state: &'a State, namespace: &str, most: usize) -> Vec<(Rank<'a>, &
 
 fn having(state: &State, namespace: Option<&str>, wait: Wait) -> Vec<Key> {
     let jobs = state.list(Kind::Job, namespace);
-    keys_of(jobs.filter(|job| mentions(job, wait.reason())))
+    keys_of(jobs.filter(|job| may_contain(job, wait.reason())))
 }
 
 fn waiting_members(state: &State, group: &Key) -> Vec<Key> {
-    keys_of(gang::jobs_naming(state, group).filter(|job| mentions(job, QUEUED)))
+    keys_of(gang::jobs_naming(state, group).filter(|job| may_contain(job, QUEUED)))
 }
 
 fn first(state: &State, namespace: &str) -> Option<Key> {
@@ -142,7 +141,7 @@ pub(super) fn wakes(state: &State, change: &Change) -> Vec<Key> {
         Kind::PodGroup => waiting_members(state, key),
         Kind::ResourceQuota if !is_enabled(state, namespace) => {
             let jobs = state.list(Kind::Job, Some(namespace));
-            keys_of(jobs.filter(|job| mentions(job, QUEUED)))
+            keys_of(jobs.filter(|job| may_contain(job, QUEUED)))
         }
         Kind::ResourceQuota => {
             let mut keys = having(state, Some(namespace), Wait::GangExceedsQuota);
@@ -174,15 +173,15 @@ fn behind(state: &State, change: &Change) -> Vec<Key> {
 /// If the changed Job is a member of a gang: the other members, and the Jobs that must make way for it or wait for it.
 fn concerned_by_member(state: &State, change: &Change) -> Vec<Key> {
     let job = change.object();
-    if !mentions(job, queue::GROUP_FIELD) {
+    if queue::group_name(job).is_none() {
         return Vec::new();
     }
-    let value = job.to_value();
-    let Some(group) = group_of(job, &value["spec"]) else {
+    let value = job.parse::<Workload>();
+    let Some(group) = group_of(job, value.spec()) else {
         return Vec::new();
     };
     let stage = |job: &Object| {
-        let value = job.to_value();
+        let value = job.parse::<Workload>();
         let life = (is_new(&value), end(&value).is_some(), is_deleted(job));
         (Wait::of(&value), life, job.meta().generation)
     };

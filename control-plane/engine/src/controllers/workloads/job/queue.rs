@@ -10,8 +10,8 @@
 //! 3. [`Wait::Reserved`]: it returns to the head of the queue, and keeps the room until the quota is free again.
 
 use serde_json::Value;
-use skiff_api::json::condition;
 use skiff_api::{Kind, Object};
+use skiff_objects::AnyObject as _;
 
 use super::gang::{self, Gang, Obstacle, Pods};
 use super::order::{self, PLACES_MAX, Rank};
@@ -48,7 +48,7 @@ impl From<Obstacle> for Report {
 pub(super) fn admits(job: &mut Workload<'_>, running: &[&Object]) -> bool {
     // The scheduler may have bound the pods just before the Job tried to delete them.
     let has_node = |pod: &&Object| !is_deleted(pod) && !gang::is_unbound(pod);
-    let is_new = is_new(&job.draft.value) && !running.iter().any(has_node);
+    let is_new = is_new(job.draft.get()) && !running.iter().any(has_node);
     let is_refused = !is_new && is_unschedulable(running);
     let is_limited = Quotas::limit(job.state, &job.owner.key().namespace, Kind::Pod);
     let without_pods = if is_limited && is_new {
@@ -75,7 +75,7 @@ pub(super) fn admits(job: &mut Workload<'_>, running: &[&Object]) -> bool {
 
 /// Records that a Job does not wait.
 pub(super) fn leave(job: &mut Workload<'_>) {
-    condition::remove(&mut job.draft.value["status"], QUEUED);
+    condition::remove(job.draft.status_mut(), QUEUED);
     queue::set_place(&mut job.draft, None);
 }
 
@@ -95,7 +95,7 @@ fn declare(job: &mut Workload<'_>, report: &Report) {
         message: &report.message,
     };
     let now = job.now();
-    condition::set(&mut job.draft.value["status"], &queued, now);
+    condition::set(job.draft.status_mut(), &queued, now);
     queue::set_place(&mut job.draft, report.place);
 }
 
@@ -104,14 +104,15 @@ fn is_queue(job: &Workload<'_>) -> bool {
 }
 
 fn rank<'a>(job: &Workload<'a>) -> Rank<'a> {
-    Rank::of(job.state, job.owner, &job.draft.value)
+    Rank::of(job.state, job.owner, job.draft.get())
 }
 
 /// Whether there are pods, none has a node, and the scheduler has refused one of them.
 fn is_unschedulable(pods: &[&Object]) -> bool {
     let is_refused = |pod: &&Object| {
-        condition(&pod.to_value(), "PodScheduled")
-            .is_some_and(|scheduled| scheduled["reason"] == "Unschedulable")
+        pod.to_value()
+            .condition("PodScheduled")
+            .is_some_and(|scheduled| scheduled.reason() == "Unschedulable")
     };
     pods.iter().all(|pod| gang::is_unbound(pod)) && pods.iter().any(is_refused)
 }
@@ -274,7 +275,11 @@ fn for_quota(job: &Workload<'_>, gang: Option<&Gang<'_>>, place: Option<usize>) 
         }
     };
     let alone = || {
-        let done = number(&job.draft.value["status"], "succeeded").unwrap_or(0);
+        let done = number(
+            job.draft.get::<skiff_objects::Workload>().status(),
+            "succeeded",
+        )
+        .unwrap_or(0);
         vec![Pods::of(
             state,
             job.owner,

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::json::{items, text};
 use skiff_api::{Millis, Object, Phase};
+use skiff_objects::{AnyObject as _, Container, EnvVar, Parse as _, Pod, WorkloadSpec};
 
 use super::tally::{Tally, containers};
 use super::{INDEX, TRACKING, number};
@@ -20,7 +20,7 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(600);
 
 /// Whether a pod must terminate before its replacement may start.
 fn is_awaited(job: &Workload<'_>, pod: &Object) -> bool {
-    job.spec["podReplacementPolicy"] == "Failed" || is_fenced(pod) || job.exclusive.is_held_by(pod)
+    job.spec.pod_replacement_policy() == "Failed" || is_fenced(pod) || job.exclusive.is_held_by(pod)
 }
 
 /// Whether a pod still counts as active, so that it cannot be counted as succeeded or failed yet.
@@ -34,9 +34,9 @@ pub(super) fn is_replaced(job: &Workload<'_>, pod: &Object) -> bool {
 }
 
 /// Whether a Job allows no second attempt. Its lost pod may have done the work, or still be doing it.
-fn runs_once(spec: &Value) -> bool {
-    spec["template"]["spec"]["restartPolicy"] == "Never"
-        && (spec["backoffLimit"] == 0 || spec["backoffLimitPerIndex"] == 0)
+fn runs_once(spec: &WorkloadSpec) -> bool {
+    spec.template().spec().restart_policy() == "Never"
+        && (spec.backoff_limit_opt() == Some(0) || spec.backoff_limit_per_index_opt() == Some(0))
 }
 
 /// The desired number of active pods, given `done` finished completions.
@@ -80,7 +80,7 @@ pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]
         }
     }
     // A work-queue Job (one without `completions`) creates no more pods after its first success.
-    if count >= wanted || (spec["completions"].is_null() && tally.succeeded > 0) {
+    if count >= wanted || (!spec.has_completions() && tally.succeeded > 0) {
         return;
     }
     for (index, until) in back_off(spec, tally, pods, job.now()) {
@@ -110,7 +110,7 @@ pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]
 
 /// When the back-off after pod failures ends, for each completion index. An index of `None` applies to the whole Job.
 fn back_off(
-    spec: &Value,
+    spec: &WorkloadSpec,
     tally: &Tally<'_>,
     pods: &[&Object],
     now: Millis,
@@ -123,14 +123,13 @@ fn back_off(
     let last_success = in_phase(Phase::Succeeded)
         .map(|pod| pod.meta().created)
         .max();
-    let is_by_index = spec["backoffLimitPerIndex"].is_number();
+    let is_by_index = spec.has_backoff_limit_per_index();
     let mut failures: BTreeMap<Option<usize>, (u32, Millis)> = BTreeMap::new();
     for pod in in_phase(Phase::Failed) {
         let index = tally.open_index(pod).filter(|_| is_by_index);
         if index.is_some() || (!is_by_index && Some(pod.meta().created) >= last_success) {
-            let value = pod.to_value();
-            let ends = containers(&value)
-                .filter_map(|one| Millis::parse(text(one, "/state/terminated/finishedAt")));
+            let value = pod.parse::<Pod>();
+            let ends = containers(&value).filter_map(|one| one.state().terminated().finished_at());
             let (count, last) = failures.entry(index).or_default();
             *count += 1;
             *last = ends
@@ -147,7 +146,7 @@ fn back_off(
 }
 
 fn tracked(pod: Draft) -> Draft {
-    let finalizers = items(&pod.value, "/metadata/finalizers").iter().cloned();
+    let finalizers = pod.value.metadata().finalizers().iter().map(Value::from);
     let finalizers = finalizers.chain([TRACKING.into()]).collect();
     pod.with_meta("finalizers", finalizers)
 }
@@ -159,28 +158,29 @@ fn indexed(job: &mut Workload<'_>, tally: &Tally<'_>, index: usize) -> Draft {
         .next_pod(&format!("{index}-"))
         .with_label(INDEX, &index.to_string());
     pod.annotate(INDEX, Some(&index.to_string()));
-    if job.spec["backoffLimitPerIndex"].is_number() {
+    if job.spec.has_backoff_limit_per_index() {
         let failures = tally.failures.get(&index).unwrap_or(&0).to_string();
         pod.annotate(
             "batch.kubernetes.io/job-index-failure-count",
             Some(&failures),
         );
     }
-    let spec = &mut pod.value["spec"];
-    spec["hostname"] = format!("{}-{index}", job.owner.key().name).into();
+    let spec = pod.edit::<Pod>().spec_mut();
+    spec.set_hostname(format!("{}-{index}", job.owner.key().name));
     for list in ["initContainers", "containers"] {
         let containers = spec.get_mut(list).and_then(Value::as_array_mut);
         for container in containers.into_iter().flatten() {
-            let mut env = items(container, "/env").to_vec();
-            if env.iter().all(|variable| variable["name"] != VARIABLE) {
+            let container = Container::of_mut(container);
+            let mut env = container.env().to_vec();
+            if env.iter().all(|variable| variable.name() != VARIABLE) {
                 let field =
                     json!({"apiVersion": "v1", "fieldPath": format!("metadata.labels['{INDEX}']")});
                 env.insert(
                     0,
-                    json!({"name": VARIABLE, "valueFrom": {"fieldRef": field}}),
+                    EnvVar(json!({"name": VARIABLE, "valueFrom": {"fieldRef": field}})),
                 );
             }
-            container["env"] = env.into();
+            container.set_env(env);
         }
     }
     pod

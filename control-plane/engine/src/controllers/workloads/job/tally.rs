@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
-use skiff_api::json::{annotation, int, items, text};
+use serde_json::json;
+use skiff_api::json::{annotation, items, text};
 use skiff_api::{Object, Phase};
+use skiff_objects::{AnyObject as _, ContainerStatus, Parse as _, Pod, WorkloadSpec};
 
 use super::{INDEX, number, run};
 use crate::controllers::workloads::workload::Workload;
@@ -15,7 +16,7 @@ const FAILURES: &str = "skiff.io/index-failures";
 
 /// The success and failure counts of a Job.
 pub(super) struct Tally<'a> {
-    spec: &'a Value,
+    spec: &'a WorkloadSpec,
     pub(super) succeeded: usize,
     pub(super) failed: usize,
     pub(super) completed: Indexes,
@@ -28,7 +29,7 @@ pub(super) struct Tally<'a> {
 
 impl<'a> Tally<'a> {
     pub(super) fn read(job: &Workload<'a>) -> Self {
-        let status = &job.draft.value["status"];
+        let status = job.draft.get::<skiff_objects::Workload>().status();
         let end = number(job.spec, "completions").unwrap_or(0);
         let indexes = |field| {
             Indexes::parse(text(status, field))
@@ -36,7 +37,7 @@ impl<'a> Tally<'a> {
                 .below(end)
         };
         let completed = indexes("/completedIndexes");
-        let is_indexed = job.spec["completionMode"] == "Indexed";
+        let is_indexed = job.spec.completion_mode() == "Indexed";
         Self {
             spec: job.spec,
             succeeded: if is_indexed {
@@ -54,7 +55,7 @@ impl<'a> Tally<'a> {
     }
 
     pub(super) fn is_indexed(&self) -> bool {
-        self.spec["completionMode"] == "Indexed"
+        self.spec.completion_mode() == "Indexed"
     }
 
     /// A pod's completion index, if that index has neither succeeded nor failed permanently.
@@ -107,7 +108,7 @@ impl<'a> Tally<'a> {
             "completedIndexes",
             Some(self.completed.to_string()).filter(|text| !text.is_empty()),
         );
-        if self.spec["backoffLimitPerIndex"].is_number() {
+        if self.spec.has_backoff_limit_per_index() {
             job.report("failedIndexes", Some(self.failed_indexes.to_string()));
             job.draft
                 .annotate(FAILURES, Some(&json!(self.failures).to_string()));
@@ -116,40 +117,43 @@ impl<'a> Tally<'a> {
 }
 
 /// The statuses of a pod's containers, including init containers.
-pub(super) fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
-    items(pod, "/status/containerStatuses")
+pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    pod.status()
+        .container_statuses()
         .iter()
-        .chain(items(pod, "/status/initContainerStatuses"))
+        .chain(pod.status().init_container_statuses())
 }
 
 /// The action of the first `podFailurePolicy` rule that a failed pod matches, with Kubernetes' message for the match.
-fn rule<'a>(spec: &'a Value, pod: &Object) -> Option<(&'a str, String)> {
+fn rule<'a>(spec: &'a WorkloadSpec, pod: &Object) -> Option<(&'a str, String)> {
     let name = format!("{}/{}", pod.key().namespace, pod.key().name);
-    let pod = pod.to_value();
-    items(spec, "/podFailurePolicy/rules")
+    let pod = pod.parse::<Pod>();
+    spec.pod_failure_policy()
+        .rules()
         .iter()
         .enumerate()
         .find_map(|(rule_index, rule)| {
             let by_code = containers(&pod).find_map(|container| {
-                let wanted = rule.get("onExitCodes")?;
-                let code = int(container, "/state/terminated/exitCode");
+                let wanted = Some(rule.on_exit_codes()).filter(|codes| codes.exists())?;
+                let code = container.state().terminated().exit_code();
                 let is_meant = wanted
-                    .get("containerName")
-                    .is_none_or(|name| *name == container["name"]);
-                let matches =
-                    items(wanted, "/values").contains(&code.into()) == (wanted["operator"] == "In");
-                let container = text(container, "/name");
+                    .container_name_opt()
+                    .is_none_or(|name| name == container.name());
+                let matches = items(wanted.values(), "").contains(&code.into())
+                    == (wanted.operator() == "In");
+                let container = container.name();
                 (code != 0 && is_meant && matches).then(|| {
                     format!("Container {container} for pod {name} failed with exit code {code}")
                 })
             });
-            let by_condition = items(rule, "/onPodConditions").iter().find_map(|wanted| {
-                let kind = text(wanted, "/type");
-                let found = skiff_api::json::condition(&pod, kind)?;
-                (found["status"] == wanted["status"])
+            let by_condition = rule.on_pod_conditions().iter().find_map(|wanted| {
+                let kind = wanted.type_();
+                let found = pod.condition(kind)?;
+                (found.status_opt() == wanted.status_opt())
                     .then(|| format!("Pod {name} has condition {kind}"))
             });
-            let (action, why) = (text(rule, "/action"), by_code.or(by_condition)?);
+            let action = rule.action();
+            let why = by_code.or(by_condition)?;
             let message = format!("{why} matching {action} rule at index {rule_index}");
             Some((action, message))
         })

@@ -4,9 +4,8 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
-use skiff_api::json::{flag, int, items, text};
-use skiff_api::{Millis, Object};
+use skiff_api::Object;
+use skiff_objects::{Parse as _, SuccessPolicyRule, WorkloadSpec};
 
 use super::tally::{Tally, containers};
 use super::{holds, number};
@@ -52,8 +51,9 @@ pub(super) fn conclude(job: &mut Workload<'_>) {
         .or(holds(value, SUCCESS))
         .cloned()
         .unwrap_or_default();
-    let (reason, message) = (text(&verdict, "/reason"), text(&verdict, "/message"));
-    let kind = if verdict["type"] == SUCCESS {
+    let reason = verdict.reason();
+    let message = verdict.message();
+    let kind = if verdict.type_() == SUCCESS {
         job.report("completionTime", Some(job.now().rfc3339()));
         job.note(Severity::Normal, "Completed", "Job completed");
         "Complete"
@@ -71,10 +71,10 @@ fn set_true(job: &mut Workload<'_>, kind: &str, reason: &str, message: &str) {
         reason,
         message,
     };
-    condition::set(&mut job.draft.value["status"], &condition, job.stamper.at());
+    condition::set(job.draft.status_mut(), &condition, job.stamper.at());
 }
 
-fn failure(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> {
+fn failure(spec: &WorkloadSpec, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> {
     let limit = number(spec, "backoffLimit").unwrap_or(usize::MAX);
     let given_up = tally.failed_indexes.len();
     let (reason, message) = if let Some(why) = &tally.fatal {
@@ -98,21 +98,21 @@ fn failure(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> 
 }
 
 /// The total container restart count of the running pods, if the restart policy is `OnFailure`.
-fn restarts(spec: &Value, running: &[&Object]) -> usize {
+fn restarts(spec: &WorkloadSpec, running: &[&Object]) -> usize {
     let pods = running
         .iter()
-        .filter(|_| spec["template"]["spec"]["restartPolicy"] == "OnFailure");
+        .filter(|_| spec.template().spec().restart_policy() == "OnFailure");
     let of = |pod: &&Object| {
-        containers(&pod.to_value())
+        containers(&pod.parse())
             .filter_map(|one| number(one, "restartCount"))
             .sum::<usize>()
     };
     pods.map(of).sum()
 }
 
-fn success(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> {
-    let is_met = |rule: &Value| {
-        let among = rule["succeededIndexes"].as_str().and_then(Indexes::parse);
+fn success(spec: &WorkloadSpec, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> {
+    let is_met = |rule: &SuccessPolicyRule| {
+        let among = rule.succeeded_indexes_opt().and_then(Indexes::parse);
         let has = among
             .as_ref()
             .map_or(tally.succeeded, |among| among.shared(&tally.completed));
@@ -120,7 +120,7 @@ fn success(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> 
             .or(among.map(|among| among.len()))
             .is_some_and(|needed| has >= needed)
     };
-    if let Some(rule_index) = items(spec, "/successPolicy/rules").iter().position(is_met) {
+    if let Some(rule_index) = spec.success_policy().rules().iter().position(is_met) {
         let message = format!("Matched rules at index {rule_index}");
         return Some(("SuccessPolicy", message));
     }
@@ -135,9 +135,13 @@ fn success(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> 
 fn overdue(job: &mut Workload<'_>) -> Option<Why> {
     job.spec
         .get("activeDeadlineSeconds")
-        .filter(|_| !flag(job.spec, "/suspend"))?;
-    let life = Duration::from_secs(int(job.spec, "/activeDeadlineSeconds").unsigned_abs());
-    let begun = Millis::parse(text(&job.draft.value, "/status/startTime"))?;
+        .filter(|_| !job.spec.suspend())?;
+    let life = Duration::from_secs(job.spec.active_deadline_seconds().unsigned_abs());
+    let begun = job
+        .draft
+        .get::<skiff_objects::Workload>()
+        .status()
+        .start_time()?;
     let message = "Job was active longer than specified deadline";
     job.is_due(begun.after(life))
         .then(|| ("DeadlineExceeded", message.to_owned()))

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use skiff_api::{Millis, Object};
+use skiff_objects::Parse as _;
 
 use crate::controllers::nodes::node_health::unsettled_until;
-use crate::object::references::mentions;
 use crate::{Draft, State, Write};
 
 /// The annotation on a replacement pod. Its value is the name of the lost pod (one on an unreachable node) that it
@@ -17,10 +17,7 @@ pub(super) const REPLACES_ANNOTATION: &str = "skiff.io/stands-in-for";
 
 /// The name of the pod that `pod` replaces.
 pub(super) fn original(pod: &Object) -> Option<Arc<str>> {
-    // Few pods have the annotation, and a substring search is cheaper than parsing.
-    let value = mentions(pod, REPLACES_ANNOTATION).then(|| pod.to_value())?;
-    let name = value["metadata"]["annotations"][REPLACES_ANNOTATION].as_str();
-    name.map(Into::into)
+    pod.annotation(REPLACES_ANNOTATION).map(Into::into)
 }
 
 /// Maps each pod of a ReplicaSet to the pod that it replaces. Creation times cannot tell which pod came first, because

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use skiff_api::{Kind, Millis, Object, Phase};
+use skiff_objects::{Parse as _, Pod};
 
 use super::replacements::ReplacementChain;
 use crate::controllers::controller_key;
@@ -66,11 +67,11 @@ fn rank(
     chain: &ReplacementChain,
 ) -> DeletionRank {
     let view = pod.pod().cloned().unwrap_or_default();
-    let value = pod.to_value();
-    let annotations = &value["metadata"]["annotations"];
+    let value = pod.parse::<Pod>();
+    let annotations = value.metadata().annotations();
     let cost = &annotations["controller.kubernetes.io/pod-deletion-cost"];
-    let statuses = skiff_api::json::items(&value, "/status/containerStatuses").iter();
-    let restarts = statuses.filter_map(|status| status["restartCount"].as_i64());
+    let statuses = value.status().container_statuses().iter();
+    let restarts = statuses.filter_map(|status| status.restart_count_opt());
     let on_node = view.node.as_ref().and_then(|node| siblings.get(node));
     DeletionRank {
         assigned: view.node.is_some(),

@@ -7,6 +7,7 @@ use serde_json::Value;
 use skiff_api::fault::Refusal;
 use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::{Key, Kind, Millis, Model, Object, json};
+use skiff_objects::{AnyObject as _, Pod};
 
 use super::{ExclusiveData, Workload, reload};
 use crate::kinds::{self, limits};
@@ -36,7 +37,7 @@ impl Workload<'_> {
     pub(crate) fn next_pod(&mut self, infix: &str) -> Draft {
         let prefix = self.name_prefix(infix);
         let name = self.unused_name(&prefix);
-        let pod = self.pod(&self.spec["template"], &name);
+        let pod = self.pod(self.spec.template(), &name);
         pod.with_meta("generateName", prefix.into())
     }
 
@@ -57,7 +58,7 @@ impl Workload<'_> {
     }
 
     /// A pod with the given template and name, owned by the workload.
-    pub(crate) fn pod(&mut self, template: &Value, name: &str) -> Draft {
+    pub(crate) fn pod(&mut self, template: &Pod, name: &str) -> Draft {
         let mut pod = Draft::new(Kind::Pod, &self.owner.key().namespace, name, self.stamper)
             .owned_by(self.owner)
             .with_template(template);
@@ -66,7 +67,7 @@ impl Workload<'_> {
             pod.annotate(FIRST_ANSWER, Some(&check));
         }
         if self.runs_until_success() {
-            pod.value["spec"]["restartPolicy"] = "OnFailure".into();
+            pod.edit::<Pod>().spec_mut().set_restart_policy("OnFailure");
         }
         pod
     }
@@ -74,7 +75,7 @@ impl Workload<'_> {
     /// Whether it is a ReplicaSet with [`release::UNTIL_SUCCESS`].
     pub(crate) fn runs_until_success(&self) -> bool {
         self.owner.kind() == Kind::ReplicaSet
-            && json::annotation(&self.spec["template"], release::UNTIL_SUCCESS) == "true"
+            && json::annotation(self.spec.template(), release::UNTIL_SUCCESS) == "true"
     }
 
     /// Admits and creates a pod or a claim. `None` means that nothing more can be created in this pass.
@@ -119,10 +120,10 @@ impl Workload<'_> {
         let namespace = &self.owner.key().namespace;
         // Use `generateName` instead of the pod's name in error messages. They are then the same for every pod, so the
         // `ReplicaFailure` condition is written only once.
-        let generated = draft.value["metadata"]["generateName"].as_str();
+        let generated = draft.value.metadata().generate_name_opt();
         let name = generated.unwrap_or(json::name(&draft.value)).to_owned();
-        if draft.value["kind"] == "Pod" {
-            let pod = &mut draft.value;
+        if draft.value.kind() == "Pod" {
+            let pod = Pod::of_mut(&mut draft.value);
             admit_pod(state, namespace, &name, pod)?;
             self.denial.cloned().map_or(Ok(()), Err)?;
             if node_admission::fail_if_unfit(state, &self.created, pod) {
@@ -131,7 +132,7 @@ impl Workload<'_> {
             }
             ExclusiveData::annotate(state, namespace, &mut draft);
         } else {
-            limits::admit_claim(state, namespace, &draft.value)
+            limits::admit_claim(state, namespace, draft.get())
                 .map_err(|why| why.about(Kind::PersistentVolumeClaim, &name))?;
         }
         let object = draft.object();
@@ -161,18 +162,19 @@ impl Workload<'_> {
 ///
 /// # Errors
 /// Why a controller could not create the pod.
-pub fn next_pod(state: &State, namespace: &str, template: &Value) -> Result<Value, Refused> {
+pub fn next_pod(state: &State, namespace: &str, template: &Pod) -> Result<Value, Refused> {
     const NAME: &str = "next";
     let draft = Draft::new(Kind::Pod, namespace, NAME, &mut Stamper::new(Millis(0), 0));
     let mut pod = draft.with_template(template).value;
     reload::use_copies(&mut pod);
-    admit_pod(state, namespace, NAME, &mut pod)?;
-    Quotas::require_resources(state, namespace, &pod).map_err(|why| why.about(Kind::Pod, NAME))?;
+    admit_pod(state, namespace, NAME, Pod::of_mut(&mut pod))?;
+    Quotas::require_resources(state, namespace, Pod::of(&pod))
+        .map_err(|why| why.about(Kind::Pod, NAME))?;
     Ok(pod)
 }
 
 /// Checks a pod from a template against the built-in policies, and applies their defaults. `name` is for messages.
-fn admit_pod(state: &State, namespace: &str, name: &str, pod: &mut Value) -> Result<(), Refused> {
+fn admit_pod(state: &State, namespace: &str, name: &str, pod: &mut Pod) -> Result<(), Refused> {
     let check = |code, why: Option<String>| match why {
         Some(message) => Err(Refused { code, message }.about(Kind::Pod, name)),
         None => Ok(()),
@@ -195,8 +197,8 @@ fn admit_pod(state: &State, namespace: &str, name: &str, pod: &mut Value) -> Res
 
 /// Rejects a pod whose `nodeName` names a node that does not exist. Such a pod would be garbage-collected and recreated
 /// endlessly.
-fn missing_node(state: &State, pod: &Value) -> Option<String> {
-    let node = Key::cluster(Kind::Node, json::text(pod, "/spec/nodeName"));
+fn missing_node(state: &State, pod: &Pod) -> Option<String> {
+    let node = Key::cluster(Kind::Node, pod.spec().node_name());
     (!node.name.is_empty() && state.get(&node).is_none())
         .then(|| format!("node {} does not exist", node.name))
 }

@@ -7,13 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object, json};
+use skiff_objects::{
+    AnyObject as _, Parse as _, Pod, Secret, Workload, may_contain, settings::RELOAD,
+};
 
 use super::BURST_BYTES;
 use crate::controllers::{dependents, keys_of, warning};
-use crate::kinds::RELOAD;
 use crate::object::edit::entry;
 use crate::object::event;
-use crate::object::references::{config_references, mentions};
+use crate::object::references::config_references;
 use crate::policy::quota::Quotas;
 use crate::policy::refused::Refused;
 use crate::state::accepts_new_objects;
@@ -53,19 +55,19 @@ pub(super) fn use_copies(pod: &mut Value) {
 pub(crate) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
     let key = change.key();
     let all = state.list(kind, Some(&key.namespace));
-    keys_of(all.filter(|one| mentions(one, RELOAD) && mentions(one, &key.name)))
+    keys_of(all.filter(|one| may_contain(one, RELOAD.key) && may_contain(one, &key.name)))
 }
 
 /// The atomic write that updates a workload's copies of its ConfigMaps and Secrets; `None` if they are up to date.
 pub(crate) fn reconcile(state: &State, owner: &Object, stamper: &mut Stamper) -> Option<Write> {
     let namespace = &owner.key().namespace;
-    let is_concerned = mentions(owner, RELOAD) || mentions(owner, COPIES);
+    let is_concerned = may_contain(owner, RELOAD.key) || may_contain(owner, COPIES);
     if !is_concerned || super::is_deleted(owner) || !accepts_new_objects(state, namespace) {
         return None;
     }
     let mut draft = Draft::of(owner);
-    let is_on = json::annotation(&draft.value, RELOAD) == "true";
-    let template = &mut draft.value["spec"]["template"];
+    let is_on = RELOAD.of(&draft.value);
+    let template = draft.edit::<Workload>().spec_mut().template_mut();
     let named = config_references(template).into_iter().filter(|_| is_on);
     let named: BTreeSet<Key> = named
         .map(|(kind, at)| Key::new(kind, namespace, json::text(template, &at)))
@@ -108,7 +110,7 @@ pub(crate) fn reconcile(state: &State, owner: &Object, stamper: &mut Stamper) ->
 }
 
 fn name_copies(template: &mut Value, copies: &Copies) {
-    let annotations = entry(&mut template["metadata"], "annotations");
+    let annotations = entry(template.metadata_mut(), "annotations");
     annotations.remove(COPIES);
     if !copies.is_empty() {
         annotations.insert(COPIES.into(), serde_json::json!(copies).to_string().into());
@@ -117,7 +119,7 @@ fn name_copies(template: &mut Value, copies: &Copies) {
 
 /// Whether a Secret holds the cluster's CA. It is never copied, because nodes must not be able to read it.
 fn is_ca_secret(original: &Object) -> bool {
-    original.kind() == Kind::Secret && original.to_value()["type"] == "skiff.io/ca"
+    original.kind() == Kind::Secret && original.parse::<Secret>().type_() == "skiff.io/ca"
 }
 
 /// If the write creates a copy of a ConfigMap or Secret, charges it to the namespace's quotas.
@@ -207,7 +209,17 @@ fn unused<'a>(state: &'a State, owner: &'a Object) -> impl Iterator<Item = &'a O
     };
     of([Kind::ConfigMap, Kind::Secret]).filter(move |copy| {
         let mut users = of([Kind::ReplicaSet, Kind::ControllerRevision]).chain([owner]);
-        !users.any(|user| mentions(user, &copy.key().name))
+        !users.any(|user| uses(user, copy.key()))
             && !json::annotation(&copy.to_value(), ORIGINAL).is_empty()
     })
+}
+
+fn uses(user: &Object, config: &Key) -> bool {
+    let value = user.to_value();
+    let template = json::at(
+        &value,
+        crate::kinds::pod_template(user.kind()).unwrap_or_default(),
+    );
+    copies(template).values().any(|name| *name == *config.name)
+        || crate::object::references::names_config(Pod::of(template), config.kind, &config.name)
 }

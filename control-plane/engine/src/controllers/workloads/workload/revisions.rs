@@ -1,9 +1,10 @@
 //! The template history of a StatefulSet or DaemonSet, stored as ControllerRevisions. `kubectl rollout undo` sends a
 //! revision's `data` as a strategic merge patch.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use skiff_api::json::name;
 use skiff_api::{Key, Kind, Object};
+use skiff_objects::{ControllerRevision, Parse as _, Pod};
 
 use super::{Workload, template};
 use crate::object::edit::map;
@@ -19,22 +20,26 @@ pub(crate) struct TemplateRevision {
     /// The value of the `controller-revision-hash` label on this revision's pods: the revision's name for a
     /// StatefulSet, and its hash for a DaemonSet.
     pub(crate) label: String,
-    pub(crate) template: Value,
+    pub(crate) template: Pod,
     number: i64,
     object: Object,
 }
 
 impl TemplateRevision {
     fn read(of: Kind, object: &Object) -> Self {
-        let value = object.to_value();
-        let mut template = value["data"]["spec"]["template"].clone();
+        let value = object.parse::<ControllerRevision>();
+        let mut template = skiff_objects::Workload::of(value.data())
+            .spec()
+            .template()
+            .0
+            .clone();
         map(&mut template).remove("$patch");
         let label = object.meta().labels.get(LABEL);
         let hash = label.filter(|_| of == Kind::DaemonSet);
         Self {
             label: hash.unwrap_or(name(&value)).to_owned(),
-            template,
-            number: value["revision"].as_i64().unwrap_or(0),
+            template: Pod(template),
+            number: value.revision(),
             object: object.clone(),
         }
     }
@@ -59,7 +64,7 @@ pub(crate) fn sync(
     old.sort_by_key(|revision| revision.number);
     let known = old
         .iter()
-        .rposition(|one| template::same(&one.template, &set.spec["template"]));
+        .rposition(|one| template::same(&one.template, set.spec.template()));
     let known = known.map(|index| old.remove(index));
     let next = old.last().map_or(0, |last| last.number).saturating_add(1);
     let draft = match known {
@@ -67,10 +72,14 @@ pub(crate) fn sync(
         None => new_revision(set).with("revision", next.into()),
     };
     let mut latest = TemplateRevision::read(kind, &draft.clone().object());
-    latest.template = set.spec["template"].clone();
-    let current = old
-        .iter()
-        .position(|one| set.draft.value["status"]["currentRevision"] == one.label);
+    latest.template = set.spec.template().clone();
+    let current = old.iter().position(|one| {
+        set.draft
+            .get::<skiff_objects::Workload>()
+            .status()
+            .current_revision()
+            == one.label
+    });
     // Validate the revision's pod template before using it: a client may have written the ControllerRevision, and
     // admission does not check its `data`.
     let current = current.map(|index| old.remove(index)).filter(|one| {
@@ -82,7 +91,9 @@ pub(crate) fn sync(
     });
     if set.may_change_pods() {
         set.result.change(draft);
-        let limit = set.spec["revisionHistoryLimit"]
+        let limit = set
+            .spec
+            .revision_history_limit_json()
             .as_u64()
             .and_then(|limit| limit.try_into().ok());
         let unused = old
@@ -97,7 +108,8 @@ pub(crate) fn sync(
 }
 
 fn new_revision(set: &mut Workload<'_>) -> Draft {
-    let (owner, mut template) = (set.owner.key(), set.spec["template"].clone());
+    let owner = set.owner.key();
+    let mut template = set.spec.template().clone();
     let name = |hash: &str| format!("{:.242}-{hash}", owner.name);
     let kind = Kind::ControllerRevision;
     let is_free = |hash: &String| {
@@ -111,10 +123,16 @@ fn new_revision(set: &mut Workload<'_>) -> Draft {
     template["$patch"] = "replace".into();
     let mut draft = Draft::new(kind, &owner.namespace, &name(&hash), set.stamper)
         .owned_by(set.owner)
-        .with_meta("labels", template["metadata"]["labels"].clone())
+        .with_meta("labels", template.metadata().labels().0.clone())
         .with_label(LABEL, &hash)
         .with("data", json!({"spec": {"template": template}}));
-    if let Some(cause) = set.draft.value["metadata"]["annotations"][CHANGE_CAUSE].as_str() {
+    if let Some(cause) = set
+        .draft
+        .get::<skiff_objects::Workload>()
+        .metadata()
+        .annotations()
+        .get(CHANGE_CAUSE)
+    {
         draft.annotate(CHANGE_CAUSE, Some(cause));
     }
     draft

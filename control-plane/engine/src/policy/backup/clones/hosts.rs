@@ -6,6 +6,7 @@ use serde_json::Value;
 use skiff_api::gateway::host_names;
 use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use skiff_api::{Key, Kind, Status, json};
+use skiff_objects::{Ingress, IngressRule};
 
 use super::CLONE_OF;
 use crate::State;
@@ -81,7 +82,7 @@ impl CloneHosts {
         let mut derived = Vec::new();
         let rules = ingress.pointer_mut("/spec/rules");
         for rule in rules.and_then(Value::as_array_mut).into_iter().flatten() {
-            let given = json::text(rule, "/host");
+            let given = IngressRule::of(rule).host();
             let host = self.derive(given);
             if host != given
                 && let Value::Object(rule) = rule
@@ -112,13 +113,13 @@ impl CloneHosts {
 pub(crate) fn confine_ingress(
     state: &State,
     namespace: &str,
-    ingress: &mut Value,
+    ingress: &mut Ingress,
 ) -> Result<Option<String>, Status> {
     let stored = state.get(&Key::cluster(Kind::Namespace, namespace));
     let Some(hosts) = stored.and_then(|one| CloneHosts::of(&metadata(one))) else {
         return Ok(None);
     };
-    if json::len(ingress, "/spec/rules") == 0 {
+    if ingress.spec().rules().is_empty() {
         let why =
             format!("{namespace} is a clone, and an Ingress without rules would serve all hosts");
         return Err(Status::forbidden(Kind::Ingress, json::name(ingress), &why));

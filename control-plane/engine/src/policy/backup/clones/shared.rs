@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use serde_json::Value;
-use skiff_api::json::{self, items, text};
+use skiff_objects::{PodSpec, Volume};
 
 /// Directories with the sockets of the node's daemons. A read-only mount does not prevent connections to a socket.
 const SOCKET_DIRECTORIES: [&str; 2] = ["/run", "/var/run"];
@@ -34,38 +33,35 @@ pub enum Shared<'a> {
 
 /// The first thing that a pod spec would share with the original.
 #[must_use]
-pub fn shared(spec: &Value) -> Option<Shared<'_>> {
+pub fn shared(spec: &PodSpec) -> Option<Shared<'_>> {
     all_shared(spec).next()
 }
 
 /// All that a pod spec would share with the original.
-pub fn all_shared(spec: &Value) -> impl Iterator<Item = Shared<'_>> {
-    let volumes = items(spec, "/volumes").iter();
+pub fn all_shared(spec: &PodSpec) -> impl Iterator<Item = Shared<'_>> {
+    let volumes = spec.volumes().iter();
     let volumes = volumes.filter_map(|volume| shared_volume(spec, volume));
     let namespaces = HOST_NAMESPACES.into_iter();
     let namespaces = namespaces.filter(|field| spec[*field] == true);
     volumes.chain(namespaces.map(Shared::HostNamespace))
 }
 
-fn shared_volume<'a>(spec: &Value, volume: &'a Value) -> Option<Shared<'a>> {
-    let containers = items(spec, "/containers")
-        .iter()
-        .chain(items(spec, "/initContainers"));
+fn shared_volume<'a>(spec: &PodSpec, volume: &'a Volume) -> Option<Shared<'a>> {
+    let containers = spec.containers().iter().chain(spec.init_containers());
     let is_writable = containers
-        .flat_map(|container| items(container, "/volumeMounts"))
-        .any(|mount| mount["name"] == volume["name"] && !json::flag(mount, "/readOnly"));
-    if volume["hostPath"].is_object() {
-        let path = text(volume, "/hostPath/path");
-        if text(volume, "/hostPath/type") == "Socket" || may_have_socket(path) {
+        .flat_map(|container| container.volume_mounts())
+        .any(|mount| mount.name_opt() == volume.name_opt() && !mount.read_only());
+    if volume.has_host_path() {
+        let path = volume.host_path().path();
+        if volume.host_path().type_() == "Socket" || may_have_socket(path) {
             return Some(Shared::Socket(path));
         }
         return is_writable.then_some(Shared::HostPath(path));
     }
-    let is_shared =
-        volume["nfs"].is_object() && is_writable && !json::flag(volume, "/nfs/readOnly");
+    let is_shared = volume.has_nfs() && is_writable && !volume.nfs().read_only();
     is_shared.then(|| Shared::Nfs {
-        server: text(volume, "/nfs/server"),
-        path: text(volume, "/nfs/path"),
+        server: volume.nfs().server(),
+        path: volume.nfs().path(),
     })
 }
 

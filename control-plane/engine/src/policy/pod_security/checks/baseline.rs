@@ -1,14 +1,15 @@
 //! The controls of the `baseline` level, which blocks known privilege escalations.
 
 use serde_json::Value;
+use skiff_objects::SecurityContext;
 
 use super::Violation;
-use crate::policy::pod_security::inspect::{Pod, items, named, other_than, plural, quote, strings};
+use crate::policy::pod_security::inspect::{Pod, named, other_than, plural, quote, strings};
 
 pub(super) fn app_armor(pod: &Pod<'_>) -> Option<Violation> {
     const ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
     let found = pod.contexts(|context| {
-        let profile = &context["appArmorProfile"]["type"];
+        let profile = context.app_armor_profile().type_json();
         other_than(profile, &["RuntimeDefault", "Localhost"])
     });
     let is_allowed = |profile: &str| {
@@ -60,7 +61,7 @@ pub(super) fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
 /// Describes the containers that add capabilities outside `allowed`, if there are any.
 pub(super) fn added_capabilities(pod: &Pod<'_>, allowed: &[&str]) -> Option<String> {
     let found = pod.containers(|container| {
-        let added = strings(&container["securityContext"]["capabilities"]["add"]);
+        let added = strings(container.security_context().capabilities().add());
         let added = added.filter(|name| !allowed.contains(name));
         added.map(str::to_owned).collect()
     });
@@ -79,16 +80,21 @@ pub(super) fn host_namespaces(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 pub(super) fn host_paths(pod: &Pod<'_>) -> Option<Violation> {
-    let volumes = items(&pod.spec["volumes"]).filter(|volume| !volume["hostPath"].is_null());
-    let names: Vec<&str> = volumes
-        .filter_map(|volume| volume["name"].as_str())
-        .collect();
+    let volumes = pod
+        .spec
+        .volumes()
+        .iter()
+        .filter(|volume| volume.has_host_path());
+    let names: Vec<&str> = volumes.filter_map(|volume| volume.name_opt()).collect();
     (!names.is_empty()).then(|| Violation::new("hostPath volumes", named("volume", &names)))
 }
 
 pub(super) fn host_ports(pod: &Pod<'_>) -> Option<Violation> {
     let found = pod.containers(|container| {
-        let ports = items(&container["ports"]).filter_map(|port| port["hostPort"].as_u64());
+        let ports = container
+            .ports()
+            .iter()
+            .filter_map(|port| port.host_port_json().as_u64());
         let ports = ports.filter(|port| *port != 0);
         ports.map(|port| port.to_string()).collect()
     });
@@ -104,7 +110,7 @@ pub(super) fn probed_hosts(pod: &Pod<'_>) -> Option<Violation> {
         let probes = ["livenessProbe", "readinessProbe", "startupProbe"];
         let probes = probes.iter().map(|name| &container[*name]);
         let hooks = ["postStart", "preStop"];
-        let hooks = hooks.iter().map(|name| &container["lifecycle"][*name]);
+        let hooks = hooks.iter().map(|name| &container.lifecycle()[*name]);
         let hosts = probes.chain(hooks).flat_map(|asked| {
             ["httpGet", "tcpSocket"].map(|way| other_than(&asked[way]["host"], &[""]))
         });
@@ -117,7 +123,7 @@ pub(super) fn probed_hosts(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 pub(super) fn privileged(pod: &Pod<'_>) -> Option<Violation> {
-    let found = pod.containers(|one| is(&one["securityContext"]["privileged"], true));
+    let found = pod.containers(|one| is(one.security_context().privileged_json(), true));
     Violation::by(&found, "privileged", |by, _| {
         format!("{by} must not set securityContext.privileged=true")
     })
@@ -125,21 +131,23 @@ pub(super) fn privileged(pod: &Pod<'_>) -> Option<Violation> {
 
 pub(super) fn proc_mount(pod: &Pod<'_>) -> Option<Violation> {
     let found =
-        pod.containers(|one| other_than(&one["securityContext"]["procMount"], &["Default"]));
+        pod.containers(|one| other_than(one.security_context().proc_mount_json(), &["Default"]));
     Violation::by(&found, "procMount", |by, types| {
         format!("{by} must not set securityContext.procMount to {types}")
     })
 }
 
 pub(super) fn se_linux(pod: &Pod<'_>) -> Option<Violation> {
-    let types = |context: &Value| {
+    let types = |context: &SecurityContext| {
         let mut allowed = vec!["", "container_t", "container_init_t", "container_kvm_t"];
         if pod.minor >= 31 {
             allowed.push("container_engine_t");
         }
-        other_than(&context["seLinuxOptions"]["type"], &allowed)
+        other_than(context.se_linux_options().type_json(), &allowed)
     };
-    let given = |context: &Value, name: &str| other_than(&context["seLinuxOptions"][name], &[""]);
+    let given = |context: &SecurityContext, name: &str| {
+        other_than(&context.se_linux_options()[name], &[""])
+    };
     let found = pod.contexts(|context| {
         let others = ["user", "role"].map(|name| given(context, name));
         others.into_iter().flatten().chain(types(context)).collect()
@@ -164,7 +172,7 @@ pub(super) fn se_linux(pod: &Pod<'_>) -> Option<Violation> {
 /// Rejects seccomp profile types other than `RuntimeDefault` and `Localhost`.
 pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
     let found = pod.contexts(|context| {
-        let profile = &context["seccompProfile"]["type"];
+        let profile = context.seccomp_profile().type_json();
         other_than(profile, &["RuntimeDefault", "Localhost"])
     });
     Violation::by(&found, "seccompProfile", |by, types| {
@@ -194,14 +202,14 @@ pub(super) fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
         SAFE.iter()
             .any(|(safe, since)| *safe == name && *since <= pod.minor)
     };
-    let all = items(&pod.spec["securityContext"]["sysctls"]);
-    let names = all.filter_map(|sysctl| sysctl["name"].as_str());
+    let all = pod.spec.security_context().sysctls().iter();
+    let names = all.filter_map(|sysctl| sysctl.name_opt());
     let names: Vec<&str> = names.filter(|name| !is_safe(name)).collect();
     (!names.is_empty()).then(|| Violation::new("forbidden sysctls", names.join(", ")))
 }
 
 pub(super) fn host_process(pod: &Pod<'_>) -> Option<Violation> {
-    let found = pod.contexts(|context| is(&context["windowsOptions"]["hostProcess"], true));
+    let found = pod.contexts(|context| is(context.windows_options().host_process_json(), true));
     Violation::by(&found, "hostProcess", |by, _| {
         format!("{by} must not set securityContext.windowsOptions.hostProcess=true")
     })

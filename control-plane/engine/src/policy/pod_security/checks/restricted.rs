@@ -2,11 +2,13 @@
 
 use super::Violation;
 use super::baseline::{self, is};
-use crate::policy::pod_security::inspect::{Found, Pod, items, named, plural, quote, strings};
+use crate::policy::pod_security::inspect::{Found, Pod, named, plural, quote, strings};
 
 pub(super) fn privilege_escalation(pod: &Pod<'_>) -> Option<Violation> {
     let found = pod.containers(|container| {
-        let allowed = &container["securityContext"]["allowPrivilegeEscalation"];
+        let allowed = container
+            .security_context()
+            .allow_privilege_escalation_json();
         missing(*allowed == false)
     });
     Violation::by(&found, "allowPrivilegeEscalation != false", |by, _| {
@@ -16,7 +18,7 @@ pub(super) fn privilege_escalation(pod: &Pod<'_>) -> Option<Violation> {
 
 pub(super) fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
     let keeping = pod.containers(|container| {
-        let mut dropped = strings(&container["securityContext"]["capabilities"]["drop"]);
+        let mut dropped = strings(container.security_context().capabilities().drop());
         missing(dropped.any(|name| name == "ALL"))
     });
     let mut details = Vec::new();
@@ -43,11 +45,11 @@ pub(super) fn volumes(pod: &Pod<'_>) -> Option<Violation> {
         "secret",
     ];
     let (mut names, mut types) = (Vec::new(), Vec::new());
-    for volume in items(&pod.spec["volumes"]) {
+    for volume in pod.spec.volumes().iter() {
         let fields = volume.as_object().into_iter().flatten();
         let mut sources = fields.map(|(name, _)| name).filter(|name| *name != "name");
         if let Some(source) = sources.find(|source| !ALLOWED.contains(&source.as_str())) {
-            names.push(volume["name"].as_str().unwrap_or(""));
+            names.push(volume.name());
             types.push(source);
         }
     }
@@ -67,7 +69,7 @@ pub(super) fn volumes(pod: &Pod<'_>) -> Option<Violation> {
 
 pub(super) fn non_root(pod: &Pod<'_>) -> Option<Violation> {
     const REASON: &str = "runAsNonRoot != true";
-    let against = pod.contexts(|context| is(&context["runAsNonRoot"], false));
+    let against = pod.contexts(|context| is(context.run_as_non_root_json(), false));
     let against = Violation::by(&against, REASON, |by, _| {
         format!("{by} must not set securityContext.runAsNonRoot=false")
     });
@@ -80,7 +82,7 @@ pub(super) fn non_root(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 pub(super) fn root_user(pod: &Pod<'_>) -> Option<Violation> {
-    let found = pod.contexts(|context| is(&context["runAsUser"], 0));
+    let found = pod.contexts(|context| is(context.run_as_user_json(), 0));
     Violation::by(&found, "runAsUser=0", |by, _| {
         format!("{by} must not set runAsUser=0")
     })
@@ -100,8 +102,8 @@ pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
 
 /// The containers for which `setting` is in neither their own nor the pod's security context.
 fn without<'a>(pod: &Pod<'a>, setting: &str) -> Found<'a> {
-    let of_pod = !pod.spec["securityContext"][setting].is_null();
-    pod.containers(|one| missing(of_pod || !one["securityContext"][setting].is_null()))
+    let of_pod = !pod.spec.security_context()[setting].is_null();
+    pod.containers(|one| missing(of_pod || !one.security_context()[setting].is_null()))
 }
 
 /// The check result for a required setting: an empty list if the container has the setting, otherwise one empty string,

@@ -53,7 +53,7 @@ fn damage_stays_recorded_across_a_failover_until_a_copy_is_chosen() {
     assert_eq!(site.show("c"), "damaged: n1 n2");
     assert_eq!(
         site.world.event_messages("VolumeDamaged"),
-        ["No copy can repair 4Ki of the volume"]
+        ["No copy can repair 4.0 KiB of the volume"]
     );
 
     site.off.insert("n1");

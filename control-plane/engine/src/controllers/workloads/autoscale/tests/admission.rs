@@ -44,7 +44,7 @@ fn unsupported_autoscalers_are_refused() {
         assert!(message.contains(words), "{message}");
     }
     for (name, text, words) in [
-        (ZERO_AFTER, "soon", "a duration like"),
+        (ZERO_AFTER, "soon", "a duration from"),
         (ZERO_AFTER, "5m", "requires an Object metric"),
         (V2_FIELDS, "{", "Forbidden"),
     ] {

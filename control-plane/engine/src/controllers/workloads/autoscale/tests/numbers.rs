@@ -17,7 +17,8 @@ fn count(readings: &[Reading]) -> Option<i64> {
         target: 50.0,
         assumed: 100.0,
     };
-    let baseline = Behavior::of(&json!({})).baseline(readings.len().try_into().unwrap());
+    let baseline = Behavior::of(skiff_objects::HorizontalPodAutoscaler::of(&json!({})))
+        .baseline(readings.len().try_into().unwrap());
     Some(
         baseline
             .for_pods(&Vec::from_iter(readings.iter().map(sample)))?
@@ -27,7 +28,9 @@ fn count(readings: &[Reading]) -> Option<i64> {
 
 /// Returns the replica count after each autoscaler pass. Passes are ten seconds apart and start from ten replicas.
 fn course(behavior: &Value, recommendations: &[i64]) -> Vec<i64> {
-    let behavior = Behavior::of(&json!({"spec": {"behavior": behavior}}));
+    let behavior = Behavior::of(skiff_objects::HorizontalPodAutoscaler::of(
+        &json!({"spec": {"behavior": behavior}}),
+    ));
     let (mut history, mut replicas) = (History::default(), 10);
     let counts = recommendations.iter().zip(1..).map(|(recommended, pass)| {
         let now = Duration::from_secs(10 * pass);

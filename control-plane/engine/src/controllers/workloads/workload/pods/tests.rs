@@ -31,7 +31,11 @@ fn assert_refused(mut world: World, spec: Value, code: Refusal) {
     let key = world
         .admit(Kind::ReplicaSet, json!({"template": {"spec": spec}}))
         .unwrap();
-    let next = next_pod(&world.state, "d", &world.value(&key)["spec"]["template"]);
+    let next = next_pod(
+        &world.state,
+        "d",
+        skiff_objects::Pod::of(&world.value(&key)["spec"]["template"]),
+    );
     assert_eq!(next.unwrap_err().code, code);
     assert_eq!(codes(&world), [Fault::Refused(code)]);
 }
@@ -85,7 +89,12 @@ fn a_full_quota_keeps_its_event_but_allows_a_next_pod() {
         assert_eq!(codes(&world), expected);
         world.wait(1000);
     }
-    next_pod(&world.state, "d", &template("w", "one")).unwrap();
+    next_pod(
+        &world.state,
+        "d",
+        skiff_objects::Pod::of(&template("w", "one")),
+    )
+    .unwrap();
 }
 
 #[test]
@@ -95,7 +104,7 @@ fn the_next_pod_has_defaults_and_may_mount_a_claim_template() {
     let mut template = template("w", "one");
     template["spec"]["containers"][0]["volumeMounts"] =
         json!([{"name": "data", "mountPath": "/d"}]);
-    let pod = next_pod(&world.state, "d", &template).unwrap();
+    let pod = next_pod(&world.state, "d", skiff_objects::Pod::of(&template)).unwrap();
     assert_eq!(
         pod["spec"]["containers"][0]["resources"]["limits"]["cpu"],
         "1"
