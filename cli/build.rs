@@ -1,12 +1,16 @@
 //! Build script: in release builds, links frequently run functions next to each other to reduce resident memory.
 
 use std::collections::BTreeSet;
+use std::io::Read as _;
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs, io};
 
-/// Lists the functions that run at startup and while idle. Each group starts with a comment line.
-const HOT: &str = "hot.txt";
+use flate2::read::GzDecoder;
+
+/// Lists the functions that run at startup and while idle. Each group starts with a comment line. It is compressed
+/// to a fifth.
+const HOT: &str = "hot.txt.gz";
 
 fn main() -> io::Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
@@ -24,10 +28,16 @@ fn main() -> io::Result<()> {
         && !var("CARGO_ENCODED_RUSTFLAGS").contains("link");
     if is_lld && var("PROFILE") == "release" {
         let path = Path::new(&var("OUT_DIR")).join("hot.ld");
-        fs::write(&path, script(&fs::read_to_string(HOT)?))?;
+        fs::write(&path, script(&hot_functions()?))?;
         println!("cargo:rustc-link-arg-bins=-T{}", path.display());
     }
     Ok(())
+}
+
+fn hot_functions() -> io::Result<String> {
+    let mut list = String::new();
+    GzDecoder::new(fs::File::open(HOT)?).read_to_string(&mut list)?;
+    Ok(list)
 }
 
 /// Whether `rustc` ships LLD and uses it by default, as official Rust releases do since 1.90.

@@ -1,12 +1,12 @@
 //! `cargo xtask hot`: traces which functions a server and an agent call at startup and while idle, and lists them in
-//! `cli/hot.txt`. The linker places the listed functions next to each other, which reduces resident memory.
+//! `cli/hot.txt.gz`. The linker places the listed functions next to each other, which reduces resident memory.
 
 use crate::architecture::Architecture;
 use crate::shell::{self, Done, command};
 use crate::tools::{self, Need};
 use crate::{dist, sudo};
 
-/// Regenerates `cli/hot.txt`.
+/// Regenerates `cli/hot.txt.gz`.
 ///
 /// # Errors
 /// If Docker, Python or a C compiler is missing, or the machine is not x86-64.
@@ -15,5 +15,9 @@ pub(crate) fn hot() -> Done {
     let skiff = dist::build(Architecture::native()?)?;
     let mut trace = command("python3", ["xtask/src/hot/list.py"]);
     let list = shell::read(&mut sudo::as_root(trace.arg(skiff)))?;
-    shell::write("cli/hot.txt", &format!("{list}\n"))
+    shell::write("cli/hot.txt", &format!("{list}\n"))?;
+    shell::run(&mut command(
+        "gzip",
+        ["--best", "--no-name", "--force", "cli/hot.txt"],
+    ))
 }

@@ -87,7 +87,7 @@ usage: cargo xtask COMMAND
                    take 50 random steps of a developer there, a quarter of them with a fault, or only
                    the named ones; --list and --plant work as above
   schema [VERSION] regenerate lib/api/schema.txt and the fields' descriptions from the Kubernetes sources (1.37)
-  hot              regenerate cli/hot.txt (functions run while idle); use it when `bench memory` grows
+  hot              regenerate cli/hot.txt.gz (functions run while idle); use it when `bench memory` grows
   notices          regenerate THIRD-PARTY.txt, the licence notices that the packages carry
   clients [SUITE]… install what the named suites need, or all suites of the full run
   image            build the demo shop's images skiff/shop:v1 and :v2";
