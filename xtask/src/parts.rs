@@ -74,7 +74,7 @@ pub(crate) const PARTS: &[Part] = &[
     ("other", Suites("")),
     ("benchmarks", Benchmarks),
     ("advisories", Release(&["advisories"])),
-    ("compilers", Release(&["doctests", "macos", "minimum-rust"])),
+    ("compilers", Release(&["doctests", "interfaces", "macos", "minimum-rust"])),
     ("packages", Release(&["deb", "tarball", "demo"])),
     ("arm64", Release(&["arm64"])),
     ("cargo-install", Release(&["cargo-install"])),

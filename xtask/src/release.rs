@@ -21,9 +21,10 @@ const MACOS: &str = "aarch64-apple-darwin";
 type Step = (&'static str, fn(&Path) -> Done<Outcome>);
 
 /// The steps, the quickest first.
-pub(crate) const STEPS: [Step; 9] = [
+pub(crate) const STEPS: [Step; 10] = [
     ("advisories", |_| advisories()),
     ("doctests", |_| doctests()),
+    ("interfaces", |_| interfaces()),
     ("macos", |_| macos()),
     ("minimum-rust", |_| minimum_rust()),
     ("deb", deb),
@@ -34,7 +35,13 @@ pub(crate) const STEPS: [Step; 9] = [
 ];
 
 /// The steps that run no demo.
-const WITHOUT_ROOT: [&str; 4] = ["advisories", "doctests", "macos", "minimum-rust"];
+const WITHOUT_ROOT: [&str; 5] = [
+    "advisories",
+    "doctests",
+    "interfaces",
+    "macos",
+    "minimum-rust",
+];
 
 /// The result of a step that did not fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +121,20 @@ fn advisories() -> Done<Outcome> {
 /// The examples in doc comments pass. nextest does not run them.
 fn doctests() -> Done<Outcome> {
     run(cargo("test --locked --quiet --doc").args(build::PACKAGES))?;
+    Ok(Outcome::Passed)
+}
+
+/// Programs that compile against the last release's `skiff-api` and `skiff-client` still do.
+fn interfaces() -> Done<Outcome> {
+    let script = "cargo install --quiet --locked --debug --root . cargo-semver-checks@0.51.0";
+    clients::install("cargo-semver-checks", script)?;
+    let program = counterparts::programs("cargo-semver-checks").join("cargo-semver-checks");
+    // A version 0.x may break anything, so demand what a minor release of 1.x would.
+    let [.., (_, released)] = counterparts::RELEASES;
+    let args = format!(
+        "semver-checks --package skiff-api --package skiff-client --release-type minor --baseline-rev {released}"
+    );
+    run(&mut shell::cargo_tool(&program, &args))?;
     Ok(Outcome::Passed)
 }
 
