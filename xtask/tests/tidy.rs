@@ -13,6 +13,8 @@ use std::process::Command;
 
 use serde::Deserialize;
 
+#[path = "tidy/counts.rs"]
+mod counts;
 #[path = "tidy/links.rs"]
 mod links;
 #[path = "tidy/references.rs"]
@@ -69,6 +71,7 @@ fn tests_wait_for_facts_and_never_sleep() {
     };
     let asleep = files.iter().filter(|file| {
         let tests = file.tests();
+        // Sleeping is allowed under a paused Tokio clock, where it takes no real time. A file in `x/tests/` counts as
         // paused if `x/tests.rs` is.
         let above = file
             .name
