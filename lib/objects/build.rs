@@ -14,7 +14,7 @@ const LEFT_OUT: [&str; 3] = ["flowcontrol.", "events.", "storage.v1.CSI"];
 /// Types that the same code handles become one, with the fields of all. Where two disagree about a field, the first
 /// in the schema counts. Types with the same name in several groups are merged likewise.
 #[rustfmt::skip]
-const MERGED: [(&str, &str); 17] = [
+const MERGED: [(&str, &str); 21] = [
     ("Workload", "DaemonSet Deployment Job JobTemplateSpec ReplicaSet ReplicationController StatefulSet"),
     ("WorkloadSpec", "DaemonSetSpec DeploymentSpec JobSpec ReplicaSetSpec ReplicationControllerSpec StatefulSetSpec"),
     ("WorkloadStatus", "DaemonSetStatus DeploymentStatus JobStatus ReplicaSetStatus ReplicationControllerStatus StatefulSetStatus"),
@@ -32,6 +32,10 @@ const MERGED: [(&str, &str); 17] = [
     ("RoleBinding", "ClusterRoleBinding"),
     ("LoadBalancerStatus", "IngressLoadBalancerStatus"),
     ("LoadBalancerIngress", "IngressLoadBalancerIngress"),
+    ("NetworkPolicyRule", "NetworkPolicyEgressRule NetworkPolicyIngressRule"),
+    ("WebhookConfiguration", "MutatingWebhookConfiguration ValidatingWebhookConfiguration"),
+    ("Webhook", "MutatingWebhook ValidatingWebhook"),
+    ("AdmissionPolicySpec", "MutatingAdmissionPolicySpec ValidatingAdmissionPolicySpec"),
 ];
 
 /// The type of each field, as the schema writes it.

@@ -4,12 +4,11 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Subresource};
 use skiff_client::request::object_path;
 use skiff_client::{Patch, Request, WriteOptions};
-use skiff_objects::Workload;
+use skiff_objects::Scale;
 
 use crate::args::ScaleArgs;
 use crate::client::connect::Cluster;
 use crate::client::resource;
-use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
 
@@ -36,7 +35,7 @@ async fn scale(cluster: &Cluster, key: &Key, args: &ScaleArgs) -> Result<(), Cli
         let _: Value = client.patch(key, scale, &patch, &options).await?;
         return Ok(());
     };
-    let mut current: Workload = client.json(Request::get(object_path(key, scale))).await?;
+    let mut current: Scale = client.json(Request::get(object_path(key, scale))).await?;
     let found = current.spec().replicas();
     if found != i64::from(expected) {
         return Err(CliError::Usage(format!(
@@ -44,9 +43,7 @@ async fn scale(cluster: &Cluster, key: &Key, args: &ScaleArgs) -> Result<(), Cli
         )));
     }
     // The write carries the resourceVersion that was read, so a concurrent change causes a conflict.
-    if let Some(spec) = json::map_at(&mut current, "spec") {
-        spec.insert("replicas".into(), args.replicas.into());
-    }
+    current.spec_mut().set_replicas(args.replicas);
     let _: Value = client.replace(key, scale, &current, &options).await?;
     Ok(())
 }

@@ -10,7 +10,7 @@ const STRING_PATHS: usize = 1142;
 /// Those that name a part of an object.
 const ROOTED_STRING_PATHS: usize = 699;
 /// Searches in an object's text. They may skip work, and must decide nothing.
-const SUBSTRING_SEARCHES: usize = 49;
+const SUBSTRING_SEARCHES: usize = 54;
 /// `Result<_, String>`. Define an error type.
 const STRING_ERRORS: usize = 249;
 /// `io::Error::other`, whose cause is only text.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use skiff_api::LabelSelector;
-use skiff_objects::{NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPort};
+use skiff_objects::{NetworkPolicy, NetworkPolicyPort, NetworkPolicyRule};
 
 use super::sheet::{Sheet, joined};
 use crate::json;
@@ -79,7 +79,7 @@ fn rules(object: &Value, direction: &Direction, sheet: &mut Sheet) {
         if index > 0 {
             sheet.line(2, "----------");
         }
-        let ports = NetworkPolicyIngressRule::of(rule).ports();
+        let ports = NetworkPolicyRule::of(rule).ports();
         if ports.is_empty() {
             sheet.line(2, "To Port: <any> (traffic allowed to all ports)");
         }

@@ -59,12 +59,13 @@ fn frame(view: View<'_>, key: &Key, object: &Value, content: &Markup) -> Markup 
         ("YAML", "yaml", true),
     ];
     let tabs = tabs.into_iter().filter(|(.., is_offered)| *is_offered);
+    let is_cordoned = key.kind == Kind::Node && Node::of(object).spec().unschedulable();
     let actions = [
         (Write::Scale, key.kind.info().has(Subresource::Scale)),
         (Write::Restart, workload::has_rollouts(key.kind)),
         (Write::Run, key.kind == Kind::CronJob),
         (Write::Drain, key.kind == Kind::Node),
-        (Write::Uncordon, Node::of(object).spec().unschedulable()),
+        (Write::Uncordon, is_cordoned),
         (Write::Edit, true),
         // `skiff node remove` also takes care of a node's data and of its server.
         (Write::Delete, key.kind != Kind::Node),

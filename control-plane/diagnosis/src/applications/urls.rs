@@ -1,10 +1,9 @@
 //! The addresses at which clients reach an Ingress or a LoadBalancer Service.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use skiff_api::gateway::Known;
 use skiff_api::json;
-use skiff_objects::{Ingress, IngressBackend, Service, ServicePort};
+use skiff_objects::{Ingress, IngressBackend, LoadBalancerStatus, Service, ServicePort};
 
 /// One way into a Service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,13 +14,9 @@ pub struct Route {
     pub service: String,
 }
 
-/// The first address in an object's status, as a part of a URL.
-fn address(object: &Value) -> Option<String> {
-    let first = Service::of(object)
-        .status()
-        .load_balancer()
-        .ingress()
-        .first()?;
+/// The first address of a load balancer, as a part of a URL.
+fn address(balancer: &LoadBalancerStatus) -> Option<String> {
+    let first = balancer.ingress().first()?;
     let found = [first.hostname(), first.ip()]
         .into_iter()
         .find(|one| !one.is_empty())?;
@@ -54,7 +49,7 @@ fn covers(name: &str, host: &str) -> bool {
 #[must_use]
 pub fn routes(ingress: &Ingress, gateways: &[Known]) -> Vec<Route> {
     let gateway = gateways.first().map(|known| &known.gateway);
-    let any_host = address(ingress).unwrap_or_else(|| "*".into());
+    let any_host = address(ingress.status().load_balancer()).unwrap_or_else(|| "*".into());
     let route = |host: &str, path: &str, backend: &IngressBackend| {
         let mut secured = ingress
             .spec()
@@ -88,7 +83,7 @@ pub fn routes(ingress: &Ingress, gateways: &[Known]) -> Vec<Route> {
 
 /// The ports of a LoadBalancer Service that has an address.
 pub(super) fn of_balancer(service: &Service) -> Vec<Route> {
-    let Some(host) = address(service) else {
+    let Some(host) = address(service.status().load_balancer()) else {
         return Vec::new();
     };
     let route = |port: &ServicePort| {

@@ -11,7 +11,7 @@ use skiff_engine::policy::backup::points;
 use skiff_engine::policy::volume::{bound_claim, claims_of};
 use skiff_objects::{
     AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus,
-    Pod, TextList,
+    Pod, TextList, may_contain,
 };
 
 use super::{Classifier, holds};
@@ -139,6 +139,9 @@ impl<'a> Classifier<'a> {
             return found;
         }
         let mounts_it = |workload: &Object| {
+            if !may_contain(workload, &key.name) {
+                return false;
+            }
             let value = workload.to_value();
             let mut volumes = value
                 .pod(workload.kind())

@@ -10,8 +10,7 @@ use skiff_engine::object::owners::WORKLOADS;
 use skiff_engine::policy::volume::find_node;
 use skiff_objects::{
     Condition, HorizontalPodAutoscaler, Parse as _, Pod, PodDisruptionBudget, PodStatus,
-    RoleBinding, Secret, Typed as _, ValidatingWebhook, ValidatingWebhookConfiguration,
-    may_contain,
+    RoleBinding, Secret, Typed as _, Webhook, WebhookConfiguration, may_contain,
 };
 
 use super::network::Client;
@@ -70,7 +69,7 @@ impl Classifier<'_> {
             | Kind::Role
             | Kind::ResourceQuota
             | Kind::LimitRange => {
-                if Secret::of(&value).type_() == "kubernetes.io/tls" {
+                if key.kind == Kind::Secret && Secret::of(&value).type_() == "kubernetes.io/tls" {
                     found.extend(self.expiry(object));
                 }
                 found.extend(self.effects_of(key));
@@ -219,7 +218,7 @@ impl Classifier<'_> {
 
     /// Checks the backends of all webhooks, or of one that is known to fail.
     pub(super) fn webhooks(&self, configuration: &Object, failing: Option<&str>) -> Vec<Problem> {
-        let value = configuration.parse::<ValidatingWebhookConfiguration>();
+        let value = configuration.parse::<WebhookConfiguration>();
         let hooks = value.webhooks().iter().enumerate();
         let hooks = hooks.filter(|(_, hook)| failing.is_none_or(|name| hook.name() == name));
         hooks
@@ -231,7 +230,7 @@ impl Classifier<'_> {
         &self,
         key: &Key,
         index: usize,
-        hook: &ValidatingWebhook,
+        hook: &Webhook,
         failing: Option<&str>,
     ) -> Option<Problem> {
         let name = hook.name();
@@ -276,10 +275,11 @@ impl Classifier<'_> {
     }
 }
 
-/// Whether the status of an object of any kind has a bad condition or the phase `Failed`.
+/// Whether the status of an object of any kind has a bad or false condition, or the phase `Failed`.
 pub(super) fn reports_trouble(status: &Value) -> bool {
     let status = PodStatus::of(status);
-    bad_condition(status).is_some() || status.phase() == "Failed"
+    let has_false = all_conditions(status).any(|one| one.status() == "False");
+    has_false || bad_condition(status).is_some() || status.phase() == "Failed"
 }
 
 /// The conditions of the object itself, and those of a route's `parents`.

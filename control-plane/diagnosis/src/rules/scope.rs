@@ -1,6 +1,7 @@
-//! Chooses the objects from which a survey starts. It reads the summary of every pod, but parses nothing.
+//! Chooses the objects from which a survey starts. It reads the summary of every pod, and parses little.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use skiff_api::finding::Count;
@@ -8,7 +9,7 @@ use skiff_api::{Key, Kind, Millis, Object, Phase};
 use skiff_engine::object::owners::{self, WORKLOADS};
 use skiff_engine::policy::volume::is_ready;
 use skiff_engine::{State, Viewer};
-use skiff_objects::{EndpointSlice, Parse as _, Secret, WorkloadStatus};
+use skiff_objects::{EndpointSlice, Parse as _, Secret, WorkloadStatus, may_contain};
 
 use super::Purpose;
 
@@ -43,6 +44,17 @@ pub(crate) fn is_suspect(pod: &Object, now: Millis) -> bool {
         .is_some_and(|view| view.phase != Phase::Succeeded && (!view.ready || has_exited()))
 }
 
+/// Each survey asks this of every Service's slices, so the answer is kept.
+fn has_ready_endpoint(slice: &Object) -> bool {
+    struct HasReady(bool);
+    let Ok(known) = slice.cached(|| {
+        let slice = slice.parse::<EndpointSlice>();
+        let is_ready = slice.endpoints().iter().any(|one| one.conditions().ready());
+        Ok::<_, Infallible>(HasReady(is_ready))
+    });
+    known.0
+}
+
 const TLS: &str = "kubernetes.io/tls";
 
 /// Whether an object shows trouble or is cheap to examine. `None` if it is examined only through others.
@@ -61,9 +73,7 @@ fn is_required(state: &State, object: &Object) -> Option<bool> {
         Kind::Job => (!object.has_condition("Complete")).then_some(true),
         Kind::Service => {
             let mut slices = state.owned_by(&object.meta().uid);
-            let has_ready =
-                |slice: EndpointSlice| slice.endpoints().iter().any(|one| one.conditions().ready());
-            Some(object.has_balancer() || !slices.any(|one| has_ready(one.parse())))
+            Some(object.has_balancer() || !slices.any(has_ready_endpoint))
         }
         Kind::Secret => {
             let secret = object.parse_if::<Secret>(TLS)?;
@@ -80,7 +90,7 @@ fn is_required(state: &State, object: &Object) -> Option<bool> {
         | Kind::ValidatingWebhookConfiguration
         | Kind::MutatingWebhookConfiguration => Some(true),
         kind if kind.is_custom() => {
-            let status = object.status();
+            let status = may_contain(object, "status").then(|| object.status())?;
             status
                 .is_object()
                 .then(|| super::objects::reports_trouble(&status))

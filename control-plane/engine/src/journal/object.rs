@@ -127,9 +127,9 @@ impl Past<'_> {
 }
 
 pub(super) fn deletes_claims_when_scaled(set: &Object) -> bool {
-    let spec = set.parse_spec::<WorkloadSpec>();
     set.kind() == Kind::StatefulSet
-        && spec
+        && set
+            .parse_spec::<WorkloadSpec>()
             .persistent_volume_claim_retention_policy()
             .when_scaled()
             == "Delete"

@@ -112,8 +112,7 @@ pub fn recreated(state: &State, key: &Key, last: &Value, notes: &mut Vec<String>
         }
         Kind::Secret if Secret::of(last).type_() == "kubernetes.io/service-account-token" => {
             map(&mut value).remove("data");
-            entry(Workload::of_mut(&mut value).metadata_mut(), "annotations")
-                .remove("kubernetes.io/service-account.uid");
+            entry(value.metadata_mut(), "annotations").remove("kubernetes.io/service-account.uid");
             notes.push(format!("Secret {} gets a new token.", key.name));
         }
         Kind::Service if is_address_taken(state, Service::of(last).spec().cluster_ip()) => {
@@ -128,7 +127,7 @@ pub fn recreated(state: &State, key: &Key, last: &Value, notes: &mut Vec<String>
                 && kept_data(state, key, PersistentVolumeClaim::of(last)).is_none() =>
         {
             entry(&mut value, "spec").remove("volumeName");
-            entry(Workload::of_mut(&mut value).metadata_mut(), "annotations")
+            entry(value.metadata_mut(), "annotations")
                 .retain(|name, _| name != SELECTED_NODE && !name.starts_with("pv.kubernetes.io/"));
             notes.push(format!(
                 "Claim {} comes back EMPTY: its data is no longer in the trash.",

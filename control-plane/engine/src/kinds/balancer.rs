@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use skiff_objects::Service;
+use skiff_objects::LoadBalancerStatus;
 
 use super::address;
 use crate::object::field::{At, Errors};
@@ -35,8 +35,8 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
 }
 
 /// The load balancer's addresses, formatted for `kubectl get`.
-pub(super) fn addresses(object: &Service) -> String {
-    let all = object.status().load_balancer().ingress().iter();
+pub(super) fn addresses(status: &LoadBalancerStatus) -> String {
+    let all = status.ingress().iter();
     let all = all.map(|one| match one.ip() {
         "" => one.hostname(),
         ip => ip,

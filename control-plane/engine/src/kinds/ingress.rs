@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde_json::{Value, json};
 use skiff_api::Object;
 use skiff_api::gateway::ACME;
-use skiff_objects::{Ingress, Service};
+use skiff_objects::Ingress;
 
 use super::column::{AGE, Column, NAME, or_none, some_of};
 use super::port::{port, port_number};
@@ -36,7 +36,7 @@ pub(super) static RULES: Rules = Rules {
         }),
         Column::text("Hosts", |ingress, _| hosts(Ingress::of(ingress)).into()),
         Column::text("Address", |ingress, _| {
-            balancer::addresses(Service::of(ingress)).into()
+            balancer::addresses(Ingress::of(ingress).status().load_balancer()).into()
         }),
         Column::text("Ports", |ingress, _| {
             let is_encrypted = !Ingress::of(ingress).spec().tls().is_empty();

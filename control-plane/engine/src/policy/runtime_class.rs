@@ -53,7 +53,7 @@ pub(crate) fn refusal(state: &State, pod: &Pod) -> Option<String> {
         );
     }
     class.scheduling().node_selector().entries().find_map(|(key, value)| {
-        let own = pod.spec().node_selector().get(key)?;
+        let own = pod.spec().node_selector().0.get(key)?;
         (own != value).then(|| {
             format!("conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}; pod.spec.nodeSelector[{key}] = {own}")
         })

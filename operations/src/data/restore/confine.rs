@@ -79,6 +79,8 @@ impl Confinement<'_> {
                 warnings.push(format!("{name} is left out, because {reason}"));
                 return false;
             }
+            // The plan refuses a malformed object. A change would give it the expected shape, and hide that.
+            let kind = kind.filter(|kind| rewrite::is_well_formed(*kind, object));
             let change = kind.and_then(|kind| self.change(kind, object));
             warnings.extend(change.map(|change| format!("{name} {change}")));
             true
@@ -152,10 +154,7 @@ impl Confinement<'_> {
 
     /// Returns a warning that continues a sentence which starts with the object.
     fn change(&self, kind: Kind, object: &mut Value) -> Option<String> {
-        // A finalizer's controller could keep the clone from expiring, or clean up what the original uses.
-        if let Some(Value::Array(all)) = object.pointer_mut("/metadata/finalizers") {
-            all.retain(|one| one == "kubernetes.io/pvc-protection");
-        }
+        remove_finalizers(object);
         self.redirect(kind, object);
         if let Some(pod) = object.pod_mut(kind) {
             confine_pod(pod.spec_mut());
@@ -265,6 +264,13 @@ impl Confinement<'_> {
     }
 }
 
+/// A finalizer's controller could keep the clone from expiring, or clean up what the original uses.
+fn remove_finalizers(object: &mut Value) {
+    if let Some(Value::Array(all)) = object.pointer_mut("/metadata/finalizers") {
+        all.retain(|one| one == "kubernetes.io/pvc-protection");
+    }
+}
+
 /// Gives a pod the clone's priority, and local claims.
 fn confine_pod(spec: &mut skiff_objects::PodSpec) {
     spec.remove_priority();
@@ -300,7 +306,7 @@ mod tests {
             {"/spec/replicas": 3, "/spec/volumeClaimTemplates/0/spec/storageClassName": "local"}],
         ["batch/v1 Job", {}, {"/spec/suspend": true}],
         ["batch/v1 CronJob", {}, {"/spec/suspend": true}],
-        ["batch/v1 CronJob", {"spec": 7}, {"/spec/suspend": true}],
+        ["batch/v1 CronJob", {"spec": 7}, {"/spec": 7}],
         ["v1 Pod", {"spec": {"restartPolicy": "Never"}}, null],
         ["v1 Service", {"spec": {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}}, {"/spec": {"type": "ClusterIP"}}],
         ["v1 Endpoints", {}, null],
@@ -343,6 +349,7 @@ mod tests {
             object["apiVersion"] = version.into();
             object["kind"] = kind.into();
             object["metadata"]["namespace"] = "shop".into();
+            object["metadata"]["name"] = "one".into();
             let mut objects = vec![object];
             confinement.apply(&mut objects);
             assert_eq!(

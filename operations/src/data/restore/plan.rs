@@ -11,7 +11,7 @@ use skiff_engine::policy::backup::contents::{AWAITING_DATA, is_managed};
 use skiff_engine::policy::release;
 use skiff_objects::{
     APIService, AnyObject as _, CustomResourceDefinition, PersistentVolume, PersistentVolumeClaim,
-    RoleBinding, ValidatingWebhookConfiguration,
+    RoleBinding, WebhookConfiguration,
 };
 
 use super::choose::{self, Scope, claim_name};
@@ -369,7 +369,7 @@ impl<'a> Inputs<'a> {
 
 /// The Endpoints of the Services that a webhook configuration or an APIService calls.
 pub(super) fn backends(item: &Item<'_>) -> Vec<Key> {
-    let webhooks = ValidatingWebhookConfiguration::of(&item.object)
+    let webhooks = WebhookConfiguration::of(&item.object)
         .webhooks()
         .iter()
         .map(|one| one.client_config().service());

@@ -11,8 +11,8 @@ use skiff_api::{Key, Kind, LabelSelector, Labels, Object};
 use skiff_engine::object::owners;
 use skiff_engine::policy::volume::find_node;
 use skiff_objects::{
-    AnyObject as _, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
-    NetworkPolicySpec, Parse as _, Typed as _,
+    AnyObject as _, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicyRule, NetworkPolicySpec,
+    Parse as _, Typed as _,
 };
 
 use super::routes::is_tunnelled;
@@ -350,8 +350,8 @@ impl Classifier<'_> {
                     .iter()
                     .any(peer.matches)
         };
-        let (for_port, other_ports): (Vec<&Value>, Vec<&Value>) = all_rules
-            .partition(|rule| connection.is_in(NetworkPolicyIngressRule::of(rule).ports()));
+        let (for_port, other_ports): (Vec<&Value>, Vec<&Value>) =
+            all_rules.partition(|rule| connection.is_in(NetworkPolicyRule::of(rule).ports()));
         if for_port.iter().any(has_peer) {
             self.checked(format!(
                 "NetworkPolicy {names} allows {}.",
@@ -412,7 +412,7 @@ fn closest_rules(
     let ports = Vec::from_iter(
         for_peer
             .iter()
-            .flat_map(|rule| NetworkPolicyIngressRule::of(rule).ports()),
+            .flat_map(|rule| NetworkPolicyRule::of(rule).ports()),
     );
     if !for_port.is_empty() {
         format!(

@@ -7,9 +7,8 @@ use serde_json::Value;
 use skiff_api::webhook::rule_covers;
 use skiff_api::{Key, Kind, LabelSelector, Object, Resource};
 use skiff_objects::{
-    MatchResources, NamedRuleWithOperations, Parse as _,
+    AdmissionPolicySpec as PolicySpec, MatchResources, NamedRuleWithOperations, Parse as _,
     ValidatingAdmissionPolicyBindingSpec as BindingSpec,
-    ValidatingAdmissionPolicySpec as PolicySpec,
 };
 
 use super::Failure;

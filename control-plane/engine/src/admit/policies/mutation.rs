@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skiff_api::Status;
 use skiff_api::schema::Type;
-use skiff_objects::MutatingAdmissionPolicySpec;
+use skiff_objects::AdmissionPolicySpec;
 
 use super::matching::{self, Bound};
 use super::{Compiled, Context, Failure, charge, compile, report};
@@ -136,9 +136,8 @@ impl Context<'_> {
             if std::mem::take(&mut run.is_changed) {
                 later.due.append(&mut later.current);
             }
-            let is_repeatable = MutatingAdmissionPolicySpec::of(&bound.policy.spec)
-                .reinvocation_policy()
-                == "IfNeeded";
+            let is_repeatable =
+                AdmissionPolicySpec::of(&bound.policy.spec).reinvocation_policy() == "IfNeeded";
             if std::mem::take(&mut run.is_invoked) && is_repeatable {
                 later.current.insert(bound.name.to_owned());
             }
@@ -210,7 +209,7 @@ impl Run<'_> {
             }
         }
         self.is_invoked = true;
-        let written = MutatingAdmissionPolicySpec::of(&bound.policy.spec).mutations();
+        let written = AdmissionPolicySpec::of(&bound.policy.spec).mutations();
         for (written, (patch_type, program)) in written.iter().zip(&programs.mutations) {
             let mut request = self.request(bound)?;
             let source = match patch_type {

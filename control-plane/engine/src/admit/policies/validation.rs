@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use skiff_api::Status;
-use skiff_objects::ValidatingAdmissionPolicySpec;
+use skiff_objects::AdmissionPolicySpec;
 
 use super::matching::{self, Bound};
 use super::report::{self, Report};
@@ -91,7 +91,7 @@ impl Run<'_> {
         programs: &'p Programs,
         evaluator: &mut Evaluator<'_, 'p>,
     ) -> Result<(), Failure> {
-        let spec = ValidatingAdmissionPolicySpec::of(&self.bound.policy.spec);
+        let spec = AdmissionPolicySpec::of(&self.bound.policy.spec);
         for (index, (one, (program, message))) in spec
             .validations()
             .iter()

@@ -40,7 +40,7 @@ pub fn checked(
         Err(why) => ("False", failure_reason(state, api), why.as_str()),
     };
     let mut draft = Draft::of(&api.object);
-    let stored = draft.edit::<Service>().status_mut();
+    let stored = draft.status_mut();
     condition::set(
         stored,
         &Condition {

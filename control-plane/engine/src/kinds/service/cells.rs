@@ -35,7 +35,7 @@ pub(super) fn external(service: &Service) -> String {
     match service.spec().type_() {
         "ExternalName" => service.spec().external_name().to_owned(),
         "LoadBalancer" => {
-            let given = balancer::addresses(service);
+            let given = balancer::addresses(service.status().load_balancer());
             let both = [given, own.join(",")];
             let both: Vec<String> = both.into_iter().filter(|one| !one.is_empty()).collect();
             if both.is_empty() {

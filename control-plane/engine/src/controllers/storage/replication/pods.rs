@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::volume::replicated::CopyState;
 use skiff_api::{Kind, Object};
-use skiff_objects::{Parse as _, Pod, Workload};
+use skiff_objects::{Parse as _, Pod, Workload, may_contain};
 
 use super::nodes::Nodes;
 use super::status::is_unreachable;
@@ -117,6 +117,7 @@ impl<'a> Volume<'a> {
         pods.find(|pod| {
             pod.pod()
                 .is_some_and(|view| view.node.is_none() && view.nominated.is_none())
+                && may_contain(pod, &reason)
                 && claims_of(pod).contains(claim)
                 && pod
                     .parse_condition("PodScheduled")

@@ -10,6 +10,7 @@ use skiff_objects::{
     Parse as _, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, StorageClass,
     may_contain,
 };
+use std::convert::Infallible;
 
 use super::{ClaimProblem, FIRST_CONSUMER};
 use crate::policy::anonymous::{self, EMPTY, Replacement};
@@ -52,19 +53,22 @@ pub(super) fn volume(
         }
         _ => {}
     }
-    let class =
-        class.ok_or_else(
-            || match draft.get::<PersistentVolume>().spec().storage_class_name() {
-                "" => (
-                    "FailedBinding",
-                    "no persistent volume fits, and the claim has no storage class".into(),
-                ),
-                name => (
-                    "ProvisioningFailed",
-                    format!("no persistent volume fits, and there is no storage class {name:?}"),
-                ),
-            },
-        )?;
+    let class = class.ok_or_else(|| {
+        match draft
+            .get::<PersistentVolumeClaim>()
+            .spec()
+            .storage_class_name()
+        {
+            "" => (
+                "FailedBinding",
+                "no persistent volume fits, and the claim has no storage class".into(),
+            ),
+            name => (
+                "ProvisioningFailed",
+                format!("no persistent volume fits, and there is no storage class {name:?}"),
+            ),
+        }
+    })?;
     draft.annotate(PROVISIONER, Some(class.provisioner()));
     let node = node.map(|node| &*node.key().name);
     provision(state, draft.get(), &class, node, stamper)
@@ -104,10 +108,7 @@ fn existing<'a>(
         .transpose()
         .ok()?;
     let volumes = state.list(Kind::PersistentVolume, None);
-    let open = volumes.filter(|one| {
-        may_contain(one, json::name(claim))
-            || !one.parse_spec::<PersistentVolumeSpec>().has_claim_ref()
-    });
+    let open = volumes.filter(|one| may_contain(one, json::name(claim)) || !has_claim(one));
     let fitting = open.filter_map(|one| {
         let value = one.parse::<PersistentVolume>();
         let is_reserved = volume::claim_ref(&value).is_some();
@@ -233,4 +234,14 @@ fn place_anonymous(state: &State, claim: &Value, volume: &mut Draft, stamper: &m
         .edit::<PersistentVolume>()
         .spec_mut()
         .set_local(local_source(&directory));
+}
+
+/// Whether a volume is bound or reserved. Every unbound claim asks this of every volume, so the answer is kept.
+fn has_claim(volume: &Object) -> bool {
+    struct HasClaim(bool);
+    let Ok(known) = volume.cached(|| {
+        let spec = volume.parse_spec::<PersistentVolumeSpec>();
+        Ok::<_, Infallible>(HasClaim(spec.has_claim_ref()))
+    });
+    known.0
 }

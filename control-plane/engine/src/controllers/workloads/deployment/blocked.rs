@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use skiff_api::{Object, Phase};
-use skiff_objects::{Container, ContainerStateTerminated, ContainerStatus, PodStatus, may_contain};
+use skiff_objects::{ContainerStateTerminated, ContainerStatus, PodStatus, may_contain};
 
 use crate::object::condition::{self, REPLICA_FAILURE};
 use crate::state::State;
@@ -61,7 +61,7 @@ fn cause(status: &PodStatus, deadline: DeadlineState) -> Option<String> {
         .into_iter()
         .flat_map(|list| status[list].as_array().into_iter().flatten());
     let mut failing = containers.filter_map(|container| {
-        let name = Container::of(container).name();
+        let name = ContainerStatus::of(container).name();
         Some(format!(
             "container {name}: {}",
             failure(ContainerStatus::of(container))?

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 use skiff_api::{Key, Kind, Object};
-use skiff_objects::{Parse as _, Pod, PodGroup, WorkloadSpec};
+use skiff_objects::{Parse as _, Pod, PodGroup, WorkloadSpec, may_contain};
 
 use super::order::Rank;
 use super::{end, is_new, is_ours, number, run};
@@ -258,11 +258,13 @@ pub(super) fn group_of(job: &Object, spec: &WorkloadSpec) -> Option<Key> {
     (!name.is_empty()).then(|| Key::new(Kind::PodGroup, &job.key().namespace, name))
 }
 
-/// The Jobs whose text names a PodGroup. Only parsing them shows whether they belong to it.
+/// The Jobs whose template names a PodGroup.
 pub(super) fn jobs_naming<'a>(state: &'a State, group: &Key) -> impl Iterator<Item = &'a Object> {
     let name = group.name.clone();
     let jobs = state.list(Kind::Job, Some(&group.namespace));
-    jobs.filter(move |job| queue::group_name(job).is_some_and(|own| own == *name))
+    jobs.filter(move |job| {
+        may_contain(job, &name) && queue::group_name(job).is_some_and(|own| own == *name)
+    })
 }
 
 pub(super) fn is_unbound(pod: &Object) -> bool {

@@ -140,12 +140,12 @@ fn is_local(state: &State, claim: &PersistentVolumeClaim) -> bool {
     }
     // The volume will be provisioned externally. Infer whether it will be node-local from the existing volumes of the
     // same storage class.
-    let name = |of: &PersistentVolumeClaim| of.spec().storage_class_name().to_owned();
+    let class = claim.spec().storage_class_name();
     let volumes = state
         .list(Kind::PersistentVolume, None)
-        .map(Object::to_value);
+        .map(Object::parse::<PersistentVolume>);
     let mut alike = volumes
-        .filter(|one| name(PersistentVolumeClaim::of(one)) == name(claim))
+        .filter(|one| one.spec().storage_class_name() == class)
         .peekable();
-    alike.peek().is_none() || alike.any(|one| is_on_node(PersistentVolume::of(&one)))
+    alike.peek().is_none() || alike.any(|one| is_on_node(&one))
 }

@@ -215,6 +215,9 @@ fn unused<'a>(state: &'a State, owner: &'a Object) -> impl Iterator<Item = &'a O
 }
 
 fn uses(user: &Object, config: &Key) -> bool {
+    if !may_contain(user, &config.name) {
+        return false;
+    }
     let value = user.to_value();
     let template = json::at(
         &value,
