@@ -280,7 +280,7 @@ pub enum Cause {
     /// An object has too many parts to examine.
     Incomplete,
     /// A copy of a replicated volume has writes that its primary lacks.
-    VolumeDiverged = 138,
+    VolumeDiverged = 137,
     /// A release was interrupted or has failed, and has not been taken back.
     ReleaseUnfinished,
     /// A service of a project's current release has no workload.
@@ -293,7 +293,7 @@ pub enum Cause {
     InvalidSetting,
     /// A cause that a newer version of Skiff has added.
     #[serde(other)]
-    Unknown = 137,
+    Unknown = 136,
 }
 
 impl Cause {
