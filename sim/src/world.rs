@@ -44,6 +44,8 @@ pub struct World {
     fault_schedule: Vec<ScheduledFault>,
     /// When the faults ended.
     calm_since: Option<Time>,
+    /// Whether a node has been unsteady since then.
+    has_been_unsteady: bool,
     /// Since when the cluster has been healed, and the latest revision at that time.
     healed: Option<(Time, Revision)>,
     pub(crate) ended: bool,
@@ -91,6 +93,7 @@ impl World {
             operator: Operator::default(),
             fault_schedule,
             calm_since: None,
+            has_been_unsteady: false,
             healed: None,
             ended: false,
             events: 0,
@@ -385,13 +388,23 @@ impl World {
                 if self.healed.take().is_some() {
                     self.context.log(format_args!("no longer healed: {why}"));
                 }
-                if now.since(calm_since) >= healed::WITHIN {
+                if now.since(calm_since) >= self.healing_time() {
                     self.context.checker.not_healed(why);
                     return;
                 }
             }
         }
         self.context.after(HEAL_CHECK_INTERVAL, Event::CheckHealed);
+    }
+
+    /// The time that the cluster gets to heal.
+    fn healing_time(&mut self) -> Duration {
+        let mut members = self.servers.iter().filter_map(Server::member);
+        self.has_been_unsteady |= members.any(|member| healed::has_unsteady_node(&member.state()));
+        match self.has_been_unsteady {
+            true => healed::WITHIN + healed::UNSTEADY_MAX,
+            false => healed::WITHIN,
+        }
     }
 
     fn why_not_healed(&self) -> Option<String> {

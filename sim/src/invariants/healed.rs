@@ -13,11 +13,19 @@ use skiff_objects::AnyObject as _;
 use super::CheckResult;
 
 /// The invariant's name, as printed on a violation.
-pub const SENTENCE: &str =
-    "the cluster converges to the desired state within 45 s after the last fault";
+pub const SENTENCE: &str = "the cluster converges to the desired state within 45 s after the last fault, or 105 s with an unsteady node";
 
 /// How long the cluster may take to heal.
 pub const WITHIN: Duration = Duration::from_secs(45);
+
+/// How long a node that has failed repeatedly stays unsteady. The replacements of its pods stay for that much longer.
+pub const UNSTEADY_MAX: Duration = Duration::from_secs(60);
+
+/// Whether a node is [unsteady](UNSTEADY_MAX).
+pub(crate) fn has_unsteady_node(state: &State) -> bool {
+    let mut nodes = state.list(Kind::Node, None).filter_map(Object::node);
+    nodes.any(|node| node.is_unsteady())
+}
 
 /// A snapshot of a server, taken by the simulator.
 #[derive(Debug)]
