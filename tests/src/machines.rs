@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use rustix::process::Pid;
+
 use crate::clients::{fixture, installed};
 use crate::disk::Disk;
 use crate::docker::DockerCli;
@@ -82,6 +84,36 @@ impl Machines {
     #[must_use]
     pub fn is_on(&self, number: usize) -> bool {
         !self.init(number).is_empty()
+    }
+
+    /// The processes of a machine, without those in its containers.
+    #[must_use]
+    pub fn processes(&self, number: usize) -> Vec<Pid> {
+        let namespace_of = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
+        let own = namespace_of(&self.init(number)).expect("the machine is running");
+        let entries = fs::read_dir("/proc").expect("/proc is readable").flatten();
+        entries
+            .filter_map(|entry| entry.file_name().into_string().ok())
+            .filter(|name| namespace_of(name).as_ref() == Some(&own))
+            .filter_map(|name| Pid::from_raw(name.parse().ok()?))
+            .collect()
+    }
+
+    /// The processor time of everything that has run on a machine since it booted.
+    ///
+    /// # Panics
+    /// If the machine is off.
+    #[must_use]
+    pub fn processor_time(&self, number: usize) -> Duration {
+        let read = |file| fs::read_to_string(self.path(number, &format!("/sys/fs/cgroup/{file}")));
+        if let Ok(nanos) = read("cpuacct/cpuacct.usage") {
+            return Duration::from_nanos(nanos.trim().parse().expect("a number"));
+        }
+        let counters = read("cpu.stat").expect("the machine's cgroup");
+        let micros = counters
+            .lines()
+            .find_map(|line| line.strip_prefix("usage_usec "));
+        Duration::from_micros(micros.and_then(|text| text.parse().ok()).expect("a number"))
     }
 
     /// The machines' network.

@@ -7,7 +7,7 @@ use crate::sudo;
 use crate::tools::{self, Need};
 
 /// Benchmarks that run only servers and so do not need Docker.
-const WITHOUT_DOCKER: [&str; 15] = [
+const WITHOUT_DOCKER: [&str; 16] = [
     "instructions",
     "status",
     "baseline",
@@ -23,6 +23,7 @@ const WITHOUT_DOCKER: [&str; 15] = [
     "failover",
     "slowdisk",
     "gateway",
+    "https",
 ];
 
 /// Flag that selects the `dist` profile, in which Skiff is shipped. That build takes much longer, so the default
@@ -86,6 +87,12 @@ fn needs(args: &[String]) -> Vec<Need> {
     if all || names.contains(&"gateway") {
         needs.extend([Need::Nginx, Need::Haproxy]);
     }
+    if all || names.contains(&"https") {
+        needs.extend([Need::Nginx, Need::Caddy, Need::Traefik, Need::H2load]);
+    }
+    if all || names.iter().any(|name| name.starts_with("peers")) {
+        needs.extend([Need::Machines, Need::Nomad, Need::Traefik]);
+    }
     if all || names.contains(&"network") {
         needs.extend([Need::Nodes, Need::WireguardGo]);
     }
@@ -95,7 +102,7 @@ fn needs(args: &[String]) -> Vec<Need> {
     if all || names.contains(&"streams") {
         needs.push(Need::Clients);
     }
-    if all || names.contains(&"volume") {
+    if all || names.iter().any(|name| name.starts_with("volume")) {
         needs.extend([Need::Nodes, Need::Mounts, Need::Postgres]);
     }
     if all || names.contains(&"restore") {
@@ -123,6 +130,8 @@ mod tests {
         let versus = [Need::Nodes, Need::Cni, Need::KubeApiserver];
         let all = [
             &both[..],
+            &[Need::Nginx, Need::Caddy, Need::Traefik, Need::H2load],
+            &[Need::Machines, Need::Nomad, Need::Traefik],
             &[Need::Nodes, Need::WireguardGo],
             &[
                 Need::Nodes,

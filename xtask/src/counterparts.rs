@@ -218,9 +218,14 @@ pub(crate) fn kube_apiserver() -> Done {
     conda_forge("kube-apiserver", "kubernetes-server=1.34.3 etcd")
 }
 
-/// Installs `traefik/bin/traefik` and `coredns/bin/coredns` from conda-forge, and the Dask operator from PyPI.
+/// Installs `traefik/bin/traefik` from conda-forge.
+pub(crate) fn traefik() -> Done {
+    conda_forge("traefik", "traefik=3.7.1")
+}
+
+/// Installs Traefik, `coredns/bin/coredns` from conda-forge, and the Dask operator from PyPI.
 pub(crate) fn controllers() -> Done {
-    conda_forge("traefik", "traefik=3.7.1")?;
+    traefik()?;
     conda_forge("coredns", "coredns=1.8.4")?;
     clients::dask_operator()
 }

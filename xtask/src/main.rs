@@ -70,6 +70,8 @@ usage: cargo xtask COMMAND
                    --megabytes N of streams (1000); httproute needs --bundle FILE with Gateway API's CRDs;
                    --dist measures the binary as it is shipped (smaller, slow to build);
                    versus compares with Kubernetes in --rounds N (3): versus-api, versus-schedule, versus-pods;
+                   peers compares with Swarm and Nomad in --rounds N (3): peers-defaults, peers-tuned;
+                   https compares the gateway with nginx, Caddy and Traefik;
                    api includes api3; failover measures etcd too where Debian's is installed
   dist [--target x86-64|arm64]…
                    build a tarball, a .deb, a debug file and their checksums in target/dist/packages,

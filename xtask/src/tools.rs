@@ -112,6 +112,14 @@ pub(crate) enum Need {
     Nginx,
     /// `HAProxy`, as a benchmark baseline.
     Haproxy,
+    /// Caddy, as a benchmark baseline.
+    Caddy,
+    /// Traefik, as a benchmark baseline and an Ingress controller.
+    Traefik,
+    /// Nomad, as a benchmark baseline.
+    Nomad,
+    /// h2load, a load generator for HTTP/2.
+    H2load,
 }
 
 /// Ensures that a prerequisite is met, installing it if that is possible without user interaction.
@@ -173,6 +181,10 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Release(wanted) => counterparts::releases(|format| format == wanted),
         Need::Nginx => apt::installed_without_service("nginx", "nginx-light"),
         Need::Haproxy => apt::installed_without_service("haproxy", "haproxy"),
+        Need::Caddy => counterparts::conda_forge("caddy", "caddy=2.11.2"),
+        Need::Traefik => counterparts::traefik(),
+        Need::Nomad => counterparts::conda_forge("nomad", "nomad=1.11.3"),
+        Need::H2load => installed("h2load", "nghttp2-client"),
     }
 }
 

@@ -6,14 +6,18 @@
 //! the proxy's CPU time is reported along with its rate.
 
 mod backends;
+mod caddy;
 mod clients;
 mod haproxy;
+pub(crate) mod https;
 mod idle;
 mod nginx;
 mod proxy;
 mod response;
 mod skiff;
 mod throughput;
+mod tls;
+mod traefik;
 
 use backends::Backends;
 use proxy::Proxy;

@@ -119,11 +119,19 @@ pub(crate) fn resident_mb_of(family: &[Pid]) -> f64 {
     if let [only] = family {
         return resident_mb(*only);
     }
-    let share = |pid: &Pid| {
-        let path = format!("/proc/{}/smaps_rollup", pid.as_raw_nonzero());
-        megabytes(&field(&path, "Pss:").expect("the process is running"))
-    };
+    let share = |pid: &Pid| share_mb(*pid, "Pss:").expect("the process is running");
     family.iter().map(share).sum()
+}
+
+/// A field of a process's `smaps_rollup` in MB; `None` if the process has exited.
+pub(crate) fn share_mb(pid: Pid, name: &str) -> Option<f64> {
+    let path = format!("/proc/{}/smaps_rollup", pid.as_raw_nonzero());
+    field(&path, name).as_deref().map(megabytes)
+}
+
+/// The name of a process; `None` if it has exited.
+pub(crate) fn name(pid: Pid) -> Option<String> {
+    field(&format!("/proc/{}/status", pid.as_raw_nonzero()), "Name")
 }
 
 /// Raises the file descriptor limit of this process and its future children to `wanted`, or as far as permitted.

@@ -7,6 +7,7 @@ mod api3;
 mod boot;
 mod churn;
 mod client_pod;
+mod commits;
 mod deploy;
 mod diagnostics;
 mod dns;
@@ -21,6 +22,7 @@ mod memory;
 mod network;
 mod options;
 mod outage;
+mod peers;
 mod pods;
 mod relay;
 mod report;
@@ -43,6 +45,7 @@ mod volume;
 use std::process::ExitCode;
 
 use options::Options;
+use peers::Settings;
 use report::{Report, Row};
 
 /// Runs a benchmark and returns its result rows.
@@ -56,7 +59,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 33] = [
+const BENCHES: [Bench; 37] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("churn", |_| churn::rows()),
@@ -111,7 +114,23 @@ const BENCHES: [Bench; 33] = [
         with: Some("volume"),
         measure: |options| resync::rows(options.rounds, options.binary.as_deref()),
     },
+    Bench {
+        name: "volume-commits",
+        with: Some("volume"),
+        measure: |options| commits::rows(options.rounds),
+    },
     bench("gateway", |options| gateway::rows(options.rounds)),
+    bench("https", |options| gateway::https::rows(options.rounds)),
+    Bench {
+        name: "peers-defaults",
+        with: Some("peers"),
+        measure: |options| peers::rows(Settings::Defaults, options.versus_rounds),
+    },
+    Bench {
+        name: "peers-tuned",
+        with: Some("peers"),
+        measure: |options| peers::rows(Settings::Tuned, options.versus_rounds),
+    },
     bench("restore", |options| restore::rows(options.rounds)),
     bench("rollback", |options| rollback::rows(options.rounds)),
     bench("failover", |options| failover::rows(options.kills)),
@@ -148,7 +167,7 @@ const fn bench(name: &'static str, measure: Measure) -> Bench {
 
 fn main() -> ExitCode {
     let mut names = BENCHES.map(|bench| bench.name).to_vec();
-    names.extend(["versus", "volume"]);
+    names.extend(["peers", "versus", "volume"]);
     let options = match Options::parse(std::env::args().skip(1), &names) {
         Ok(options) => options,
         Err(why) => {

@@ -41,7 +41,7 @@ pub(crate) struct Options {
     pub(crate) rounds: u32,
     /// How many nodes the larger cluster of `scale` has.
     pub(crate) nodes: u32,
-    /// How many rounds `versus` runs. `--rounds` sets this too.
+    /// How many rounds `versus` runs, and how often `peers` cuts the power of a follower. `--rounds` sets this too.
     pub(crate) versus_rounds: u32,
     /// How many pods `schedule` schedules.
     pub(crate) pods: u32,

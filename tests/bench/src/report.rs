@@ -71,6 +71,12 @@ impl Row {
     }
 }
 
+/// The ratios of rounds that followed each other.
+pub(crate) fn ratios(ours: &[f64], theirs: &[f64]) -> Vec<f64> {
+    let pairs = ours.iter().zip(theirs);
+    pairs.map(|(ours, theirs)| ours / theirs).collect()
+}
+
 /// One benchmark's rows, with the commit and machine that produced them.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {

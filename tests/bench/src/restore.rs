@@ -55,6 +55,7 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
 
 /// Has the cluster reach the bucket through a new relay, and returns its URL.
 fn connect(cluster: &Cluster, minio: &Minio, round_trip: Duration) -> String {
+    let round_trip = relay::RoundTrip::new(round_trip);
     let address = relay::start(&cluster.hosts().own_address(), &minio.address, round_trip);
     let endpoint = format!("http://{address}");
     let secret = bucket::secret(&endpoint, minio.keys());

@@ -10,7 +10,7 @@ use skiff_tests::postgres::Client;
 use skiff_tests::storage_hosts::{HOSTS, StorageHosts};
 
 use crate::machine;
-use crate::report::Row;
+use crate::report::{Row, ratios};
 use crate::testbed::count;
 
 const CLASSES: [&str; 2] = ["local", "replicated"];
@@ -66,12 +66,7 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     rows
 }
 
-fn ratios(ours: &[f64], theirs: &[f64]) -> Vec<f64> {
-    let pairs = ours.iter().zip(theirs);
-    pairs.map(|(ours, theirs)| ours / theirs).collect()
-}
-
-fn pgbench(client: &Client) -> f64 {
+pub(crate) fn pgbench(client: &Client) -> f64 {
     let rate = client.pgbench(CLIENTS, SECONDS).expect("pgbench");
     client.sql("checkpoint").expect("a checkpoint");
     rate

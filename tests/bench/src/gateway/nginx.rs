@@ -8,18 +8,44 @@ use std::path::Path;
 
 use super::backends::Backends;
 use super::proxy::{self, Program, Proxy};
+use super::tls::Tls;
 use crate::machine;
 
 /// The path of the binary in Debian's package.
 const PROGRAM: &str = "/usr/sbin/nginx";
 
 pub(super) fn start(backends: &Backends, connections: usize) -> Option<Proxy> {
+    start_listening(backends, connections, |_| String::new())
+}
+
+pub(super) fn start_with_tls(backends: &Backends, tls: &Tls) -> Option<Proxy> {
+    start_listening(backends, 0, |folder| {
+        let pem = tls.write(folder);
+        let listen = format!(
+            "listen {} ssl http2 reuseport; ssl_protocols TLSv1.3;",
+            tls.address
+        );
+        format!("{listen} ssl_certificate {pem}; ssl_certificate_key {pem};")
+    })
+}
+
+/// `listeners` returns the directives of further listeners, given the directory for their files.
+fn start_listening(
+    backends: &Backends,
+    connections: usize,
+    listeners: impl FnOnce(&Path) -> String,
+) -> Option<Proxy> {
     let address = proxy::address();
     let program = Program::start(PROGRAM, |folder| {
         let services: Vec<_> = backends.services().collect();
         let file = folder.join("nginx.conf");
-        fs::write(&file, config(folder, (address, connections), &services))
-            .expect("write nginx.conf");
+        let text = config(
+            folder,
+            (address, connections),
+            &listeners(folder),
+            &services,
+        );
+        fs::write(&file, text).expect("write nginx.conf");
         let [file, folder] = [&file, folder].map(|path| path.display().to_string());
         ["-e", "stderr", "-p", &folder, "-c", &file]
             .map(str::to_owned)
@@ -33,6 +59,7 @@ pub(super) fn start(backends: &Backends, connections: usize) -> Option<Proxy> {
 fn config(
     folder: &Path,
     (address, connections): (SocketAddr, usize),
+    listeners: &str,
     services: &[(&str, &[SocketAddr])],
 ) -> String {
     let (workers, folder) = (machine::cores(), folder.display());
@@ -77,6 +104,7 @@ http {{
   proxy_set_header X-Request-Id $request_id;
 {upstreams}  server {{
     listen {address} reuseport;
+    {listeners}
 {locations}  }}
 }}
 "
@@ -91,7 +119,7 @@ mod tests {
     fn every_service_has_its_prefix_and_its_servers() {
         let servers = ["10.0.0.1:1", "10.0.0.1:2"].map(|text| text.parse().expect("an address"));
         let address = "127.0.0.1:80".parse().expect("an address");
-        let text = config(Path::new("/t"), (address, 1), &[("cart", &servers)]);
+        let text = config(Path::new("/t"), (address, 1), "", &[("cart", &servers)]);
         for expected in [
             "  upstream cart {\n    least_conn;\n    server 10.0.0.1:1;\n    server 10.0.0.1:2;\n",
             "    location /cart/ { proxy_pass http://cart; }\n",

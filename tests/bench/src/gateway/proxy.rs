@@ -38,15 +38,20 @@ pub(super) struct Program {
 impl Program {
     /// Starts the program at `path`; `None` if it is not installed. `configure` writes the configuration into the
     /// directory and returns the arguments.
-    pub(super) fn start(path: &str, configure: impl FnOnce(&Path) -> Vec<String>) -> Option<Self> {
-        let path = Path::new(path);
+    pub(super) fn start(
+        path: impl AsRef<Path>,
+        configure: impl FnOnce(&Path) -> Vec<String>,
+    ) -> Option<Self> {
+        let path = path.as_ref();
         if !path.is_file() {
             return None;
         }
         let name = path.file_name()?.to_string_lossy().into_owned();
         let folder = tempfile::tempdir().expect("a temporary directory");
         let args = configure(folder.path());
-        let process = Process::start(&name, Command::new(path).args(args), folder.path());
+        let mut command = Command::new(path);
+        command.args(args).env("HOME", folder.path());
+        let process = Process::start(&name, &mut command, folder.path());
         Some(Self {
             process,
             _folder: folder,
