@@ -46,7 +46,7 @@ pub(super) async fn serve(connection: &Arc<Connection>, io: Io, slot: &Connectio
     let activity = Arc::clone(&connection.activity);
     let io = TokioIo::new(Tracked::new(io, Bytes::new(), Arc::clone(&activity)));
     let shared = Arc::clone(connection);
-    let service = service_fn(move |request| proxy::serve(Arc::clone(&shared), request));
+    let service = service_fn(move |request| Box::pin(proxy::serve(Arc::clone(&shared), request)));
     let mut served = pin!(builder().serve_connection(io, service));
     let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
