@@ -30,6 +30,9 @@ use verbs::drain::Mark;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// When an idle blocking thread ends. They take turns at periodic work, so with a longer time those of a burst all stay.
+const IDLE_THREAD_MAX: std::time::Duration = std::time::Duration::from_millis(2500);
+
 fn main() -> ExitCode {
     #[cfg(feature = "node")]
     skiff_util::systemd::inherit_sockets();
@@ -49,6 +52,7 @@ fn main() -> ExitCode {
     if matches!(&cli.command, Command::Machine(command) if daemon::needs_one_thread(command)) {
         builder = tokio::runtime::Builder::new_current_thread();
     }
+    builder.thread_keep_alive(IDLE_THREAD_MAX);
     let runtime = builder.enable_all().build();
     let outcome = match runtime {
         Ok(runtime) => runtime.block_on(Box::pin(run(cli))),

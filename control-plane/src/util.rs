@@ -1,15 +1,14 @@
 //! Small helpers for all modules of the server. Imports none of those modules.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use skiff_api::Millis;
 use skiff_engine::{Stamper, State};
+pub(crate) use skiff_util::ticks::ticker;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::time::{Interval, MissedTickBehavior};
 
 /// The current wall-clock time.
 pub(crate) fn now() -> Millis {
@@ -19,13 +18,6 @@ pub(crate) fn now() -> Millis {
 /// The timestamp and randomness for one decision of the engine.
 pub(crate) fn stamper() -> Stamper {
     Stamper::new(now(), rand::random())
-}
-
-/// A periodic timer that does not fire in a burst after missed ticks.
-pub(crate) fn ticker(period: Duration) -> Interval {
-    let mut ticker = tokio::time::interval(period);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticker
 }
 
 /// Locks a mutex. Poisoning is ignored, because the data behind the server's locks is always consistent.

@@ -18,7 +18,8 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use skiff_api::{Status, protocol};
 use skiff_util::Chain;
-use tokio::time::{sleep, timeout};
+use skiff_util::ticks::next_tick;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::members::admission::{MEMBERS_MAX, check_address};
@@ -120,7 +121,7 @@ impl Locator {
         let rounds = async {
             let mut suggested = BTreeSet::new();
             loop {
-                sleep(INTERVAL).await;
+                next_tick(INTERVAL).await;
                 suggested = match self.must_search() {
                     false => BTreeSet::new(),
                     true => Box::pin(self.round(suggested)).await,

@@ -13,8 +13,9 @@ use skiff_api::{Millis, Object, protocol};
 use skiff_objects::Parse as _;
 use skiff_store::raft::RaftStatus;
 use skiff_upgrade::build;
+use skiff_util::ticks::next_tick;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{Cluster, OptionalIdentity, upgrade};
 use crate::cluster::members::{Members, Role, agreement, is_active, role, write_format};
@@ -179,7 +180,7 @@ impl Cluster {
         supporting.send_replace(BTreeSet::from([own]));
         let has_lease = |pod: &Object| pod.annotation(FENCING_LEASE).is_some();
         loop {
-            sleep(LONG_LEASES_INTERVAL).await;
+            next_tick(LONG_LEASES_INTERVAL).await;
             let is_needed = self.store().state().fenced_pods().any(has_lease);
             if !is_needed {
                 supporting.send_replace(BTreeSet::from([own]));

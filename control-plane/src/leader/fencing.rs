@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use skiff_engine::controllers::LeaseGrantor;
 use skiff_store::Store;
+use skiff_util::ticks::next_tick;
 
 use super::{HEALTH_INTERVAL, LiveReports, log_failure};
 use crate::cluster::members;
@@ -16,7 +17,7 @@ pub(super) async fn run(store: Store, reports: LiveReports) {
     let nodes = &reports.nodes;
     let (mut grantor, mut granting_in, begun) = (LeaseGrantor::default(), 0, Instant::now());
     loop {
-        tokio::time::sleep(HEALTH_INTERVAL).await;
+        next_tick(HEALTH_INTERVAL).await;
         let has_fenced_pods = |_: &u64| store.state().fenced_pods().next().is_some();
         let Some(term) = store.leads_in().filter(has_fenced_pods) else {
             continue;

@@ -11,6 +11,7 @@ use skiff_engine::policy::{images::NAMESPACE, volume::is_ready};
 use skiff_engine::{Draft, State};
 use skiff_objects::{ConfigMap, Parse as _};
 use skiff_store::Store;
+use skiff_util::ticks::next_tick;
 use tokio::time::sleep;
 
 use crate::http::response::unavailable;
@@ -36,7 +37,7 @@ pub(crate) async fn run(store: Store, nodes: Nodes) {
                 tracing::debug!(error = status.message, "cannot adopt loaded images yet")
             }
         }
-        sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
     }
 }
 

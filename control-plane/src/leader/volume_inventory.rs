@@ -13,7 +13,8 @@ use skiff_api::volume::inventory::{BYTES_MAX, Labels};
 use skiff_engine::controllers::storage::{holds, inventory};
 use skiff_engine::{State, Write};
 use skiff_store::Store;
-use tokio::time::{Instant, sleep, timeout};
+use skiff_util::ticks::next_tick;
+use tokio::time::{Instant, timeout};
 
 use crate::nodes::Nodes;
 use crate::util::stamper;
@@ -34,7 +35,7 @@ pub(crate) async fn run(store: Store, nodes: Nodes) {
     // What each node was last sent, and when its next report is due.
     let mut sent: BTreeMap<String, (Labels, Instant)> = BTreeMap::new();
     loop {
-        sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
         sent.retain(|_, (_, next)| Instant::now() < *next);
         let state = store.state();
         let (mut labels, mut due) = (inventory::labels(&state), Vec::new());

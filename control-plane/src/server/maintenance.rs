@@ -14,6 +14,7 @@ use skiff_engine::State;
 use skiff_engine::policy::network::{Settings, floating};
 use skiff_engine::policy::pod_security::Level;
 use skiff_store::raft::RaftStatus;
+use skiff_util::ticks::next_tick;
 use skiff_util::{Chain, clock::ClockReading};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -114,7 +115,7 @@ impl Maintenance {
             memory.error = error;
             // Wait for the interval or a change. A closed channel means that the server is stopping.
             tokio::select! {
-                () = tokio::time::sleep(INTERVAL) => {}
+                () = next_tick(INTERVAL) => {}
                 changed = members.changed() => if changed.is_err() { return },
                 changed = leadership.changed() => if changed.is_err() { return },
             }

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
+use crate::ticks::next_tick;
+
 /// The directory's name. It holds no data, and may be deleted at any time.
 pub const DIRECTORY: &str = "ballast";
 
@@ -18,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Runs until dropped.
 pub async fn maintain(data_dir: PathBuf) {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
         let data_dir = data_dir.clone();
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || adjust(&data_dir)).await {
             tracing::debug!(%error, "cannot adjust the ballast");

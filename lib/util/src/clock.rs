@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
+use crate::ticks::next_tick;
+
 /// The smallest step that is reported.
 const STEP_MIN: Duration = Duration::from_secs(10);
 /// Interval between checks while waiting for a step. Long, because an idle process should rarely wake up.
@@ -41,7 +43,7 @@ impl ClockReading {
     /// Waits until the wall clock is set forward or back.
     pub async fn stepped(self) {
         while !self.has_stepped() {
-            tokio::time::sleep(INTERVAL).await;
+            next_tick(INTERVAL).await;
         }
     }
 }

@@ -12,5 +12,6 @@ pub mod pass_sockets;
 pub mod route;
 #[cfg(target_os = "linux")]
 pub mod systemd;
+pub mod ticks;
 
 pub use chain::Chain;

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 
+use crate::ticks::next_tick;
+
 const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
 /// The variables that systemd sets for a service's main process only.
 const VARIABLES: [&str; 4] = [NOTIFY_SOCKET, "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"];
@@ -146,7 +148,7 @@ async fn feed_watchdog() {
         None,
     );
     loop {
-        tokio::time::sleep(WATCHDOG_INTERVAL).await;
+        next_tick(WATCHDOG_INTERVAL).await;
         notify("WATCHDOG=1", None);
     }
 }

@@ -10,8 +10,8 @@ use skiff_api::gateway::{Challenge, PATH, Report, Told};
 use skiff_api::observation::GatewayReport;
 use skiff_api::usage::{Duties, Traffics};
 use skiff_client::{Client, Request};
+use skiff_util::ticks::ticker;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
 
 use crate::canary_stats;
 use crate::serve::Shared;
@@ -45,8 +45,7 @@ impl Totals {
 /// Publishes a new report at each interval until the future is dropped.
 pub(crate) async fn publish(shared: Arc<Shared>, published: watch::Sender<Arc<GatewayReport>>) {
     let instance = format!("{:016x}", rand::random::<u64>());
-    let mut ticks = interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticker(INTERVAL);
     loop {
         tokio::select! {
             _ = ticks.tick() => {}

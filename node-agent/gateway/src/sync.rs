@@ -124,7 +124,7 @@ pub(crate) async fn sync_routes(
         reported: BTreeSet::new(),
         is_behind: false,
     };
-    let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
+    let mut sweep = skiff_util::ticks::ticker(SWEEP_INTERVAL);
     loop {
         let objects = Arc::clone(&sources.objects.borrow_and_update());
         let catalog = Arc::clone(&sources.catalog.borrow_and_update());

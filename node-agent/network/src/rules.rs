@@ -45,6 +45,7 @@ use std::sync::Arc;
 use crate::catalog::{Catalog, Cidr};
 
 pub use self::edge::Edge;
+pub use self::events::generation;
 pub use self::nft::NftError;
 pub use self::policies::{OwnPod, OwnPods, Policies, follow_policies};
 pub use self::syncer::{RuleSyncer, remove, tables};

@@ -19,6 +19,7 @@ use skiff_network::Catalog;
 use skiff_network::dns::feed::{self, Hello, Line};
 use skiff_network::dns::process::ProcessConfig;
 use skiff_util::Chain;
+use skiff_util::ticks::next_tick;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
@@ -227,7 +228,7 @@ impl DnsServerManager {
     /// Returns when the DNS server no longer greets a new connection.
     async fn until_hung(&self) {
         loop {
-            sleep(CHECK_INTERVAL).await;
+            next_tick(CHECK_INTERVAL).await;
             if child::connect(&self.dir)
                 .await
                 .is_err_and(|error| error.kind() == io::ErrorKind::TimedOut)

@@ -5,10 +5,11 @@
 
 use std::fs::{File, TryLockError};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use skiff_network::catalog::Cidr;
 use skiff_network::routes::{Mode, Overlay};
+use skiff_util::ticks::next_tick;
 
 use super::accept::{self, Chain, Step};
 use super::program::{self, ProgramError, find};
@@ -16,9 +17,14 @@ use super::settings::Settings;
 use super::state::{self, NetworkComponent};
 use super::{Network, sysctl, wireguard};
 
-/// Interval between checks of the sysctls and rules. There is no notification when Docker or an administrator changes
-/// them.
+/// Interval between checks of whether Docker or an administrator has changed the sysctls or the rules.
 pub(super) const RECHECK: Duration = Duration::from_secs(5);
+
+/// Rules that have not changed are still listed this often, because a listing that fails looks like a missing chain.
+const LISTING_VALID: Duration = Duration::from_secs(60);
+
+/// The names of the tables of iptables' legacy backend.
+const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
 
 /// Lock file held while rules are listed and added, so that agents on the same machine do not add duplicates.
 const LOCK_FILE: &str = "/run/skiff-forward.lock";
@@ -32,13 +38,11 @@ const LOCK_SECONDS: &str = "5";
 /// Maintains the sysctls and rules until dropped.
 pub(super) async fn maintain(network: &Network, settings: &Settings) {
     let mut known = None;
+    let mut verified = None;
     sysctl::load_br_netfilter(Path::new(sysctl::BRIDGED), find("modprobe")).await;
     loop {
         let kernel = sysctl::ensure(&[sysctl::FORWARD, sysctl::BRIDGED]).err();
-        let rules = match find("iptables") {
-            Some(iptables) => ensure(&iptables, network, settings.pod_cidr).await,
-            None => is_filtered().await.then(|| NO_IPTABLES.to_owned()),
-        };
+        let rules = ensure_if_changed(network, settings.pod_cidr, &mut verified).await;
         let all: Vec<String> = kernel.into_iter().chain(rules).collect();
         let why = (!all.is_empty()).then(|| all.join("; "));
         if why != known {
@@ -52,8 +56,51 @@ pub(super) async fn maintain(network: &Network, settings: &Settings) {
         }
         state::set_error(&network.state, NetworkComponent::Forwarding, why.clone());
         known = why;
-        tokio::time::sleep(RECHECK).await;
+        next_tick(RECHECK).await;
     }
+}
+
+/// A ruleset in which nothing was missing.
+struct Verified {
+    generation: u32,
+    at: Instant,
+}
+
+/// Installs the rules and returns the first error, unless the ruleset is as `verified`. A listing starts four processes.
+async fn ensure_if_changed(
+    network: &Network,
+    pods: Cidr,
+    verified: &mut Option<Verified>,
+) -> Option<String> {
+    let generation = generation().await;
+    let is_current =
+        |last: &Verified| Some(last.generation) == generation && last.at.elapsed() < LISTING_VALID;
+    if verified.as_ref().is_some_and(is_current) {
+        return None;
+    }
+    let error = match find("iptables") {
+        Some(iptables) => ensure(&iptables, network, pods).await,
+        None => is_filtered().await.then(|| NO_IPTABLES.to_owned()),
+    };
+    *verified = generation
+        .filter(|_| error.is_none())
+        .map(|generation| Verified {
+            generation,
+            at: Instant::now(),
+        });
+    error
+}
+
+/// The generation of the ruleset; `None` if the legacy backend is in use, which does not count its changes.
+async fn generation() -> Option<u32> {
+    if !legacy_tables().is_empty() {
+        return None;
+    }
+    skiff_network::rules::generation().await.ok()
+}
+
+fn legacy_tables() -> String {
+    std::fs::read_to_string(LEGACY_TABLES).unwrap_or_default()
 }
 
 /// The error when iptables rules exist but the `iptables` program does not.
@@ -63,7 +110,7 @@ const NO_IPTABLES: &str = "iptables is not installed (on Debian: apt-get install
 /// Whether an iptables `filter` table exists, in either the legacy or the nftables backend.
 async fn is_filtered() -> bool {
     const TABLE: &str = "filter";
-    let old = std::fs::read_to_string("/proc/net/ip_tables_names").unwrap_or_default();
+    let old = legacy_tables();
     let new = skiff_network::rules::tables().await.unwrap_or_default();
     old.lines().any(|name| name == TABLE) || new.iter().any(|name| name == TABLE)
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use skiff_network::catalog::Cidr;
 use skiff_network::routes::{Kernel, Link, link_of};
 use skiff_network::rules::{Edge, NodeView, RuleSyncer};
+use skiff_util::ticks::next_tick;
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use super::forward::RECHECK;
 use super::settings::{Settings, closing};
@@ -96,7 +96,7 @@ fn is_bridged() -> bool {
 /// Waits until `br_netfilter` is loaded or unloaded. `bridged` is whether it is loaded now.
 async fn bridged_changed(bridged: bool) {
     while is_bridged() == bridged {
-        sleep(RECHECK).await;
+        next_tick(RECHECK).await;
     }
 }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use skiff_api::routing::is_public;
 use skiff_client::Server;
 use skiff_util::route;
+use skiff_util::ticks::next_tick;
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use crate::config::AgentConfig;
 use crate::servers::discovery::KnownServers;
@@ -48,7 +48,7 @@ pub async fn address_changed(
         seen: None,
     };
     loop {
-        sleep(POLL_INTERVAL).await;
+        next_tick(POLL_INTERVAL).await;
         let servers = known.borrow().given_first();
         // Use a blocking thread: server names may need a DNS lookup.
         let look = move || servers.iter().filter_map(own_address).collect::<Vec<_>>();

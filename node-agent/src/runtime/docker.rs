@@ -358,7 +358,7 @@ impl Runtime for DockerRuntime {
     }
 
     fn images(&self) -> RuntimeFuture<'_, ImageInventory> {
-        Box::pin(async { image_store::list(&self.docker, &self.store().await?).await })
+        Box::pin(async { image_store::list(&self.docker, &self.known_store().await?).await })
     }
 
     fn remove_image<'a>(&'a self, image: &'a ImageSummary) -> RuntimeFuture<'a, ()> {

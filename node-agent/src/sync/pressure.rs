@@ -13,9 +13,10 @@ use std::time::Duration;
 use rustix::mm::{MlockAllFlags, mlockall, munlockall};
 use rustix::process::Signal;
 use skiff_api::fault::Fault;
+use skiff_util::ticks::next_tick;
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use self::culprit::{Baseline, Gauge};
 use self::disks::FileSystem;
@@ -147,7 +148,7 @@ impl HostMonitor {
             }
             self.publish(|pressure| pressure.memory = tracker.update(&Resource::Memory, gauge));
             self.survey(&Resource::Memory, &mut tracker).await;
-            sleep(memory_interval(gauge)).await;
+            next_tick(memory_interval(gauge)).await;
         }
     }
 
@@ -173,7 +174,7 @@ impl HostMonitor {
             for (resource, tracker) in &mut trackers {
                 self.survey(resource, tracker).await;
             }
-            sleep(INTERVAL).await;
+            next_tick(INTERVAL).await;
         }
     }
 
@@ -190,7 +191,7 @@ impl HostMonitor {
                 error = error.or(self.test_write(disk).await);
             }
             self.publish(|pressure| pressure.disk_error = error);
-            sleep(WRITE_INTERVAL).await;
+            next_tick(WRITE_INTERVAL).await;
         }
     }
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use skiff_api::finding::{DiskSpace, Disks};
 use skiff_api::observation::{LIMITED_MAX, Limited, NodeHealth};
-use tokio::time::{Instant, sleep, timeout};
+use skiff_util::ticks::next_tick;
+use tokio::time::{Instant, timeout};
 
 use super::Tunnel;
 use super::router::{TunnelResponse, json_response};
@@ -45,7 +46,7 @@ impl Tunnel {
     pub(crate) async fn sample_limits(self: Arc<Self>) {
         loop {
             self.limited().await;
-            sleep(INTERVAL).await;
+            next_tick(INTERVAL).await;
         }
     }
 

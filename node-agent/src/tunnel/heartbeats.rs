@@ -8,8 +8,9 @@ use futures_util::stream::{self, Stream};
 use hyper::body::Frame;
 use serde_json::json;
 use skiff_api::Revision;
+use skiff_util::ticks::ticker;
 use tokio::sync::watch;
-use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tokio::time::{Instant, Interval};
 
 use crate::runtime::RuntimeError;
 use crate::sync::reconcile::View;
@@ -42,7 +43,7 @@ pub(super) fn stream(
             let mut beats = beats.unwrap_or_else(|| Heartbeats {
                 agent_id,
                 seq: 0,
-                ticker: interval(period),
+                ticker: ticker(period),
                 applied,
                 view,
                 last: Instant::now(),
@@ -51,13 +52,6 @@ pub(super) fn stream(
             Some((Ok(Frame::data(Bytes::from(line))), Some(beats)))
         }
     })
-}
-
-fn interval(period: Duration) -> Interval {
-    let mut ticker = tokio::time::interval(period);
-    // After the machine was paused, send one heartbeat instead of all the missed ones.
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    ticker
 }
 
 impl Heartbeats {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use skiff_conn_limit::{ConnectionLimiter, ConnectionSlot};
 use skiff_engine::policy::network::floating::virtual_ip;
 use skiff_store::Store;
+use skiff_util::ticks::next_tick;
 use tokio::net::TcpStream;
 
 use crate::cluster::bootstrap::network::{bridge_address, settings};
@@ -40,10 +41,10 @@ pub(super) async fn accept(
                 .ok()
         });
         let Some(listener) = listener else {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            next_tick(CHECK_INTERVAL).await;
             continue;
         };
-        let mut ticker = tokio::time::interval(CHECK_INTERVAL);
+        let mut ticker = crate::util::ticker(CHECK_INTERVAL);
         loop {
             tokio::select! {
             (stream, _, slot) = limiter.accept(&listener) => serve(stream, slot),

@@ -7,8 +7,9 @@ use std::mem::discriminant;
 use skiff_api::{Key, Kind, Millis};
 use skiff_engine::State;
 use skiff_engine::controllers::storage::tasks::{self, VolumeTask};
+use skiff_util::ticks::next_tick;
 use tokio::task::JoinError;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::volume::{self, VolumeJob};
@@ -48,7 +49,7 @@ pub(super) async fn run(backups: &Backups) {
     let mut delays = Delays::new();
     let mut running: HashMap<Queue, AbortOnDropHandle<Delays>> = HashMap::new();
     loop {
-        sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
         for (_, task) in running.extract_if(|_, task| task.is_finished()) {
             match task.await.map_err(JoinError::try_into_panic) {
                 // The loop's supervisor reports it, and backs off.

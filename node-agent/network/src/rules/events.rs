@@ -27,6 +27,10 @@ const ELEMENT: u16 = 1;
 const KEY: u16 = 1;
 const VALUE: u16 = 1;
 
+/// The request for the ruleset's generation, and its attribute in the response.
+const GET_GENERATION: u16 = 16;
+const GENERATION: u16 = 1;
+
 /// Delay before subscribing again after a failure.
 const RETRY: Duration = Duration::from_secs(5);
 
@@ -37,6 +41,21 @@ pub(super) struct Stamp {
     pub(super) epoch: u32,
     /// Increases with every transaction.
     pub(super) number: u32,
+}
+
+/// A number that changes with every change to any nftables table.
+///
+/// # Errors
+/// If the kernel has no nftables.
+pub async fn generation() -> io::Result<u32> {
+    let mut socket = Socket::open(Some(NETFILTER), 0)?;
+    let kind = NFTABLES << 8 | GET_GENERATION;
+    socket.send(&netlink::message(kind, netlink::REQUEST, &NFGENMSG))?;
+    let response = messages(socket.receive().await?).find(|message| message.kind >> 8 == NFTABLES);
+    let value =
+        response.and_then(|message| attribute(message.attributes(NFGENMSG.len()), GENERATION));
+    let generation = value.and_then(|value| netlink::u32_at(value, 0));
+    generation.ok_or_else(|| io::ErrorKind::Unsupported.into())
 }
 
 /// Increments `external_changes` whenever another program changes `table`, until the future is dropped. Lost

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use skiff_api::fault::Fault;
 use skiff_util::Chain;
+use skiff_util::ticks::next_tick;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
@@ -19,7 +20,7 @@ use crate::sync::actions::EVICTED;
 use crate::sync::reconcile::View;
 use crate::sync::work::PodServices;
 
-/// Pause between two rounds of measurements, as in the kubelet.
+/// Interval between two rounds of measurements, as in the kubelet.
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// Throttles the measuring: each step is followed by a sleep of the step's duration multiplied by this factor.
@@ -53,7 +54,7 @@ impl StorageMonitor {
                     self.check(pod, observed, what).await;
                 }
             }
-            sleep(PAUSE).await;
+            next_tick(PAUSE).await;
         }
     }
 
