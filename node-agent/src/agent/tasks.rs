@@ -278,8 +278,6 @@ impl Agent {
             isolation: inputs.isolation,
         });
         self.start_monitors(&tools, &view.subscribe(), &inputs.wake, measured);
-        let starting = Arc::clone(&tools);
-        let is_busy = move || starts - starting.starts.available_permits() > 1;
         let reconciler = Reconciler {
             tools,
             desired: inputs.desired,
@@ -295,7 +293,7 @@ impl Agent {
         self.tasks.spawn(async move { statuses.send(sender).await });
         let node = self.facts.name.clone();
         self.tasks
-            .spawn(async move { events::send(outbox, servers, &node, is_busy).await });
+            .spawn(async move { events::send(outbox, servers, &node).await });
         pressure
     }
 

@@ -11,7 +11,6 @@ use skiff_api::{Key, Kind, Millis, Reason};
 use skiff_client::ClientError;
 use skiff_util::Chain;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
 use crate::identity::wall_clock;
 use crate::pod::{DesiredPod, Role};
@@ -30,11 +29,6 @@ const DEDUP_WINDOW: Duration = Duration::from_secs(3600);
 
 /// Maximum length of an Event message in bytes, as in Kubernetes.
 const MESSAGE_MAX: usize = 1024;
-
-/// How long normal Events wait for a burst of container starts to end, and the interval between checks. Each Event is a
-/// replicated write, and a pod has three, which would slow the starts down by a tenth.
-const HOLD_MAX: Duration = Duration::from_secs(3);
-const HOLD_POLL: Duration = Duration::from_millis(50);
 
 /// The `type` of an Event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,69 +54,35 @@ pub struct PodEvent {
 /// The sending end of the event queue. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Events {
-    queue: mpsc::Sender<Occurrence>,
+    queue: mpsc::Sender<PodEvent>,
     /// The code of the Events that this handle records.
     fault: Option<Fault>,
-}
-
-/// An Event that waits to be sent.
-#[derive(Debug)]
-struct Occurrence {
-    event: PodEvent,
-    count: u32,
-    /// When it last occurred.
-    at: Millis,
-    held_until: Instant,
 }
 
 /// The receiving end of the event queue.
 #[derive(Debug)]
 pub struct Outbox {
-    queue: mpsc::Receiver<Occurrence>,
-    /// The distinct Events that have left the queue.
-    waiting: VecDeque<Occurrence>,
+    queue: mpsc::Receiver<PodEvent>,
+    /// The distinct Events that have left the queue, each with its number of occurrences.
+    waiting: VecDeque<(PodEvent, u32)>,
 }
 
 impl Outbox {
-    /// The oldest Event. While the node `is_busy`, that takes up to [`HOLD_MAX`], unless a warning is waiting.
-    async fn next(&mut self, is_busy: impl Fn() -> bool) -> Option<Occurrence> {
-        if self.waiting.is_empty() {
-            let first = self.queue.recv().await?;
-            self.waiting.push_back(first);
-        }
-        self.collect();
-        while is_busy() && self.can_wait() {
-            tokio::time::sleep(HOLD_POLL).await;
-            self.collect();
-        }
-        self.waiting.pop_front()
-    }
-
-    /// Empties the queue. Repeats are merged, so that failing probes cannot fill it and displace the rare Events that
-    /// the diagnosis needs.
-    fn collect(&mut self) {
+    /// The oldest Event, and how often it has occurred. Repeats are merged, so that failing probes cannot fill the queue
+    /// and displace the rare Events that the diagnosis needs.
+    async fn next(&mut self) -> Option<(PodEvent, u32)> {
         while self.waiting.len() < QUEUE
-            && let Ok(new) = self.queue.try_recv()
+            && let Ok(event) = self.queue.try_recv()
         {
-            match self
-                .waiting
-                .iter_mut()
-                .find(|known| known.event == new.event)
-            {
-                Some(known) => {
-                    known.count = known.count.saturating_add(1);
-                    known.at = new.at;
-                }
-                None => self.waiting.push_back(new),
+            match self.waiting.iter_mut().find(|(known, _)| *known == event) {
+                Some((_, count)) => *count = count.saturating_add(1),
+                None => self.waiting.push_back((event, 1)),
             }
         }
-    }
-
-    fn can_wait(&self) -> bool {
-        let now = Instant::now();
-        let can_wait =
-            |one: &Occurrence| one.event.event_type == EventType::Normal && now < one.held_until;
-        self.waiting.iter().all(can_wait)
+        match self.waiting.pop_front() {
+            Some(oldest) => Some(oldest),
+            None => Some((self.queue.recv().await?, 1)),
+        }
     }
 }
 
@@ -196,13 +156,7 @@ impl Events {
             message,
             fault: self.fault.clone(),
         };
-        let occurrence = Occurrence {
-            event: pod_event,
-            count: 1,
-            at: wall_clock(),
-            held_until: Instant::now() + HOLD_MAX,
-        };
-        if self.queue.try_send(occurrence).is_err() {
+        if self.queue.try_send(pod_event).is_err() {
             tracing::debug!(%pod, reason, "dropped an Event because the send queue is full");
         }
     }
@@ -227,21 +181,11 @@ struct SentEvent {
     last: Millis,
 }
 
-/// Sends queued events until all [`Events`] handles are dropped. `is_busy` says whether several containers are starting.
-pub async fn send(
-    mut outbox: Outbox,
-    servers: Arc<dyn Servers>,
-    node: &str,
-    is_busy: impl Fn() -> bool,
-) {
+/// Sends queued events until all [`Events`] handles are dropped.
+pub async fn send(mut outbox: Outbox, servers: Arc<dyn Servers>, node: &str) {
     let mut known: BTreeMap<PodEvent, SentEvent> = BTreeMap::new();
-    while let Some(occurrence) = outbox.next(&is_busy).await {
-        let Occurrence {
-            event: pod_event,
-            count,
-            at: now,
-            ..
-        } = occurrence;
+    while let Some((pod_event, count)) = outbox.next().await {
+        let now = wall_clock();
         let before = known
             .get(&pod_event)
             .filter(|known| now.since(known.last) < DEDUP_WINDOW)
@@ -372,14 +316,6 @@ fn object(pod_event: &PodEvent, name: &str, node: &str, count: u32, now: Millis)
 mod tests {
     use super::*;
 
-    fn pod() -> PodRef {
-        PodRef {
-            namespace: "d".into(),
-            name: "p".into(),
-            uid: "u".into(),
-        }
-    }
-
     #[tokio::test]
     async fn only_an_older_server_gets_an_event_without_its_code() {
         let fault = Fault::PostStartHook;
@@ -402,44 +338,19 @@ mod tests {
     #[tokio::test]
     async fn a_rare_event_is_sent_although_repeats_come_faster_than_they_are_sent() {
         let (events, mut outbox) = channel();
-        let pod = pod();
+        let pod = PodRef {
+            namespace: "d".into(),
+            name: "p".into(),
+            uid: "u".into(),
+        };
         let flood = || (0..400).for_each(|_| events.warn(&pod, "Unhealthy", String::new()));
         flood();
-        assert_eq!(outbox.next(|| false).await.unwrap().count, 400);
+        assert_eq!(outbox.next().await.unwrap().1, 400);
         flood();
         events.warn(&pod, "Failed", String::new());
-        outbox.next(|| false).await.unwrap();
-        let rare = outbox.next(|| false).await.unwrap();
-        assert_eq!((rare.event.reason, rare.count), ("Failed", 1));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn only_normal_events_wait_for_starts_and_not_for_long() {
-        use EventType::{Normal, Warning};
-        let second = Duration::from_secs(1);
-        let cases: [(&str, &[EventType], Duration, Duration); 4] = [
-            ("idle", &[Normal], Duration::ZERO, Duration::ZERO),
-            ("a short burst", &[Normal, Normal], second, second),
-            ("Docker hangs", &[Normal], Duration::MAX, HOLD_MAX),
-            (
-                "a warning follows",
-                &[Normal, Warning],
-                Duration::MAX,
-                Duration::ZERO,
-            ),
-        ];
-        for (case, types, busy_for, expected) in cases {
-            let (events, mut outbox) = channel();
-            let began = Instant::now();
-            for (number, event_type) in types.iter().enumerate() {
-                events.pod(&pod(), *event_type, "Reason", number.to_string());
-            }
-            for number in 0..types.len() {
-                let sent = outbox.next(|| began.elapsed() < busy_for).await.unwrap();
-                assert_eq!(sent.event.message, number.to_string(), "{case}");
-                assert_eq!(began.elapsed(), expected, "{case}");
-            }
-        }
+        outbox.next().await.unwrap();
+        let (rare, count) = outbox.next().await.unwrap();
+        assert_eq!((rare.reason, count), ("Failed", 1));
     }
 
     #[test]

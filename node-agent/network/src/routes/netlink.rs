@@ -90,8 +90,9 @@ impl Kernel {
             new_multicast_connection(&groups).map_err(open_error)?;
         tokio::spawn(connection);
         // Move the handle into the stream: the connection closes when its last handle is dropped.
+        // Floating addresses are renewed twice a second, and no route depends on them.
         let messages =
-            messages.filter(|(message, _)| std::future::ready(read::affects_routes(message)));
+            messages.filter(|(message, _)| std::future::ready(!read::is_floating(message)));
         Ok(messages.map(move |_| {
             let _open = &handle;
         }))

@@ -21,7 +21,7 @@ const RESYNC: Duration = Duration::from_secs(30);
 /// Delay before retrying after a kernel error.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Minimum time between passes. Batches the notifications of one change.
+/// Minimum time between passes. Batches the link notifications that arrive while many pods start.
 const PASS_GAP: Duration = Duration::from_millis(100);
 
 /// The status of the routes, for reporting.

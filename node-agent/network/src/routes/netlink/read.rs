@@ -27,9 +27,6 @@ use crate::catalog::Cidr;
 use crate::routes::desired::{Device, Hop};
 use crate::routes::{Claim, FLOATING_LABEL, Link, Mac, PROTOCOL, Unmarked, VXLAN_PORT};
 
-/// How the names of the links that Docker creates for containers begin.
-const CONTAINER_LINK: &str = "veth";
-
 /// The first value that `extract` finds in a list of netlink attributes.
 fn find<'a, A, T>(attributes: &'a [A], extract: impl Fn(&'a A) -> Option<T>) -> Option<T> {
     attributes.iter().find_map(extract)
@@ -65,27 +62,10 @@ pub(super) fn links(links: &[LinkMessage], addresses: &[AddressMessage]) -> Vec<
     links.collect()
 }
 
-/// Whether a notification can change the routes to other nodes. Floating addresses are renewed twice a second, and each
-/// container's link causes a dozen notifications. No route depends on either.
-pub(super) fn affects_routes(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
-    use RouteNetlinkMessage::{DelAddress, DelLink, DelRoute, NewAddress, NewLink, NewRoute};
-    let NetlinkPayload::InnerMessage(change) = &message.payload else {
-        return true;
-    };
-    match change {
-        NewLink(link) | DelLink(link) => !name(link).is_some_and(|name| name.starts_with(CONTAINER_LINK)),
-        NewAddress(address) if has_floating_label(address) => false,
-        NewAddress(message) | DelAddress(message) => !address(message).is_some_and(|(ip, _)| is_link_local(ip)),
-        NewRoute(route) | DelRoute(route) => !route.attributes.iter().any(|attribute| {
-            matches!(attribute, RouteAttribute::Destination(RouteAddress::Inet6(ip)) if is_link_local((*ip).into()))
-        }),
-        _ => true,
-    }
-}
-
-/// Whether the kernel gives every new link such an address or route.
-fn is_link_local(address: IpAddr) -> bool {
-    matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local() || ip.is_multicast())
+/// Whether a notification is about a floating address that was added or renewed.
+pub(super) fn is_floating(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
+    matches!(&message.payload, NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewAddress(address))
+        if has_floating_label(address))
 }
 
 fn has_floating_label(message: &AddressMessage) -> bool {
@@ -227,47 +207,4 @@ pub(super) fn neighbour(message: &NeighbourMessage) -> Option<(IpAddr, Mac)> {
         }
     }
     Some((address?, mac?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_links_of_containers_cause_no_pass() {
-        let link = |name: &str| {
-            let mut link = LinkMessage::default();
-            link.attributes.push(LinkAttribute::IfName(name.into()));
-            RouteNetlinkMessage::NewLink(link)
-        };
-        let address = |ip: &str| {
-            let mut address = AddressMessage::default();
-            address
-                .attributes
-                .push(AddressAttribute::Address(ip.parse().unwrap()));
-            RouteNetlinkMessage::DelAddress(address)
-        };
-        let route = |ip: &str| {
-            let mut route = RouteMessage::default();
-            route.attributes.push(RouteAttribute::Destination(
-                ip.parse::<IpAddr>().unwrap().into(),
-            ));
-            RouteNetlinkMessage::DelRoute(route)
-        };
-        let cases = [
-            (link("veth01ab"), false),
-            (address("fe80::1"), false),
-            (route("fe80::"), false),
-            (route("ff00::"), false),
-            (link("eth0"), true),
-            (address("10.0.0.2"), true),
-            (address("fd00::2"), true),
-            (route("10.42.1.0"), true),
-            (route("fd00:42::"), true),
-        ];
-        for (change, expected) in cases {
-            let message = NetlinkMessage::from(change);
-            assert_eq!(affects_routes(&message), expected, "{message:?}");
-        }
-    }
 }

@@ -361,9 +361,8 @@ impl Rig {
         };
         let sender = Arc::clone(&servers);
         self.agent.spawn(async move { statuses.send(sender).await });
-        self.agent.spawn(async move {
-            crate::servers::events::send(outbox, servers, "n1", || false).await
-        });
+        self.agent
+            .spawn(async move { crate::servers::events::send(outbox, servers, "n1").await });
         self.agent.spawn(storage.run());
         self.agent.spawn(reconciler.run());
     }
