@@ -70,8 +70,7 @@ fn memory_mib(machines: &Machines, number: usize, field: &str, left_out: &[&str]
     let is_counted = |name: String| !left_out.iter().any(|prefix| name.starts_with(prefix));
     let processes = machines.processes(number).into_iter();
     let counted = processes.filter(|pid| machine::name(*pid).is_some_and(is_counted));
-    counted
-        .filter_map(|pid| machine::share_mb(pid, field))
-        .sum::<f64>()
-        / MB_PER_MIB
+    let shares = counted.filter_map(|pid| machine::share_mb(pid, field));
+    // `sum` of nothing is a negative zero, which prints with its sign.
+    shares.fold(0.0, |sum, share| sum + share) / MB_PER_MIB
 }
