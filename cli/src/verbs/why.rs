@@ -1,5 +1,6 @@
 //! `skiff why`: prints the leader's explanation of an object on one screen, and applies its fix on request.
 
+use skiff_api::finding::Cause;
 use skiff_api::{Kind, protocol};
 use skiff_client::{Request, request::about};
 use skiff_diagnosis::why::Explanation;
@@ -187,6 +188,12 @@ fn detailed(problem: &Problem) -> String {
                 .filter(|fix| !fix.is_empty()),
         ),
         labelled("With --fix:", problem.repair.iter().map(Repair::headline)),
+        labelled("Manual:", [manual_entry(problem.cause)]),
     ]
     .concat()
+}
+
+/// Where the manual defines a cause, relative to the source or to `/usr/share/doc/skiff`.
+fn manual_entry(cause: Cause) -> String {
+    format!("docs/causes.md#{cause:?}").to_lowercase()
 }

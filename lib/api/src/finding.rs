@@ -2,6 +2,7 @@
 //! are only ever added.
 
 mod cause;
+mod titles;
 
 use std::fmt;
 

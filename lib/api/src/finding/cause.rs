@@ -1,5 +1,6 @@
 //! The one list of causes, which `skiff status`, `skiff why`, plans and alerts share. Causes are only ever added,
-//! and at the end, so that each keeps its number.
+//! and at the end, so that each keeps its number. `docs/causes.md` is generated from their comments, so links in
+//! those are relative to that page.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,101 +8,137 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Cause {
-    /// No server answers. Only a client can find this.
+    /// The CLI reaches no server. This cannot be an alert; use a [heartbeat](monitoring.md#heartbeat). Severity:
+    /// critical.
     ApiUnreachable,
-    /// The servers have no leader. Only a client can find this.
+    /// The servers that the CLI reaches have no leader. This cannot be an alert; use a
+    /// [heartbeat](monitoring.md#heartbeat). Severity: critical.
     NoLeader,
-    /// A voting server does not respond to the leader, or there are only two.
+    /// A voting server does not respond to the leader. As info: there are exactly two, and the API needs both.
+    /// Severity: critical; warning if another server may fail.
     QuorumAtRisk,
-    /// A node's agent sends no heartbeats.
+    /// A node's agent sends no heartbeats, its certificate has expired, or its host was shut down. An agent that starts
+    /// without Docker sends none. A warning while the node is ready, but [unsteady](cluster.md#node-failure). Severity:
+    /// critical.
     NodeUnreachable,
-    /// A node's agent runs, but cannot run pods.
+    /// A node's agent runs, but Docker does not respond or cannot create the pod network, or the agent does not receive
+    /// the changes of its pods. Severity: critical.
     NodeNotReady,
-    /// A node's agent was stopped, and is within its restart grace period.
+    /// A node's agent was stopped, and is within its restart grace period. Severity: warning; info for a minute if the
+    /// node has no gateway.
     AgentRestarting,
-    /// A node's pod network is not set up, or fails its checks.
+    /// A [network check](networking.md#network-checks) fails, or the pod network is not set up after a minute.
+    /// Severity: critical.
     NetworkCheckFailed,
-    /// No node holds the virtual IP or a Service's pool address.
+    /// No node holds the [virtual IP or a pool address](addresses.md), or the chosen node cannot take it. The virtual
+    /// IP's object is the ConfigMap `kube-system/skiff-virtual-ip`. Severity: critical.
     AddressUnavailable,
-    /// A file system of a node or a server is nearly full.
+    /// The file system of a server's or agent's data directory, or of Docker's data, is nearly full. Critical while the
+    /// node has `DiskPressure`, also for inodes; it then names the largest consumers. Severity: warning from 90%,
+    /// critical from 95%.
     DiskFilling,
-    /// A disk of a node is read-only, returns errors or hangs.
+    /// A node's disk is read-only, returns errors, or has not completed a write for 30 seconds. Severity: critical.
     DiskFailing,
-    /// A node is nearly out of memory.
+    /// A node has less than 100 MiB available. Severity: critical.
     MemoryLow,
-    /// A machine's clock differs from the servers'.
+    /// A machine's clock differs by more than ten seconds from those of most machines. If no majority agrees, each of
+    /// the machines has the finding. Severity: warning.
     ClockSkew,
-    /// A machine's package manager has asked for a reboot.
+    /// A machine has the file `/var/run/reboot-required`. Severity: info.
     RebootRequired,
-    /// A machine has a newly installed package of Skiff, whose binary its services do not run.
+    /// A Debian package with another binary was installed on a machine, and no [`skiff upgrade`](upgrades.md) has
+    /// followed. Severity: info.
     PackageUnused,
-    /// An upgrade has been neither confirmed nor rolled back.
+    /// An [upgrade](upgrades.md) has been neither confirmed nor rolled back. Severity: info.
     UpgradeUnconfirmed,
-    /// A cluster of an older version still lets machines outside it reach pods.
+    /// The cluster was created by an older version, and is [not closed yet](networking.md#who-reaches-pods). Severity:
+    /// info.
     NetworkOpen,
-    /// Pod traffic between public addresses is not encrypted.
+    /// Nodes with `--network auto` meet at public addresses. `--network wireguard`, `vxlan` or `direct` ends it.
+    /// Severity: info.
     TrafficUnencrypted,
-    /// An agent ignores an object that it cannot parse.
+    /// An agent or its gateway cannot parse an object, and ignores it. The node's condition `ObjectsSkipped` names it.
+    /// Severity: critical.
     ObjectSkipped,
-    /// Too few nodes have a loaded image that a workload needs.
+    /// Only one ready node of several, or none, has a [loaded image](images.md#without-a-registry) that a workload
+    /// needs. Severity: warning, critical.
     ImageCopiesLow,
-    /// The record of a loaded image cannot be parsed.
+    /// The record of a loaded image cannot be read. Severity: warning.
     ImageRecordDamaged,
-    /// No copy of a replicated volume can serve it.
+    /// No copy of a [replicated volume](replication.md#states) can serve it. A warning if the node or the directory of
+    /// a local volume is gone. Severity: critical.
     VolumeUnavailable,
-    /// A replicated volume has too few usable copies.
+    /// A replicated volume lacks a usable copy. Severity: warning.
     VolumeDegraded,
-    /// A missing copy of a replicated volume is being built.
+    /// A copy of a replicated volume is being built or resynced. It is a warning after ten minutes plus the volume's
+    /// size at 5 MB/s. Severity: info, then warning.
     VolumeRebuilding,
-    /// No copy of some data of a replicated volume is proven right.
+    /// No copy of some block of a replicated volume is [proven right](replication.md#damaged-data). Severity: critical.
     VolumeDamaged,
-    /// A copy of a replicated volume keeps no checksums.
+    /// A copy of a replicated volume keeps no checksums yet. It is a warning once a scrub is overdue. Severity: info,
+    /// then warning.
     VolumeUnchecked,
-    /// A volume holds nearly as much as its capacity, or more.
+    /// A directory holds 90% of its capacity, or a replicated volume uses 90% of its space or inodes. With an alert
+    /// target it is measured every 10 seconds, or up to 60 if it has very many files. Severity: warning.
     VolumeFilling,
-    /// The kernel has made a volume's file system read-only.
+    /// A replicated volume's file system is damaged, and has not failed over. Severity: critical.
     VolumeReadOnly,
-    /// A node has other data that was last used by the same claim.
+    /// A node has [other data](volumes.md#unknown-data) that the claim was using. Severity: warning.
     DataAmbiguous,
-    /// A container was recently killed for lack of memory.
+    /// A container, or a process in it, was OOM-killed in the last five minutes, or keeps being. Severity: warning.
     OutOfMemory,
-    /// A container keeps exiting.
+    /// A container keeps exiting. This ends once it has run twice as long as the time before, but at least 30 seconds
+    /// and at most ten minutes. Severity: warning.
     CrashLoop,
-    /// A container's image cannot be pulled.
+    /// A pull failed, or the image's name is invalid. Severity: warning.
     ImagePullFailing,
-    /// A pod cannot be scheduled or started.
+    /// A pod cannot be scheduled, lacks a Secret or volume, has an init container that has run for 90 seconds, or has
+    /// not started after five minutes. Severity: warning.
     PodPending,
-    /// A pod runs, but has not been ready for a long time.
+    /// A pod fails its readiness probe, 30 seconds or more after that was first due. A startup probe gets the time that
+    /// it states. Severity: warning.
     PodNotReady,
-    /// A workload cannot finish its rollout.
+    /// A Deployment has exceeded `progressDeadlineSeconds` or cannot create pods. A StatefulSet's or DaemonSet's update
+    /// has waited ten minutes for a pod. Severity: warning.
     RolloutStuck,
-    /// A Job has failed.
+    /// A Job has failed. This ends when it is deleted, or when a later run of its CronJob succeeds. Severity: warning.
     JobFailed,
-    /// A Service has no ready pod.
+    /// A Service with a selector has no ready endpoint. Not if its workload is scaled to zero, if it is headless and
+    /// has no pods, or while its pods terminate or start normally. Severity: critical.
     ServiceWithoutEndpoints,
-    /// A LoadBalancer Service gets no address, because of a port conflict or its pool.
+    /// A LoadBalancer Service has no address because of a [port conflict](addresses.md#port-conflicts) or its pool. Not
+    /// in its first ten seconds, with a `loadBalancerClass`, or while it is a `ServiceWithoutEndpoints`. Severity:
+    /// warning.
     LoadBalancerPending,
-    /// The extension API server of an APIService does not respond.
+    /// An [extension API server](extension-apis.md#when-a-server-is-down) does not respond. Severity: warning.
     ApiServiceUnavailable,
-    /// A certificate expires soon, or has expired.
+    /// A user's last certificate or that in a `kubernetes.io/tls` Secret has 14 days left, or the cluster's CA 90. A
+    /// user's is only an info if it was issued for no longer than that. One that Skiff or cert-manager renews must also
+    /// be in the last quarter of its lifetime. Severity: warning; critical once expired.
     CertificateExpiring,
-    /// The latest scheduled backup of a volume failed.
+    /// The latest run of a [backup schedule](backup.md), or the latest [scheduled backup](backup.md#volume-backups) of
+    /// a volume, failed. Severity: warning.
     BackupFailed,
-    /// A scheduled backup of a volume is late.
+    /// A scheduled backup is late by its own interval, but at least 30 seconds and at most six hours. A suspended
+    /// schedule is overdue after 30 seconds. Severity: warning.
     BackupOverdue,
-    /// A schedule's repository refuses to delete expired backups.
+    /// A schedule has `--keep-*` rules, but its bucket is [append-only](backup.md#append-only-buckets). Severity:
+    /// warning.
     RetentionBlocked,
-    /// The latest restore drill of a namespace failed.
+    /// The latest run of a scheduled [restore drill](backup.md#drills) failed. Severity: warning.
     DrillFailed,
-    /// A scheduled restore drill is late.
+    /// A scheduled drill is late by its own interval, but at least 30 seconds and at most six hours. Severity: warning.
     DrillOverdue,
-    /// Deliveries to an alert target fail. This is never sent as an alert.
+    /// The latest [delivery](monitoring.md#delivery) to an alert target failed. This is never sent as an alert.
+    /// Severity: warning.
     AlertTargetFailing,
-    /// A controller or another loop of the leader panics.
+    /// A controller panics on an object. Only that object or loop stops, and it is retried with back-off. Severity:
+    /// warning; critical for a whole loop.
     ControllerFailing,
     /// A node takes no new pods.
     NodeCordoned,
-    /// Requests to an Ingress fail.
+    /// An Ingress has no working way to its pods, or [requests fail](monitoring.md#failed-requests). Severity:
+    /// critical.
     RouteFailing,
     /// No gateway runs.
     NoGateway,
@@ -113,7 +150,7 @@ pub enum Cause {
     DuplicateRoute,
     /// The gateway ignores or refuses a part of an Ingress.
     NotHonoured,
-    /// A host's certificate is for other names, or unusable.
+    /// The certificate of an Ingress is for another name, or does not match its key. Severity: critical.
     WrongCertificate,
     /// An Ingress or a StatefulSet names a Service that does not exist.
     ServiceMissing,
@@ -127,13 +164,15 @@ pub enum Cause {
     NoEndpoints,
     /// The pods have no port of that name.
     UnknownPortName,
-    /// Nothing listens on a Service's target port.
+    /// Nothing listens on a Service's target port of a ready pod. Not for a spare port that no known client uses.
+    /// Severity: warning.
     WrongTargetPort,
     /// A port is used with another protocol than the pods serve.
     WrongProtocol,
     /// A program listens only on the pod's loopback address.
     ListensOnLoopback,
-    /// A pod does not accept connections on its port.
+    /// A ready pod does not accept connections on a Service's port. Not for a spare port that no known client uses.
+    /// Severity: warning.
     NotAccepting,
     /// A NetworkPolicy drops a connection.
     BlockedByNetworkPolicy,
@@ -149,7 +188,8 @@ pub enum Cause {
     ConfigMapMissing,
     /// A ConfigMap or Secret lacks a key.
     KeyMissing,
-    /// A container holds a value that has changed since it started.
+    /// A container still has the old value of a variable or a `subPath` file. Restart it, or use `skiff.io/reload`.
+    /// Severity: warning.
     StaleConfiguration,
     /// A program needs a variable that is not set.
     VariableMissing,
@@ -175,7 +215,7 @@ pub enum Cause {
     SharedMemoryFull,
     /// Another process listens on a container's port.
     PortConflict,
-    /// A container's CPU limit holds it back most of the time.
+    /// A container that is meant to keep running reaches its CPU limit in 75% of the periods. Severity: warning.
     CpuThrottled,
     /// The API denies a pod's request, or the pod has no token.
     ServiceAccountDenied,
@@ -279,172 +319,27 @@ pub enum Cause {
     WaitingForPod,
     /// An object has too many parts to examine.
     Incomplete,
-    /// A copy of a replicated volume has writes that its primary lacks.
+    /// A copy of a replicated volume has writes that its primary lacks, after a restore of a
+    /// [disk snapshot](replication.md#disk-snapshots). Severity: critical.
     VolumeDiverged = 137,
-    /// A release was interrupted or has failed, and has not been taken back.
+    /// A [release](releases.md#interruptions) was interrupted after it had changed something. It is an info if it had
+    /// changed nothing, or if its command has reported the failure. Severity: warning, info.
     ReleaseUnfinished,
-    /// A service of a project's current release has no workload.
+    /// A service of a project's current release no longer exists, and neither `down` nor `stop` has removed it.
+    /// Severity: warning.
     WorkloadMissing,
-    /// No scrub of a replicated volume has finished in time.
+    /// No scrub of a replicated volume has finished for two days more than its interval and the time of a rebuild.
+    /// Severity: warning.
     ScrubOverdue,
-    /// A restore has stopped between copying the data and switching to it.
+    /// A [restore](backup.md) has stopped after it copied the data, and before it switched the claims. The backup's
+    /// code may run on the present data until you repeat it. Severity: warning.
     RestoreUnfinished,
-    /// A stored `skiff.io` annotation has an invalid value, and so has no effect.
+    /// A stored [annotation](annotations.md) has an invalid value, and so has no effect. Severity: warning.
     InvalidSetting,
     /// A cause that a newer version of Skiff has added.
     #[serde(other)]
     Unknown = 136,
 }
 
-impl Cause {
-    /// A short heading, in ASCII.
-    #[must_use]
-    #[expect(clippy::too_many_lines, reason = "one row for each cause")]
-    pub const fn title(self) -> &'static str {
-        match self {
-            Self::ApiUnreachable => "API unreachable",
-            Self::NoLeader => "No leader",
-            Self::QuorumAtRisk => "Quorum at risk",
-            Self::NodeUnreachable => "Node unreachable",
-            Self::NodeNotReady => "Node not ready",
-            Self::AgentRestarting => "Agent restarting",
-            Self::NetworkCheckFailed => "Network check failed",
-            Self::AddressUnavailable => "Address unavailable",
-            Self::DiskFilling => "Disk filling up",
-            Self::DiskFailing => "Disk failing",
-            Self::MemoryLow => "Memory low",
-            Self::ClockSkew => "Clock skew",
-            Self::RebootRequired => "Reboot required",
-            Self::PackageUnused => "New package not in use",
-            Self::UpgradeUnconfirmed => "Upgrade not confirmed",
-            Self::NetworkOpen => "Network open",
-            Self::TrafficUnencrypted => "Traffic unencrypted",
-            Self::ObjectSkipped => "Object skipped",
-            Self::ImageCopiesLow => "Too few copies of an image",
-            Self::ImageRecordDamaged => "Image record damaged",
-            Self::VolumeUnavailable => "Volume unavailable",
-            Self::VolumeDegraded => "Volume degraded",
-            Self::VolumeRebuilding => "Volume rebuilding",
-            Self::VolumeDamaged => "Volume damaged",
-            Self::VolumeDiverged => "Volume diverged",
-            Self::VolumeUnchecked => "Volume without checksums",
-            Self::ScrubOverdue => "Scrub overdue",
-            Self::VolumeFilling => "Volume filling up",
-            Self::VolumeReadOnly => "Volume read-only",
-            Self::DataAmbiguous => "Two versions of the data",
-            Self::OutOfMemory => "Out of memory",
-            Self::CrashLoop => "Crash loop",
-            Self::ImagePullFailing => "Image pull failing",
-            Self::PodPending => "Pod pending",
-            Self::PodNotReady => "Pod not ready",
-            Self::RolloutStuck => "Rollout stuck",
-            Self::ReleaseUnfinished => "Release unfinished",
-            Self::RestoreUnfinished => "Restore unfinished",
-            Self::InvalidSetting => "Invalid setting",
-            Self::WorkloadMissing => "Workload missing",
-            Self::JobFailed => "Job failed",
-            Self::ServiceWithoutEndpoints => "Service without endpoints",
-            Self::LoadBalancerPending => "Load balancer pending",
-            Self::ApiServiceUnavailable => "APIService unavailable",
-            Self::CertificateExpiring => "Certificate near expiry",
-            Self::BackupFailed => "Backup failed",
-            Self::BackupOverdue => "Backup overdue",
-            Self::RetentionBlocked => "Retention blocked",
-            Self::DrillFailed => "Restore drill failed",
-            Self::DrillOverdue => "Restore drill overdue",
-            Self::AlertTargetFailing => "Alert target failing",
-            Self::ControllerFailing => "Controller failing",
-            Self::NodeCordoned => "Node cordoned",
-            Self::RouteFailing => "Route failing",
-            Self::NoGateway => "No gateway",
-            Self::GatewayNotApproved => "Gateway not approved",
-            Self::WrongIngressClass => "Wrong Ingress class",
-            Self::DuplicateRoute => "Duplicate route",
-            Self::NotHonoured => "Ingress not honoured",
-            Self::WrongCertificate => "Wrong certificate",
-            Self::ServiceMissing => "Service missing",
-            Self::WrongServicePort => "Wrong Service port",
-            Self::SelectorMatchesNothing => "Selector matches nothing",
-            Self::SelectorMatchesOthers => "Selector matches others",
-            Self::NoEndpoints => "No endpoints",
-            Self::UnknownPortName => "Unknown port name",
-            Self::WrongTargetPort => "Wrong target port",
-            Self::WrongProtocol => "Wrong protocol",
-            Self::ListensOnLoopback => "Listens on loopback",
-            Self::NotAccepting => "Port not accepting",
-            Self::BlockedByNetworkPolicy => "Blocked by NetworkPolicy",
-            Self::WrongDnsPolicy => "Wrong DNS policy",
-            Self::WrongAddress => "Wrong address",
-            Self::DependencyUnreachable => "Dependency unreachable",
-            Self::SecretMissing => "Secret missing",
-            Self::ConfigMapMissing => "ConfigMap missing",
-            Self::KeyMissing => "Key missing",
-            Self::StaleConfiguration => "Stale configuration",
-            Self::VariableMissing => "Variable missing",
-            Self::BadVariable => "Bad variable",
-            Self::BadConfigFile => "Bad config file",
-            Self::WrongCredentials => "Wrong credentials",
-            Self::BrokenByChange => "Broken by change",
-            Self::WrongMount => "Wrong mount",
-            Self::MountFailing => "Mount failing",
-            Self::PermissionDenied => "Permission denied",
-            Self::ReadOnlyFileSystem => "Read-only file system",
-            Self::VolumeFull => "Volume full",
-            Self::SharedMemoryFull => "Shared memory full",
-            Self::PortConflict => "Port conflict",
-            Self::CpuThrottled => "CPU throttled",
-            Self::ServiceAccountDenied => "ServiceAccount denied",
-            Self::WrongArchitecture => "Wrong architecture",
-            Self::BadCommand => "Bad command",
-            Self::CannotStart => "Cannot start",
-            Self::HookFailing => "Hook failing",
-            Self::InitContainerFailing => "Init container failing",
-            Self::InitContainerRunning => "Init container running",
-            Self::ContainerFailed => "Container failed",
-            Self::StartupProbeFailing => "Startup probe failing",
-            Self::LivenessProbeFailing => "Liveness probe failing",
-            Self::ReadinessProbeFailing => "Readiness probe failing",
-            Self::ReadinessGate => "Readiness gate",
-            Self::PodFailed => "Pod failed",
-            Self::Unscheduled => "Unscheduled",
-            Self::SchedulingGated => "Scheduling gated",
-            Self::OtherScheduler => "Other scheduler",
-            Self::NoMatchingNode => "No matching node",
-            Self::NodeTainted => "Node tainted",
-            Self::NodesFull => "Nodes full",
-            Self::RequestsTooLarge => "Requests too large",
-            Self::HostPortTaken => "Host port taken",
-            Self::PodAffinity => "Pod affinity",
-            Self::PodAntiAffinity => "Pod anti-affinity",
-            Self::TopologySpread => "Topology spread",
-            Self::Preempted => "Preempted",
-            Self::ClaimMissing => "Claim missing",
-            Self::ClaimUnbound => "Claim unbound",
-            Self::ClaimInUse => "Claim in use",
-            Self::StorageClassMissing => "Storage class missing",
-            Self::VolumeReleased => "Volume released",
-            Self::VolumeElsewhere => "Volume elsewhere",
-            Self::QuotaExceeded => "Quota exceeded",
-            Self::PodsRefused => "Pods refused",
-            Self::WebhookUnavailable => "Webhook unavailable",
-            Self::AutoscalerCannotScale => "Autoscaler cannot scale",
-            Self::EvictionBlocked => "Eviction blocked",
-            Self::JobQueued => "Job queued",
-            Self::JobStuck => "Job stuck",
-            Self::ScheduleMissed => "Schedule missed",
-            Self::Finalizer => "Deletion blocked",
-            Self::NotReady => "Not ready",
-            Self::NotFound => "Not found",
-            Self::Deleted => "Deleted",
-            Self::Starting => "Starting",
-            Self::Terminating => "Terminating",
-            Self::RolloutInProgress => "Rollout in progress",
-            Self::RolloutPaused => "Rollout paused",
-            Self::ScaledToZero => "Scaled to zero",
-            Self::Suspended => "Suspended",
-            Self::WaitingForPod => "Waiting for pod",
-            Self::Incomplete => "Incomplete",
-            Self::Unknown => "Problem",
-        }
-    }
-}
+#[cfg(test)]
+mod tests;
