@@ -58,7 +58,7 @@ pub(crate) use compose::{
     DeployArgs, DownArgs, ImportArgs, ProjectArgs, PullArgs, PullPolicy, ReleaseArgs, ReleasesArgs,
     RollbackArgs, ServiceCommand, ServicesArgs, TargetArgs, UpArgs,
 };
-pub(crate) use create::{CreateKind, DataArgs, NewObject, SecretKind};
+pub(crate) use create::{BindingArgs, CreateKind, DataArgs, NewObject, SecretKind};
 pub(crate) use diagnose::{HistoryArgs, Moment, PlanArgs, UiArgs, UndoCommandArgs, WhyArgs};
 pub(crate) use gateways::{GatewayCommand, GatewayShowArgs, HostArgs, ShareArgs};
 pub(crate) use image::{ImageCommand, LoadArgs, docker_host};

@@ -75,7 +75,7 @@ async fn add(
     } else {
         format!(
             "Grant permissions with a role binding, for example:\n  \
-             kubectl create rolebinding {quoted} --user {quoted} --clusterrole edit --namespace {}",
+             skiff create rolebinding {quoted} --user {quoted} --clusterrole edit --namespace {}",
             cluster.namespace
         )
     };

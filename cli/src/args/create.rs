@@ -36,6 +36,26 @@ pub(crate) enum CreateKind {
         #[arg(last = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
+    /// Give users a ClusterRole's permissions in one namespace
+    Rolebinding(BindingArgs),
+    /// Give users a ClusterRole's permissions in the whole cluster
+    Clusterrolebinding(BindingArgs),
+}
+
+/// The role and the subjects of a binding.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct BindingArgs {
+    #[command(flatten)]
+    pub new: NewObject,
+    /// Role, such as view, edit or cluster-admin
+    #[arg(long, value_name = "NAME")]
+    pub clusterrole: String,
+    /// User who gets the role; may be repeated
+    #[arg(long = "user", value_name = "NAME", required_unless_present = "groups")]
+    pub users: Vec<String>,
+    /// Group that gets the role; may be repeated
+    #[arg(long = "group", value_name = "NAME")]
+    pub groups: Vec<String>,
 }
 
 /// Subcommands of `skiff create secret`.

@@ -15,6 +15,8 @@ fn created_objects_equal_those_of_kubectl() {
         ),
         "secret generic a --from-literal a=b".to_owned(),
         "deployment a --image reg.example/app:1 --port 80 --replicas 2 -- sleep 1".to_owned(),
+        "rolebinding a --clusterrole edit --user ann --user bob --group dev".to_owned(),
+        "clusterrolebinding a --clusterrole view --group dev".to_owned(),
     ] {
         let line = format!(
             "create {}",

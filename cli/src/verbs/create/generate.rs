@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use skiff_api::Kind;
 use skiff_api::image::ImageName;
 
-use crate::args::{CreateKind, DataArgs, NewObject, SecretKind};
+use crate::args::{BindingArgs, CreateKind, DataArgs, NewObject, SecretKind};
 use crate::output::error::CliError;
 
 /// Kubernetes' limit for the content of a ConfigMap or Secret.
@@ -57,7 +57,19 @@ pub(super) fn object(what: &CreateKind) -> Result<(Kind, &NewObject, Value), Cli
                 json!({"metadata": {"labels": labels}, "spec": spec}),
             )
         }
+        CreateKind::Rolebinding(args) => (Kind::RoleBinding, &args.new, binding(args)),
+        CreateKind::Clusterrolebinding(args) => {
+            (Kind::ClusterRoleBinding, &args.new, binding(args))
+        }
     })
+}
+
+fn binding(args: &BindingArgs) -> Value {
+    let named = |kind: &str, name: &String| json!({"apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": name});
+    let users = args.users.iter().map(|name| named("User", name));
+    let groups = args.groups.iter().map(|name| named("Group", name));
+    let subjects = Vec::from_iter(users.chain(groups));
+    json!({"roleRef": named("ClusterRole", &args.clusterrole), "subjects": subjects})
 }
 
 fn container(image: &str, port: Option<u16>, command: &[String]) -> Value {
