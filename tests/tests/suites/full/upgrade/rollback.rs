@@ -1,5 +1,5 @@
 //! Runs `skiff upgrade` and its rollback on an installed cluster of a release, while PostgreSQL takes writes on
-//! a replicated volume.
+//! a replicated volume. From format 12 on, a Compose project serves beside it.
 
 use std::thread;
 use std::time::Instant;
@@ -8,10 +8,12 @@ use serde_json::json;
 use skiff_tests::api::Api;
 use skiff_tests::clients::installed;
 use skiff_tests::disk::Disk;
+use skiff_tests::given::BUSYBOX;
 use skiff_tests::hosts::Hosts;
 use skiff_tests::machines::Machines;
 use skiff_tests::postgres::{self, Client, Load};
 use skiff_tests::skiff::with_binary;
+use skiff_tests::traffic::Traffic;
 use skiff_tests::wait;
 
 use crate::hosts_restart::Site;
@@ -19,18 +21,44 @@ use crate::hosts_upgrade::{assert_services_run, build_id, containers};
 
 const PORT: u16 = 30432;
 const DISK_MB: u64 = 4096;
+const PROJECT_HOST: &str = "project.test";
 
 #[test]
 fn format_11_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write() {
-    upgrade_and_roll_back("release-11/skiff");
+    upgrade_and_roll_back("release-11/skiff", Site::traffic);
 }
 
 #[test]
 fn format_12_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write() {
-    upgrade_and_roll_back("release-12/skiff");
+    let site = upgrade_and_roll_back("release-12/skiff", traffic_with_a_project);
+    // The earlier version still manages its project.
+    site.shell(0, "WORD=again skiff compose up");
+    let ask = format!("curl -fsS -H 'Host: {PROJECT_HOST}' localhost");
+    assert_eq!(site.shell(0, &ask), "again");
+    let read = "skiff exec deployment/store -- cat /data/words";
+    assert_eq!(site.shell(0, read), "first\nagain");
 }
 
-fn upgrade_and_roll_back(release: &str) {
+/// Deploys a Compose project, and adds its site to the load.
+fn traffic_with_a_project(site: &Site) -> Traffic {
+    let service = |script: &str| json!({"image": BUSYBOX, "environment": ["WORD"], "command": ["sh", "-c", format!("trap exit TERM; {script} & wait")]});
+    let mut web = service("echo $$WORD >/index.html; httpd -f -h /");
+    web["deploy"] = json!({"replicas": 2});
+    web["x-skiff"] = json!({"host": PROJECT_HOST, "port": 80});
+    let mut store = service("echo $$WORD >>/data/words; sleep 9999");
+    store["volumes"] = json!(["data:/data"]);
+    let project = json!({"services": {"web": web, "store": store}, "volumes": {"data": null}});
+    let file = site.machines.path(0, "/root/compose.yaml");
+    std::fs::write(file, project.to_string()).unwrap();
+    let deploy = format!("skiff image load {BUSYBOX}; WORD=first skiff compose up");
+    site.shell(0, &deploy);
+    let hosts = site.machines.hosts();
+    (0..3).fold(site.traffic(), |traffic, number| {
+        traffic.gateway(&format!("{}:80", hosts.address(number)), PROJECT_HOST)
+    })
+}
+
+fn upgrade_and_roll_back(release: &str, start_traffic: fn(&Site) -> Traffic) -> Site {
     // Only machines with their own disks have the devices that replicated volumes need.
     let disks = Vec::from_iter((0..3).map(|_| Disk::new(DISK_MB)));
     let machines = Machines::boot_first(Hosts::new(3), 3, disks);
@@ -40,7 +68,7 @@ fn upgrade_and_roll_back(release: &str) {
     let new = build_id(&site, "skiff");
     let database = start_database(&site);
     let load = Load::light(std::slice::from_ref(&database));
-    let traffic = site.traffic();
+    let traffic = start_traffic(&site);
     let before = containers(&site);
 
     for (command, build) in [
@@ -67,6 +95,7 @@ fn upgrade_and_roll_back(release: &str) {
     load.wait_for_commit(Instant::now());
     assert_ne!(node(), first);
     database.check(&load.acknowledged()).expect("the data");
+    site
 }
 
 fn start_database(site: &Site) -> Client {
