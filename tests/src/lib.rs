@@ -29,6 +29,7 @@ pub mod netns;
 pub mod pebble;
 pub mod postgres;
 pub mod process;
+pub mod reader;
 pub mod receiver;
 pub mod registry;
 pub mod rsyslog;

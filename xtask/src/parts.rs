@@ -56,6 +56,7 @@ pub(crate) const PARTS: &[Part] = &[
     ("restores", Suites("hosts_backups::(advice|clones)::")),
     ("backups", Suites("hosts_backups::")),
     ("applications", Suites("hosts_deploy::full::applications::")),
+    ("guides", Suites("hosts_deploy::full::guides::")),
     // It builds the last released version.
     ("previous-version", Suites("hosts_deploy::full::previous_version::")),
     ("deploy", Suites("hosts_(deploy|docker)::")),

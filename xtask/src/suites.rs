@@ -57,6 +57,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_deploy", &[Nodes, DockerNewest, Buildx, Pebble, Registry]),
     ("hosts_deploy::full::applications", &[StandIns, PythonServers]),
     ("hosts_deploy::full::data", &[StandIns]),
+    ("hosts_deploy::full::guides", &[StandIns, Machines, PowerCuts, DockerCompose, S3, Curl]),
     ("hosts_deploy::full::keys", &[StandIns, PowerCuts]),
     ("hosts_deploy::full::life", &[StandIns, DockerCompose]),
     ("hosts_deploy::full::machines", &[StandIns, Machines]),

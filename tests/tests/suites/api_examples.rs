@@ -44,7 +44,7 @@ fn the_examples_work_as_written_and_their_credential_only_reads() {
         .replace("node-1", &format!("{}-1", cluster.prefix));
     for step in steps(&examples) {
         let Step::Run { script, shown } = step else {
-            panic!("the examples interrupt nothing");
+            continue;
         };
         let check = || compare(&shown, &terminal.run(&script)?);
         if script.starts_with("api ") {

@@ -112,6 +112,7 @@ fn a_broken_version_does_not_serve(developer: &Developer) {
 mod full {
     mod applications;
     mod data;
+    mod guides;
     mod keys;
     mod life;
     mod machines;

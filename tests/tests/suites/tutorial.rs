@@ -24,7 +24,7 @@ fn the_tutorial_works_as_written() {
     let page = fs::read_to_string(root().join("docs/tutorial.md")).expect("read the tutorial");
     for step in steps(&session.localize(&page)) {
         match step {
-            Step::Run { script, .. } if script.contains("cargo build") => {}
+            Step::Run { script, .. } if script.contains("cargo xtask build") => {}
             Step::Run { script, shown } if script.starts_with("skiff dev ") => {
                 session.start_cluster(&script, &shown);
             }
@@ -42,7 +42,9 @@ fn the_tutorial_works_as_written() {
                     .run(&script, &shown)
                     .unwrap_or_else(|why| panic!("{why}"));
             }
-            Step::Interrupt => session.stop_cluster(),
+            Step::Text(text) if text.contains("Press Ctrl-C") => session.stop_cluster(),
+            Step::Text(_) => {}
+            Step::Edit(edit) => panic!("the tutorial writes {} with a command", edit.file),
         }
     }
     let instance = session.instance.as_deref().expect("a cluster was started");
@@ -93,14 +95,9 @@ impl Session {
             .replace("/bin/busybox", "\"$(command -v busybox)\"")
     }
 
-    /// The images that `skiff deploy` and `skiff compose up` build.
-    fn images(&self) -> [String; 3] {
-        let app = &self.app;
-        [
-            format!("skiff-deploy/{app}"),
-            format!("{app}-{app}"),
-            format!("{app}-db"),
-        ]
+    /// The images that `skiff compose up` builds.
+    fn images(&self) -> [String; 2] {
+        ["web", "db"].map(|service| format!("{}-{service}", self.app))
     }
 
     fn data(&self) -> PathBuf {
