@@ -85,7 +85,12 @@ fn choose(
     let source = match before {
         Some(before) => find(before).ok_or(Refusal::NoRestorePoint(before))?,
         None => {
-            let first = later.clone().find(|one| has_changed_data(points, one));
+            // After an attempt that was taken back, the good release has gone on writing, possibly for days.
+            let is_settled = |one: &&Release| {
+                number.is_none() && one.outcome == Outcome::TakenBack && Some(one.number) < last
+            };
+            let mut unsettled = later.clone().filter(|one| !is_settled(one));
+            let first = unsettled.find(|one| has_changed_data(points, one));
             first
                 .or_else(|| later.rfind(is_touched))
                 .ok_or(Refusal::NoDataChange)?
@@ -279,7 +284,7 @@ mod tests {
 
     use super::*;
 
-    /// Each word is a release: `g`ood or `f`ailed, then `m` for a migration, `x` for a failed one, `i` for a new image,
+    /// Each word is a release: `g`ood, `t`aken back or `f`ailed, then `m` for a migration, `x` for a failed one, `i` for a new image,
     /// `p` if it has a point, and two digits for a rollback with data to that release, from that point.
     fn history(words: &str) -> (Record, Vec<ReleasePoint>) {
         let mut record = Record::default();
@@ -292,10 +297,10 @@ mod tests {
             };
             let release = Release {
                 number,
-                outcome: if word.starts_with('g') {
-                    Outcome::Succeeded
-                } else {
-                    Outcome::Interrupted
+                outcome: match word.chars().next() {
+                    Some('g') => Outcome::Succeeded,
+                    Some('t') => Outcome::TakenBack,
+                    _ => Outcome::Interrupted,
                 },
                 step: Step::Switch,
                 migrations: Vec::from_iter(word.contains(['m', 'x']).then_some(migration)),
@@ -323,6 +328,10 @@ mod tests {
             ("a chosen release", "gm g gmp gmp", Some(1), Ok((1, 3, false))),
             ("the rollback itself", "gm gmp gp12", None, Ok((2, 3, false))),
             ("a release that was tried twice", "gm fmp fmp", None, Ok((1, 2, false))),
+            ("an attempt that was taken back before", "gm tmp gmp", None, Ok((1, 3, false))),
+            ("two that were taken back", "gm tmp tmp", None, Ok((1, 3, false))),
+            ("one that was taken back before a failed migration", "gm tmp txp", None, Ok((1, 3, false))),
+            ("a chosen release before those", "gm tmp gmp", Some(1), Ok((1, 2, false))),
             ("a failed migration before", "gm fxp gmp", None, Ok((1, 3, false))),
             ("only failed migrations", "gm fxp fxp", None, Ok((1, 3, false))),
             ("killed before the exchange", "gm gmp f12", None, Ok((1, 2, false))),

@@ -257,7 +257,9 @@ impl Route {
         let obstacle = sharing.obstacle.or(volume);
         if let Some(what) = obstacle.filter(|_| is_wanted) {
             let hint = match sharing.obstacle.is_none() && has_host {
-                true => ", and `order: start-first` lets two versions share the volume",
+                true => {
+                    ", and `order: start-first` lets two versions share the volume. Without that, a failed version stays down until you roll back"
+                }
                 false => "",
             };
             update.warn(format!("an update interrupts the service, because it has {what}; `order: stop-first` accepts that{hint}"));

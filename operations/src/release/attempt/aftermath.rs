@@ -74,7 +74,7 @@ impl Failure {
                 broken: Some(service),
                 ..
             } => vec![format!(
-                "Release {number} was taken back, but {service} of release {to} FAILS since the migration. Deploy a fix, or restore the data: {rollback} --with-data"
+                "Release {number} was taken back, but {service} of release {to} FAILS since the migration. Deploy a fix, or restore the data: {rollback} --with-data --data-before {number}"
             )],
             Aftermath::TakenBack {
                 to, kept, stopped, ..
@@ -90,7 +90,7 @@ impl Failure {
                 vec![
                     format!("Release {number} was taken back to release {to}, except for {kept}."),
                     format!(
-                        "A new image may have changed a service's files, or replaced the older image. To go back anyway: {rollback}"
+                        "The failed version stays for {kept}, which may be DOWN. A new image may have changed a service's files, or replaced the older image. To go back anyway: {rollback}"
                     ),
                 ]
             }
