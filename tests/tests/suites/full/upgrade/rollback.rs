@@ -49,7 +49,7 @@ fn traffic_with_a_project(site: &Site) -> Traffic {
     store["volumes"] = json!(["data:/data"]);
     let project = json!({"services": {"web": web, "store": store}, "volumes": {"data": null}});
     let file = site.machines.path(0, "/root/compose.yaml");
-    std::fs::write(file, project.to_string()).unwrap();
+    std::fs::write(file, project.to_string()).expect("write the Compose file");
     let deploy = format!("skiff image load {BUSYBOX}; WORD=first skiff compose up");
     site.shell(0, &deploy);
     let hosts = site.machines.hosts();

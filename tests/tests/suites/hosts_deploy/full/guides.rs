@@ -94,7 +94,7 @@ fn follow(reader: &Reader, script: &str, shown: &str, transcript: &mut String) {
     } else {
         attempt().unwrap_or_else(|why| panic!("{script}{why}"));
     }
-    write!(transcript, "$ {script}{output}").unwrap();
+    write!(transcript, "$ {script}{output}").expect("a string takes any text");
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("guides.txt");
-    fs::write(file, transcript).unwrap();
+    fs::write(file, transcript).expect("write the transcript");
 }
