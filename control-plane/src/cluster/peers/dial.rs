@@ -5,9 +5,7 @@ use std::time::Duration;
 use axum::body::Body;
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rustix::net::sockopt;
 use skiff_util::{Chain, dial};
-use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
@@ -15,11 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// Timeout for the TCP connection, and again for the TLS handshake. An election takes about as long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The kernel closes a connection whose packets are not acknowledged for this long. Unlike pings, that wakes no thread.
-const UNACKNOWLEDGED_MAX_MILLIS: u32 = 3000;
-/// Interval of the kernel's probes on an idle connection.
-const PROBE_EVERY: Duration = Duration::from_secs(1);
-/// Interval of the pings that detect a frozen server while requests wait for it.
+/// Interval of keep-alive pings on an idle connection.
 const PING_EVERY: Duration = Duration::from_millis(500);
 /// The connection is closed if a ping gets no response within this time. A slower link could not sustain a leader
 /// anyway.
@@ -57,30 +51,17 @@ pub(super) struct Connection {
     _driver: AbortOnDropHandle<()>,
 }
 
-/// What a connection carries.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Traffic {
-    /// Raft messages, which need no pings: Raft itself notices a server that does not respond.
-    Messages,
-    Requests,
-}
-
 /// Connects to a server.
 ///
 /// # Errors
 /// [`DialError`] for the step that failed. No request was sent.
-pub(super) async fn connect(
-    tls: &TlsConnector,
-    address: &str,
-    traffic: Traffic,
-) -> Result<Connection, DialError> {
+pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connection, DialError> {
     let stream = dial::connect(tls, address, dial::host_of(address), [CONNECT_TIMEOUT; 2]).await?;
-    let probed = close_if_unreachable(stream.get_ref().0);
-    probed.map_err(|error| dial::DialError::Connect(address.to_owned(), error))?;
     let handshake = hyper::client::conn::http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
-        .keep_alive_interval((traffic == Traffic::Requests).then_some(PING_EVERY))
+        .keep_alive_interval(PING_EVERY)
         .keep_alive_timeout(PING_TIMEOUT)
+        .keep_alive_while_idle(true)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(4 * WINDOW_BYTES)
         .handshake(TokioIo::new(stream));
@@ -99,20 +80,12 @@ pub(super) async fn connect(
     })
 }
 
-fn close_if_unreachable(socket: &TcpStream) -> std::io::Result<()> {
-    sockopt::set_tcp_user_timeout(socket, UNACKNOWLEDGED_MAX_MILLIS)?;
-    sockopt::set_tcp_keepidle(socket, PROBE_EVERY)?;
-    sockopt::set_tcp_keepintvl(socket, PROBE_EVERY)?;
-    Ok(sockopt::set_socket_keepalive(socket, true)?)
-}
-
 /// Like [`connect`], but the connection runs on the thread for Raft messages. On the threads that serve clients, a burst
 /// of requests would make its handshake and its pings time out.
 async fn connect_apart(tls: &TlsConnector, address: &str) -> Result<Connection, DialError> {
     let tls = tls.clone();
     let address = address.to_owned();
-    let task = super::thread::runtime()
-        .spawn(async move { connect(&tls, &address, Traffic::Requests).await });
+    let task = super::thread::runtime().spawn(async move { connect(&tls, &address).await });
     AbortOnDropHandle::new(task).await?
 }
 

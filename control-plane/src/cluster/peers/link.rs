@@ -118,11 +118,10 @@ impl Link {
     }
 
     async fn send_messages(&self, group: &dyn Group) -> LinkError {
-        let mut connection =
-            match dial::connect(&self.tls, &self.address, dial::Traffic::Messages).await {
-                Ok(connection) => connection,
-                Err(err) => return err.into(),
-            };
+        let mut connection = match dial::connect(&self.tls, &self.address).await {
+            Ok(connection) => connection,
+            Err(err) => return err.into(),
+        };
         // End the request body when this call returns. Otherwise a broken connection could keep taking queued messages
         // that the next connection should send.
         let over = CancellationToken::new();
