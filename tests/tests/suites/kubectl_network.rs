@@ -84,6 +84,8 @@ fn kubectl_knows_the_kinds_of_the_network() {
         kubectl
             .run(&format!("delete ingressclass {ns} --timeout=60s"))
             .ok();
+        // The namespace owns the host names that the next version uses.
+        cluster.skiff(&format!("delete namespace {ns}")).ok();
     }
 }
 
