@@ -64,7 +64,7 @@ impl Guest {
         let name = format!("n{number}");
         let mut boot = hosts.command(number, Path::new("sh"));
         boot.arg("-e").arg(fixture("guest/boot.sh"));
-        boot.arg(files).args([image, &name]);
+        boot.arg(files).args([image, &name]).arg(installed("qemu"));
         let guest = Self {
             emulator: Process::start(&name, &mut boot, directory.path()),
             directory,

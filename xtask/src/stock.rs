@@ -7,12 +7,17 @@ use crate::{clients, tools};
 /// Each release's number and suite.
 const RELEASES: [(u8, &str); 2] = [(12, "bookworm"), (13, "trixie")];
 
-/// Installs QEMU, and builds `guest-12` and `guest-13`.
+/// Unpacks QEMU. As a system package, it would conflict with a `qemu-utils` of another version.
+const QEMU: &str = "unpack_with_libraries '^libspice|^libgst' bookworm qemu-system-x86 qemu-system-common qemu-system-data seabios ipxe-qemu
+    wrap root/usr/bin/qemu-system-x86_64
+    bin/qemu-system-x86_64 --version";
+
+/// Installs `qemu`, and builds `guest-12` and `guest-13`.
 pub(crate) fn provide() -> Done {
     if !cfg!(target_arch = "x86_64") {
         return Err(Failure::Missing("the guests require x86-64".into()));
     }
-    tools::installed("qemu-system-x86_64", "qemu-system-x86")?;
+    clients::install("qemu", &format!("{UNPACK}{QEMU}"))?;
     tools::installed("debootstrap", "debootstrap")?;
     tools::installed("mke2fs", "e2fsprogs")?;
     tools::installed("ssh", "openssh-client")?;
