@@ -42,12 +42,12 @@ fn format_12_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write() 
 /// Deploys a Compose project, and adds its site to the load.
 fn traffic_with_a_project(site: &Site) -> Traffic {
     let service = |script: &str| json!({"image": BUSYBOX, "environment": ["WORD"], "command": ["sh", "-c", format!("trap exit TERM; {script} & wait")]});
-    let mut web = service("echo $$WORD >/index.html; httpd -f -h /");
-    web["deploy"] = json!({"replicas": 2});
-    web["x-skiff"] = json!({"host": PROJECT_HOST, "port": 80});
+    let mut page = service("echo $$WORD >/index.html; httpd -f -h /");
+    page["deploy"] = json!({"replicas": 2});
+    page["x-skiff"] = json!({"host": PROJECT_HOST, "port": 80});
     let mut store = service("echo $$WORD >>/data/words; sleep 9999");
     store["volumes"] = json!(["data:/data"]);
-    let project = json!({"services": {"web": web, "store": store}, "volumes": {"data": null}});
+    let project = json!({"services": {"page": page, "store": store}, "volumes": {"data": null}});
     let file = site.machines.path(0, "/root/compose.yaml");
     std::fs::write(file, project.to_string()).expect("write the Compose file");
     let deploy = format!("skiff image load {BUSYBOX}; WORD=first skiff compose up");
