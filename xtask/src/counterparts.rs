@@ -26,8 +26,23 @@ const LINK_DOCKER: &str = "link containerd containerd-shim-runc-v2 docker-proxy 
 /// The version of nextest that is installed where there is none.
 const NEXTEST: &str = "0.9.100";
 
-/// The releases that the full run upgrades from: each one's storage format and commit.
-pub(crate) const RELEASES: [(u16, &str); 3] = [(8, "5d3b3d4"), (11, "6ef8b6d0"), (12, "2a676a0f")];
+/// A released version that the full run upgrades from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Release {
+    /// What the names of its tests contain. The first release of a storage format is named after the format.
+    pub(crate) word: &'static str,
+    /// The directory of its binary.
+    pub(crate) directory: &'static str,
+    pub(crate) commit: &'static str,
+}
+
+/// The releases, oldest first.
+#[rustfmt::skip]
+pub(crate) const RELEASES: [Release; 3] = [
+    Release { word: "format_8", directory: "release-8", commit: "5d3b3d4" },
+    Release { word: "format_11", directory: "release-11", commit: "6ef8b6d0" },
+    Release { word: "format_12", directory: "release-12", commit: "2a676a0f" },
+];
 
 /// Installs dockerd and containerd from a Debian suite into `docker-NAME/bin`.
 pub(crate) fn docker(name: &str, suite: &str) -> Done {
@@ -291,24 +306,19 @@ pub(crate) fn programs(name: &str) -> PathBuf {
     shell::target_dir().join("clients").join(name).join("bin")
 }
 
-/// Builds the releases with the wanted formats from this repository's history, as `release-FORMAT/skiff`.
-pub(crate) fn releases(is_wanted: impl Fn(u16) -> bool) -> Done {
-    for (format, commit) in RELEASES
-        .into_iter()
-        .filter(|(format, _)| is_wanted(*format))
-    {
-        let script = format!(
-            r#"git -C {:?} archive --prefix source/ {commit} >source.tar
+/// Builds a release from this repository's history, as `DIRECTORY/skiff`.
+pub(crate) fn release(release: Release) -> Done {
+    let script = format!(
+        r#"git -C {:?} archive --prefix source/ {} >source.tar
             tar -xf source.tar
             export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
             (cd source && cargo build --quiet --locked --target-dir target)
             mv source/target/debug/skiff .
             rm -r source source.tar"#,
-            shell::root()
-        );
-        install(&format!("release-{format}"), &script)?;
-    }
-    Ok(())
+        shell::root(),
+        release.commit
+    );
+    install(release.directory, &script)
 }
 
 #[cfg(test)]

@@ -100,9 +100,8 @@ impl Prerequisites {
 
 /// The released version that a test uses: the one in its name, as in `upgraded_from_format_11`, or else the last.
 fn release(test: &str) -> Need {
-    let rest = test.split_once("format_").map(|(_, rest)| rest);
-    let named = rest.and_then(|rest| rest.split(['_', ':']).next()?.parse().ok());
-    let [.., (last, _)] = RELEASES;
+    let named = RELEASES.into_iter().find(|one| test.contains(one.word));
+    let [.., last] = RELEASES;
     Need::Release(named.unwrap_or(last))
 }
 
@@ -138,16 +137,11 @@ mod tests {
 
     #[test]
     fn only_the_releases_that_the_tests_name_are_built() {
+        let needs = RELEASES.map(Need::Release);
         let cases: [(&str, &[Need]); 3] = [
-            ("from_format_8", &[Need::Release(8)]),
-            (
-                "format_11_is from_format_12",
-                &[Need::Release(11), Need::Release(12)],
-            ),
-            (
-                "a_rollback",
-                &[Need::Release(RELEASES[RELEASES.len() - 1].0)],
-            ),
+            ("from_format_8", &needs[..1]),
+            ("format_11_is from_format_12", &needs[1..3]),
+            ("a_rollback", &needs[needs.len() - 1..]),
         ];
         for (tests, expected) in cases {
             let lines = format!(" {tests}").replace(' ', "\n    full::upgrade::");

@@ -106,8 +106,8 @@ pub(crate) enum Need {
     WireguardGo,
     /// Released versions of Skiff, to upgrade from.
     Releases,
-    /// The released version with this storage format.
-    Release(u16),
+    /// One released version.
+    Release(counterparts::Release),
     /// nginx, as a benchmark baseline.
     Nginx,
     /// `HAProxy`, as a benchmark baseline.
@@ -177,8 +177,10 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::PowerCuts => mounts().and_then(|()| counterparts::xfs_io()),
         Need::Ufw => counterparts::ufw(),
         Need::WireguardGo => counterparts::wireguard_go(),
-        Need::Releases => counterparts::releases(|_| true),
-        Need::Release(wanted) => counterparts::releases(|format| format == wanted),
+        Need::Releases => counterparts::RELEASES
+            .into_iter()
+            .try_for_each(counterparts::release),
+        Need::Release(release) => counterparts::release(release),
         Need::Nginx => apt::installed_without_service("nginx", "nginx-light"),
         Need::Haproxy => apt::installed_without_service("haproxy", "haproxy"),
         Need::Caddy => counterparts::conda_forge("caddy", "caddy=2.11.2"),

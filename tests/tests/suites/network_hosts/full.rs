@@ -139,7 +139,7 @@ fn partial_filters_cause_a_fallback_that_ends_with_them() {
 }
 
 #[test]
-fn direct_routes_survive_an_upgrade_and_a_rollback_where_ufw_blocks_vxlan() {
+fn direct_routes_survive_an_upgrade_from_format_12_and_a_rollback_where_ufw_blocks_vxlan() {
     let previous = installed("release-12/skiff");
     let hosts = Hosts::new(3);
     let firewalls = [0, 1, 2].map(|number| Ufw::enable(&hosts, number, &["6443/tcp"]));
