@@ -40,6 +40,7 @@ mod volume;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bollard::models::{ContainerCreateBody, SystemInfo};
@@ -89,7 +90,7 @@ pub struct DockerRuntime {
     socket: PathBuf,
     owner: Owner,
     freezer: Freezer,
-    prerequisites: prerequisites::Prerequisites,
+    prerequisites: Arc<prerequisites::Prerequisites>,
     details: list::InspectionCache,
     addresses: addresses::Addresses,
     eager_sandboxes: bool,
@@ -114,7 +115,7 @@ impl DockerRuntime {
                 node: config.node,
                 home: config.data_dir,
             },
-            prerequisites: prerequisites::Prerequisites::default(),
+            prerequisites: Arc::default(),
             details: list::InspectionCache::default(),
             addresses: addresses::Addresses::default(),
             eager_sandboxes: config.eager_sandboxes,
@@ -479,12 +480,14 @@ impl Runtime for DockerRuntime {
     }
 
     fn events(&self) -> RuntimeStream<Wake> {
-        // The agent calls this again after a Docker restart, and a new Docker version may need different network
-        // options. Make the next sandbox start check the pod network, which is then recreated if it is outdated and no
-        // pod uses it.
-        self.prerequisites.invalidate();
-        self.last_store.send_replace(None);
-        events::events(&self.docker, &self.owner)
+        // The stream ends when Docker stops. It may come back with another version or image store, before the agent
+        // subscribes again. An outdated pod network is then recreated for the next sandbox, unless a pod uses it.
+        let prerequisites = Arc::clone(&self.prerequisites);
+        let last_store = self.last_store.clone();
+        events::events(&self.docker, &self.owner, move || {
+            prerequisites.invalidate();
+            last_store.send_replace(None);
+        })
     }
 
     fn exits(&self) -> futures_util::stream::BoxStream<'static, ContainerId> {
