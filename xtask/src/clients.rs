@@ -140,7 +140,8 @@ fn install_with(name: &str, script: &str, needs_root: bool) -> Done {
     let dir = || all.canonicalize().unwrap_or(all.clone()).join(name);
     let recipe = || format!("{:?}\n{script}", dir());
     let stamp = all.join(name).join("installed");
-    if fs::read_to_string(&stamp).is_ok_and(|done| done == recipe()) {
+    let is_installed = || fs::read_to_string(&stamp).is_ok_and(|done| done == recipe());
+    if is_installed() {
         return Ok(());
     }
     if needs_root {
@@ -150,6 +151,12 @@ fn install_with(name: &str, script: &str, needs_root: bool) -> Done {
         return Ok(());
     }
     fs::create_dir_all(&all).map_err(Failure::file(&all))?;
+    // The script starts by emptying its directory, which would break another run's installation.
+    let lock = fs::File::open(&all).map_err(Failure::file(&all))?;
+    lock.lock().map_err(Failure::file(&all))?;
+    if is_installed() {
+        return Ok(());
+    }
     shell::say(&format!("installing {}", dir().display()));
     // The script is in a file, because sudo logs its command line. The user owns the directory, to write the stamp.
     let file = all.join(format!("{name}.sh"));
