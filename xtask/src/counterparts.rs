@@ -306,6 +306,11 @@ pub(crate) fn programs(name: &str) -> PathBuf {
     shell::target_dir().join("clients").join(name).join("bin")
 }
 
+/// Builds every released version.
+pub(crate) fn releases() -> Done {
+    RELEASES.into_iter().try_for_each(release)
+}
+
 /// Builds a release from this repository's history, as `DIRECTORY/skiff`.
 pub(crate) fn release(release: Release) -> Done {
     let script = format!(

@@ -177,9 +177,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::PowerCuts => mounts().and_then(|()| counterparts::xfs_io()),
         Need::Ufw => counterparts::ufw(),
         Need::WireguardGo => counterparts::wireguard_go(),
-        Need::Releases => counterparts::RELEASES
-            .into_iter()
-            .try_for_each(counterparts::release),
+        Need::Releases => counterparts::releases(),
         Need::Release(release) => counterparts::release(release),
         Need::Nginx => apt::installed_without_service("nginx", "nginx-light"),
         Need::Haproxy => apt::installed_without_service("haproxy", "haproxy"),
