@@ -95,6 +95,11 @@ impl Peer {
         self.is_required() && !self.has_no_history && self.stored_step != Some(step)
     }
 
+    /// Whether this copy could become the primary, and would store no step.
+    pub(super) const fn misses_steps(&self) -> bool {
+        self.is_required() && self.has_no_history
+    }
+
     /// The link over which this copy takes part in checks.
     pub(super) fn checked_link(&self) -> Option<LinkId> {
         let is_in_sync = matches!(self.phase, Phase::InSync(_));

@@ -177,6 +177,10 @@ impl Primary {
         if has_ended {
             self.steps.acknowledge(self.written);
         }
+        if self.peers.values().any(Peer::misses_steps) {
+            // After a failover and an upgrade, that copy would seem to have gone back in time.
+            self.steps.owed = 0;
+        }
         let steps = shared.history.latest.steps();
         let is_stored =
             shared.history.is_stored() && !self.peers.values().any(|peer| peer.lacks_step(steps));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use skiff_api::volume::replication::{Placement, Report};
-use skiff_api::volume::scrub::ScrubStatus;
+use skiff_api::volume::scrub::{ScrubRequest, ScrubStatus};
 
 use super::simulated::{
     Bug, Coverage, DURABLE, IDENTICAL, KEPT, ONE_WRITER, PRESERVED, Rng, SECTOR_BYTES, VERIFIED,
@@ -21,7 +21,7 @@ const HEALS_WITHIN: Duration = Duration::from_secs(25);
 const HEALED: &str = "the volume heals";
 
 enum Delivery {
-    Assignment(Placement, u64),
+    Assignment(Placement, u64, Option<ScrubRequest>),
     Report(Box<Report>),
 }
 
@@ -84,9 +84,9 @@ impl Schedule {
         {
             self.volume.run_until(*next.key());
             match next.remove() {
-                (node, Delivery::Assignment(placement, bytes)) => {
+                (node, Delivery::Assignment(placement, bytes, scrub)) => {
                     self.volume.assign(node, &placement, bytes);
-                    self.volume.scrub(node, self.scrub.request.as_ref());
+                    self.volume.scrub(node, scrub.as_ref());
                 }
                 (node, Delivery::Report(report)) => {
                     self.commit(self.placement.after_report(NODES[node], &report));
@@ -98,10 +98,9 @@ impl Schedule {
         let node = self.rng.below(NODES.len());
         if self.cut_until[node] <= self.now {
             let report = Delivery::Report(self.volume.report(node).unwrap_or_default().into());
-            for delivery in [
-                report,
-                Delivery::Assignment(self.placement.clone(), self.reserve_bytes),
-            ] {
+            let (placement, scrub) = (self.placement.clone(), self.scrub.request.clone());
+            let assignment = Delivery::Assignment(placement, self.reserve_bytes, scrub);
+            for delivery in [report, assignment] {
                 self.in_flight
                     .insert(self.now + self.rng.millis(delays), (node, delivery));
             }
@@ -143,6 +142,18 @@ impl Schedule {
         }
     }
 
+    /// A primary without a history makes the others forget theirs. A copy that was away meanwhile looks newer afterwards,
+    /// so it refuses a resync, and the leader replaces it.
+    fn is_kept_after_mixed_releases(&self, node: usize) -> bool {
+        let primary = NODES.iter().position(|one| *one == self.placement.primary);
+        let [own, primary] = [node, primary.unwrap()].map(|one| self.reports[one].history.as_ref());
+        !self.volume.has_all_maps
+            && self.placement.in_sync_image(NODES[node]).is_none()
+            && own
+                .zip(primary)
+                .is_some_and(|(own, primary)| own.is_ahead_of(primary))
+    }
+
     fn run(&mut self) -> Result<(), (&'static str, String)> {
         let length = Duration::from_secs(self.rng.pick(&[10, 20, 20, 60]));
         let (rarity, late) = (
@@ -161,7 +172,10 @@ impl Schedule {
         let mut last_problem = (self.now, String::new());
         while self.now < last_problem.0 + Duration::from_secs(6) && !self.volume.is_destroyed() {
             let node = self.step(&[5]);
-            self.commit(self.placement.add_copy(NODES[node]));
+            self.commit(match self.is_kept_after_mixed_releases(node) {
+                true => self.placement.remove_copy(NODES[node]),
+                false => self.placement.add_copy(NODES[node]),
+            });
             if !self
                 .volume
                 .intact()

@@ -1,5 +1,5 @@
 //! Single situations that random schedules cannot judge: copies that differ although each matches its checksums, a
-//! damaged map, and how much a resync sends.
+//! damaged map, how much a resync sends, and copies of different releases.
 
 use std::time::Duration;
 
@@ -141,4 +141,25 @@ fn a_resync_of_an_unchanged_copy_sends_one_hash_for_each_extent_and_its_scrub_re
         "{sent}"
     );
     schedule.run_until("the primary is repaired", |this| this.values(2) == right);
+}
+
+#[test]
+fn a_copy_without_a_history_does_not_fall_behind() {
+    let mut mixed = 0;
+    for seed in 0..20 {
+        let mut this = Schedule::new(seed, None);
+        this.volume.has_all_maps = false;
+        this.wait(1);
+        this.commit(this.placement.add_copy("b"));
+        this.run_until("the copy is built", |this| {
+            this.volume.intact().count() == 2
+        });
+        let history = |this: &Schedule, node| this.volume.report(node).unwrap().history;
+        if let (Some(before), None) = (history(&this, 0), history(&this, 1)) {
+            mixed += 1;
+            this.wait(10);
+            assert_eq!(history(&this, 0), Some(before), "seed {seed}");
+        }
+    }
+    assert!(mixed > 0);
 }
