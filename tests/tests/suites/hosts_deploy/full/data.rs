@@ -65,6 +65,16 @@ impl Store {
         );
     }
 
+    /// The planted lock is unreadable, which stops a backup as the lock of a lost leader's pruning does.
+    fn releases_despite_an_abandoned_lock(&self) {
+        let nodes = self.developer.world.cluster.temp_dir().display();
+        self.run(&format!(
+            "for locks in {nodes}/*/repositories/points-*/locks; do echo left >$locks/$(printf %064d 1); done
+            migration 'SELECT 1'
+            says 'Took a restore point' skiff compose up --build; has bread bread soup"
+        ));
+    }
+
     fn rehearses_on_the_real_rows(&self) {
         self.run(
             "before=$(skiff get pods -o name)
@@ -87,6 +97,7 @@ impl Store {
 fn a_user_takes_back_and_rehearses_migrations_on_local_volumes() {
     let store = Store::deploy("services: {}");
     store.takes_back_a_migration_and_then_the_rollback();
+    store.releases_despite_an_abandoned_lock();
     store.rehearses_on_the_real_rows();
 }
 
