@@ -255,6 +255,12 @@ impl Repository {
             .map(drop)
     }
 
+    /// Removes every lock. An operation that still holds one fails without harm.
+    pub(crate) async fn remove_locks(&self) -> io::Result<()> {
+        let progress = Progress::new();
+        self.ask(Operation::RemoveLocks, &progress).await.map(drop)
+    }
+
     pub(crate) async fn prune(&self, progress: &Progress) -> io::Result<Pruned> {
         decode(&self.ask(Operation::Prune, progress).await?)
     }

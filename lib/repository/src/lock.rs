@@ -70,6 +70,12 @@ impl Repository<'_> {
         Ok(())
     }
 
+    /// Removes every lock, however new.
+    pub(crate) fn remove_locks(&self) -> io::Result<()> {
+        let mut locks = self.list(Kind::Lock)?.into_iter();
+        locks.try_for_each(|lock| self.remove(Kind::Lock, lock.id))
+    }
+
     /// Removes stale locks until one fails. The oldest go first, because a bucket may protect objects for some time.
     fn clean_up(&self, compatible: Compatible) {
         let mut stale = Vec::from_iter(compatible);

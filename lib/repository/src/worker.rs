@@ -56,6 +56,8 @@ pub enum Operation {
     List,
     /// Removes snapshots, but not their data.
     Forget(Vec<Id>),
+    /// Removes every lock. An operation that still holds one fails without harm.
+    RemoveLocks,
     /// Returns `Pruned`.
     Prune,
     /// Returns `Verified`.
@@ -186,6 +188,7 @@ pub(crate) fn perform(
             }
             Vec::new()
         }
+        Operation::RemoveLocks => repository.remove_locks().map(|()| Vec::new())?,
         Operation::Prune => to_vec(&prune::run(repository)?)?,
         Operation::Verify { reads_data } => to_vec(&verify::run(repository, reads_data)?)?,
     })

@@ -81,6 +81,7 @@ impl Backups {
         Ok(read(&self.transfer.store.state()))
     }
 
+    /// The caller has the namespace's turn, and only the leader uses the repository. So any lock in it is abandoned.
     async fn open_points(
         &self,
         points: &Points,
@@ -91,7 +92,9 @@ impl Backups {
             repository: repository.to_owned(),
             password: points.password.clone(),
         };
-        self.open(&access, may_create).await
+        let opened = self.open(&access, may_create).await?;
+        opened.remove_locks().await?;
+        Ok(opened)
     }
 
     /// Removes what has expired, and returns the delay after which it may run again.

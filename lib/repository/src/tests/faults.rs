@@ -131,7 +131,8 @@ fn pruning_that_outlives_its_lock_never_breaks_a_new_snapshot() {
             if matches!(access, Access::Put(_) | Access::Remove(_)) && changes.next() == Some(step)
             {
                 assert_fails(new_leader.back_up(), "locked");
-                new_leader.sh("rm repository/locks/*");
+                let removed = new_leader.run(Operation::RemoveLocks, &[], |_, _| Ok(()));
+                removed.unwrap();
                 new_leader.back_up().unwrap();
             }
             Ok(())
