@@ -98,7 +98,8 @@ impl Schedule {
         let node = self.rng.below(NODES.len());
         if self.cut_until[node] <= self.now {
             let report = Delivery::Report(self.volume.report(node).unwrap_or_default().into());
-            let (placement, scrub) = (self.placement.clone(), self.scrub.request.clone());
+            let placement = self.placement.clone();
+            let scrub = self.scrub.request.clone();
             let assignment = Delivery::Assignment(placement, self.reserve_bytes, scrub);
             for delivery in [report, assignment] {
                 self.in_flight
@@ -146,7 +147,8 @@ impl Schedule {
     /// so it refuses a resync, and the leader replaces it.
     fn is_kept_after_mixed_releases(&self, node: usize) -> bool {
         let primary = NODES.iter().position(|one| *one == self.placement.primary);
-        let [own, primary] = [node, primary.unwrap()].map(|one| self.reports[one].history.as_ref());
+        let primary = self.reports[primary.unwrap()].history.as_ref();
+        let own = self.reports[node].history.as_ref();
         !self.volume.has_all_maps
             && self.placement.in_sync_image(NODES[node]).is_none()
             && own
