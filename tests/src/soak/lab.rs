@@ -346,8 +346,17 @@ impl Lab {
         let script = "for line in 'status --all' 'get pods -A -o wide' 'volume ls' 'get events -A' 'get nodes,pods,pv -A -o yaml'
             do timeout 20 skiff $line 2>&1 || true; done";
         self.keep("cluster.txt", &self.shell(self.operator, script).out);
+        self.note_lost_nodes();
         let directory = self.log_directory();
         self.note(&format!("the logs are in {}", directory.display()));
+    }
+
+    /// An overloaded machine can miss its heartbeats without any fault, and CI keeps only the timeline.
+    fn note_lost_nodes(&self) {
+        let fields = "reason=NodeNotReady,involvedObject.kind=Node";
+        let script = format!("timeout 20 skiff get events -A --field-selector {fields} 2>&1");
+        let events = self.shell(self.operator, &script).out;
+        self.note(&format!("the nodes that were not ready:\n{events}"));
     }
 }
 
