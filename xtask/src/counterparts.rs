@@ -38,10 +38,11 @@ pub(crate) struct Release {
 
 /// The releases, oldest first.
 #[rustfmt::skip]
-pub(crate) const RELEASES: [Release; 3] = [
+pub(crate) const RELEASES: [Release; 4] = [
     Release { word: "format_8", directory: "release-8", commit: "5d3b3d4" },
     Release { word: "format_11", directory: "release-11", commit: "6ef8b6d0" },
     Release { word: "format_12", directory: "release-12", commit: "2a676a0f" },
+    Release { word: "version_0_3", directory: "release-0.3.0", commit: "48db347d" },
 ];
 
 /// Installs dockerd and containerd from a Debian suite into `docker-NAME/bin`.

@@ -70,7 +70,8 @@ pub(crate) const PARTS: &[Part] = &[
     // Each builds one released version.
     ("upgrade-8", Suites("full::upgrade::.*format_8")),
     ("upgrade-11", Suites("full::upgrade::.*format_11")),
-    ("upgrade-12", Suites("full::upgrade::")),
+    ("upgrade-12", Suites("full::upgrade::.*format_12")),
+    ("upgrade-0.3", Suites("full::upgrade::")),
     ("other-hosts", Suites("hosts_")),
     ("other", Suites("")),
     ("benchmarks", Benchmarks),

@@ -41,7 +41,7 @@ impl Prerequisites {
         for (name, needs) in &mut prerequisites.suites {
             if needs.contains(&Need::Releases) {
                 needs.retain(|need| *need != Need::Releases);
-                needs.extend(listing.tests_of(name).into_iter().map(release));
+                needs.extend(listing.tests_of(name).into_iter().filter_map(release));
             }
         }
         prerequisites
@@ -98,11 +98,10 @@ impl Prerequisites {
     }
 }
 
-/// The released version that a test uses: the one in its name, as in `upgraded_from_format_11`, or else the last.
-fn release(test: &str) -> Need {
+/// The released version that a test uses: the one in its name, as in `upgraded_from_format_11`.
+fn release(test: &str) -> Option<Need> {
     let named = RELEASES.into_iter().find(|one| test.contains(one.word));
-    let [.., last] = RELEASES;
-    Need::Release(named.unwrap_or(last))
+    named.map(Need::Release)
 }
 
 fn why_missing(need: Need) -> Done<Option<String>> {
@@ -138,10 +137,11 @@ mod tests {
     #[test]
     fn only_the_releases_that_the_tests_name_are_built() {
         let needs = RELEASES.map(Need::Release);
-        let cases: [(&str, &[Need]); 3] = [
+        let cases: [(&str, &[Need]); 4] = [
             ("from_format_8", &needs[..1]),
             ("format_11_is from_format_12", &needs[1..3]),
-            ("a_rollback", &needs[needs.len() - 1..]),
+            ("from_version_0_3", &needs[3..4]),
+            ("a_rollback", &[]),
         ];
         for (tests, expected) in cases {
             let lines = format!(" {tests}").replace(' ', "\n    full::upgrade::");

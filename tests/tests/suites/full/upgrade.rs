@@ -43,6 +43,11 @@ fn a_live_cluster_is_upgraded_from_format_12_while_a_replicated_volume_takes_wri
     upgrade_while_a_replicated_volume_takes_writes("release-12/skiff");
 }
 
+#[test]
+fn a_live_cluster_is_upgraded_from_version_0_3_while_a_replicated_volume_takes_writes() {
+    upgrade_while_a_replicated_volume_takes_writes("release-0.3.0/skiff");
+}
+
 fn upgrade_while_a_replicated_volume_takes_writes(release: &str) {
     let previous = installed(release);
     let mut world = with_binary(&previous, || old_cluster(Version::from_env()));
