@@ -57,7 +57,7 @@ pub(crate) const PARTS: &[Part] = &[
     ("backups", Suites("hosts_backups::")),
     ("applications", Suites("hosts_deploy::full::applications::")),
     ("guides", Suites("hosts_deploy::full::guides::")),
-    // It builds the last released version.
+    // It builds version 0.2.0.
     ("previous-version", Suites("hosts_deploy::full::previous_version::")),
     ("deploy", Suites("hosts_(deploy|docker)::")),
     ("edge", Suites("hosts_(address|edge)::")),
