@@ -30,7 +30,7 @@ const FAILURE_DELAY_MAX: Duration = Duration::from_secs(10);
 pub(super) struct Removed(BTreeMap<IpAddr, (Arc<str>, Instant)>);
 
 impl Removed {
-    /// The addresses of pods that have failed, and are now in no Service.
+    /// The addresses of pods that have failed, and now serve no Service.
     pub(super) fn gone(
         &mut self,
         before: &Catalog,
@@ -70,7 +70,15 @@ impl Removed {
                 .nodes()
                 .any(|node| node.pod_cidr.is_some_and(|range| range.contains(*address)))
         });
-        for used in now.slices().flat_map(|slice| &slice.endpoints) {
+        // Another Service may go on listing the pod, as not ready.
+        let is_in_use = |endpoint: &&Endpoint| {
+            endpoint.ready || !endpoint.node.as_deref().is_some_and(has_failed)
+        };
+        for used in now
+            .slices()
+            .flat_map(|slice| &slice.endpoints)
+            .filter(is_in_use)
+        {
             gone.remove(&used.address);
         }
         gone.into_iter().filter_map(v4).collect()

@@ -72,8 +72,13 @@ pub(crate) fn affected_services(state: &State, change: &Change) -> Vec<Key> {
 fn endpoint_fields(pod: &Object) -> impl PartialEq + '_ {
     let meta = pod.meta();
     let view = pod.pod().map(|view| {
-        let ended = view.phase.is_terminal();
-        (view.ip, view.ready, ended, view.node.as_deref())
+        (
+            view.ip,
+            view.ready,
+            view.lost,
+            view.phase,
+            view.node.as_deref(),
+        )
     });
     (&meta.uid, &meta.labels, meta.deletion.is_some(), view)
 }

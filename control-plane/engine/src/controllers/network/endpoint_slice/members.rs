@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
-use skiff_api::{Kind, Object, PodView, ServiceView};
+use skiff_api::{Key, Kind, Object, Phase, PodView, ServiceView};
 use skiff_objects::{EndpointAddress, EndpointPort, ServicePort, ServiceSpec};
 
+use crate::policy::release::COMPOSE_PROJECT;
 use crate::state::State;
 
 /// A port of an EndpointSlice or Endpoints object.
@@ -95,7 +96,16 @@ pub(crate) fn groups<'a>(
     let mut groups: BTreeMap<Vec<Port>, Vec<Member<'a>>> = BTreeMap::new();
     let publish = spec.publish_not_ready_addresses();
     if let Some(view) = service.service() {
-        for (pod, seen, ip) in selected(state, service, view) {
+        let mut pods: Vec<_> = selected(state, service, view).collect();
+        let has_survivor = || {
+            pods.iter()
+                .any(|(pod, seen, _)| is_survivor(state, pod, seen))
+        };
+        if service.meta().labels.get(COMPOSE_PROJECT).is_some() && has_survivor() {
+            // Nodes reset the connections to a pod that leaves its slices while its node is down.
+            pods.retain(|(_, seen, _)| !is_lost(state, seen));
+        }
+        for (pod, seen, ip) in pods {
             let member = member(service, pod, seen, ip, publish);
             let ports = ports(spec, Some(seen));
             groups.entry(ports).or_default().push(member);
@@ -124,6 +134,20 @@ fn selected<'a>(
         let ip = seen.ip.filter(IpAddr::is_ipv4)?;
         Some((pod, seen, ip))
     })
+}
+
+/// Whether a pod is out of service because of its node. Not every such pod gets a replacement, and so the mark.
+fn is_lost(state: &State, pod: &PodView) -> bool {
+    let has_failed = |name: &str| {
+        let node = state.get(&Key::cluster(Kind::Node, name));
+        node.and_then(Object::node).is_some_and(|node| !node.ready)
+    };
+    pod.lost || !pod.ready && pod.node.as_deref().is_some_and(has_failed)
+}
+
+/// Whether a pod runs, and will go on doing so.
+fn is_survivor(state: &State, pod: &Object, seen: &PodView) -> bool {
+    seen.phase == Phase::Running && pod.meta().deletion.is_none() && !is_lost(state, seen)
 }
 
 fn member<'a>(

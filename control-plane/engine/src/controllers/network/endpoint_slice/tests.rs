@@ -434,3 +434,56 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_lost_pod_of_a_project_stays_only_while_no_other_runs() {
+    let lost = || {
+        let mut pod = pod("a", "10.0.0.1", false);
+        pod["status"]["reason"] = "NodeLost".into();
+        pod
+    };
+    let other = |is_ready| pod("b", "10.0.0.2", is_ready);
+    let mut starting = other(false);
+    starting["status"]["phase"] = "Pending".into();
+    let mut unmarked = pod("a", "10.0.0.1", false);
+    unmarked["spec"]["nodeName"] = "down".into();
+    let cases = [
+        ("the last one", vec![lost()], "10.0.0.1 | "),
+        (
+            "beside a healthy one",
+            vec![lost(), other(true)],
+            "10.0.0.2 | ",
+        ),
+        (
+            "its replacement runs",
+            vec![lost(), other(false)],
+            "10.0.0.2 | ",
+        ),
+        (
+            "deleted later",
+            vec![leaving(lost()), other(true)],
+            "10.0.0.2 | ",
+        ),
+        ("not replaced", vec![unmarked, other(true)], "10.0.0.2 | "),
+        (
+            "its replacement starts",
+            vec![lost(), starting],
+            "10.0.0.1 10.0.0.2 | ",
+        ),
+    ];
+    for (case, pods, expected) in cases {
+        let mut world = World::new(1);
+        let mut names = service(
+            "web",
+            json!({"clusterIP": "None", "publishNotReadyAddresses": true}),
+        );
+        names["metadata"]["labels"] = json!({"compose.skiff.io/project": "shop"});
+        world.put(names);
+        world.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "down"}}));
+        for pod in pods {
+            world.put(pod);
+        }
+        reconcile_all(&mut world);
+        assert_eq!(endpoints_of(&world), expected, "{case}");
+    }
+}
