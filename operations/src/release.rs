@@ -15,6 +15,7 @@ mod back_with_data;
 mod basis;
 mod carried;
 mod check;
+mod identity;
 mod judge;
 mod lease;
 mod observe;

@@ -7,6 +7,7 @@ mod content;
 mod environment;
 pub(super) mod extension;
 mod health;
+mod hostname;
 mod image;
 mod mount;
 mod names;
@@ -86,6 +87,8 @@ pub(super) struct Target {
     pub serving_http: BTreeSet<String>,
     /// The services that the command names, by their names in the cluster. If there are none, all are converted.
     pub selected: BTreeSet<String>,
+    /// The hostname under which each service has written its data.
+    pub hostnames: BTreeMap<String, String>,
     /// Set if the namespace is a clone.
     pub clone: Option<skiff_engine::policy::backup::clones::CloneHosts>,
 }

@@ -5,6 +5,7 @@ mod anonymous;
 pub(super) mod claims;
 mod clone;
 mod docker;
+mod hostnames;
 mod images;
 pub(super) mod import;
 mod logins;
@@ -207,6 +208,7 @@ impl Request<'_> {
             placement::target(cluster, project, existing, &args.target, &args.services).await?;
         known.serving_http = routes::serving_http(project, basis);
         known.clone = clone::hosts(cluster).await?;
+        known.hostnames = hostnames::recorded(cluster, basis).await?;
         let contact = routes::prepare(cluster, project, &mut known, args).await?;
         let draft = project.check(&known)?;
         let mut images = images::Images::new(cluster, project, basis);

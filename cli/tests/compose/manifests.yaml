@@ -72,6 +72,7 @@ spec:
         app: db
         network/back: member
       annotations:
+        compose.skiff.io/default-hostname: shop-db-1
         compose.skiff.io/options: "{\"ownNames\":[\"db\",\"shop-db-1\"],\"volumes\":{\"data\":{\"populate\":true}}}"
     spec:
       automountServiceAccountToken: false
@@ -100,6 +101,7 @@ spec:
         - name: data
           mountPath: /var/lib/postgresql/data
       enableServiceLinks: false
+      hostname: shop-db-1
       volumes:
       - name: db-password
         secret:
@@ -114,10 +116,10 @@ kind: Service
 metadata:
   name: db
   annotations:
+    compose.skiff.io/replicas: "1"
     skiff.io/dns-aliases: db.shop_back,shop-db-1,shop-db-1.shop_back
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true
   selector:
     app: db
 # mail.yaml
@@ -137,6 +139,7 @@ spec:
         app: mail
         network/front: member
       annotations:
+        compose.skiff.io/default-hostname: shop-mail-1
         compose.skiff.io/options: "{\"imageHealth\":\"optional\",\"ownNames\":[\"mail\",\"shop-mail-1\"]}"
     spec:
       automountServiceAccountToken: false
@@ -145,16 +148,17 @@ spec:
         image: mailhog
         imagePullPolicy: IfNotPresent
       enableServiceLinks: false
+      hostname: shop-mail-1
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: mail
   annotations:
+    compose.skiff.io/replicas: "1"
     skiff.io/dns-aliases: mail.shop_front,shop-mail-1,shop-mail-1.shop_front
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true
   selector:
     app: mail
 # migrate.yaml
@@ -166,6 +170,7 @@ metadata:
     app: migrate
     network/back: member
   annotations:
+    compose.skiff.io/default-hostname: shop-migrate-1
     compose.skiff.io/options: "{\"imageHealth\":\"optional\",\"ownNames\":[\"migrate\",\"shop-migrate-1\"]}"
 spec:
   automountServiceAccountToken: false
@@ -175,6 +180,7 @@ spec:
     args:
     - migrate
   enableServiceLinks: false
+  hostname: shop-migrate-1
   restartPolicy: Never
 ---
 apiVersion: v1
@@ -182,10 +188,10 @@ kind: Service
 metadata:
   name: migrate
   annotations:
+    compose.skiff.io/replicas: "1"
     skiff.io/dns-aliases: migrate.shop_back,shop-migrate-1,shop-migrate-1.shop_back
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true
   selector:
     app: migrate
 # web.yaml
@@ -206,6 +212,7 @@ spec:
         network/back: member
         network/front: member
       annotations:
+        compose.skiff.io/default-hostname: shop-web-1
         compose.skiff.io/options: "{\"imageHealth\":\"optional\",\"ownNames\":[\"shop-web-1\",\"web\"]}"
     spec:
       automountServiceAccountToken: false
@@ -242,6 +249,7 @@ spec:
           readOnly: true
           subPath: web.conf
       enableServiceLinks: false
+      hostname: shop-web-1
       volumes:
       - name: web-web-conf
         configMap:
@@ -253,6 +261,7 @@ kind: Service
 metadata:
   name: web
   annotations:
+    compose.skiff.io/replicas: "1"
     skiff.io/dns-aliases: shop-web-1,shop-web-1.shop_back,shop-web-1.shop_front,web.shop_back,web.shop_front
 spec:
   clusterIP: None
@@ -261,7 +270,6 @@ spec:
     port: 8080
   - name: tcp-9090
     port: 9090
-  publishNotReadyAddresses: true
   selector:
     app: web
 ---

@@ -141,6 +141,7 @@ pub fn controllers() -> Vec<Controller> {
         network::endpoints::CONTROLLER,
         network::endpoint_mirror::CONTROLLER,
         network::host_names::CONTROLLER,
+        network::published_ports::CONTROLLER,
         cluster::aggregation::CONTROLLER,
         cluster::clone_bindings::CONTROLLER,
     ]

@@ -31,6 +31,8 @@ pub mod observation;
 pub mod protobuf;
 pub mod protocol;
 pub mod quantity;
+#[doc(hidden)]
+pub mod replicas;
 mod resource;
 #[doc(hidden)]
 pub mod routing;

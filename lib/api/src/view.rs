@@ -18,6 +18,7 @@ use crate::identity::PUBLIC_KEY;
 use crate::key::Uid;
 use crate::kind::Kind;
 use crate::labels::Labels;
+use crate::replicas;
 use crate::taint::{NOT_READY, Taint, Toleration, UNREACHABLE, tolerated_or_default};
 use crate::time::Millis;
 use crate::webhook::Webhook;
@@ -214,7 +215,8 @@ pub struct NodeView {
 /// Summary of a Service: its allocated addresses and ports, and its pod selector.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceView {
-    /// The cluster IPs; empty for headless and ExternalName Services.
+    /// Its addresses in the Service range: the cluster IPs, or those of a Compose service's replicas. Empty for headless
+    /// and ExternalName Services.
     pub cluster_ips: Vec<IpAddr>,
     /// The allocated node ports.
     pub node_ports: Vec<u16>,
@@ -305,7 +307,7 @@ impl View {
             Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => {
                 Self::Webhooks(Webhook::read_all(object))
             }
-            Kind::Service => Self::Service(ServiceView::read(&object["spec"])),
+            Kind::Service => Self::Service(ServiceView::read(object)),
             Kind::CustomResourceDefinition => Definition::read(object)
                 .map_or(Self::Other, |found| Self::Definition(Arc::new(found))),
             _ => Self::Other,
@@ -321,7 +323,8 @@ fn public_keys(annotations: &Value) -> Vec<Box<str>> {
 }
 
 impl ServiceView {
-    fn read(spec: &Value) -> Self {
+    fn read(service: &Value) -> Self {
+        let spec = &service["spec"];
         let named = text(&spec["type"]) == "ExternalName";
         let selector = (!named).then(|| Labels::from_json(spec.get("selector")));
         let first = std::iter::once(&spec["clusterIP"]);
@@ -329,6 +332,8 @@ impl ServiceView {
             .chain(items(&spec["clusterIPs"]))
             .filter_map(|ip| text(ip).parse().ok())
             .collect();
+        let listed = crate::json::annotation(service, replicas::ADDRESSES);
+        cluster_ips.extend(replicas::addresses(listed).into_iter().map(IpAddr::V4));
         cluster_ips.sort();
         cluster_ips.dedup();
         let node_ports = items(&spec["ports"])

@@ -5,6 +5,7 @@ mod backends;
 mod balancer;
 mod direct;
 mod read;
+mod replicas;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -137,6 +138,9 @@ pub struct Service {
     /// The additional DNS names from the annotation [`skiff_node_contract::alias::ALIASES`], in lower case.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<Arc<str>>,
+    /// The addresses of a Compose service's replicas, from [`skiff_api::replicas::ADDRESSES`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replica_addresses: Vec<Ipv4Addr>,
 }
 
 /// A port of a service.
@@ -168,6 +172,9 @@ pub struct Slice {
     /// A label keeps it out of the nodes' rules. DNS and the gateway still use it.
     #[serde(default)]
     pub is_unrouted: bool,
+    /// The name of each replica's pod, from [`skiff_api::replicas::HOLDERS`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub holders: Vec<Arc<str>>,
     /// The slice's `resourceVersion`.
     #[serde(skip)]
     pub revision: Revision,

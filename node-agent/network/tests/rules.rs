@@ -11,6 +11,9 @@ mod edge;
 #[path = "rules/known.rs"]
 mod known;
 #[cfg(test)]
+#[path = "rules/replicas.rs"]
+mod replicas;
+#[cfg(test)]
 #[path = "rules/reset.rs"]
 mod reset;
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::project::SERVICE_KINDS;
 use super::snapshot::{Snapshot, id, is_config};
 use super::target::{Role, Service, Target};
 use super::view::{Any, Template, is_workload, service_of};
-use super::{Stored, carried, find};
+use super::{Stored, carried, find, identity};
 use crate::Refusal;
 use crate::objects::write::{Desired, Form};
 
@@ -221,6 +221,9 @@ impl Restoration<'_> {
         }
         if let Some(running) = find(self.live, &key).filter(|_| key.kind == Kind::Deployment) {
             carried::keep_mounted(&mut value, running, self.live);
+        }
+        if let Some(running) = find(self.live, &key) {
+            identity::keep(key.kind, &mut value, running);
         }
         Desired::new(key, value, Form::Copy)
     }

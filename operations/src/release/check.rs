@@ -3,11 +3,13 @@
 use http::Method;
 use serde_json::Value;
 use skiff_api::exclusive::Data;
-use skiff_api::{Kind, protocol};
+use skiff_api::{Kind, protocol, replicas};
 use skiff_client::Request;
 use skiff_diagnosis::plan::Plan;
 use skiff_engine::policy::anonymous;
+use skiff_engine::policy::network::replica_count;
 use skiff_engine::policy::release::Source;
+use skiff_objects::AnyObject as _;
 
 use super::basis::Basis;
 use super::find;
@@ -15,7 +17,7 @@ use super::project::Project;
 use super::target::{Service, Target};
 use super::view::{Template, claim};
 use crate::objects::persist;
-use crate::objects::write::Reach;
+use crate::objects::write::{Desired, Reach};
 use crate::{Error, Progress, Refusal};
 
 impl Basis {
@@ -96,6 +98,38 @@ pub(super) fn lacks_port(plan: &Plan, services: &[&Service]) -> Option<Refusal> 
     })
 }
 
+/// One of the target's Services, changed to ask for the new addresses of all of them. The server checks each write alone,
+/// so only this shows whether the range has room for the release.
+fn all_addresses(basis: &Basis, target: &Target) -> Option<Desired> {
+    let held = |wanted: &Desired| {
+        let stored = find(&basis.live, &wanted.key).unwrap_or(&Value::Null);
+        replicas::addresses(stored.metadata().annotations().text(replicas::ADDRESSES)).len()
+    };
+    let mut missing = 0;
+    let mut asking = None;
+    for wanted in target
+        .objects()
+        .filter(|wanted| wanted.key.kind == Kind::Service)
+    {
+        let service = skiff_objects::Service::of(&wanted.value);
+        if let Some(count) = replica_count(service) {
+            missing += count.saturating_sub(held(wanted));
+            asking = Some(wanted);
+        } else if service.spec().cluster_ip() != "None" && find(&basis.live, &wanted.key).is_none()
+        {
+            missing += 1;
+        }
+    }
+    if missing == 0 {
+        return None;
+    }
+    let mut asking = asking?.clone();
+    let count = held(&asking) + missing;
+    let annotations = asking.value.metadata_mut().annotations_mut();
+    annotations.insert(replicas::COUNT, count.to_string());
+    Some(asking)
+}
+
 impl Project {
     /// The leader's forecast for a target.
     pub(super) async fn forecast(&self, basis: &Basis, target: &Target) -> Result<Plan, Error> {
@@ -107,7 +141,8 @@ impl Project {
 
     /// Has the server check each write, so that an invalid object stops the release before the valid ones are written.
     pub(super) async fn check_objects(&self, basis: &Basis, target: &Target) -> Result<(), Error> {
-        for wanted in target.objects() {
+        let all_addresses = all_addresses(basis, target);
+        for wanted in target.objects().chain(&all_addresses) {
             let is_written = match find(&basis.live, &wanted.key) {
                 Some(live) => {
                     target.patched(&basis.live, &wanted.key).is_some() && wanted.differs_from(live)

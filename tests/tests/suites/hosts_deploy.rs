@@ -2,6 +2,7 @@
 
 mod compose;
 mod failover;
+mod identity;
 mod images;
 mod owners;
 mod releases;

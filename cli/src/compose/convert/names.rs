@@ -1,14 +1,17 @@
 //! Collects every name that Docker's DNS server knows for a service, and creates the Services that resolve them.
 //!
-//! The Services are headless and include unready pods. So, as in Docker, a name leads to all ports of the containers,
-//! whatever their health. Only a service that is updated without a gap leaves them out.
+//! Each replica gets an address that outlasts its pods and leads to all of its ports. The annotations for that are
+//! Skiff's own; to Kubernetes these Services are headless.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use skiff_api::replicas;
 use skiff_node_contract::alias::{ALIASES, ALIASES_MAX, is_alias};
 
 use super::build::ObjectBuilder;
+use super::hostname::DefaultHostname;
+use super::item::Fields;
 use super::networks::Networks;
 use super::ports::{self, Port};
 use super::{Context, Diagnostics, Draft, KeyPath, text};
@@ -48,6 +51,7 @@ impl Names {
         networks: &Networks,
         context: &Context<'_>,
     ) {
+        let default_hostname = DefaultHostname::of(draft, context);
         let Draft {
             name,
             own_name,
@@ -71,14 +75,12 @@ impl Names {
                 .and_then(Value::as_str)
                 .map(str::to_owned),
         );
+        let count = replica_count(fields);
+        if count <= 1 {
+            all.extend(default_hostname.map(|hostname| hostname.name));
+        }
         if container.is_none() {
-            let count = fields
-                .peek("deploy")
-                .and_then(|deploy| deploy.get("replicas"))
-                .or(fields.peek("scale"));
-            let count =
-                count.and_then(|count| count.as_u64().or_else(|| count.as_str()?.parse().ok()));
-            let numbers = 1..=count.unwrap_or(1).clamp(1, REPLICAS_MAX);
+            let numbers = 1..=count.clamp(1, REPLICAS_MAX);
             all.extend(
                 numbers.map(|number| format!("{}-{own_name}-{number}", context.project.name)),
             );
@@ -192,13 +194,17 @@ impl Names {
     }
 
     /// A service's own Service, which lists all its names, and one for each alias that an Ingress could refer to.
-    pub(super) fn services(&self, service: &str, ports: &[Port], starts_first: bool) -> Vec<Value> {
+    pub(super) fn services(
+        &self,
+        service: &str,
+        ports: &[Port],
+        replicas: Option<i64>,
+    ) -> Vec<Value> {
         if !self.services.contains_key(service) {
             return Vec::new();
         }
         let mut spec = ObjectBuilder::default();
-        spec.set("clusterIP", "None")
-            .switch("publishNotReadyAddresses", !starts_first);
+        spec.set("clusterIP", "None");
         spec.set("selector", json!({"app": service}))
             .set("ports", ports::of_service(ports));
         let (own, spec) = (object_name(service), Value::from(spec));
@@ -206,20 +212,34 @@ impl Names {
             .of(service)
             .map(|(name, _)| name.as_str())
             .filter(|name| is_alias(name) && *name != own);
-        let first =
-            json!({"name": own, "annotations": {ALIASES: Vec::from_iter(aliases).join(",")}});
+        let aliases = aliases.collect::<Vec<_>>().join(",");
+        let count = replicas.unwrap_or(1).max(1).to_string();
+        let first = json!({"name": own, "annotations": {ALIASES: aliases, replicas::COUNT: count}});
         let others = self.objects.iter().filter(|(name, owners)| {
             let mut owners = owners
                 .iter()
                 .chain(self.owners.get(*name).into_iter().flatten());
             **name != own && owners.all(|owner| owner == service)
         });
-        let all = std::iter::once(first).chain(others.map(|(name, _)| json!({"name": name})));
+        let others =
+            others.map(|(name, _)| json!({"name": name, "annotations": {replicas::COUNT: count}}));
+        let all = std::iter::once(first).chain(others);
         all.map(
             |meta| json!({"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": spec}),
         )
         .collect()
     }
+}
+
+/// The number of replicas in a service's fields, which it leaves to the workload's conversion.
+fn replica_count(service: &Fields<'_>) -> u64 {
+    let deploy = service.peek("deploy");
+    let count = deploy
+        .and_then(|deploy| deploy.get("replicas"))
+        .or(service.peek("scale"));
+    count
+        .and_then(|count| count.as_u64().or_else(|| count.as_str()?.parse().ok()))
+        .unwrap_or(1)
 }
 
 /// The name of a service's Service. It begins with a letter, which servers up to 0.2.0 require.

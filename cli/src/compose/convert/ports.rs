@@ -2,12 +2,17 @@
 //!
 //! A published port becomes a `hostPort` on the pod's node, as in Docker.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
+use skiff_api::address::POOL;
+use skiff_engine::policy::network::floating::NODES_POOL;
+use skiff_engine::policy::network::published::COPY;
 
 use super::build::ObjectBuilder;
 use super::item::Fields;
+use super::{names, text};
 
 /// Maximum size of a port range. Each port adds entries to several objects.
 const RANGE_MAX: usize = 256;
@@ -212,6 +217,29 @@ pub(super) fn of_service(ports: &[Port]) -> Vec<Value> {
         built.into()
     };
     once.iter().map(port).collect()
+}
+
+/// The Service that opens the published ports at the gateways too, where a site's host name leads. A port that is bound
+/// to an address stays only there.
+pub(super) fn at_gateways(service: &str, ports: &[Port]) -> Option<Value> {
+    let mut copies = BTreeMap::new();
+    for port in ports {
+        if let Some(outside) = &port.outside
+            && matches!(outside.ip.as_str(), "" | "0.0.0.0")
+        {
+            let name = format!("{}-{}", port.protocol.to_ascii_lowercase(), outside.port);
+            let copy = json!({"name": name, "port": outside.port, "protocol": port.protocol, "targetPort": port.inside});
+            copies.entry(name).or_insert(copy);
+        }
+    }
+    if copies.is_empty() {
+        return None;
+    }
+    let name = names::object_name(&text::distinct_name(&format!("{service}-ports")));
+    let ports: Vec<Value> = copies.into_values().collect();
+    Some(json!({"apiVersion": "v1", "kind": "Service",
+        "metadata": {"name": name, "annotations": {COPY: "true", POOL: NODES_POOL}},
+        "spec": {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "selector": {"app": service}, "ports": ports}}))
 }
 
 /// The published ports, in the form of a NetworkPolicy rule's `ports`.

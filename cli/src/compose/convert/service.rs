@@ -8,6 +8,7 @@ use skiff_operations::release::view::{IMAGE_DIGEST, IMAGE_VOLUMES};
 
 use super::anonymous::{self, Life};
 use super::build::ObjectBuilder;
+use super::hostname::DefaultHostname;
 use super::item::Fields;
 use super::pod::NetworkMode;
 use super::route::Sharing;
@@ -195,6 +196,7 @@ pub(super) fn unit(
     shared: &mut Shared<'_>,
 ) -> (Vec<ConvertedService>, ConvertedService) {
     let name = draft.name.clone();
+    let default_hostname = DefaultHostname::of(&draft, context);
     let mode = NetworkMode::take(&mut draft.fields);
     let mut deploy = draft.fields.take_fields("deploy");
     let mut own = extension::take(&mut draft.fields, &extension::OF_SERVICE);
@@ -215,11 +217,11 @@ pub(super) fn unit(
     let shares_claims = template.has_claims && route.asks_to_overlap(&deploy);
     let starts_first = route.starts_first(&mut deploy, sharing);
     template.listen(&ports, &route, starts_first);
-    if workload.replicas.is_none() && !starts_first && !workload.is_scheduled() {
+    if workload.replicas.is_none() && !workload.is_scheduled() {
         template.options.own_names = shared.names.exclusive(&name);
     }
     let is_on_node = template.is_on_node;
-    let (mut meta, pod) = template.finish(&mut draft, context, shared);
+    let (mut meta, mut pod) = template.finish(&mut draft, context, shared);
     let secrets = &mut shared.variables;
     let hooks = pre_start::take(
         &mut draft,
@@ -229,6 +231,9 @@ pub(super) fn unit(
         context,
         secrets,
     );
+    if let Some(hostname) = default_hostname {
+        hostname.write(sharing.is_replicated, &mut meta, &mut pod);
+    }
     if starts_first && (sharing.writes_data || shares_claims) {
         meta.put_in("annotations", EXCLUSIVE_VOLUMES, "");
     }
@@ -236,7 +241,7 @@ pub(super) fn unit(
     let ready_seconds = (starts_first || build.is_some()).then_some(READY_SECONDS);
     let mut objects = vec![workload.object(&name, starts_first, ready_seconds, meta, pod)];
     if !workload.is_scheduled() {
-        objects.extend(shared.names.services(&name, &ports, starts_first));
+        objects.extend(shared.names.services(&name, &ports, workload.replicas));
     }
     objects.extend(access(&name, mode, &ports, &route, shared));
     let unit = ConvertedService {
@@ -260,6 +265,9 @@ fn access(
     shared: &Shared<'_>,
 ) -> Vec<Value> {
     let mut objects = route.objects(name);
+    if route.published().is_some() {
+        objects.extend(ports::at_gateways(name, ports));
+    }
     let networks = &shared.networks;
     objects.extend(networks.published_ports_policy(name, ports, route.published()));
     objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(name)));

@@ -12,6 +12,7 @@ use skiff_operations::objects::write::{Desired, Reach};
 
 use super::claims;
 use super::docker::{docker, input, output};
+use super::hostnames::{self, Hostnames};
 use crate::admin::volume::Claim;
 use crate::args::ImportArgs;
 use crate::client::connect::Cluster;
@@ -38,6 +39,7 @@ struct Container {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Config {
+    hostname: String,
     labels: BTreeMap<String, String>,
 }
 
@@ -54,6 +56,8 @@ struct Import {
     claim: Desired,
     /// Whether that claim is bound, and so has data.
     replaces: bool,
+    /// Those of the containers that have used the volume.
+    hostnames: Hostnames,
 }
 
 /// The words that a command of Docker prints.
@@ -64,8 +68,8 @@ async fn words(args: &[&str]) -> Result<Vec<String>, CliError> {
     Ok(text.split_whitespace().map(str::to_owned).collect())
 }
 
-/// The claims for the anonymous volumes of the project's containers, by Docker's name of each.
-async fn anonymous_volumes(project: &Project) -> Result<Vec<(String, Value)>, CliError> {
+/// The first container of each of the project's services, by the service's name in the cluster.
+async fn containers(project: &Project) -> Result<BTreeMap<String, Container>, CliError> {
     let label = format!(
         "--filter=label=com.docker.compose.project={}",
         project.id.name
@@ -75,7 +79,7 @@ async fn anonymous_volumes(project: &Project) -> Result<Vec<(String, Value)>, Cl
         "--filter=label=com.docker.compose.container-number=1",
         "--filter=label=com.docker.compose.oneoff=False",
     ];
-    let mut found = Vec::new();
+    let mut found = BTreeMap::new();
     for id in words(&[&["ps", "--all", "--quiet"], &filters[..]].concat()).await? {
         let printed = output(&["container", "inspect", &id])
             .await
@@ -88,17 +92,36 @@ async fn anonymous_volumes(project: &Project) -> Result<Vec<(String, Value)>, Cl
             .labels
             .get(SERVICE_LABEL)
             .map(|name| text::name(name));
-        let Some(service) = service.filter(|name| project.defines(name)) else {
-            continue;
-        };
-        let is_generated =
-            |mount: &&Mount| mount.name.len() == 64 && hex::decode(&mount.name).is_ok();
+        if let Some(service) = service.filter(|name| project.defines(name)) {
+            found.insert(service, container);
+        }
+    }
+    Ok(found)
+}
+
+/// The claims for the anonymous volumes of the containers, by Docker's name of each.
+fn anonymous_volumes(
+    project: &Project,
+    containers: &BTreeMap<String, Container>,
+) -> Vec<(String, Value)> {
+    let is_generated = |mount: &&Mount| mount.name.len() == 64 && hex::decode(&mount.name).is_ok();
+    let mut found = Vec::new();
+    for (service, container) in containers {
         found.extend(container.mounts.iter().filter(is_generated).map(|mount| {
-            let name = anonymous::volume_name(&project.id, &service, &mount.destination);
+            let name = anonymous::volume_name(&project.id, service, &mount.destination);
             (mount.name.clone(), anonymous_claim(&name))
         }));
     }
-    Ok(found)
+    found
+}
+
+/// The hostnames of the containers that mount a volume.
+fn users(volume: &str, containers: &BTreeMap<String, Container>) -> Hostnames {
+    containers
+        .iter()
+        .filter(|(_, container)| container.mounts.iter().any(|mount| mount.name == volume))
+        .map(|(service, container)| (service.clone(), container.config.hostname.clone()))
+        .collect()
 }
 
 /// What there is to import. Refuses a volume that is in use, and data that would be replaced by surprise.
@@ -109,7 +132,8 @@ async fn plan(
     replaces: bool,
 ) -> Result<Vec<Import>, CliError> {
     let existing = words(&["volume", "ls", "--quiet"]).await?;
-    let mut all = anonymous_volumes(project).await?;
+    let containers = containers(project).await?;
+    let mut all = anonymous_volumes(project, &containers);
     for claim in shared.iter().filter(|one| Replacement::of(one).is_none()) {
         match json::annotation(claim, VOLUME) {
             "" => {}
@@ -147,6 +171,7 @@ async fn plan(
                 volume: volume.clone(),
                 claim,
                 replaces: is_bound,
+                hostnames: users(&volume, &containers),
             });
         }
     }
@@ -176,6 +201,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ImportArgs) -> Result<(), CliE
     let work = async {
         for import in &imports {
             Box::pin(import.run(cluster, known.node.clone())).await?;
+            hostnames::record(cluster, &import.claim.key, &import.hostnames, &live).await?;
         }
         Ok(())
     };

@@ -10,3 +10,4 @@ pub(crate) mod endpoints;
 pub(crate) mod host_names;
 pub(crate) mod ingress_status;
 pub(crate) mod node_cidr;
+pub(crate) mod published_ports;

@@ -8,6 +8,7 @@ mod choose;
 pub mod floating;
 pub mod port_table;
 mod ports;
+pub mod published;
 mod range;
 
 #[cfg(test)]
@@ -21,7 +22,8 @@ use skiff_api::routing::CLOSED;
 use skiff_api::{Key, Kind};
 use skiff_objects::{ConfigMap, Parse as _, settings};
 
-pub use allocate::allocate;
+pub(crate) use allocate::replica_addresses;
+pub use allocate::{allocate, replica_count};
 pub use range::{InvalidRange, Range};
 
 use crate::state::State;

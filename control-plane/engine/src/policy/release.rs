@@ -30,6 +30,9 @@ pub const STOPPED: &str = "compose.skiff.io/stopped";
 /// Pod template annotation: with `true`, a ReplicaSet's pods are restarted only after a failure. One that has succeeded
 /// counts as an available replica, and is not replaced.
 pub const UNTIL_SUCCESS: &str = "compose.skiff.io/until-success";
+/// The annotation of a pod template with the hostname that Skiff keeps for a service whose file names none. Only the pod of
+/// a service with one replica has that hostname.
+pub const DEFAULT_HOSTNAME: &str = "compose.skiff.io/default-hostname";
 /// The annotation that numbers the versions of a Deployment, on it and on its ReplicaSets.
 pub const REVISION: &str = "deployment.kubernetes.io/revision";
 /// The query parameter `NAME/HOLDER`. A write with it is refused unless that Lease of its namespace has that holder.

@@ -142,7 +142,10 @@ impl<'a> Choice<'a> {
 
     fn score(&self, cluster: &Cluster, slot: Slot) -> Score {
         let (node, siblings) = (cluster.node(slot), self.siblings[slot.0]);
-        let score = Score::of(node, self.filter.demand, siblings);
+        let mut score = Score::of(node, self.filter.demand, siblings);
+        if self.filter.last_node.is_some_and(|last| last != slot) {
+            score = score.moving_ports();
+        }
         self.local()
             .fold(score, |score, tally| score.with(tally, slot))
     }

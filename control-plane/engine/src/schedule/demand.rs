@@ -7,6 +7,7 @@ use skiff_objects::{Parse as _, PodSpec};
 
 use super::terms::Terms;
 use super::volumes::Claim;
+use crate::policy::network::published;
 use crate::policy::node_affinity::Affinity;
 use crate::state::stamp::digest;
 
@@ -82,6 +83,8 @@ pub(super) struct Demand {
     /// Requests for extended resources, by name.
     pub(super) others: Vec<(Box<str>, i64)>,
     pub(super) ports: Vec<HostPort>,
+    /// The keys of a Compose service's ports in the record of their nodes.
+    pub(super) published: Vec<String>,
     pub(super) affinity: Affinity,
     pub(super) tolerations: Vec<Toleration>,
     pub(super) terms: Terms,
@@ -162,6 +165,7 @@ impl Demand {
             amounts: Amounts::of_pod(&view.requests),
             others: view.requests.others,
             ports: view.host_ports,
+            published: published::ports(pod),
             affinity: Affinity::read(spec),
             tolerations: tolerations.map(|one| Toleration::read(one)).collect(),
             terms: Terms::read(pod, spec),

@@ -12,6 +12,7 @@ use super::verdict::{Unfit, Verdict};
 use super::volumes::Volumes;
 use crate::State;
 use crate::policy::network::port_table::PortTable;
+use crate::policy::network::published;
 
 /// The cluster state for one scheduling pass, with a cache of topology domains and available volumes that is filled on
 /// first use.
@@ -56,6 +57,10 @@ pub(super) struct Filter<'a> {
     /// Only for pods with host ports.
     ports: Option<Rc<PortTable<'a>>>,
     pub(super) tallies: Vec<Tally<'a>>,
+    /// The node on which a Compose service's ports were last open.
+    pub(super) last_node: Option<Slot>,
+    /// Whether the pods wait for that node, because a pod that is stopping there still has their ports.
+    awaits_last_node: bool,
 }
 
 impl<'a> Filter<'a> {
@@ -69,13 +74,40 @@ impl<'a> Filter<'a> {
         demand: &'a Demand,
         when: When,
     ) -> Result<Self, String> {
-        Ok(Self {
+        let last_node =
+            published::last_node(snapshot.state, &demand.id.namespace, &demand.published);
+        let mut filter = Self {
             state: snapshot.state,
             demand,
             volumes: Volumes::read(cluster, snapshot, &demand.claims)?,
             ports: (!demand.ports.is_empty()).then(|| snapshot.ports()),
             tallies: Tally::all(cluster, snapshot, demand, when),
-        })
+            last_node: last_node.and_then(|name| cluster.find(&name)),
+            awaits_last_node: false,
+        };
+        filter.awaits_last_node = filter
+            .last_node
+            .is_some_and(|slot| filter.is_being_vacated(cluster, slot));
+        Ok(filter)
+    }
+
+    /// Whether a node would take the pods, and a pod with one of their published ports is stopping there.
+    fn is_being_vacated(&self, cluster: &Cluster, slot: Slot) -> bool {
+        let node = cluster.node(slot);
+        let shares_a_port = |pod: &Pod| {
+            pod.demand.id.namespace == self.demand.id.namespace
+                && pod
+                    .demand
+                    .published
+                    .iter()
+                    .any(|port| self.demand.published.contains(port))
+        };
+        node.exists
+            && self.excludes(slot, node).is_none()
+            && node
+                .pods
+                .iter()
+                .any(|(pod, presence)| *presence == Presence::Terminating && shares_a_port(pod))
     }
 
     /// Why a node is excluded regardless of the pods on it: cordon, taints, affinity, volumes, or a port of
@@ -84,6 +116,9 @@ impl<'a> Filter<'a> {
         static_mismatch(node, self.demand)
             .or_else(|| self.volumes.excludes(slot, node))
             .or_else(|| self.reserved_port(node))
+            .or_else(|| {
+                (self.awaits_last_node && self.last_node != Some(slot)).then_some(Unfit::Ports)
+            })
     }
 
     fn reserved_port(&self, node: &Node) -> Option<Unfit> {

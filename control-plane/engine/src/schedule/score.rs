@@ -8,10 +8,11 @@ use super::topology::Tally;
 
 /// A node's score; lower is better.
 ///
-/// Compared in this order: the pod's preferred affinities, `PreferNoSchedule` taints, preferred topology spread, the
+/// Compared in this order: the last node of published ports, the pod's preferred affinities, `PreferNoSchedule` taints, preferred topology spread, the
 /// number of pods of the same controller, and resource usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Score {
+    moves_ports: bool,
     preference: Reverse<i64>,
     soft_taints: usize,
     crowding: i64,
@@ -29,6 +30,7 @@ impl Score {
         // Memory is counted in MiB here, so that scaling it does not overflow.
         let memory = share(used.weight_bytes >> 20, all.memory_bytes >> 20);
         Self {
+            moves_ports: false,
             preference: Reverse(demand.affinity.preference(&node.name, &node.labels)),
             soft_taints: demand.soft_taint_count(&node.taints),
             siblings,
@@ -36,6 +38,12 @@ impl Score {
             used_per_million: memory
                 .saturating_add(share(used.weight_millicores, all.cpu_millicores)),
         }
+    }
+
+    /// Ranks a node behind the one where clients know the pod's published ports.
+    pub(super) const fn moving_ports(mut self) -> Self {
+        self.moves_ports = true;
+        self
     }
 
     /// Adds the score from one pod affinity or spread rule.

@@ -11,32 +11,82 @@ impl Catalog {
     /// none, the terminating ones that still serve or are published. Those that are cut off come last.
     #[must_use]
     pub fn backends(&self, service: &ServiceKey, port: &Port) -> Vec<Backend> {
-        self.reachable_first(&Vec::from_iter(self.slices_of(service)), port)
+        self.backends_among(self.slices_of(service), port, |_| true)
     }
 
     /// Like [`Self::backends`], for the nodes' rules.
     pub(crate) fn routed_backends(&self, service: &ServiceKey, port: &Port) -> Vec<Backend> {
-        self.reachable_first(&self.routed_slices(service), port)
+        self.backends_among(self.routed_slices(service), port, |_| true)
     }
 
     /// Like [`Self::routed_backends`], but considers only the endpoints on `node`.
     #[must_use]
     pub fn backends_on(&self, node: &str, service: &ServiceKey, port: &Port) -> Vec<Backend> {
-        let slices = self.routed_slices(service);
-        backends_among(&slices, port, |one| one.node.as_deref() == Some(node))
+        let is_local = |endpoint: &Endpoint| endpoint.node.as_deref() == Some(node);
+        self.backends_among(self.routed_slices(service), port, is_local)
     }
 
-    fn routed_slices<'a>(&'a self, service: &'a ServiceKey) -> Vec<&'a Arc<Slice>> {
-        let slices = self.slices_of(service);
-        slices.filter(|slice| !slice.is_unrouted).collect()
+    /// The endpoints of all of a service's slices.
+    pub(crate) fn endpoints_of<'a>(
+        &'a self,
+        service: &'a ServiceKey,
+    ) -> impl Iterator<Item = &'a Endpoint> {
+        self.slices_of(service).flat_map(|slice| &slice.endpoints)
     }
 
-    fn reachable_first(&self, slices: &[&Arc<Slice>], port: &Port) -> Vec<Backend> {
-        let reachable = backends_among(slices, port, |one| !self.is_cut_off(one));
-        if reachable.is_empty() {
-            return backends_among(slices, port, |_| true);
+    fn routed_slices<'a>(
+        &'a self,
+        service: &'a ServiceKey,
+    ) -> impl Iterator<Item = &'a Arc<Slice>> {
+        self.slices_of(service).filter(|slice| !slice.is_unrouted)
+    }
+
+    fn backends_among<'a>(
+        &self,
+        slices: impl Iterator<Item = &'a Arc<Slice>>,
+        port: &Port,
+        is_candidate: impl Fn(&Endpoint) -> bool,
+    ) -> Vec<Backend> {
+        let mut candidates = Vec::new();
+        for slice in slices {
+            let is_wanted = |of: &&SlicePort| of.name == port.name && of.protocol == port.protocol;
+            for number in slice.ports.iter().filter(is_wanted).map(|port| port.port) {
+                let endpoints = slice
+                    .endpoints
+                    .iter()
+                    .filter(|endpoint| is_candidate(endpoint));
+                candidates.extend(endpoints.map(|endpoint| (endpoint, number)));
+            }
         }
-        reachable
+        let mut found: Vec<Backend> = self
+            .serving(candidates, |(endpoint, _)| endpoint)
+            .into_iter()
+            .map(|(endpoint, port)| Backend {
+                address: endpoint.address,
+                port,
+                node: endpoint.node.clone(),
+                pod_name: endpoint.pod_name.clone(),
+            })
+            .collect();
+        found.sort();
+        found.dedup_by(|a, b| (a.address, a.port) == (b.address, b.port));
+        found
+    }
+
+    /// Keeps the candidates whose endpoints get new connections.
+    pub(super) fn serving<T>(
+        &self,
+        mut candidates: Vec<T>,
+        endpoint: impl Fn(&T) -> &Endpoint,
+    ) -> Vec<T> {
+        let rank = |candidate: &T| {
+            let endpoint = endpoint(candidate);
+            let is_usable = endpoint.accepts_new_connections() || endpoint.is_last_resort();
+            is_usable.then(|| (self.is_cut_off(endpoint), endpoint.terminating))
+        };
+        let best = candidates.iter().filter_map(rank).min();
+        candidates.retain(|candidate| best.is_some() && rank(candidate) == best);
+        candidates
     }
 
     /// Whether a terminating pod still receives new connections as an endpoint. If not, the result holds the revision
@@ -66,39 +116,4 @@ pub enum DrainState {
     StillReceiving,
     /// As of this revision, no slice directs new connections to the pod.
     DrainingSince(Revision),
-}
-
-fn backends_among(
-    slices: &[&Arc<Slice>],
-    port: &Port,
-    is_candidate: impl Fn(&Endpoint) -> bool,
-) -> Vec<Backend> {
-    let ready = pick(slices, port, |one| {
-        one.accepts_new_connections() && is_candidate(one)
-    });
-    if !ready.is_empty() {
-        return ready;
-    }
-    pick(slices, port, |one| {
-        one.is_last_resort() && is_candidate(one)
-    })
-}
-
-fn pick(slices: &[&Arc<Slice>], port: &Port, wanted: impl Fn(&Endpoint) -> bool) -> Vec<Backend> {
-    let mut found = Vec::new();
-    for slice in slices {
-        let at = |of: &&SlicePort| of.name == port.name && of.protocol == port.protocol;
-        for number in slice.ports.iter().filter(at).map(|port| port.port) {
-            let wanted = slice.endpoints.iter().filter(|endpoint| wanted(endpoint));
-            found.extend(wanted.map(|endpoint| Backend {
-                address: endpoint.address,
-                port: number,
-                node: endpoint.node.clone(),
-                pod_name: endpoint.pod_name.clone(),
-            }));
-        }
-    }
-    found.sort();
-    found.dedup_by(|a, b| (a.address, a.port) == (b.address, b.port));
-    found
 }

@@ -7,8 +7,9 @@ use std::time::Duration;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node as WireNode, Service as WireService, ServicePort};
 use k8s_openapi::api::discovery::v1::{Endpoint as WireEndpoint, EndpointPort, EndpointSlice};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
-use skiff_api::{BACK_WITHIN, Kind, Revision, WireType};
+use skiff_api::{BACK_WITHIN, Kind, Revision, WireType, replicas};
 use skiff_client::Event;
 
 use super::{
@@ -142,6 +143,9 @@ fn service(wire: WireService) -> Option<Service> {
         external_ips,
         has_other_proxy: labels.is_some_and(|labels| labels.contains_key(PROXY_NAME)),
         aliases: skiff_node_contract::alias::read(&wire.metadata),
+        replica_addresses: annotation(&wire.metadata, replicas::ADDRESSES)
+            .map(replicas::addresses)
+            .unwrap_or_default(),
         balancer,
         ports: spec.ports.iter().flatten().filter_map(port).collect(),
         affinity,
@@ -149,6 +153,10 @@ fn service(wire: WireService) -> Option<Service> {
         external_local: spec.external_traffic_policy.as_deref() == Some("Local"),
         publish_not_ready: spec.publish_not_ready_addresses == Some(true),
     })
+}
+
+fn annotation<'a>(metadata: &'a ObjectMeta, key: &str) -> Option<&'a str> {
+    metadata.annotations.as_ref()?.get(key).map(String::as_str)
 }
 
 fn port(wire: &ServicePort) -> Option<Port> {
@@ -163,7 +171,8 @@ fn port(wire: &ServicePort) -> Option<Port> {
 
 fn slice(wire: EndpointSlice) -> Option<Slice> {
     let namespace = wire.metadata.namespace.as_deref()?;
-    let labels = wire.metadata.labels.unwrap_or_default();
+    let labels = wire.metadata.labels.as_ref()?;
+    let holders = annotation(&wire.metadata, replicas::HOLDERS);
     let service = labels.get(SERVICE_NAME)?;
     Some(Slice {
         key: ServiceKey::new(namespace, wire.metadata.name.as_deref()?),
@@ -171,6 +180,11 @@ fn slice(wire: EndpointSlice) -> Option<Slice> {
         ports: wire.ports.iter().flatten().filter_map(slice_port).collect(),
         endpoints: wire.endpoints.iter().filter_map(endpoint).collect(),
         is_unrouted: labels.contains_key(PROXY_NAME) || labels.contains_key(HEADLESS),
+        holders: holders
+            .into_iter()
+            .flat_map(|list| list.split(','))
+            .map(Arc::from)
+            .collect(),
         revision: revision(wire.metadata.resource_version.as_deref()),
     })
 }

@@ -303,9 +303,10 @@ impl Lookup<'_> {
     fn reverse(self, address: IpAddr) -> Decision {
         let mut ranges = self.settings.ranges.iter();
         let ours = ranges.find(|range| range.contains(address));
-        let of_services = self.records.at(address).filter(
-            |entry| matches!(&entry.leads, ResolvesTo::Addresses { ips, .. } if ips.contains(&address)),
-        );
+        let of_services = self
+            .records
+            .at(address)
+            .filter(|entry| entry.own_addresses().any(|own| own == address));
         let mut names: Vec<Name> = of_services
             .filter_map(|entry| self.zone.service(entry))
             .collect();

@@ -24,6 +24,9 @@ pub struct Entry {
     /// The service's additional names in its namespace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<Arc<str>>,
+    /// The addresses of replicas that the service no longer has. They still lead to it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub surplus: Vec<IpAddr>,
 }
 
 /// What a service's name resolves to.
@@ -71,6 +74,9 @@ pub struct Endpoint {
     /// The endpoint's hostname, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hostname: Option<Arc<str>>,
+    /// For a Compose service, its pod's name. That is the hostname of one of several replicas, so peers must resolve it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<Arc<str>>,
     /// Whether this node cannot reach it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cut_off: bool,
@@ -92,11 +98,17 @@ impl Entry {
     #[must_use]
     pub fn read(catalog: &Catalog, key: &ServiceKey) -> Option<Self> {
         let service = catalog.service(key)?;
+        let (of_replicas, surplus) = catalog.replica_addresses(service);
+        let has_replicas = !of_replicas.is_empty();
+        let addresses = |ips| ResolvesTo::Addresses {
+            ips,
+            ports: named(service.ports.iter().map(|p| (&p.name, p.protocol, p.port))),
+        };
         let leads = match &service.reach {
-            Reach::ClusterIp(ips) => ResolvesTo::Addresses {
-                ips: ips.clone(),
-                ports: named(service.ports.iter().map(|p| (&p.name, p.protocol, p.port))),
-            },
+            Reach::ClusterIp(ips) => addresses(ips.clone()),
+            Reach::Endpoints if has_replicas => {
+                addresses(of_replicas.iter().copied().map(IpAddr::V4).collect())
+            }
             Reach::Endpoints => ResolvesTo::Endpoints,
             Reach::Name(name) => ResolvesTo::Name(Arc::clone(name)),
         };
@@ -104,11 +116,16 @@ impl Entry {
             let wanted = slice
                 .endpoints
                 .iter()
-                .filter(|endpoint| endpoint.ready || service.publish_not_ready);
+                .filter(|endpoint| endpoint.ready || service.publish_not_ready || has_replicas);
             let endpoints: BTreeSet<Endpoint> = wanted
                 .map(|endpoint| Endpoint {
                     ip: endpoint.address,
                     hostname: endpoint.hostname.clone(),
+                    pod: if has_replicas {
+                        endpoint.pod_name.clone()
+                    } else {
+                        None
+                    },
                     // The members of a cluster find each other through such a service, and must see all.
                     is_cut_off: catalog.is_cut_off(endpoint) && !service.publish_not_ready,
                 })
@@ -124,6 +141,7 @@ impl Entry {
             name: Arc::clone(&key.name),
             leads,
             aliases: service.aliases.clone(),
+            surplus: surplus.iter().copied().map(IpAddr::V4).collect(),
             groups: groups.filter(|group| !group.endpoints.is_empty()).collect(),
         })
     }
@@ -146,15 +164,41 @@ impl Entry {
         endpoints.into_iter().map(|endpoint| endpoint.ip).collect()
     }
 
-    fn addresses(&self) -> impl Iterator<Item = IpAddr> {
-        let own = match &self.leads {
+    /// The addresses that belong to the service itself.
+    pub(super) fn own_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        let resolved = match &self.leads {
             ResolvesTo::Addresses { ips, .. } => ips.as_slice(),
             ResolvesTo::Endpoints | ResolvesTo::Name(_) => &[],
         };
+        resolved.iter().chain(&self.surplus).copied()
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         let endpoints = self.groups.iter().flat_map(|group| &group.endpoints);
-        own.iter()
-            .copied()
+        self.own_addresses()
             .chain(endpoints.map(|endpoint| endpoint.ip))
+    }
+
+    /// Its aliases, and the names of its pods.
+    fn further_names(&self) -> impl Iterator<Item = &Arc<str>> {
+        let endpoints = self.groups.iter().flat_map(|group| &group.endpoints);
+        self.aliases
+            .iter()
+            .chain(endpoints.filter_map(|endpoint| endpoint.pod.as_ref()))
+    }
+
+    /// The addresses for one of [`Self::further_names`].
+    fn resolve(&self, name: &str) -> Vec<IpAddr> {
+        if !self.aliases.iter().any(|alias| **alias == *name) {
+            let endpoints = self.endpoints().into_iter();
+            let named = endpoints.filter(|endpoint| endpoint.pod.as_deref() == Some(name));
+            return named.map(|endpoint| endpoint.ip).collect();
+        }
+        match &self.leads {
+            ResolvesTo::Addresses { ips, .. } => ips.clone(),
+            ResolvesTo::Endpoints => self.usable_addresses(),
+            ResolvesTo::Name(_) => Vec::new(),
+        }
     }
 }
 
@@ -205,7 +249,7 @@ impl Records {
             let known = self.by_address.entry(address).or_default();
             known.insert(key.clone());
         }
-        for alias in &entry.aliases {
+        for alias in entry.further_names() {
             let names = self.by_alias.entry((Arc::clone(&key.0), Arc::clone(alias)));
             names.or_default().insert(Arc::clone(&key.1));
         }
@@ -225,7 +269,7 @@ impl Records {
         let Some(entry) = removed else {
             return;
         };
-        for alias in &entry.aliases {
+        for alias in entry.further_names() {
             let key = (Arc::clone(&entry.namespace), Arc::clone(alias));
             if let Some(names) = self.by_alias.get_mut(&key) {
                 names.remove(name);
@@ -257,12 +301,7 @@ impl Records {
             .into_iter()
             .flatten()
             .filter_map(|name| self.service(namespace, name));
-        let addresses = entries.flat_map(|entry| match &entry.leads {
-            ResolvesTo::Addresses { ips, .. } => ips.clone(),
-            ResolvesTo::Endpoints => entry.usable_addresses(),
-            ResolvesTo::Name(_) => Vec::new(),
-        });
-        addresses.collect()
+        entries.flat_map(|entry| entry.resolve(alias)).collect()
     }
 
     /// Whether a namespace has any services.

@@ -4,7 +4,7 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::BinDecodable as _;
 use serde_json::{Value, json};
-use skiff_api::Kind;
+use skiff_api::{Kind, replicas};
 use skiff_client::Event;
 
 use super::Settings;
@@ -31,6 +31,17 @@ fn slice(of: &str, ports: &Value, endpoints: &Value) -> Value {
     json!({"addressType": "IPv4", "ports": ports, "endpoints": endpoints,
         "metadata": {"name": format!("{of}-a"), "namespace": "shop", "resourceVersion": "7",
             "labels": {"kubernetes.io/service-name": of}}})
+}
+
+/// The service `app` has two replicas and a surplus address, and one unhealthy pod.
+fn add_compose_service(catalog: &mut Catalog) {
+    let mut app = service("app", json!({"clusterIP": "None"}));
+    app["metadata"]["annotations"][replicas::ADDRESSES] = "10.43.1.1,10.43.1.2,10.43.1.3".into();
+    let pod = json!({"addresses": ["10.42.0.9"], "conditions": {"ready": false}, "targetRef": {"kind": "Pod", "name": "app-x"}});
+    let mut pods = slice("app", &json!([]), &json!([pod]));
+    pods["metadata"]["annotations"] = json!({replicas::HOLDERS: "app-x,"});
+    catalog.apply(Kind::Service, Event::Applied(app));
+    catalog.apply(Kind::EndpointSlice, Event::Applied(pods));
 }
 
 fn records() -> Records {
@@ -91,6 +102,7 @@ fn records_without(cut_off: &[&str]) -> Records {
     let mut catalog = Catalog::default();
     catalog.apply(Kind::Service, Event::Restarted(services));
     catalog.apply(Kind::EndpointSlice, Event::Restarted(slices));
+    add_compose_service(&mut catalog);
     catalog.synced = true;
     catalog.cut_off = cut_off.iter().map(|node| (*node).into()).collect();
     Records::of(&catalog)
@@ -166,6 +178,11 @@ headless                        | db.SVC A                            | A 10.42.
 headless, other family          | db.SVC AAAA                         | NODATA
 headless, nobody ready          | empty.SVC A                         | no such name
 headless, not waiting for ready | early.SVC A                         | A 10.42.0.8
+replicas                        | app.SVC A                           | A 10.43.1.1, A 10.43.1.2
+the hostname of a replica       | app-x.SVC A                         | A 10.42.0.9
+a replica in reverse            | 2.1.43.10.in-addr.arpa. PTR         | PTR app.SVC
+a surplus address in reverse    | 3.1.43.10.in-addr.arpa. PTR         | PTR app.SVC
+an unhealthy pod in reverse     | 9.0.42.10.in-addr.arpa. PTR         | PTR 10-42-0-9.app.SVC
 an alias                        | shop_db.SVC A                       | A 10.42.0.8
 an alias, other family          | shop_db.SVC AAAA                    | NODATA
 an alias with dots              | xmpp.meet.test.SVC A                | A 10.42.0.8

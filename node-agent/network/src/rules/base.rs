@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::text::{
-    EGRESS, GONE, HAIRPIN, INGRESS, NODE_PORTS, NODES, REFUSAL, RETRY, SERVICES, STAMP, UNSERVED,
-    UNSERVED_NODE_PORTS,
+    EGRESS, GONE, HAIRPIN, INGRESS, NODE_PORTS, NODES, REFUSAL, REPLICAS, RETRY, SERVED_REPLICAS,
+    SERVICES, STAMP, UNSERVED, UNSERVED_NODE_PORTS,
 };
 use super::{NodeView, edge};
 use crate::catalog::Cidr;
@@ -34,6 +34,8 @@ pub(super) fn write(text: &mut String, table: &str, node: &NodeView) {
     let pod = "type ipv4_addr : verdict;";
     let sets = [
         ("map", SERVICES, address),
+        ("map", REPLICAS, "type ipv4_addr : ipv4_addr;"),
+        ("set", SERVED_REPLICAS, "type ipv4_addr;"),
         ("map", NODE_PORTS, port),
         ("map", UNSERVED, address),
         ("map", UNSERVED_NODE_PORTS, port),
@@ -105,6 +107,7 @@ fn translation(node: &NodeView) -> Vec<Chain> {
                 // Masquerade clients that are not pods, so that replies return through this node.
                 format!("ip daddr {services} ip saddr != {cluster} {mark}"),
                 format!("ip daddr . meta l4proto . th dport vmap @{SERVICES}"),
+                format!("dnat to ip daddr map @{REPLICAS}"),
                 format!("{local_port} vmap @{NODE_PORTS}"),
             ],
         ),
@@ -165,6 +168,7 @@ fn rejection(node: &NodeView) -> Vec<Chain> {
                 ),
                 format!("iifname != \"{bridge}\" ip saddr {cluster} return"),
                 format!("ip daddr . meta l4proto . th dport vmap @{UNSERVED}"),
+                format!("ip daddr @{SERVED_REPLICAS} jump {RETRY}"),
                 // A replaced table keeps its rules for the packets under way, but its maps are empty. It must not
                 // refuse them, so the refusal is in a map too. A map of ranges would keep its elements.
                 format!("ip daddr & {mask} vmap {{ {network} : goto {REFUSAL} }}"),

@@ -4,6 +4,8 @@
 //! client that retransmits its SYN to a dead host is stuck in the same way, and so is the next client with that source
 //! port. TCP entries that have seen a reply are kept, unless their endpoint is gone for good.
 
+pub(super) mod replicas;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -23,10 +25,11 @@ const CONNECTIONS: u16 = 1 << 8;
 const ENTRY: u16 = CONNECTIONS;
 const GET: u16 = CONNECTIONS | 1;
 const DELETE: u16 = CONNECTIONS | 2;
-/// Attributes of a conntrack entry (`CTA_*`): its two tuples, its status, and the ID and zone that identify it.
+/// Attributes of a conntrack entry (`CTA_*`): its two tuples, its status, its protocol's state, and the ID and zone that identify it.
 const ORIGINAL: u16 = 1;
 const REPLY: u16 = 2;
 const STATUS: u16 = 3;
+const PROTOCOL_INFO: u16 = 4;
 const ID: u16 = 12;
 const ZONE: u16 = 18;
 /// Attributes of a tuple.
@@ -37,6 +40,10 @@ const DESTINATION: u16 = 2;
 const PROTOCOL: u16 = 1;
 const SOURCE_PORT: u16 = 2;
 const DESTINATION_PORT: u16 = 3;
+/// The attributes that lead from `PROTOCOL_INFO` to a TCP connection's state, and the states `TIME_WAIT` and `CLOSE`.
+const TCP_INFO: u16 = 1;
+const TCP_STATE: u16 = 1;
+const CLOSED_STATES: [u8; 2] = [7, 8];
 /// IP protocol numbers.
 const TCP: u8 = 6;
 const UDP: u8 = 17;
@@ -159,6 +166,8 @@ pub(super) struct Pending {
     ports: Vec<ChangedPort>,
     /// Endpoints whose connections must be reset. This is tried only once, since their addresses are used again.
     pub(super) gone: BTreeSet<Ipv4Addr>,
+    /// The changed addresses of replicas.
+    pub(super) replicas: BTreeMap<Ipv4Addr, replicas::Pods>,
     failing: bool,
 }
 
@@ -174,14 +183,14 @@ impl Pending {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.ports.is_empty()
+        self.ports.is_empty() && self.replicas.is_empty()
     }
 
     /// Deletes the stale entries of all pending ports. On failure the ports stay pending.
     pub(super) async fn delete_stale(&mut self, node: &NodeView) {
-        let gone = std::mem::take(&mut self.gone);
-        if !self.ports.is_empty() || !gone.is_empty() {
-            let deleted = delete_stale(node, &self.ports, &gone).await;
+        if !self.is_empty() || !self.gone.is_empty() {
+            let deleted = delete_stale(node, self).await;
+            self.gone.clear();
             self.record_result(deleted);
         }
     }
@@ -191,6 +200,7 @@ impl Pending {
         match deleted {
             Ok(count) => {
                 self.ports.clear();
+                self.replicas.clear();
                 if count > 0 {
                     tracing::debug!(count, "deleted conntrack entries of removed endpoints");
                 }
@@ -238,11 +248,7 @@ pub(super) fn is_stale(
 }
 
 /// Deletes the stale entries and returns their number.
-async fn delete_stale(
-    node: &NodeView,
-    ports: &[ChangedPort],
-    gone: &BTreeSet<Ipv4Addr>,
-) -> io::Result<usize> {
+async fn delete_stale(node: &NodeView, pending: &Pending) -> io::Result<usize> {
     let mut socket = Socket::open(Some(NETFILTER), 0)?;
     socket.send(&message(GET, REQUEST | DUMP, &NFGENMSG))?;
     let mut stale = Vec::new();
@@ -251,7 +257,7 @@ async fn delete_stale(
             match message.kind {
                 DONE => break 'all,
                 NLMSG_ERROR => acknowledged(message.body)?,
-                ENTRY => stale.extend(deletion(node, ports, gone, message.body)),
+                ENTRY => stale.extend(deletion(node, pending, message.body)),
                 _ => {}
             }
         }
@@ -274,8 +280,7 @@ async fn delete_stale(
 /// The request that deletes an entry, if the entry is stale, and its connection if that must be reset.
 fn deletion(
     node: &NodeView,
-    ports: &[ChangedPort],
-    gone: &BTreeSet<Ipv4Addr>,
+    pending: &Pending,
     body: &[u8],
 ) -> Option<(Vec<u8>, Option<Direction>)> {
     let all = body.get(NFGENMSG.len()..)?;
@@ -283,9 +288,14 @@ fn deletion(
     let there = direction(original)?;
     let back = direction(attribute(all, REPLY)?)?;
     let is_established = there.protocol == TCP && has_seen_reply(all);
-    let is_due = match is_established {
-        true => gone.contains(&back.source.0),
-        false => is_stale(node, ports, there, back),
+    let is_due = if is_established && is_closed(all) {
+        false
+    } else if let Some(pods) = pending.replicas.get(&there.destination.0) {
+        pods.is_stale(back.source.0, is_established)
+    } else if is_established {
+        pending.gone.contains(&back.source.0)
+    } else {
+        is_stale(node, &pending.ports, there, back)
     };
     if !is_due {
         return None;
@@ -304,6 +314,16 @@ fn deletion(
 fn has_seen_reply(all: &[u8]) -> bool {
     let status = attribute(all, STATUS).and_then(|bytes| bytes.try_into().ok());
     status.is_none_or(|bytes| u32::from_be_bytes(bytes) & SEEN_REPLY != 0)
+}
+
+/// Whether both sides have closed a TCP connection. A busy service leaves thousands of those, which need no reset.
+fn is_closed(all: &[u8]) -> bool {
+    let path = [PROTOCOL_INFO, TCP_INFO, TCP_STATE];
+    let state = path
+        .into_iter()
+        .try_fold(all, attribute)
+        .and_then(<[u8]>::first);
+    state.is_some_and(|state| CLOSED_STATES.contains(state))
 }
 
 /// Parses a TCP or UDP tuple. Returns `None` for other protocols.

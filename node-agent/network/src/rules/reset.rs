@@ -42,12 +42,15 @@ impl Removed {
             .retain(|_, (_, removed)| at - *removed < FAILURE_DELAY_MAX);
         let mut gone = BTreeSet::new();
         for key in changed {
-            let left = BTreeSet::from_iter(endpoints(now, key).map(|one| one.address));
-            for old in endpoints(before, key)
+            let left = BTreeSet::from_iter(now.endpoints_of(key).map(|one| one.address));
+            for old in before
+                .endpoints_of(key)
                 .filter(|old| old.pod_uid.is_some() && !left.contains(&old.address))
             {
                 let is_replaced = old.pod_name.is_some()
-                    && endpoints(now, key).any(|new| new.pod_name == old.pod_name);
+                    && now
+                        .endpoints_of(key)
+                        .any(|new| new.pod_name == old.pod_name);
                 gone.extend(is_replaced.then_some(old.address));
                 self.0
                     .extend(old.node.clone().map(|node| (old.address, (node, at))));
@@ -83,10 +86,6 @@ impl Removed {
         }
         gone.into_iter().filter_map(v4).collect()
     }
-}
-
-fn endpoints<'a>(catalog: &'a Catalog, key: &'a ServiceKey) -> impl Iterator<Item = &'a Endpoint> {
-    catalog.slices_of(key).flat_map(|slice| &slice.endpoints)
 }
 
 /// The change that makes the rules reset, for a few seconds, the connections to an address that have lost their

@@ -10,7 +10,8 @@ use super::NodeView;
 use super::base::{DNS_PORT, mark};
 use super::table::Fragment;
 use super::text::{
-    self, HAIRPIN, NODE_PORTS, REFUSAL, RETRY, SERVICES, UNSERVED, UNSERVED_NODE_PORTS,
+    self, HAIRPIN, NODE_PORTS, REFUSAL, REPLICAS, RETRY, SERVED_REPLICAS, SERVICES, UNSERVED,
+    UNSERVED_NODE_PORTS,
 };
 use crate::catalog::{Backend, Catalog, Port, Reach, Service};
 
@@ -21,7 +22,7 @@ const AFFINITY_CLIENTS_MAX: u32 = 65_536;
 pub(super) fn pieces(catalog: &Catalog, node: &NodeView, service: &Service) -> Fragment {
     let mut pieces = Fragment::default();
     let Reach::ClusterIp(addresses) = &service.reach else {
-        return pieces;
+        return replicas(catalog, node, service);
     };
     if service.has_other_proxy {
         return pieces;
@@ -52,6 +53,22 @@ pub(super) fn pieces(catalog: &Catalog, node: &NodeView, service: &Service) -> F
         at.balanced(&mut pieces);
         at.outside(&mut pieces);
         at.endpoints(&mut pieces);
+    }
+    pieces
+}
+
+/// The elements that lead each address of a Compose service to one pod, at all ports.
+fn replicas(catalog: &Catalog, node: &NodeView, service: &Service) -> Fragment {
+    let mut pieces = Fragment::default();
+    for (address, pod) in catalog.replica_targets(service) {
+        if !node.service_cidr.contains(address.into()) {
+            continue;
+        }
+        pieces.element(REPLICAS, address.to_string(), pod.to_string());
+        pieces.element(SERVED_REPLICAS, address.to_string(), String::new());
+        if node.pod_cidr.contains(pod.into()) {
+            pieces.element(HAIRPIN, format!("{pod} . {pod}"), String::new());
+        }
     }
     pieces
 }

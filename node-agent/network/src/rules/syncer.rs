@@ -199,6 +199,8 @@ impl SyncLoop {
             let script = text::transaction(&self.syncer.node.table, &changes);
             self.apply(script).await?;
         }
+        let replicas = conntrack::replicas::changed(Some(&held.catalog), catalog, changed.iter());
+        self.pending.replicas.extend(replicas);
         let ports = conntrack::changed_ports(Some(&held.catalog), catalog, changed.iter());
         Ok((wanted, ports))
     }
@@ -206,8 +208,9 @@ impl SyncLoop {
     async fn replace(&mut self, catalog: &Catalog, policies: &Policies) -> Updated {
         let table = super::table(catalog, &self.syncer.node, policies);
         self.apply(text::replace_table(&table)).await?;
-        let all = catalog.services().map(|service| &service.key);
-        Ok((table, conntrack::changed_ports(None, catalog, all)))
+        let all = || catalog.services().map(|service| &service.key);
+        self.pending.replicas = conntrack::replicas::changed(None, catalog, all());
+        Ok((table, conntrack::changed_ports(None, catalog, all())))
     }
 
     async fn apply(&mut self, mut text: String) -> Result<(), NftError> {

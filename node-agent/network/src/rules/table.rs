@@ -11,14 +11,14 @@ use super::policies::{self, Policies};
 use super::{NodeView, edge, host_ports, services};
 use crate::catalog::{Catalog, ServiceKey};
 
-/// What a part of the table belongs to.
+/// What a part of the table belongs to. If two want the same element, the earlier one gets it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Owner {
+    HostPorts,
     Service(ServiceKey),
     Node(Arc<str>),
     /// All network policies together.
     Policies,
-    HostPorts,
 }
 
 /// Identifies one element of a set or map.

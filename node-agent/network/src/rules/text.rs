@@ -6,6 +6,10 @@ use super::table::{Change, Table, diff};
 
 /// Verdict map for service addresses, keyed by address, protocol and port.
 pub(super) const SERVICES: &str = "services";
+/// Maps the address of a Compose service's replica to its pod.
+pub(super) const REPLICAS: &str = "replicas";
+/// Set of the keys of [`REPLICAS`]. Older kernels cannot test a map for a key.
+pub(super) const SERVED_REPLICAS: &str = "served-replicas";
 /// Verdict map for node ports, keyed by protocol and port.
 pub(super) const NODE_PORTS: &str = "node-ports";
 /// Verdict map that rejects or drops service traffic that no table has translated.

@@ -1,7 +1,7 @@
 //! Builders for the Services, endpoints and NetworkPolicies that tests pass to the rule syncer.
 
 use serde_json::{Value, json};
-use skiff_api::Kind;
+use skiff_api::{Kind, replicas};
 use skiff_client::Event;
 use skiff_network::Catalog;
 use skiff_network::rules::Policies;
@@ -64,6 +64,24 @@ impl Known {
         service["spec"]["ports"][1]["nodePort"] = port.into();
         self.catalog
             .apply(Kind::Service, Event::Applied(service.clone()));
+    }
+
+    /// Sets the Compose service `app`, with the addresses 10.43.1.1 to 10.43.1.3, these pods, and these holders.
+    pub(crate) fn replicas(&mut self, world: &World, pods: &[&str], holders: &str) {
+        let service = json!({"spec": {"clusterIP": "None"}, "metadata": {"name": "app", "namespace": "shop",
+            "annotations": {replicas::ADDRESSES: "10.43.1.1,10.43.1.2,10.43.1.3"}}});
+        self.catalog.apply(Kind::Service, Event::Applied(service));
+        self.catalog.synced = true;
+        self.revision += 1;
+        let mut endpoints: Vec<Value> = pods.iter().map(|name| endpoint(world, name)).collect();
+        for (endpoint, name) in endpoints.iter_mut().zip(pods) {
+            endpoint["targetRef"] = json!({"kind": "Pod", "name": name});
+        }
+        let slice = json!({"addressType": "IPv4", "endpoints": endpoints,
+            "metadata": {"name": "app-a", "namespace": "shop", "resourceVersion": self.revision.to_string(),
+                "labels": {"kubernetes.io/service-name": "app"}, "annotations": {replicas::HOLDERS: holders}}});
+        self.catalog
+            .apply(Kind::EndpointSlice, Event::Applied(slice));
     }
 
     /// Replaces the endpoints of a Service.

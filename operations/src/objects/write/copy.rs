@@ -2,16 +2,17 @@
 //! work on JSON.
 
 use serde_json::{Value, json};
-use skiff_api::Kind;
 use skiff_api::gateway::FIRST_ANSWER;
+use skiff_api::{Kind, replicas};
 use skiff_engine::policy::release::{REVISION, STOPPED};
+use skiff_objects::Service;
 
 /// The annotation by which `rollout restart` replaces pods. A restart makes no other version.
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 const VARIABLES: &str = "/spec/template/spec/containers/0/env";
 const STRATEGY: &str = "/spec/strategy";
 
-/// The object without its status, its identity, its node, its number of pods, and whether it is stopped.
+/// The object without its status, its identity, its addresses, its node, its number of pods, and whether it is stopped.
 pub(crate) fn copy(kind: Kind, live: &Value) -> Value {
     let mut object = live.clone();
     if let Some(fields) = object.as_object_mut() {
@@ -23,7 +24,7 @@ pub(crate) fn copy(kind: Kind, live: &Value) -> Value {
         matches!(name, "name" | "labels" | "annotations")
     });
     retain(&mut object, "/metadata/annotations", |name| {
-        ![REVISION, FIRST_ANSWER, STOPPED].contains(&name)
+        ![REVISION, FIRST_ANSWER, STOPPED, replicas::ADDRESSES].contains(&name)
     });
     retain(&mut object, "/spec", |name| {
         !matches!(
@@ -31,6 +32,11 @@ pub(crate) fn copy(kind: Kind, live: &Value) -> Value {
             "replicas" | "suspend" | "nodeName" | "ephemeralContainers"
         )
     });
+    if kind == Kind::Service && Service::of(live).spec().cluster_ip() != "None" {
+        let spec = Service::of_mut(&mut object).spec_mut();
+        spec.remove_cluster_ip();
+        spec.remove_cluster_ips();
+    }
     retain(&mut object, "/spec/template/metadata/annotations", |name| {
         name != RESTARTED_AT
     });

@@ -456,8 +456,10 @@ fn actual(objects: &[Value], workload: &Value) -> Facts {
         let aliases = meta["annotations"]["skiff.io/dns-aliases"]
             .as_str()
             .unwrap_or_default();
-        let reaches_all =
-            json!(spec["clusterIP"] == "None" && spec["publishNotReadyAddresses"] == true);
+        let reaches_all = json!(
+            spec["clusterIP"] == "None"
+                && meta["annotations"]["compose.skiff.io/replicas"].is_string()
+        );
         aliases
             .split(',')
             .chain(meta["name"].as_str())

@@ -1,7 +1,8 @@
 //! A service of a Compose project stays reachable when it loses its machine.
 
 use skiff_tests::developer::Developer;
-use skiff_tests::given::BUSYBOX;
+
+use super::identity::{on_node, with_nodes};
 
 /// `api` echoes. `web` calls it ten times a second, and notes the result of each call.
 const PROJECT: &str = r#"
@@ -32,33 +33,9 @@ fn await_answers(developer: &Developer) {
     }
 }
 
-/// Three nodes with BusyBox, and this Compose file.
-fn three_nodes(project: &str) -> Developer {
-    let mut developer = Developer::start(&[], 0);
-    for node in 0..3 {
-        developer.world.docker(node).busybox_image(BUSYBOX);
-    }
-    developer.join(0..3);
-    let project = project.replace("IMAGE", BUSYBOX);
-    let _path = developer
-        .world
-        .cluster
-        .file("developer/app/compose.yaml", &project);
-    developer
-}
-
-/// Runs a script while only this node takes pods.
-fn on_node(developer: &Developer, node: &str, script: &str) {
-    developer.ok(&format!(
-        "for n in n0 n1 n2; do [ $n = {node} ] || skiff cordon $n; done
-        {script}
-        for n in n0 n1 n2; do skiff uncordon $n; done"
-    ));
-}
-
 #[test]
 fn calls_reach_the_replacement_of_a_lost_pod() {
-    let developer = three_nodes(PROJECT);
+    let developer = with_nodes(3, PROJECT);
     on_node(&developer, "n2", "skiff compose up api");
     on_node(&developer, "n1", "skiff compose up web");
     developer.ok(&format!("echo '{FORMER}' | skiff apply -f -"));

@@ -296,6 +296,9 @@ impl<'a> Container<'a> {
     /// A pod that needs its own Service in order to become ready.
     pub(super) fn own_service(&self, address: &Address, service: &Object) -> Option<Problem> {
         const FIELD: &str = "/spec/publishNotReadyAddresses";
+        if skiff_engine::policy::network::replica_count(&service.parse()).is_some() {
+            return None;
+        }
         let has_ready = self
             .pod
             .rules

@@ -175,7 +175,12 @@ impl<'a> Container<'a> {
             let field = format!("spec.{field}");
             return Some(Problem::new(Cause::WrongAddress, &source, &field, summary).fix(advice));
         }
-        if !service.service()?.cluster_ips.is_empty() {
+        let is_headless = service
+            .parse::<skiff_objects::Service>()
+            .spec()
+            .cluster_ip()
+            == "None";
+        if !is_headless && !service.service()?.cluster_ips.is_empty() {
             let summary = format!(
                 "{} does not resolve, because Service {} is not headless.",
                 address.host, key.name

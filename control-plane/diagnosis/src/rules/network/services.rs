@@ -6,6 +6,7 @@ use serde_json::Value;
 use skiff_api::finding::Cause;
 use skiff_api::json::text;
 use skiff_api::{Key, Kind, Labels, Object};
+use skiff_engine::policy::network::replica_count;
 use skiff_objects::{EndpointSlice, Endpoints, Ingress, Parse as _, Service};
 
 use super::{Client, container_port};
@@ -104,10 +105,11 @@ impl Classifier<'_> {
             return Vec::new();
         }
         let selected = self.pods_behind(service);
+        let has_unready =
+            value.spec().publish_not_ready_addresses() || replica_count(&value).is_some();
         let serves = |pod: &&Object| {
-            pod.pod().is_some_and(|one| {
-                one.ready || (one.ip.is_some() && value.spec().publish_not_ready_addresses())
-            })
+            pod.pod()
+                .is_some_and(|view| view.ready || (view.ip.is_some() && has_unready))
         };
         let ready = Vec::from_iter(selected.iter().copied().filter(serves));
         let labels = pairs(&view.selector);
@@ -366,10 +368,7 @@ impl Classifier<'_> {
             "/spec/selector",
         );
         // A headless Service without pods usually names the pods of a Job.
-        if service
-            .service()
-            .is_some_and(|view| !view.cluster_ips.is_empty())
-        {
+        if service.parse::<Service>().spec().cluster_ip() != "None" {
             problem.severity = skiff_api::finding::Severity::Warning;
         }
         let is_searched = matches!(self.purpose, Purpose::Question | Purpose::Survey);

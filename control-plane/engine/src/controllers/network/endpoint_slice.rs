@@ -5,19 +5,21 @@
 
 mod assignment;
 mod members;
+mod project;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skiff_api::{Key, Kind, Object};
+use skiff_api::{Key, Kind, Object, Phase, replicas};
 use skiff_objects::{AnyObject as _, OwnerReference, Parse as _, Service};
 
 pub(crate) use assignment::SLICE_MAX;
 pub(crate) use members::{Group, Member, Port, groups};
 
 use crate::controllers::{Controller, Reconciliation, all, keys_of};
+use crate::policy::network::replica_addresses;
 use crate::state::apply::Change;
 use crate::state::draft::Draft;
 use crate::state::stamp::{Stamper, digest, letters};
@@ -48,6 +50,13 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         let sides = [&change.was, &change.now].into_iter().flatten();
         keys.extend(sides.filter(|slice| is_ours(slice)).filter_map(service_of));
     }
+    let generation = |side: &Option<Object>| side.as_ref().map(|object| object.meta().generation);
+    if change.key().kind == Kind::Deployment && generation(&change.was) != generation(&change.now) {
+        let services = state.list(Kind::Service, Some(&change.key().namespace));
+        keys.extend(keys_of(services.filter(|service| {
+            project::deployment(service).as_ref() == Some(change.key())
+        })));
+    }
     keys
 }
 
@@ -72,12 +81,16 @@ pub(crate) fn affected_services(state: &State, change: &Change) -> Vec<Key> {
 fn endpoint_fields(pod: &Object) -> impl PartialEq + '_ {
     let meta = pod.meta();
     let view = pod.pod().map(|view| {
+        // Whether an unhealthy pod of a project gets visitors depends on fields that the view lacks.
+        let is_unhealthy = view.phase == Phase::Running && !view.ready;
+        let revision = is_unhealthy.then(|| pod.revision());
         (
             view.ip,
             view.ready,
             view.lost,
             view.phase,
             view.node.as_deref(),
+            revision,
         )
     });
     (&meta.uid, &meta.labels, meta.deletion.is_some(), view)
@@ -111,11 +124,21 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         return result;
     }
     let value = service.parse::<Service>();
-    let groups = groups(state, service, value.spec());
+    let groups = groups(state, service, &value);
+    let holders = project::replicas(state, service, &value).map(|count| {
+        result.change(with_addresses(state, service, count));
+        let before = slices
+            .iter()
+            .find_map(|slice| slice.annotation(replicas::HOLDERS));
+        let before = before.unwrap_or_default();
+        let before: Vec<&str> = before.split(',').collect();
+        let members = groups.iter().flat_map(|(_, members)| members).collect();
+        project::holders(state, members, count, &before).join(",")
+    });
     let drafts: Vec<Draft> = slices.iter().map(|slice| Draft::of(slice)).collect();
     let mut names: BTreeSet<String> = BTreeSet::new();
     for (slice, content) in assignment::assign(&drafts, groups) {
-        let draft = match slice.and_then(|index| drafts.get(index)) {
+        let mut draft = match slice.and_then(|index| drafts.get(index)) {
             Some(draft) => draft.clone(),
             None if accepts_new_objects(state, &key.namespace) => {
                 let name = name(state, service, &mut names);
@@ -124,9 +147,20 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
             }
             None => continue,
         };
+        if holders.is_some() || draft.value.metadata().annotations().has(replicas::HOLDERS) {
+            draft.annotate(replicas::HOLDERS, holders.as_deref());
+        }
         result.change(write(draft, service, &value, &content));
     }
     result
+}
+
+/// The Service with an address for each replica, also for those that were added without `skiff compose up`.
+fn with_addresses(state: &State, service: &Object, replicas: usize) -> Draft {
+    let mut draft = Draft::of(service);
+    let addresses = replica_addresses(state, service.key(), replicas);
+    draft.annotate(replicas::ADDRESSES, Some(&addresses.join(",")));
+    draft
 }
 
 /// The slices that this controller manages for a Service, sorted by name. Includes slices that lost either their owner

@@ -62,7 +62,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         None => Draft::new(Kind::Endpoints, &key.namespace, &key.name, stamper),
     };
     let value = service.parse::<Service>();
-    let groups = groups(state, service, value.spec());
+    let groups = groups(state, service, &value);
     let publish = value.spec().publish_not_ready_addresses();
     result.change(write(draft, service, &value, &groups, publish));
     result

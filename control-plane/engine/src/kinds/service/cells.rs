@@ -1,12 +1,14 @@
 //! The `kubectl get` cells of a Service.
 
+use skiff_api::replicas;
 use skiff_objects::{Service, ServicePort};
 
 use crate::kinds::balancer;
 use crate::kinds::column::or_none;
 
 pub(super) fn address(service: &Service) -> &str {
-    or_none(service.spec().cluster_ip())
+    let of_replicas = service.metadata().annotations().get(replicas::ADDRESSES);
+    of_replicas.unwrap_or_else(|| or_none(service.spec().cluster_ip()))
 }
 
 /// The `Port(s)` cell: `80/TCP`, or `80:30080/TCP` with a node port.

@@ -1,4 +1,4 @@
-//! Allocates a Service's cluster IP and node ports.
+//! Allocates a Service's cluster IP or the addresses of its replicas, and its node ports.
 //!
 //! The search for a free value starts at a hash of the Service's name, so the result is deterministic. A recreated
 //! Service usually gets its old values. A new Service rarely gets an address that was just released and may still
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
-use skiff_api::{Cause, Key, Kind, Malformed, Object, Reason, ServiceView, Status};
+use skiff_api::{Cause, Key, Kind, Malformed, Object, Reason, ServiceView, Status, replicas};
 use skiff_objects::{Parse as _, Service};
 
 use super::port_table::PortTable;
@@ -41,12 +41,63 @@ pub fn allocate(state: &State, service: Object) -> Result<Object, Status> {
     } else if value.spec().type_() != "ExternalName" {
         address(&mut value, &service, &settings, &others, &mut causes)?;
     }
+    causes.extend(allocate_replicas(state, service.key(), &mut value).err());
     ports::allocate(&mut value, service.key(), &settings, &others, &mut causes)?;
     ports::allocate_health_check(&mut value, service.key(), &settings, &others, &mut causes)?;
     if !causes.is_empty() {
         return Err(Status::invalid(Kind::Service, &service.key().name, causes));
     }
     Object::from_value(value.into()).map_err(|err: Malformed| internal_error(&err.to_string()))
+}
+
+/// The number of addresses that a Service asks for its replicas, if it does.
+#[must_use]
+pub fn replica_count(service: &Service) -> Option<usize> {
+    if service.spec().cluster_ip() != "None" {
+        return None;
+    }
+    replicas::count(service.metadata().annotations().get(replicas::COUNT)?)
+}
+
+/// Lists the addresses of a Service's replicas in its annotation, whatever the client has sent there.
+fn allocate_replicas(state: &State, key: &Key, service: &mut Service) -> Result<(), Cause> {
+    let Some(count) = replica_count(service) else {
+        if service.metadata().annotations().has(replicas::ADDRESSES) {
+            let annotations = service.metadata_mut().annotations_mut();
+            annotations.remove(replicas::ADDRESSES);
+        }
+        return Ok(());
+    };
+    let addresses = replica_addresses(state, key, count);
+    if addresses.len() < count {
+        return Err(Cause {
+            reason: "FieldValueInvalid".into(),
+            message: format!(
+                "the Service range {} is full, and lacks {} address(es); each replica needs one, so run fewer or delete Services",
+                Settings::read(state).services,
+                count - addresses.len()
+            ),
+            field: format!("metadata.annotations[{}]", replicas::COUNT),
+        });
+    }
+    let annotations = service.metadata_mut().annotations_mut();
+    annotations.insert(replicas::ADDRESSES, addresses.join(","));
+    Ok(())
+}
+
+/// The addresses that the stored Service has for its replicas, and free ones until there are `count` or none is left.
+///
+/// A controller allocates without the write path's lock, so an address that another Service has too is given up.
+pub(crate) fn replica_addresses(state: &State, key: &Key, count: usize) -> Vec<String> {
+    let stored = state
+        .get(key)
+        .and_then(|service| service.annotation(replicas::ADDRESSES));
+    let mut addresses = replicas::addresses(&stored.unwrap_or_default());
+    let mut taken = OtherServices::of(state, key).addresses();
+    addresses.retain(|address| taken.insert(*address));
+    let missing = count.saturating_sub(addresses.len());
+    addresses.extend(free(key, &Settings::read(state), &taken).take(missing));
+    addresses.iter().map(Ipv4Addr::to_string).collect()
 }
 
 /// All Services except the one whose IP and node ports are being allocated.
@@ -121,6 +172,7 @@ fn address(
             asked
         }
         None => free(key, settings, &taken)
+            .next()
             .ok_or_else(|| exhausted("a serviceIP"))?
             .to_string(),
     };
@@ -163,14 +215,15 @@ fn is_api(key: &Key) -> bool {
     (key.namespace.as_ref(), key.name.as_ref()) == API_SERVICE
 }
 
-/// Finds a free cluster IP. The first addresses of the range are kept for explicit requests, and are used only if the
+/// The free cluster IPs, the best first. The first addresses of the range are kept for explicit requests, and are used only if the
 /// rest is full.
-fn free(key: &Key, settings: &Settings, taken: &BTreeSet<Ipv4Addr>) -> Option<Ipv4Addr> {
+fn free(
+    key: &Key,
+    settings: &Settings,
+    taken: &BTreeSet<Ipv4Addr>,
+) -> impl Iterator<Item = Ipv4Addr> {
     let range = settings.services;
-    let api = settings.api_address();
-    if is_api(key) && !taken.contains(&api) {
-        return Some(api);
-    }
+    let reserved = is_api(key).then(|| settings.api_address());
     // Skip the network address, the API Service's address and the broadcast address.
     let (first, end) = (2, range.len().saturating_sub(1));
     let static_band = range.len() / STATIC_BAND_DIVISOR;
@@ -178,7 +231,10 @@ fn free(key: &Key, settings: &Settings, taken: &BTreeSet<Ipv4Addr>) -> Option<Ip
     let low = (first + static_band).min(end);
     let name = [key.namespace.as_bytes(), key.name.as_bytes()];
     let numbers = around(low, end, digest(name)).chain(first..low);
-    numbers.map(|n| range.nth(n)).find(|ip| !taken.contains(ip))
+    let all = reserved
+        .into_iter()
+        .chain(numbers.map(move |n| range.nth(n)));
+    all.filter(|ip| !taken.contains(ip))
 }
 
 /// All numbers in `first..end`, starting at an offset derived from `hash` and wrapping around.

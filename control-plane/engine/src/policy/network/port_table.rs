@@ -10,7 +10,7 @@ use skiff_api::k8s_openapi::api::core::v1::{EndpointSubset, LoadBalancerStatus};
 use skiff_api::volume::replicated::PORT_ANNOTATION;
 use skiff_api::{HostPort, Key, Kind, Labels, Object};
 
-use super::API_SERVICE;
+use super::{API_SERVICE, published};
 use crate::State;
 
 /// The Node annotation with the addresses at which its gateway listens, separated by commas.
@@ -157,7 +157,12 @@ impl<'a> PortTable<'a> {
     }
 
     fn add_service(&mut self, service: &Object) {
-        let Fields { spec, status, .. } = parse(service);
+        let Fields {
+            metadata,
+            spec,
+            status,
+            ..
+        } = parse(service);
         let entry = |number, protocol: &str| {
             Entry::new(number, protocol, Holder::Object(service.key().clone()))
         };
@@ -166,6 +171,9 @@ impl<'a> PortTable<'a> {
             .iter()
             .filter_map(|one| entry(one.node_port, &one.protocol));
         self.everywhere.extend(node_ports);
+        if metadata.annotations.contains_key(published::COPY) {
+            return;
+        }
         for served in status.load_balancer.ingress.into_iter().flatten() {
             let ports = served.ports.iter().flatten();
             let entries = ports.filter_map(|one| entry(one.port, &one.protocol));

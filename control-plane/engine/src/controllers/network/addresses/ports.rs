@@ -12,6 +12,7 @@ use skiff_objects::{LoadBalancerIngress, ServiceSpec};
 use super::hosts::Host;
 use super::{Balanced, Output, ServerHost};
 use crate::policy::network::port_table::{TUNNELS, is_public, pod_with};
+use crate::policy::network::published;
 use crate::state::State;
 
 /// No Service gets this port on any node, even while nothing listens there.
@@ -43,11 +44,18 @@ pub(super) fn publish(
     servers: &[ServerHost],
     out: &mut Output<'_>,
 ) {
-    let owners = owners(services);
+    let (copies, requested): (Vec<_>, Vec<_>) = services
+        .iter()
+        .partition(|service| published::is_copy(&service.value));
+    let owners: BTreeMap<_, _> = owners(&copies)
+        .into_iter()
+        .chain(owners(&requested))
+        .collect();
     // If no node responds, the fault is probably on the leader's side.
     let is_leader_cut_off = !hosts.iter().any(Host::forwards);
     for service in services {
         let wanted = ports_of(service.value.spec());
+        let is_copy = published::is_copy(&service.value);
         let mut free = BTreeSet::new();
         for port in &wanted {
             match cluster_conflict(out.state, service, *port, &owners, servers) {
@@ -70,7 +78,7 @@ pub(super) fn publish(
                 BTreeSet::from_iter(host.addresses().flat_map(|own| served_at(service, own)));
             let mut ports = free.clone();
             match host.report {
-                Some(report) if !report.is_supported => continue,
+                Some(report) if !report.is_supported || is_copy && !host.has_gateway() => continue,
                 Some(report) => ports.retain(|port| {
                     let user = user(out.state, host, report, *port);
                     if let Some(user) = user {
@@ -81,17 +89,13 @@ pub(super) fn publish(
                 None => ports.retain(|port| before.contains(port)),
             }
             // A node starts to serve a Service only with all its ports, but a new conflict costs only that port.
-            if !ports.is_empty() && (ports == wanted || !before.is_empty()) {
+            if !ports.is_empty() && (ports == wanted || is_copy || !before.is_empty()) {
                 entries.insert(address, ports);
             }
         }
         for ((port, user), nodes) in busy {
-            conflict(
-                service,
-                port,
-                &format!("used by {user} on {}", named(&nodes)),
-                out,
-            );
+            let why = format!("used by {user} on {}", named(&nodes));
+            conflict(service, port, &why, out);
         }
         out.set_ingress(service.object, entries.iter().map(entry).collect());
     }
@@ -188,6 +192,9 @@ fn served_at<'a>(service: &'a Balanced<'_>, address: Ipv4Addr) -> BTreeSet<Port<
 }
 
 fn conflict(service: &Balanced<'_>, (number, protocol): Port<'_>, why: &str, out: &mut Output<'_>) {
+    if published::is_copy(&service.value) {
+        return;
+    }
     let message = format!(
         "Port {number}/{protocol} is {why}. Free the port, choose another one, or give the Service its own address \
          with the annotation {POOL}."

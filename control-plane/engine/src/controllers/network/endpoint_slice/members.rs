@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
-use skiff_api::{Key, Kind, Object, Phase, PodView, ServiceView};
-use skiff_objects::{EndpointAddress, EndpointPort, ServicePort, ServiceSpec};
+use skiff_api::{Kind, Object, PodView, ServiceView};
+use skiff_objects::{EndpointAddress, EndpointPort, Service, ServicePort, ServiceSpec};
 
-use crate::policy::release::COMPOSE_PROJECT;
+use super::project;
+use crate::policy::network::replica_count;
 use crate::state::State;
 
 /// A port of an EndpointSlice or Endpoints object.
@@ -54,6 +55,7 @@ impl Port {
 #[derive(Clone, Debug)]
 pub(crate) struct Member<'a> {
     pub(crate) pod: &'a Object,
+    pub(super) view: &'a PodView,
     pub(crate) ip: IpAddr,
     pub(crate) node: Option<&'a str>,
     /// The pod's host name, if its subdomain is this Service.
@@ -88,28 +90,23 @@ pub(crate) type Group<'a> = (Vec<Port>, Vec<Member<'a>>);
 
 /// Groups a Service's pods by their resolved ports, each group sorted by name. A Service without pods has one empty
 /// group.
-pub(crate) fn groups<'a>(
-    state: &'a State,
-    service: &'a Object,
-    spec: &ServiceSpec,
-) -> Vec<Group<'a>> {
-    let mut groups: BTreeMap<Vec<Port>, Vec<Member<'a>>> = BTreeMap::new();
+pub(crate) fn groups<'a>(state: &'a State, service: &'a Object, value: &Service) -> Vec<Group<'a>> {
+    let spec = value.spec();
     let publish = spec.publish_not_ready_addresses();
-    if let Some(view) = service.service() {
-        let mut pods: Vec<_> = selected(state, service, view).collect();
-        let has_survivor = || {
-            pods.iter()
-                .any(|(pod, seen, _)| is_survivor(state, pod, seen))
-        };
-        if service.meta().labels.get(COMPOSE_PROJECT).is_some() && has_survivor() {
-            // Nodes reset the connections to a pod that leaves its slices while its node is down.
-            pods.retain(|(_, seen, _)| !is_lost(state, seen));
-        }
-        for (pod, seen, ip) in pods {
-            let member = member(service, pod, seen, ip, publish);
-            let ports = ports(spec, Some(seen));
-            groups.entry(ports).or_default().push(member);
-        }
+    // Nodes reset the connections to a replica that leaves its slices, so it stays while it may send its last data.
+    let lists_ended = replica_count(value).is_some();
+    let mut members: Vec<Member<'a>> = service
+        .service()
+        .into_iter()
+        .flat_map(|view| selected(state, service, view))
+        .map(|(pod, seen, ip)| member(service, pod, seen, ip, publish))
+        .filter(|member| !member.view.phase.is_terminal() || lists_ended && member.terminating)
+        .collect();
+    project::choose(state, value, &mut members);
+    let mut groups: BTreeMap<Vec<Port>, Vec<Member<'a>>> = BTreeMap::new();
+    for member in members {
+        let ports = ports(spec, Some(member.view));
+        groups.entry(ports).or_default().push(member);
     }
     if groups.is_empty() {
         groups.insert(ports(spec, None), Vec::new());
@@ -129,25 +126,11 @@ fn selected<'a>(
         .flatten()
         .filter(|pod| view.selects(&pod.meta().labels));
     chosen.filter_map(|pod| {
-        let seen = pod.pod().filter(|seen| !seen.phase.is_terminal())?;
+        let seen = pod.pod()?;
         // The cluster network is IPv4 only.
         let ip = seen.ip.filter(IpAddr::is_ipv4)?;
         Some((pod, seen, ip))
     })
-}
-
-/// Whether a pod is out of service because of its node. Not every such pod gets a replacement, and so the mark.
-fn is_lost(state: &State, pod: &PodView) -> bool {
-    let has_failed = |name: &str| {
-        let node = state.get(&Key::cluster(Kind::Node, name));
-        node.and_then(Object::node).is_some_and(|node| !node.ready)
-    };
-    pod.lost || !pod.ready && pod.node.as_deref().is_some_and(has_failed)
-}
-
-/// Whether a pod runs, and will go on doing so.
-fn is_survivor(state: &State, pod: &Object, seen: &PodView) -> bool {
-    seen.phase == Phase::Running && pod.meta().deletion.is_none() && !is_lost(state, seen)
 }
 
 fn member<'a>(
@@ -164,6 +147,7 @@ fn member<'a>(
         .filter(|(_, subdomain)| **subdomain == *service.key().name);
     Member {
         pod,
+        view: seen,
         ip,
         node: seen.node.as_deref(),
         hostname: named.map(|(hostname, _)| &**hostname),

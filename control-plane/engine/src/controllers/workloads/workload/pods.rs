@@ -69,6 +69,14 @@ impl Workload<'_> {
         if self.runs_until_success() {
             pod.edit::<Pod>().spec_mut().set_restart_policy("OnFailure");
         }
+        if template
+            .metadata()
+            .annotations()
+            .has(release::DEFAULT_HOSTNAME)
+            && self.spec.replicas() > 1
+        {
+            pod.edit::<Pod>().spec_mut().remove_hostname();
+        }
         pod
     }
 
