@@ -54,9 +54,10 @@ pub(crate) use backups::{
 pub(crate) use clone::{CloneArgs, DrillArgs};
 pub(crate) use cluster::{BackupArgs, ClusterCommand};
 pub(crate) use compose::{
-    ComposeCommand, ComposeExecArgs, ComposeLogsArgs, ComposeRunArgs, ControlArgs, ConvertArgs,
-    DeployArgs, DownArgs, ImportArgs, ProjectArgs, PullArgs, PullPolicy, ReleaseArgs, ReleasesArgs,
-    RollbackArgs, ServiceCommand, ServicesArgs, TargetArgs, UpArgs,
+    BuildArgs, ComposeCommand, ComposeCopyArgs, ComposeExecArgs, ComposeLogsArgs, ComposeRunArgs,
+    ConfigArgs, ConvertArgs, DeployArgs, DownArgs, GraceArgs, ImportArgs, ListingFormat, LsArgs,
+    ProjectArgs, PsArgs, PullArgs, PullPolicy, ReleaseArgs, ReleasesArgs, RestartArgs,
+    RollbackArgs, ServiceCommand, StartArgs, StopArgs, TargetArgs, UpArgs, docker::reorder,
 };
 pub(crate) use create::{BindingArgs, CreateKind, DataArgs, NewObject, SecretKind};
 pub(crate) use diagnose::{HistoryArgs, Moment, PlanArgs, UiArgs, UndoCommandArgs, WhyArgs};
@@ -160,7 +161,7 @@ pub(crate) enum Command {
     Releases(ReleasesArgs),
     /// Return a project to the code and settings of an earlier release
     Rollback(RollbackArgs),
-    /// Run or convert a Compose file
+    /// Run a Compose file, with the commands and flags of `docker compose`
     #[command(subcommand)]
     Compose(ComposeCommand),
     /// Manage the control plane: servers, leader, CA and backups

@@ -7,20 +7,24 @@
 //! | `item`, `diagnostic` | read values and report every field that is not converted |
 //! | `convert` | pure conversion to objects |
 //! | `placement` | finds out from the cluster where a project's data is |
-//! | `up`, `down` | make a release of the objects, and delete them; `pull` and `import` |
+//! | `up`, `down` | make a release of the objects, and delete them; `build`, `pull` and `import` |
 //! | `source`, `releases`, `rollback` | find a release's commit, list the releases, and return to one |
 //! | `deploy` | makes a project of one service from a Dockerfile |
-//! | `inspect`, `control`, `once` | `ps`, `logs` and `exec`; `stop`, `start` and `restart`; `run` |
+//! | `config`, `list`, `inspect`, `once` | `config`; `ps` and `ls`; `logs`, `exec` and `cp`; `run` |
+//! | `control`, `grace`, `stale` | `stop`, `start` and `restart`; their `-t`; the check of a restart's files |
 //! | `meant` | finds a service for `skiff logs`, `exec` and `why` |
 
+mod config;
 mod control;
 mod convert;
 pub(crate) mod deploy;
 mod diagnostic;
 mod down;
 mod files;
+mod grace;
 mod inspect;
 mod item;
+mod list;
 mod load;
 mod marks;
 pub(crate) mod meant;
@@ -30,6 +34,7 @@ mod project;
 pub(crate) mod releases;
 pub(crate) mod rollback;
 mod source;
+mod stale;
 mod text;
 mod up;
 
@@ -45,7 +50,6 @@ use crate::args::{ComposeCommand, Connection, ConvertArgs, ProjectArgs};
 use crate::client::connect;
 use crate::output::error::CliError;
 use crate::output::print;
-use control::Verb;
 use convert::{Conversion, Target};
 use project::{Project, ProjectName};
 
@@ -70,25 +74,37 @@ const FIELD_ORDER: [&str; 8] = [
 /// Runs a `skiff compose` subcommand.
 pub(crate) async fn run(connection: &Connection, command: &ComposeCommand) -> Result<(), CliError> {
     let connect = |project: &ProjectArgs| connect::connect(&in_namespace(connection, project));
-    match command {
+    let result = match command {
         ComposeCommand::Convert(args) => {
             show(&in_namespace(connection, &args.target.project), args)
         }
         ComposeCommand::Up(args) => Box::pin(up::run(connection, args)).await,
-        ComposeCommand::Ps(args) => inspect::ps(&connect(&args.project)?, args).await,
+        ComposeCommand::Ps(args) => list::ps(&connect(&args.of.project)?, args).await,
+        ComposeCommand::Ls(args) => list::ls(&connect::connect(connection)?, args).await,
+        ComposeCommand::Config(args) => config::run(args),
+        ComposeCommand::Cp(args) => Box::pin(inspect::copy(&connect(&args.project)?, args)).await,
+        ComposeCommand::Build(args) => {
+            Box::pin(up::build::run(&connect(&args.of.project)?, args)).await
+        }
         ComposeCommand::Logs(args) => inspect::logs(&connect(&args.of.project)?, args).await,
         ComposeCommand::Exec(args) => {
             Box::pin(inspect::exec(&connect(&args.of.project)?, args)).await
         }
-        ComposeCommand::Run(args) => Box::pin(once::run(&connect(&args.of.project)?, args)).await,
+        ComposeCommand::Run(args) => {
+            Box::pin(once::run(connection, &connect(&args.of.project)?, args)).await
+        }
         ComposeCommand::Stop(args) => {
-            control::run(&connect(&args.of.project)?, args, Verb::Stop).await
+            Box::pin(control::run_stop(&connect(&args.control.of.project)?, args)).await
         }
         ComposeCommand::Start(args) => {
-            control::run(&connect(&args.of.project)?, args, Verb::Start).await
+            Box::pin(control::run_start(&connect(&args.of.project)?, args)).await
         }
         ComposeCommand::Restart(args) => {
-            control::run(&connect(&args.of.project)?, args, Verb::Restart).await
+            Box::pin(control::run_restart(
+                &connect(&args.stop.control.of.project)?,
+                args,
+            ))
+            .await
         }
         ComposeCommand::Pull(args) => {
             Box::pin(up::pull::run(&connect(&args.of.project)?, args)).await
@@ -100,7 +116,11 @@ pub(crate) async fn run(connection: &Connection, command: &ComposeCommand) -> Re
             let name = ProjectName::of(&args.project)?;
             Box::pin(down::run(connect(&args.project)?, &name, args)).await
         }
-    }
+    };
+    result.map_err(|error| match error {
+        CliError::Exited(code) => CliError::ExitedQuietly(code),
+        other => other,
+    })
 }
 
 /// The namespace that a project's files name. A command that needs those files reports what is wrong with them.

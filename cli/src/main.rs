@@ -87,7 +87,8 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
         // clap shows the help only if there is no argument, and counts an environment variable as one.
         definition = args::help::without_env(definition);
     }
-    let matches = definition.try_get_matches_from(args::help::expand(line))?;
+    let line = args::reorder(&definition, args::help::expand(line))?;
+    let matches = definition.try_get_matches_from(line)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.connection.command_name = matches
         .subcommand_name()

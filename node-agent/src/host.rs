@@ -4,6 +4,7 @@ pub(crate) mod container_file;
 pub(crate) mod counters;
 pub mod devices;
 pub(crate) mod disk_usage;
+pub(crate) mod priority;
 pub(crate) mod process;
 pub mod record;
 pub mod resources;

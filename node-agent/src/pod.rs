@@ -223,6 +223,14 @@ impl DesiredPod {
         self.restart == RestartPolicy::Never && matches!(part.role, Role::Init | Role::Main)
     }
 
+    /// Whether its container stays stopped after it has exited with 0 of its own accord, whatever the restart policy.
+    #[must_use]
+    pub fn ends_with_success(&self) -> bool {
+        let annotations = self.wire.metadata.annotations.as_ref();
+        let value = annotations.and_then(|all| all.get(skiff_api::replicas::UNTIL_SUCCESS));
+        value.is_some_and(|value| value == "true")
+    }
+
     /// Whether the pod uses the host's network.
     #[must_use]
     pub fn host_network(&self) -> bool {

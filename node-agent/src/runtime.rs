@@ -26,7 +26,7 @@ use bytes::Bytes;
 use futures_util::stream::{BoxStream, Stream};
 use skiff_api::Millis;
 use skiff_api::observation::ContainerFacts;
-use skiff_streams::Stdio;
+use skiff_streams::{Overrides, Stdio};
 use tokio::net::TcpStream;
 
 use crate::host::counters::Counters;
@@ -276,9 +276,21 @@ pub trait Runtime: Send + Sync + 'static {
     fn open<'a>(
         &'a self,
         id: &'a ContainerId,
-        command: Option<&'a [String]>,
+        command: Option<(&'a [String], &'a Overrides)>,
         stdio: Stdio,
     ) -> RuntimeFuture<'a, Process>;
+
+    /// The streams of a container with [`ContainerSpec::is_attached`], from its start. They can be taken once, within a
+    /// minute.
+    fn take_streams(&self, _: &ContainerId) -> Option<Process> {
+        None
+    }
+
+    /// Sends what a sandbox's containers ask Docker's DNS server to `server` instead. Returns `false` if the sandbox has
+    /// no network namespace, as when its start is deferred.
+    fn redirect_dns<'a>(&'a self, _: &'a SandboxId, _server: IpAddr) -> RuntimeFuture<'a, bool> {
+        Box::pin(async { Ok(true) })
+    }
 
     /// Connects to a port on the loopback of a running sandbox.
     fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> RuntimeFuture<'a, TcpStream>;

@@ -192,7 +192,7 @@ impl Volumes {
         }
     }
 
-    /// Creates or updates all volumes of a pod.
+    /// Creates or updates all volumes of a pod, for a new sandbox.
     ///
     /// # Errors
     /// [`VolumeError`] for the first volume that fails.
@@ -200,6 +200,21 @@ impl Volumes {
         let options = Options::of(&pod.wire);
         for volume in pod.volumes() {
             self.prepare_one(pod, volume, options.volume(&volume.name), inputs)?;
+        }
+        Ok(())
+    }
+
+    /// Updates the volumes of a running pod.
+    ///
+    /// # Errors
+    /// [`VolumeError`] for the first volume that fails.
+    pub fn refresh(&self, pod: &DesiredPod, inputs: &VolumeInputs<'_>) -> Result<(), VolumeError> {
+        let options = Options::of(&pod.wire);
+        for volume in pod.volumes() {
+            let options = options.volume(&volume.name);
+            if !options.plain {
+                self.prepare_one(pod, volume, options, inputs)?;
+            }
         }
         Ok(())
     }

@@ -7,6 +7,7 @@
 //! | `snapshot`, `basis`, `target`, `order`, `judge`, `back`, `carried` | pure: what ran, what should run, what comes next, and what to return to |
 //! | `project`, `store`, `lease`, `observe` | read and write the objects, the record and the lease |
 //! | `attempt`, `check`, `switch`, `rollback`, `undo` | carry out the steps |
+//! | `dependencies` | the recorded order of `depends_on` |
 //! | `points`, `back_with_data`, `rehearsal` | what a release does with data, through the server |
 
 mod attempt;
@@ -15,6 +16,7 @@ mod back_with_data;
 mod basis;
 mod carried;
 mod check;
+pub mod dependencies;
 mod identity;
 mod judge;
 mod lease;

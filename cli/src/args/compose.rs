@@ -1,10 +1,17 @@
 //! Arguments of `skiff compose`, `deploy`, `releases` and `rollback`.
 
+pub(super) mod docker;
+mod inspect;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 
+pub(crate) use self::inspect::{
+    ComposeCopyArgs, ComposeExecArgs, ComposeLogsArgs, ComposeRunArgs, ConfigArgs, ListingFormat,
+    LsArgs, PsArgs, ServiceCommand,
+};
 use super::{VersionFormat, parse_duration};
 
 /// Subcommands of `skiff compose`.
@@ -17,7 +24,9 @@ pub(crate) enum ComposeCommand {
     /// Delete the objects that `up` created; volumes and their data stay
     Down(DownArgs),
     /// List the pods of the services
-    Ps(ServicesArgs),
+    Ps(PsArgs),
+    /// List the projects
+    Ls(LsArgs),
     /// Print the logs of the services
     #[command(mut_arg("files", |files| files.short(None)))]
     Logs(ComposeLogsArgs),
@@ -25,16 +34,22 @@ pub(crate) enum ComposeCommand {
     Exec(ComposeExecArgs),
     /// Run a command once in a new pod of a service, and exit with its code
     Run(ComposeRunArgs),
+    /// Copy files to or from a service's pods
+    Cp(ComposeCopyArgs),
     /// Stop services, and keep their objects
-    Stop(ControlArgs),
+    Stop(StopArgs),
     /// Start stopped services, and wait until they are ready
-    Start(ControlArgs),
+    Start(StartArgs),
     /// Replace the pods of services, and wait until they are ready
-    Restart(ControlArgs),
+    Restart(RestartArgs),
+    /// Build the images of services; the next `up` on this machine deploys them
+    Build(BuildArgs),
     /// Pull the images of services; the next `up` deploys them
     Pull(PullArgs),
     /// Copy the volumes that the project has in this machine's Docker into the cluster
     Import(ImportArgs),
+    /// Check the Compose files, and print them as one
+    Config(ConfigArgs),
 }
 
 /// When `skiff compose up` pulls an image.
@@ -53,9 +68,43 @@ pub(crate) struct PullArgs {
     /// Use this machine's `docker login` for the services' registries, without asking
     #[arg(long)]
     pub with_registry_auth: bool,
+    /// Also pull the images of the services that they depend on
+    #[arg(long)]
+    pub include_deps: bool,
+    /// Go on after an image that cannot be pulled
+    #[arg(long)]
+    pub ignore_pull_failures: bool,
     /// Maximum time to wait for each image
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
+}
+
+/// Arguments of `skiff compose build`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct BuildArgs {
+    #[command(flatten)]
+    pub of: ServicesArgs,
+    /// Build argument; may be repeated
+    #[arg(long = "build-arg", value_name = "NAME=VALUE")]
+    pub arguments: Vec<String>,
+    /// Use no cached layers
+    #[arg(long)]
+    pub no_cache: bool,
+    /// Pull the base images again
+    #[arg(long)]
+    pub pull: bool,
+    /// Push the images of the services with an `image`
+    #[arg(long)]
+    pub push: bool,
+    /// Also build the services that they depend on
+    #[arg(long)]
+    pub with_dependencies: bool,
+    /// SSH agent or key for the build, as in `docker build`
+    #[arg(long, value_name = "ID")]
+    pub ssh: Vec<String>,
+    /// Builder of `docker buildx`
+    #[arg(long, value_name = "NAME")]
+    pub builder: Option<String>,
 }
 
 /// Arguments of `skiff compose import`.
@@ -85,7 +134,7 @@ pub(crate) struct ProjectArgs {
     )]
     pub files: Vec<PathBuf>,
     /// Project name [default: the name in the file, or the name of its directory]
-    #[arg(short, long, value_name = "NAME", env = "COMPOSE_PROJECT_NAME")]
+    #[arg(short, long, value_name = "NAME", env = "COMPOSE_PROJECT_NAME", value_parser = docker::project_name)]
     pub project_name: Option<String>,
     /// Also include the services of this profile, or of all with '*'; may be repeated
     #[arg(
@@ -127,7 +176,7 @@ pub(crate) struct ConvertArgs {
 }
 
 /// Arguments of `skiff compose up`.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct UpArgs {
     #[command(flatten)]
     pub target: TargetArgs,
@@ -140,6 +189,20 @@ pub(crate) struct UpArgs {
     /// Build the images of the services with `build`, and send them to the cluster
     #[arg(long)]
     pub build: bool,
+    /// Build nothing, and fail if a service has no image
+    #[arg(long, conflicts_with = "build")]
+    pub no_build: bool,
+    /// Leave out the services that the named ones depend on
+    #[arg(long)]
+    pub no_deps: bool,
+    /// Also replace the pods of services that have not changed
+    #[arg(long)]
+    pub force_recreate: bool,
+    /// Number of a service's pods, in place of the file's; may be repeated
+    #[arg(long, value_name = "SERVICE=N", value_parser = docker::scale)]
+    pub scale: Vec<(String, u32)>,
+    #[command(flatten)]
+    pub grace: GraceArgs,
     /// When to pull images before the release; without a value, always [default: each service's pull_policy]
     #[arg(long, value_name = "WHEN", num_args = 0..=1, default_missing_value = "always")]
     pub pull: Option<PullPolicy>,
@@ -197,86 +260,48 @@ pub(crate) struct ServicesArgs {
     pub services: Vec<String>,
 }
 
-/// Arguments of `skiff compose stop`, `start` and `restart`.
+/// Docker Compose's `-t`.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub(crate) struct GraceArgs {
+    /// Kill a stopping pod after this time, which is at most its stop_grace_period
+    #[arg(short = 't', long = "grace-period", value_name = "SECONDS")]
+    pub seconds: Option<u32>,
+}
+
+/// Arguments of `skiff compose start`.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct ControlArgs {
+pub(crate) struct StartArgs {
     #[command(flatten)]
     pub of: ServicesArgs,
     /// Maximum time to wait for the services
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
+    #[arg(long, alias = "wait-timeout", value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
 }
 
-/// A command for one service.
+/// Arguments of `skiff compose stop`.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct ServiceCommand {
+pub(crate) struct StopArgs {
     #[command(flatten)]
-    pub project: ProjectArgs,
-    /// Do not allocate a terminal [default: only if standard input and output are one]
-    #[arg(short = 'T', long)]
-    pub no_tty: bool,
-    /// Accepted as by Docker; standard input is always passed on
-    #[arg(short, long, hide = true)]
-    pub interactive: bool,
-    /// Accepted as by Docker
-    #[arg(short, long, hide = true)]
-    pub tty: bool,
-    /// Service, and the command with its arguments
-    #[arg(
-        value_name = "SERVICE [COMMAND]",
-        required = true,
-        trailing_var_arg = true
-    )]
-    pub words: Vec<String>,
+    pub control: StartArgs,
+    #[command(flatten)]
+    pub grace: GraceArgs,
 }
 
-/// Arguments of `skiff compose exec`.
+/// Arguments of `skiff compose restart`.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct ComposeExecArgs {
+pub(crate) struct RestartArgs {
     #[command(flatten)]
-    pub of: ServiceCommand,
-}
-
-/// Arguments of `skiff compose run`.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct ComposeRunArgs {
-    /// Variable to set; without a value, that of this shell; may be repeated
-    #[arg(short, long = "env", value_name = "NAME=VALUE")]
-    pub env: Vec<String>,
-    /// Program to run in place of the service's entrypoint
-    #[arg(long, value_name = "PROGRAM")]
-    pub entrypoint: Option<String>,
-    /// Accepted as by Docker; the pod is always removed
-    #[arg(long, hide = true)]
-    pub rm: bool,
-    /// Maximum time to wait for the pod to start
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
-    pub timeout: Duration,
-    #[command(flatten)]
-    pub of: ServiceCommand,
-}
-
-/// Arguments of `skiff compose logs`.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct ComposeLogsArgs {
-    #[command(flatten)]
-    pub of: ServicesArgs,
-    /// Stream new lines as they are written
-    #[arg(short, long)]
-    pub follow: bool,
-    /// Number of most recent lines to show of each pod [default: all]
-    #[arg(long, value_name = "LINES")]
-    pub tail: Option<i64>,
-    /// Only show lines newer than this, such as 30s, 5m or 1h
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    pub since: Option<Duration>,
-    /// Prefix each line with its timestamp
-    #[arg(short, long)]
-    pub timestamps: bool,
+    pub stop: StopArgs,
+    /// Leave out the services that depend on the named ones with `restart: true`
+    #[arg(long)]
+    pub no_deps: bool,
+    /// Restart with the deployed copies of mounted files, although those here differ
+    #[arg(long)]
+    pub keep_files: bool,
 }
 
 /// Flags of both `skiff compose up` and `skiff deploy`.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct ReleaseArgs {
     /// Accept the terms of Let's Encrypt for this cluster, with this contact address, or change that; needed once, for HTTPS
     #[arg(long, value_name = "ADDRESS", env = "SKIFF_ACME_EMAIL")]
@@ -285,7 +310,7 @@ pub(crate) struct ReleaseArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// Maximum time to wait for the services to become ready
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
+    #[arg(long, alias = "wait-timeout", value_name = "TIME", default_value = "5m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
     /// Keep watching for errors and restarts this long after the services are ready
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
@@ -349,8 +374,13 @@ pub(crate) struct RollbackArgs {
 pub(crate) struct DownArgs {
     #[command(flatten)]
     pub project: ProjectArgs,
+    /// Services, with those that depend on them [default: all, except those of other profiles]
+    #[arg(value_name = "SERVICE", conflicts_with = "purge")]
+    pub services: Vec<String>,
+    #[command(flatten)]
+    pub grace: GraceArgs,
     /// Also delete the project's claims and their data, except those of external volumes
-    #[arg(long)]
+    #[arg(short, long)]
     pub volumes: bool,
     /// Like --volumes, and also delete their trash, copies and restore points, and the releases, for good; needs an administrator
     #[arg(long)]

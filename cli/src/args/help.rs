@@ -51,6 +51,9 @@ The manual starts at README.md, in /usr/share/doc/skiff, /usr/local/share/doc/sk
 /// The complete definition of the command line.
 pub(crate) fn definition() -> Command {
     let root = Cli::command().mut_subcommands(|command| complete(command, ""));
+    let root = root.mut_subcommand("compose", |compose| {
+        compose.mut_subcommands(super::compose::docker::add_flags)
+    });
     let template = format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n{}\nOptions:\n{{options}}\n\n{FOOTER}",
         overview(&root)

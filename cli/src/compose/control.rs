@@ -1,39 +1,105 @@
-//! `skiff compose stop`, `start` and `restart`. They change no version, so they make no release.
+//! `skiff compose stop`, `start` and `restart`, in the order of `depends_on`. They change no version, so they make no
+//! release.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde::Deserialize as _;
 use serde_json::{Value, json};
-use skiff_api::k8s_openapi::api::apps::v1::Deployment;
-use skiff_api::k8s_openapi::api::core::v1::Pod;
 use skiff_api::{Key, Kind};
-use skiff_client::{ListOptions, Patch, WriteOptions};
+use skiff_client::{DeleteOptions, Patch, WriteOptions};
 use skiff_engine::policy::release::STOPPED;
+use skiff_objects::{CronJob, Pod, Workload};
 use skiff_operations::objects::POLL_INTERVAL;
-use skiff_operations::release::Stored;
-use skiff_operations::release::view::{service_of, start_patch};
+use skiff_operations::release::dependencies::{add_dependencies, add_dependents, links, waves};
+use skiff_operations::release::view::{self, service_of, start_patch};
+use skiff_operations::release::{Stored, Until};
 use tokio::time::{Instant, sleep};
 
-use super::project::ProjectName;
-use super::{inspect, marks};
-use crate::args::{ControlArgs, Rollout};
+use super::inspect::{self, Deployed};
+use super::{grace, marks, stale};
+use crate::args::{RestartArgs, Rollout, StartArgs, StopArgs};
 use crate::client::connect::Cluster;
 use crate::client::resource;
 use crate::output::error::{CliError, EXIT_TIMEOUT};
 use crate::output::print;
 use crate::verbs::rollout;
 
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Verb {
-    Stop,
-    Start,
-    Restart,
+/// The pod annotation by which `rollout restart` replaces the pods.
+const RESTARTED: &str = "kubectl.kubernetes.io/restartedAt";
+
+type Names = BTreeSet<String>;
+
+pub(super) async fn run_stop(cluster: &Cluster, args: &StopArgs) -> Result<(), CliError> {
+    let StartArgs { of, timeout } = &args.control;
+    let deployed = Deployed::find(cluster, &of.project, &of.services).await?;
+    let stopped = async {
+        Box::pin(mark_stopped_pods(cluster, &deployed)).await?;
+        stop(cluster, &deployed.all, &deployed.names, *timeout).await
+    };
+    grace::within(cluster, deployed.selected(), args.grace, Box::pin(stopped)).await
 }
 
-pub(super) async fn run(cluster: &Cluster, args: &ControlArgs, verb: Verb) -> Result<(), CliError> {
-    let services = inspect::workloads(cluster, &args.of.project, &args.of.services).await?;
-    let pods = services.iter().filter(|(key, _)| key.kind == Kind::Pod);
-    for (key, _) in pods.filter(|_| !matches!(verb, Verb::Stop)) {
+pub(super) async fn run_start(cluster: &Cluster, args: &StartArgs) -> Result<(), CliError> {
+    let mut deployed = startable(cluster, args).await?;
+    for name in &deployed.names {
+        run_completed_again(cluster, &deployed.all, name).await?;
+    }
+    add_dependencies(&deployed.all, &mut deployed.names);
+    start(cluster, &deployed.all, &deployed.names, args.timeout).await
+}
+
+pub(super) async fn run_restart(cluster: &Cluster, args: &RestartArgs) -> Result<(), CliError> {
+    let control = &args.stop.control;
+    let mut deployed = startable(cluster, control).await?;
+    if !args.no_deps {
+        let mut running = deployed.all.clone();
+        running.retain(|(_, workload)| start_patch(workload).is_none());
+        add_dependents(&running, &mut deployed.names, |link| link.restarts);
+    }
+    if !args.keep_files {
+        Box::pin(stale::check(cluster, &control.of.project, &deployed)).await?;
+    }
+    let restarted = bring_up(
+        cluster,
+        &deployed.all,
+        &deployed.names,
+        true,
+        control.timeout,
+    );
+    grace::within(
+        cluster,
+        deployed.selected(),
+        args.stop.grace,
+        Box::pin(restarted),
+    )
+    .await
+}
+
+/// Restarts those of the services that ran `before` a release, and whose pods it has not replaced.
+pub(super) async fn restart_unchanged(
+    cluster: &Cluster,
+    before: &[Stored],
+    timeout: Duration,
+) -> Result<(), CliError> {
+    let mut names = Names::new();
+    for (key, former) in before
+        .iter()
+        .filter(|(key, _)| key.kind == Kind::Deployment)
+    {
+        let present: Option<Value> = cluster.client.get_opt(key).await?;
+        if start_patch(former).is_none()
+            && present.is_some_and(|present| view::pod(&present) == view::pod(former))
+        {
+            names.insert(key.name.to_string());
+        }
+    }
+    bring_up(cluster, before, &names, true, timeout).await
+}
+
+/// Refuses a named service that runs to completion.
+async fn startable(cluster: &Cluster, args: &StartArgs) -> Result<Deployed, CliError> {
+    let deployed = Deployed::find(cluster, &args.of.project, &args.of.services).await?;
+    for (key, _) in deployed.selected().filter(|(key, _)| key.kind == Kind::Pod) {
         let name = &key.name;
         let text = format!(
             "{name} runs to completion, so it is not started again; use `skiff compose up {name}`"
@@ -43,31 +109,39 @@ pub(super) async fn run(cluster: &Cluster, args: &ControlArgs, verb: Verb) -> Re
         }
         print::note(&text);
     }
-    match verb {
-        Verb::Stop => {
-            Box::pin(mark_stopped_pods(cluster, args, &services)).await?;
-            stop(cluster, &services, args.timeout).await
-        }
-        Verb::Start => start(cluster, &services, args.timeout).await,
-        Verb::Restart => {
-            for name in deployments(&services) {
-                rollout::run(cluster, &Rollout::Restart(inspect::parse(&[&name])?)).await?;
-            }
-            start(cluster, &services, args.timeout).await
+    Ok(deployed)
+}
+
+/// Deletes the pods of a Deployment that have exited with 0, which it then replaces.
+async fn run_completed_again(
+    cluster: &Cluster,
+    all: &[Stored],
+    name: &str,
+) -> Result<(), CliError> {
+    if marks::find(all, &[Kind::Deployment], name).is_null() {
+        return Ok(());
+    }
+    for pod in inspect::pods(cluster, name).await? {
+        if pod.status().phase() == "Succeeded" {
+            let key = cluster.key(Kind::Pod, pod.metadata().name());
+            let _: Value = cluster
+                .client
+                .delete(&key, &DeleteOptions::default())
+                .await?;
         }
     }
+    Ok(())
 }
 
 /// Notes on their Services that these pods are deleted on purpose, so that they do not count as lost.
-async fn mark_stopped_pods(
-    cluster: &Cluster,
-    args: &ControlArgs,
-    services: &[Stored],
-) -> Result<(), CliError> {
-    let project = marks::project(cluster, &ProjectName::of(&args.of.project)?);
-    for (pod, _) in services.iter().filter(|(key, _)| key.kind == Kind::Pod) {
+async fn mark_stopped_pods(cluster: &Cluster, deployed: &Deployed) -> Result<(), CliError> {
+    let project = marks::project(cluster, &deployed.id);
+    for (pod, _) in deployed.selected().filter(|(key, _)| key.kind == Kind::Pod) {
         let basis = project.preview().await?;
-        let mark = basis.record.current().map(|one| one.stop_mark(&pod.name));
+        let mark = basis
+            .record
+            .current()
+            .map(|release| release.stop_mark(&pod.name));
         let patch = Patch::Merge(json!({"metadata": {"annotations": {STOPPED: mark}}}));
         let is_own = |(key, object): &&Stored| {
             key.kind == Kind::Service && service_of(object).as_deref() == Some(&pod.name)
@@ -78,12 +152,6 @@ async fn mark_stopped_pods(
         }
     }
     Ok(())
-}
-
-fn deployments(services: &[Stored]) -> impl Iterator<Item = String> {
-    let keys = services.iter().map(|(key, _)| key);
-    let keys = keys.filter(|key| key.kind == Kind::Deployment);
-    keys.map(|key| resource::display(key.kind, &key.name))
 }
 
 async fn patch(cluster: &Cluster, key: &Key, patch: Value, done: &str) -> Result<(), CliError> {
@@ -97,103 +165,163 @@ async fn patch(cluster: &Cluster, key: &Key, patch: Value, done: &str) -> Result
 }
 
 fn has_ended(pod: &Pod) -> bool {
-    let phase = pod
-        .status
-        .as_ref()
-        .and_then(|status| status.phase.as_deref());
-    matches!(phase, Some("Succeeded" | "Failed"))
+    matches!(pod.status().phase(), "Succeeded" | "Failed")
 }
 
-/// Stops services, and waits until none of their pods runs. A scheduled run goes on to its end.
+/// Stops the named ones of `all` services, each after those that depend on it. A scheduled run goes on to its end.
 pub(super) async fn stop(
     cluster: &Cluster,
-    services: &[Stored],
+    all: &[Stored],
+    names: &Names,
     timeout: Duration,
 ) -> Result<(), CliError> {
-    for (key, object) in services {
-        if key.kind == Kind::CronJob {
-            patch(
-                cluster,
-                key,
-                json!({"spec": {"suspend": true}}),
-                "suspended",
-            )
-            .await?;
-        } else if let Ok(deployment) = Deployment::deserialize(object) {
-            let count = deployment.spec.and_then(|spec| spec.replicas);
-            if let Some(count) = count.filter(|count| *count > 0) {
-                let meta = json!({"annotations": {STOPPED: count.to_string()}});
-                patch(
-                    cluster,
-                    key,
-                    json!({"metadata": meta, "spec": {"replicas": 0}}),
-                    "scaled to 0",
-                )
-                .await?;
-            }
-        } else if Pod::deserialize(object).is_ok_and(|pod| !has_ended(&pod)) {
-            let options = skiff_client::DeleteOptions::default();
-            let _: Value = cluster.client.delete(key, &options).await?;
-            let name = &key.name;
-            print::line(&format!(
-                "pod/{name} deleted; `skiff compose up` creates it again"
-            ))?;
-        }
-    }
     let deadline = Instant::now() + timeout;
-    for (key, _) in services {
-        until_stopped(cluster, &key.name, deadline).await?;
+    for mut wave in waves(all).into_iter().rev() {
+        wave.retain(|(key, _)| names.contains(&*key.name));
+        for (key, object) in &wave {
+            begin_stop(cluster, key, object).await?;
+        }
+        for (key, _) in wave {
+            until(cluster, &key.name, "stopped", deadline, |pods| {
+                pods.iter().all(has_ended)
+            })
+            .await?;
+        }
     }
     Ok(())
 }
 
-async fn until_stopped(
+async fn begin_stop(cluster: &Cluster, key: &Key, object: &Value) -> Result<(), CliError> {
+    let count = Workload::of(object).spec().replicas();
+    if key.kind == Kind::CronJob {
+        patch(
+            cluster,
+            key,
+            json!({"spec": {"suspend": true}}),
+            "suspended",
+        )
+        .await?;
+    } else if count > 0 {
+        let meta = json!({"annotations": {STOPPED: count.to_string()}});
+        let stop = json!({"metadata": meta, "spec": {"replicas": 0}});
+        patch(cluster, key, stop, "scaled to 0").await?;
+    } else if key.kind == Kind::Pod && !has_ended(Pod::of(object)) {
+        let _: Value = cluster
+            .client
+            .delete(key, &DeleteOptions::default())
+            .await?;
+        let name = &key.name;
+        print::line(&format!(
+            "pod/{name} deleted; `skiff compose up` creates it again"
+        ))?;
+    }
+    Ok(())
+}
+
+/// Waits until a service's pods are in a state.
+async fn until(
     cluster: &Cluster,
     service: &str,
+    state: &str,
     deadline: Instant,
+    is_reached: impl Fn(&[Pod]) -> bool,
 ) -> Result<(), CliError> {
-    let own = ListOptions::labels(format!("app={service}"));
-    let scope = Some(cluster.namespace.as_str());
-    loop {
-        let pods = cluster.client.list::<Pod>(Kind::Pod, scope, &own).await?;
-        let Some(pod) = pods.items.into_iter().find(|pod| !has_ended(pod)) else {
-            return Ok(());
-        };
+    while !is_reached(&inspect::pods(cluster, service).await?) {
         if Instant::now() >= deadline {
-            let pod = pod.metadata.name.unwrap_or_default();
             let namespace = &cluster.namespace;
             return Err(CliError::Timeout {
                 message: format!(
-                    "{service} has not stopped; see `skiff why pod/{pod} -n {namespace}`"
+                    "{service} has not {state}; see `skiff why {service} -n {namespace}`"
                 ),
                 code: EXIT_TIMEOUT,
             });
         }
         sleep(POLL_INTERVAL).await;
     }
+    Ok(())
 }
 
-/// Starts those of the services that are stopped, and waits until all are ready.
+/// Starts those of the named services that are stopped, and waits until all are ready.
 pub(super) async fn start(
     cluster: &Cluster,
-    services: &[Stored],
+    all: &[Stored],
+    names: &Names,
     timeout: Duration,
 ) -> Result<(), CliError> {
-    for (key, _) in services.iter().filter(|(key, _)| key.kind != Kind::Pod) {
+    bring_up(cluster, all, names, false, timeout).await
+}
+
+/// Starts or restarts each service when its dependencies among them have reached their conditions.
+async fn bring_up(
+    cluster: &Cluster,
+    all: &[Stored],
+    names: &Names,
+    restarts: bool,
+    timeout: Duration,
+) -> Result<(), CliError> {
+    let deadline = Instant::now() + timeout;
+    let mut begun = Names::new();
+    for (key, workload) in waves(all).into_iter().flatten() {
+        if !names.contains(&*key.name) || key.kind == Kind::Pod {
+            continue;
+        }
+        for link in links(workload)
+            .iter()
+            .filter(|link| begun.contains(&link.name))
+        {
+            reach(cluster, &link.name, link.until, deadline).await?;
+        }
         let stored: Value = cluster.client.get(key).await?;
-        if crate::json::flag(&stored, "/spec/suspend") {
-            patch(cluster, key, json!({"spec": {"suspend": false}}), "resumed").await?;
-        } else if let Some(start) = start_patch(&stored) {
+        if key.kind == Kind::CronJob {
+            if CronJob::of(&stored).spec().suspend() {
+                patch(cluster, key, json!({"spec": {"suspend": false}}), "resumed").await?;
+            }
+            continue;
+        }
+        if restarts {
+            let name = resource::display(key.kind, &key.name);
+            rollout::run(cluster, &Rollout::Restart(inspect::parse(&[&name])?)).await?;
+        }
+        if let Some(start) = start_patch(&stored) {
             patch(cluster, key, start, "scaled up").await?;
         }
+        begun.insert(key.name.to_string());
     }
-    let timeout = format!("--timeout={}s", timeout.as_secs());
-    for name in deployments(services) {
-        rollout::run(
+    for name in &begun {
+        reach(cluster, name, Until::Ready, deadline).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the newest pods of a Deployment have started, or are ready.
+async fn reach(
+    cluster: &Cluster,
+    name: &str,
+    goal: Until,
+    deadline: Instant,
+) -> Result<(), CliError> {
+    if goal != Until::Started {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let timeout = format!("--timeout={}s", left.as_secs().max(1));
+        let name = resource::display(Kind::Deployment, name);
+        return rollout::run(
             cluster,
             &Rollout::Status(inspect::parse(&[&name, &timeout])?),
         )
-        .await?;
+        .await;
     }
-    Ok(())
+    let deployment: Workload = cluster
+        .client
+        .get(&cluster.key(Kind::Deployment, name))
+        .await?;
+    let spec = deployment.spec();
+    let restarted = spec.template().metadata().annotations().get(RESTARTED);
+    let has_started = |pod: &Pod| {
+        matches!(pod.status().phase(), "Running" | "Succeeded")
+            && pod.metadata().annotations().get(RESTARTED) == restarted
+    };
+    until(cluster, name, "started", deadline, |pods| {
+        spec.replicas() == 0 || pods.iter().any(has_started)
+    })
+    .await
 }

@@ -30,7 +30,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::Value;
+use skiff_objects::Workload;
 use skiff_operations::release::Until;
+use skiff_operations::release::dependencies::{DEPENDS_ON, Link};
 
 pub(super) use image::{Build, Image};
 pub(super) use pre_start::PRECEDES;
@@ -87,6 +89,8 @@ pub(super) struct Target {
     pub serving_http: BTreeSet<String>,
     /// The services that the command names, by their names in the cluster. If there are none, all are converted.
     pub selected: BTreeSet<String>,
+    /// Whether the services that those depend on are left out.
+    pub without_dependencies: bool,
     /// The hostname under which each service has written its data.
     pub hostnames: BTreeMap<String, String>,
     /// Set if the namespace is a clone.
@@ -162,6 +166,21 @@ pub(super) struct Step {
     pub after: Vec<Dependency>,
 }
 
+impl Step {
+    fn record_dependencies(&mut self) {
+        let link = |dependency: &Dependency| Link {
+            name: dependency.name.clone(),
+            until: dependency.until,
+            restarts: dependency.restarts,
+        };
+        let links: Vec<Link> = self.after.iter().map(link).collect();
+        if let (Some(workload), false) = (self.unit.objects.first_mut(), links.is_empty()) {
+            let annotations = Workload::of_mut(workload).metadata_mut().annotations_mut();
+            annotations.insert(DEPENDS_ON, serde_json::json!(links).to_string());
+        }
+    }
+}
+
 /// A service that has not been converted yet.
 struct Draft<'r> {
     /// The name in the cluster.
@@ -233,6 +252,9 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         }
         steps.extend(pre_start::in_order(hooks, Step { unit, after }));
     }
+    if context.target.is_up {
+        steps.iter_mut().for_each(Step::record_dependencies);
+    }
     let wishes = std::mem::take(&mut shared.volumes.wishes);
     let objects = [
         shared.volumes.into_claims(),
@@ -245,7 +267,7 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         steps,
         wishes,
     };
-    selection::narrow(&mut conversion, &context.target.selected, remarks);
+    selection::narrow(&mut conversion, context.target, remarks);
     conversion
 }
 

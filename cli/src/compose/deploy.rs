@@ -15,7 +15,7 @@ use super::convert::PRECEDES;
 use super::load::Variables;
 use super::project::{self, Project, ProjectName};
 use super::{marks, text, up};
-use crate::args::{Connection, DeployArgs, TargetArgs, UpArgs};
+use crate::args::{Connection, DeployArgs, UpArgs};
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
@@ -28,13 +28,9 @@ const SHELL_CHARACTERS: [char; 10] = ['&', '|', ';', '<', '>', '$', '`', '*', '(
 /// Runs `skiff deploy`.
 pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<(), CliError> {
     let up = UpArgs {
-        target: TargetArgs::default(),
-        services: Vec::new(),
-        remove_orphans: false,
         build: true,
-        pull: None,
-        with_registry_auth: false,
         release: args.release.clone(),
+        ..UpArgs::default()
     };
     let read = || {
         let dir = directory(&args.dir)?;
@@ -176,6 +172,7 @@ fn service(args: &DeployArgs, name: &str, basis: &Basis, migrate: &str) -> Resul
         "image": format!("skiff-deploy/{name}"),
         "build": {"context": "."},
         "platform": args.platform,
+        "restart": "always",
         "env_file": files,
         "pre_start": steps,
         "annotations": {GIVEN_PORT: port},

@@ -1,17 +1,20 @@
 //! `skiff compose down`: deletes the objects that `up` created. Data is deleted only with `--volumes`, and then only
-//! that of claims. The releases stay, except with `--purge`.
+//! that of claims which no remaining service mounts. The releases stay, except with `--purge`.
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
 use skiff_api::Kind;
 use skiff_client::{Request, request::collection_path};
 use skiff_node_contract::host::VOLUMES;
+use skiff_operations::release::dependencies::add_dependents;
+use skiff_operations::release::view::{Template, is_workload, service_of};
 use skiff_operations::release::{DOWN_PROGRAM, Project, Stored};
 
-use super::convert::EXTERNAL;
-use super::marks;
+use super::convert::{EXTERNAL, PRECEDES, Target};
 use super::placement::HostData;
 use super::project::ProjectName;
+use super::{grace, marks, text};
 use crate::args::DownArgs;
 use crate::client::connect::Cluster;
 use crate::json;
@@ -35,9 +38,11 @@ pub(super) async fn run(
     };
     let data = HostData::of(existing.iter().map(|(_, object)| object), namespace);
     data.record(&cluster, id).await?;
-    let is_kept = |(key, object): &Stored| {
-        key.kind == Kind::PersistentVolumeClaim
-            && !((args.volumes || args.purge) && json::annotation(object, EXTERNAL).is_empty())
+    let staying = Staying::find(&cluster.namespace, &existing, args)?;
+    let is_kept = |stored @ (key, object): &Stored| {
+        let is_deleted =
+            (args.volumes || args.purge) && json::annotation(object, EXTERNAL).is_empty();
+        staying.needs(stored) || key.kind == Kind::PersistentVolumeClaim && !is_deleted
     };
     if existing.iter().all(is_kept) {
         print::note(&format!(
@@ -45,10 +50,19 @@ pub(super) async fn run(
             id.name
         ));
     } else {
-        existing = Box::pin(project.remove(args.timeout, is_kept)).await?;
+        let leaving = existing.iter().filter(|stored| !is_kept(stored));
+        let removed = async { Ok(Box::pin(project.remove(args.timeout, is_kept)).await?) };
+        existing = grace::within(&cluster, leaving, args.grace, removed).await?;
     }
-    for (key, _) in existing.iter().filter(|one| is_kept(one)) {
-        print::note(&format!("The claim {} stays.", key.name));
+    for (key, _) in existing.iter().filter(|stored| is_kept(stored)) {
+        if key.kind == Kind::PersistentVolumeClaim {
+            print::note(&format!("The claim {} stays.", key.name));
+        } else if is_workload(key) && args.services.is_empty() {
+            print::note(&format!(
+                "The service {} stays; `--profile '*'` includes it.",
+                key.name
+            ));
+        }
     }
     if let Some(claims) = purged {
         for backup in Box::pin(project.purge(&claims, args.timeout)).await? {
@@ -65,6 +79,91 @@ pub(super) async fn run(
         ));
     }
     Ok(())
+}
+
+/// The services that the command does not concern.
+#[derive(Default)]
+struct Staying {
+    services: BTreeSet<String>,
+    /// What they mount or read.
+    references: Vec<(Kind, String)>,
+    is_any_deployed: bool,
+}
+
+impl Staying {
+    /// Those that are not named, or else those of profiles that are not enabled. Without the files there are no profiles.
+    fn find(namespace: &str, existing: &[Stored], args: &DownArgs) -> Result<Self, CliError> {
+        if args.purge {
+            return Ok(Self::default());
+        }
+        let project = super::project::Project::read(&args.project).ok();
+        let known = Target {
+            namespace: namespace.to_owned(),
+            is_up: true,
+            ..Target::default()
+        };
+        let all = project
+            .iter()
+            .flat_map(|project| project.with_all_profiles().try_convert(&known).0.steps);
+        let defined: Vec<_> = all
+            .filter_map(|step| step.unit.objects.into_iter().next())
+            .collect();
+        let deployed = existing
+            .iter()
+            .filter(|(key, _)| is_workload(key))
+            .map(|(_, workload)| workload);
+        let workloads: Vec<&Value> = defined.iter().chain(deployed.clone()).collect();
+        let service = |workload: &Value| {
+            marks::label(workload, PRECEDES)
+                .unwrap_or(json::name(workload))
+                .to_owned()
+        };
+        let mut named = text::names(&args.services);
+        if let Some(unknown) = named
+            .iter()
+            .find(|name| workloads.iter().all(|workload| service(workload) != **name))
+        {
+            return Err(CliError::Usage(format!("there is no service {unknown}")));
+        }
+        add_dependents(existing, &mut named, |_| true);
+        let enabled = project
+            .as_ref()
+            .map(super::project::Project::enabled)
+            .unwrap_or_default();
+        let stays = |workload: &&Value| {
+            let name = service(workload);
+            if named.is_empty() {
+                !enabled.contains(&name)
+                    && project
+                        .as_ref()
+                        .is_some_and(|project| project.defines(&name))
+            } else {
+                !named.contains(&name)
+            }
+        };
+        let staying = workloads.into_iter().filter(stays);
+        Ok(Self {
+            services: staying
+                .clone()
+                .map(|workload| json::name(workload).to_owned())
+                .collect(),
+            references: staying
+                .flat_map(|workload| Template::of(workload).references())
+                .collect(),
+            is_any_deployed: deployed.clone().any(|workload| stays(&workload)),
+        })
+    }
+
+    fn needs(&self, (key, object): &Stored) -> bool {
+        let is_used = self.references.contains(&(key.kind, key.name.to_string()));
+        if key.kind == Kind::PersistentVolumeClaim {
+            return is_used;
+        }
+        let is_own = service_of(object).map_or(key.kind == Kind::NetworkPolicy, |name| {
+            self.services.contains(&name)
+        });
+        self.is_any_deployed && (is_used || is_own)
+    }
 }
 
 /// Returns the claims whose data is deleted for good.

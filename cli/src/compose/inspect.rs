@@ -1,73 +1,224 @@
-//! `skiff compose ps`, `logs` and `exec`: `skiff get pods`, `skiff logs` and `skiff exec` for the services of a project.
+//! `skiff compose logs`, `exec` and `cp`: the commands of those names for the services of a project.
 
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 
 use clap::{Args, Command};
 use skiff_api::Kind;
+use skiff_client::ListOptions;
+use skiff_objects::Pod;
 use skiff_operations::release::Stored;
+use skiff_streams::Overrides;
 
 use super::project::ProjectName;
-use super::{marks, text};
+use super::{deploy, marks, text};
 use crate::args::{
-    ComposeExecArgs, ComposeLogsArgs, LogsArgs, ProjectArgs, ServiceCommand, ServicesArgs,
+    ComposeCopyArgs, ComposeExecArgs, ComposeLogsArgs, CopyArgs, LogsArgs, Moment, ProjectArgs,
+    ServiceCommand,
 };
 use crate::client::connect::Cluster;
 use crate::client::resource;
+use crate::output::age;
 use crate::output::error::CliError;
 use crate::verbs;
 
-pub(super) async fn ps(cluster: &Cluster, args: &ServicesArgs) -> Result<(), CliError> {
-    let selector = selector(cluster, args).await?;
-    verbs::get::run(cluster, &parse(&["pods", "--output=wide", &selector])?).await
+/// The workloads of a project, and those that a command concerns.
+pub(super) struct Deployed {
+    pub id: ProjectName,
+    pub all: Vec<Stored>,
+    pub names: BTreeSet<String>,
+}
+
+impl Deployed {
+    /// Selects the named services, or all, whether or not they are deployed.
+    pub(super) async fn read(
+        cluster: &Cluster,
+        project: &ProjectArgs,
+        services: &[String],
+    ) -> Result<Self, CliError> {
+        let id = ProjectName::of(project)?;
+        let all = marks::project(cluster, &id).workloads().await?;
+        let names = match services {
+            [] => all.iter().map(|(key, _)| key.name.to_string()).collect(),
+            _ => text::names(services),
+        };
+        Ok(Self { id, all, names })
+    }
+
+    /// Like [`Self::read`], but fails unless they are deployed.
+    pub(super) async fn find(
+        cluster: &Cluster,
+        project: &ProjectArgs,
+        services: &[String],
+    ) -> Result<Self, CliError> {
+        let deployed = Self::read(cluster, project, services).await?;
+        deployed.check(cluster)?;
+        Ok(deployed)
+    }
+
+    pub(super) fn check(&self, cluster: &Cluster) -> Result<(), CliError> {
+        let exists = |name: &&String| self.all.iter().any(|(key, _)| *key.name == ***name);
+        let unknown = self.names.iter().find(|name| !exists(name));
+        if !self.all.is_empty() && unknown.is_none() {
+            return Ok(());
+        }
+        let what = unknown.map_or("services".to_owned(), |name| format!("service {name}"));
+        let (project, namespace) = (&self.id.name, &cluster.namespace);
+        let hint = if namespace == "all" || namespace.parse::<u32>().is_ok() {
+            "; -n names the namespace, and --tail the number of lines"
+        } else {
+            ""
+        };
+        Err(CliError::Usage(format!(
+            "project {project} has no {what} in namespace {namespace}{hint}"
+        )))
+    }
+
+    pub(super) fn selected(&self) -> impl Iterator<Item = &Stored> {
+        self.all
+            .iter()
+            .filter(|(key, _)| self.names.contains(&*key.name))
+    }
+
+    /// The label selector of the selected services' pods.
+    pub(super) fn selector(&self) -> String {
+        let names: Vec<&str> = self.selected().map(|(key, _)| &*key.name).collect();
+        format!("app in ({})", names.join(","))
+    }
+
+    /// The names of the selected services' running pods, or only that with a number.
+    async fn replicas(
+        &self,
+        cluster: &Cluster,
+        index: Option<usize>,
+    ) -> Result<Vec<String>, CliError> {
+        let mut found = Vec::new();
+        for service in &self.names {
+            let mut pods = pods(cluster, service).await?;
+            pods.retain(|pod| {
+                pod.status().phase() == "Running" && pod.metadata().deletion_timestamp().is_none()
+            });
+            let is_chosen = |(at, _): &(usize, &Pod)| index.is_none_or(|index| index == at + 1);
+            let chosen = pods.iter().enumerate().filter(is_chosen);
+            let before = found.len();
+            found.extend(chosen.map(|(_, pod)| pod.metadata().name().to_owned()));
+            if found.len() == before {
+                return Err(CliError::Usage(format!(
+                    "{service} has {} running replicas",
+                    pods.len()
+                )));
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// The pods of a service, in the order of their names.
+pub(super) async fn pods(cluster: &Cluster, service: &str) -> Result<Vec<Pod>, CliError> {
+    let own = ListOptions::labels(format!("app={service}"));
+    Ok(cluster
+        .list_as(Kind::Pod, Some(&cluster.namespace), &own)
+        .await?)
 }
 
 pub(super) async fn logs(cluster: &Cluster, args: &ComposeLogsArgs) -> Result<(), CliError> {
-    let selector = selector(cluster, &args.of).await?;
+    let deployed = Deployed::find(cluster, &args.of.project, &args.of.services).await?;
+    let target = match args.replica.index {
+        None => format!("--selector={}", deployed.selector()),
+        Some(_) if deployed.names.len() > 1 => {
+            return Err(CliError::usage("--index needs one service"));
+        }
+        index => deployed.replicas(cluster, index).await?.concat(),
+    };
     let args = LogsArgs {
         follow: args.follow,
         tail: args.tail.or(Some(-1)),
-        since: args.since,
+        since: args.since.map(|since| match since {
+            Moment::Ago(duration) => duration,
+            Moment::At(time) => age::now().since(time),
+        }),
         timestamps: args.timestamps,
-        ..parse(&["--prefix", &selector])?
+        prefix: !args.no_log_prefix,
+        ..parse(&[&target])?
     };
     Box::pin(verbs::logs::run(cluster, &args)).await
 }
 
 pub(super) async fn exec(cluster: &Cluster, args: &ComposeExecArgs) -> Result<(), CliError> {
-    let ((key, _), command) = service_and_command(cluster, &args.of).await?;
-    if command.is_empty() {
+    let (service, command) = service_and_command(&args.of);
+    let deployed = Deployed::find(cluster, &args.of.project, service).await?;
+    let (Some((key, _)), [_, ..]) = (deployed.selected().next(), command) else {
         return Err(CliError::usage("specify a command after the service"));
-    }
+    };
     if key.kind == Kind::CronJob {
         let name = &key.name;
         return Err(CliError::Usage(format!(
             "{name} runs only on its schedule; use `skiff compose run {name}`"
         )));
     }
+    let target = match args.replica.index {
+        None => resource::display(key.kind, &key.name),
+        index => deployed.replicas(cluster, index).await?.concat(),
+    };
     let streams = if wants_terminal(&args.of) {
         "-qit"
     } else {
         "-qi"
     };
-    let to = parse(&[streams, &resource::display(key.kind, &key.name)])?;
-    verbs::session::exec::run(cluster, &to, command).await
+    let variables = deploy::given_variables(&args.of.env)?;
+    let overrides = Overrides {
+        user: args.of.user.clone(),
+        workdir: args.of.workdir.clone(),
+        env: variables
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect(),
+    };
+    verbs::session::exec::run_with(cluster, &parse(&[streams, &target])?, command, overrides).await
+}
+
+/// As under Docker, a file goes to each replica, and comes from the first.
+pub(super) async fn copy(cluster: &Cluster, args: &ComposeCopyArgs) -> Result<(), CliError> {
+    use verbs::session::copy::{in_pod, run};
+    if args.from == "-" || args.to == "-" {
+        return Err(CliError::usage(
+            "archives are not supported; pipe them through `skiff compose exec SERVICE tar`",
+        ));
+    }
+    let is_download = in_pod(&args.from).is_some();
+    let Some((service, path)) = in_pod(&args.from).xor(in_pod(&args.to)) else {
+        return Err(CliError::usage(
+            "specify one local path and one SERVICE:PATH",
+        ));
+    };
+    let deployed = Deployed::find(cluster, &args.project, &[service.to_owned()]).await?;
+    let index = args.replica.index.or(is_download.then_some(1));
+    for pod in deployed.replicas(cluster, index).await? {
+        let mut copy = CopyArgs {
+            from: args.from.clone(),
+            to: args.to.clone(),
+            container: None,
+            no_preserve: !args.archive,
+        };
+        *(if is_download {
+            &mut copy.from
+        } else {
+            &mut copy.to
+        }) = format!("{pod}:{path}");
+        run(cluster, &copy).await?;
+    }
+    Ok(())
 }
 
 pub(super) fn wants_terminal(args: &ServiceCommand) -> bool {
     !args.no_tty && io::stdin().is_terminal() && io::stdout().is_terminal()
 }
 
-/// The workload of the service that the first word names, and the other words.
-pub(super) async fn service_and_command<'a>(
-    cluster: &Cluster,
-    args: &'a ServiceCommand,
-) -> Result<(Stored, &'a [String]), CliError> {
-    let (service, command) = args.words.split_at_checked(1).unwrap_or_default();
-    let found = workloads(cluster, &args.project, service).await?.pop();
-    let found = found.ok_or_else(|| CliError::usage("specify a service"))?;
-    match command {
-        [separator, command @ ..] if separator == "--" => Ok((found, command)),
-        _ => Ok((found, command)),
+/// The first word, which names the service, and the command.
+pub(super) fn service_and_command(args: &ServiceCommand) -> (&[String], &[String]) {
+    match args.words.split_at_checked(1).unwrap_or_default() {
+        (service, [separator, command @ ..]) if separator == "--" => (service, command),
+        words => words,
     }
 }
 
@@ -78,32 +229,4 @@ pub(super) fn parse<T: Args>(words: &[&str]) -> Result<T, CliError> {
         .try_get_matches_from(words)
         .and_then(|found| T::from_arg_matches(&found));
     parsed.map_err(|error| CliError::Usage(error.to_string()))
-}
-
-/// The workloads of the named services, or of all.
-pub(super) async fn workloads(
-    cluster: &Cluster,
-    project: &ProjectArgs,
-    services: &[String],
-) -> Result<Vec<Stored>, CliError> {
-    let project = ProjectName::of(project)?;
-    let mut found = marks::project(cluster, &project).workloads().await?;
-    let asked = text::names(services);
-    let exists = |name: &&String| found.iter().any(|(key, _)| *key.name == ***name);
-    let unknown = asked.iter().find(|name| !exists(name));
-    if found.is_empty() || unknown.is_some() {
-        let what = unknown.map_or("services".to_owned(), |name| format!("service {name}"));
-        return Err(CliError::Usage(format!(
-            "project {} has no {what} in namespace {}",
-            project.name, cluster.namespace
-        )));
-    }
-    found.retain(|(key, _)| asked.is_empty() || asked.contains(&*key.name));
-    Ok(found)
-}
-
-async fn selector(cluster: &Cluster, args: &ServicesArgs) -> Result<String, CliError> {
-    let found = workloads(cluster, &args.project, &args.services).await?;
-    let names = Vec::from_iter(found.iter().map(|(key, _)| &*key.name));
-    Ok(format!("--selector=app in ({})", names.join(",")))
 }

@@ -204,6 +204,41 @@ impl Project {
         crate::json::entries(&self.value, "/services").map(|(name, _)| super::text::name(name))
     }
 
+    /// The names of the services that its profiles enable, in the cluster.
+    pub(super) fn enabled(&self) -> std::collections::BTreeSet<String> {
+        let steps = self.try_convert(&Target::default()).0.steps;
+        steps.into_iter().map(|step| step.unit.name).collect()
+    }
+
+    /// The merged files.
+    pub(super) const fn merged(&self) -> &Value {
+        &self.value
+    }
+
+    /// The same project with all of its profiles.
+    pub(super) fn with_all_profiles(&self) -> Self {
+        Self {
+            profiles: vec!["*".to_owned()],
+            ..self.clone()
+        }
+    }
+
+    /// Replaces the number of a service's replicas.
+    pub(super) fn scale(&mut self, name: &str, count: u32) -> Result<(), CliError> {
+        let service = self
+            .value
+            .get_mut("services")
+            .and_then(|services| services.get_mut(name));
+        let deploy = service.and_then(|service| {
+            service.as_object_mut()?.remove("scale");
+            crate::json::map_at(service, "deploy")
+        });
+        let deploy = deploy
+            .ok_or_else(|| CliError::Usage(format!("--scale: there is no service {name}")))?;
+        deploy.insert("replicas".to_owned(), count.into());
+        Ok(())
+    }
+
     /// The namespace that the files name.
     pub(super) fn namespace(&self) -> Option<String> {
         let named = self

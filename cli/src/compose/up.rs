@@ -2,6 +2,7 @@
 //! The project's objects change only after all builds and checks have passed.
 
 mod anonymous;
+pub(super) mod build;
 pub(super) mod claims;
 mod clone;
 mod docker;
@@ -15,6 +16,7 @@ mod push;
 mod replace;
 mod routes;
 mod target;
+pub(super) mod undeployed;
 
 use std::path::Path;
 use std::time::Duration;
@@ -30,7 +32,7 @@ use tokio::time::Instant;
 use super::convert::{self, Conversion};
 use super::placement::{self, HostData};
 use super::project::{Project, ProjectName};
-use super::{marks, source, text};
+use super::{control, grace, marks, source, text};
 use crate::args::{Connection, DryRun, UpArgs};
 use crate::client::connect::{self, Cluster};
 use crate::client::resource;
@@ -67,7 +69,10 @@ struct Prepared<'a> {
 /// Runs `skiff compose up`.
 pub(super) async fn run(connection: &Connection, args: &UpArgs) -> Result<(), CliError> {
     let read = || {
-        let project = Project::read(&args.target.project)?;
+        let mut project = Project::read(&args.target.project)?;
+        for (service, count) in &args.scale {
+            project.scale(service, *count)?;
+        }
         project.check(&convert::Target {
             is_up: true,
             selected: text::names(&args.services),
@@ -84,7 +89,24 @@ pub(super) async fn run(connection: &Connection, args: &UpArgs) -> Result<(), Cl
         args,
         project: &|_| Ok(project.clone()),
     };
-    Box::pin(request.run(connection)).await
+    if args.release.dry_run || !(args.force_recreate || args.grace.seconds.is_some()) {
+        return Box::pin(request.run(connection)).await;
+    }
+    let cluster = connect::connect(connection)?;
+    let mut before = marks::project(&cluster, &project.id).workloads().await?;
+    let named = match args.services[..] {
+        [] => project.enabled(),
+        _ => text::names(&args.services),
+    };
+    before.retain(|(key, _)| named.contains(&*key.name));
+    let released = async {
+        Box::pin(request.run(connection)).await?;
+        if args.force_recreate {
+            control::restart_unchanged(&cluster, &before, args.release.timeout).await?;
+        }
+        Ok(())
+    };
+    grace::within(&cluster, &before, args.grace, Box::pin(released)).await
 }
 
 /// Passes on the result of a step outside the attempt. A failure is noted in the cluster, for a later `undo`.
@@ -206,13 +228,14 @@ impl Request<'_> {
         }
         let mut known =
             placement::target(cluster, project, existing, &args.target, &args.services).await?;
+        known.without_dependencies = args.no_deps;
         known.serving_http = routes::serving_http(project, basis);
         known.clone = clone::hosts(cluster).await?;
         known.hostnames = hostnames::recorded(cluster, basis).await?;
         let contact = routes::prepare(cluster, project, &mut known, args).await?;
         let draft = project.check(&known)?;
         let mut images = images::Images::new(cluster, project, basis);
-        known.images = Box::pin(images.prepare(&draft, args.build)).await?;
+        known.images = Box::pin(images.prepare(&draft, args)).await?;
         let completed = self.complete_images(cluster, basis, project, &draft, &mut known);
         let (logins, pulled) = Box::pin(completed).await?;
         let mut conversion = project.convert(&known)?;

@@ -107,6 +107,9 @@ pub(crate) enum CliError {
     /// A command in a container exited with this code.
     #[error("command terminated with exit code {0}")]
     Exited(u8),
+    /// Like `Exited`, for a command whose output must get no addition, as under Docker.
+    #[error("command terminated with exit code {0}")]
+    ExitedQuietly(u8),
     /// `skiff status` has printed a problem.
     #[error("the cluster has a problem")]
     Unhealthy,
@@ -153,7 +156,10 @@ impl CliError {
         match self {
             Self::Closed => 0,
             Self::Failed(_) | Self::Unhealthy => EXIT_FAILED,
-            Self::Timeout { code, .. } | Self::Exited(code) | Self::Planned(code) => *code,
+            Self::Timeout { code, .. }
+            | Self::Exited(code)
+            | Self::ExitedQuietly(code)
+            | Self::Planned(code) => *code,
             #[cfg(feature = "node")]
             Self::Refused { .. } => EXIT_REFUSED,
             #[cfg(feature = "node")]
@@ -176,7 +182,11 @@ impl CliError {
     pub(crate) fn is_quiet(&self) -> bool {
         matches!(
             self,
-            Self::Closed | Self::Reported | Self::Unhealthy | Self::Planned(_)
+            Self::ExitedQuietly(_)
+                | Self::Closed
+                | Self::Reported
+                | Self::Unhealthy
+                | Self::Planned(_)
         )
     }
 

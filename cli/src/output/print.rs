@@ -13,13 +13,23 @@ use crate::output::table::Table;
 
 /// Writes a line to standard output.
 pub(crate) fn line(text: &str) -> Result<(), CliError> {
-    let mut out = io::stdout().lock();
+    let mut out = output();
     write(&mut out, escape_controls(text).as_bytes()).and_then(|()| write(&mut out, b"\n"))
 }
 
 /// Writes text to standard output without adding a newline.
 pub(crate) fn text(text: &str) -> Result<(), CliError> {
     bytes(escape_controls(text).as_bytes())
+}
+
+tokio::task_local! {
+    /// Set while the standard output belongs to a program in a pod.
+    static AS_NOTES: ();
+}
+
+/// Runs `work`, whose output goes to the standard error.
+pub(crate) async fn as_notes<T>(work: impl Future<Output = T>) -> T {
+    AS_NOTES.scope((), work).await
 }
 
 /// Prints a value as JSON or YAML.
@@ -70,9 +80,16 @@ fn escape_controls(text: &str) -> Cow<'_, str> {
 
 /// Writes bytes to standard output unescaped and flushes them, for streams and machine-readable data.
 pub(crate) fn bytes(bytes: &[u8]) -> Result<(), CliError> {
-    let mut out = io::stdout().lock();
+    let mut out = output();
     write(&mut out, bytes)?;
     out.flush().map_err(failed)
+}
+
+fn output() -> Box<dyn Write> {
+    match AS_NOTES.try_with(|()| io::stderr().lock()) {
+        Ok(notes) => Box::new(notes),
+        Err(_) => Box::new(io::stdout().lock()),
+    }
 }
 
 fn write(out: &mut impl Write, bytes: &[u8]) -> Result<(), CliError> {

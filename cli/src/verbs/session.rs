@@ -15,7 +15,7 @@ use skiff_api::Key;
 use skiff_client::{Client, Request};
 use skiff_operations::objects::pods;
 use skiff_streams::websocket::{self, Side};
-use skiff_streams::{Connection, End, Input, Output, PIECE_MAX, V5};
+use skiff_streams::{Connection, End, Input, Output, Overrides, PIECE_MAX, V5};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
@@ -31,6 +31,7 @@ struct Container<'a> {
     client: &'a Client,
     pod: Key,
     name: String,
+    overrides: Overrides,
 }
 
 impl Container<'_> {
@@ -41,7 +42,13 @@ impl Container<'_> {
         stdin: bool,
         tty: bool,
     ) -> Result<Connection, CliError> {
-        let request = pods::session(&self.pod, &self.name, command, stdin, tty);
+        let mut request = pods::session(&self.pod, &self.name, command, stdin, tty);
+        let Overrides { user, workdir, env } = self.overrides.clone();
+        request.query.extend(user.map(|user| ("user", user)));
+        request.query.extend(workdir.map(|dir| ("workdir", dir)));
+        request
+            .query
+            .extend(env.into_iter().map(|pair| ("env", pair)));
         connect(self.client, &request).await
     }
 }

@@ -90,6 +90,11 @@ pub(super) async fn process(call: &Call, upgrade: Option<Upgrade>) -> Result<Res
         container,
         command: is_exec.then_some(command),
         stdio,
+        overrides: skiff_streams::Overrides {
+            user: call.query.get("user").map(str::to_owned),
+            workdir: call.query.get("workdir").map(str::to_owned),
+            env: call.query.all("env").map(str::to_owned).collect(),
+        },
     };
     let session = link(call, &pod)?.open(&target).await?;
     if upgrade.is_websocket() {

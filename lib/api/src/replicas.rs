@@ -3,6 +3,10 @@
 
 use std::net::Ipv4Addr;
 
+/// Pod annotation: with `true`, a container that exits with 0 of its own accord is not restarted. Its pod then counts as
+/// an available replica, and is not replaced.
+pub const UNTIL_SUCCESS: &str = "compose.skiff.io/until-success";
+
 /// The annotation with which a Service without a cluster IP asks for this many addresses.
 pub const COUNT: &str = "compose.skiff.io/replicas";
 

@@ -14,6 +14,9 @@ pub const ANNOTATION: &str = "compose.skiff.io/options";
 /// The reason of the Event that reports that a required health check does not exist.
 pub const NO_HEALTH_CHECK: &str = "NoHealthCheck";
 
+/// The PriorityClass of the pods of clones.
+pub const CLONE_CLASS: &str = "skiff-clone";
+
 /// Maximum length of a host name in the kernel.
 pub const HOSTNAME_MAX: usize = 64;
 
@@ -48,9 +51,25 @@ pub struct Options {
     /// Overrides the timing of the health check.
     #[serde(skip_serializing_if = "is_default")]
     pub health: HealthTiming,
+    /// Keep the container's streams from its start, for the first client that attaches.
+    #[serde(skip_serializing_if = "is_default")]
+    pub attached: bool,
+    /// The image whose files an empty volume gets, in place of the container's.
+    #[serde(skip_serializing_if = "is_default")]
+    pub files_from: Option<ImageSource>,
     /// The settings of volumes, by their name in the pod.
     #[serde(skip_serializing_if = "is_default")]
     pub volumes: BTreeMap<String, VolumeOptions>,
+}
+
+/// An image, in the fields that a container has for it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ImageSource {
+    /// Its name.
+    pub image: String,
+    /// When it is pulled.
+    pub image_pull_policy: Option<String>,
 }
 
 /// What an image without a `HEALTHCHECK` means.
@@ -76,12 +95,6 @@ pub struct HealthTiming {
     /// The number of consecutive failures that make the container unhealthy.
     #[serde(skip_serializing_if = "is_default")]
     pub retries: Option<i32>,
-    /// How long after the container's start `start_interval` applies.
-    #[serde(skip_serializing_if = "is_default")]
-    pub start_period: Option<i32>,
-    /// The time after a failed check during the start period.
-    #[serde(skip_serializing_if = "is_default")]
-    pub start_interval: Option<i32>,
 }
 
 impl HealthTiming {
@@ -90,8 +103,6 @@ impl HealthTiming {
         interval: Some(30),
         timeout: Some(30),
         retries: Some(3),
-        start_period: None,
-        start_interval: Some(5),
     };
 
     /// Takes the missing values from `other`.
@@ -101,8 +112,6 @@ impl HealthTiming {
             interval: self.interval.or(other.interval),
             timeout: self.timeout.or(other.timeout),
             retries: self.retries.or(other.retries),
-            start_period: self.start_period.or(other.start_period),
-            start_interval: self.start_interval.or(other.start_interval),
         }
     }
 }
@@ -123,6 +132,9 @@ pub struct VolumeOptions {
     /// Mount a tmpfs with `noexec`, `nosuid` and `nodev`.
     #[serde(skip_serializing_if = "is_default")]
     pub noexec: bool,
+    /// Show a ConfigMap or Secret as regular files, which do not change while the pod runs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub plain: bool,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -181,6 +193,13 @@ pub fn is_service(pod: &Pod) -> bool {
         .flatten()
         .flatten();
     names.any(|(name, _)| name.starts_with("compose.skiff.io/"))
+}
+
+/// Whether the container `name` runs a Compose service, and was not added beside it.
+#[must_use]
+pub fn is_service_container(pod: &Pod, name: &str) -> bool {
+    let first = pod.spec.as_ref().and_then(|spec| spec.containers.first());
+    is_service(pod) && first.is_some_and(|first| first.name == name)
 }
 
 /// The name of the Compose service that a pod runs.

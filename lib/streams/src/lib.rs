@@ -19,7 +19,7 @@ use bytes::{BufMut as _, Bytes};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 pub use connection::{Connection, Sink, Source};
-pub use message::{End, Input, Output, Size, Stdio, Target, V4, V5, channel};
+pub use message::{End, Input, Output, Overrides, Size, Stdio, Target, V4, V5, channel};
 
 /// Maximum data size of one message. Longer client frames are read in pieces.
 pub const PIECE_MAX: usize = 32 << 10;

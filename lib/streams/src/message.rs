@@ -37,9 +37,24 @@ pub enum Target {
         command: Option<Vec<String>>,
         /// The streams that the client requested.
         stdio: Stdio,
+        /// What the command does not inherit from its container.
+        #[serde(default)]
+        overrides: Overrides,
     },
     /// A TCP port. Data from the port is sent as [`Output::Stdout`].
     Port(u16),
+}
+
+/// The settings of `docker exec` that Kubernetes lacks. Only the container of a Compose service accepts them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Overrides {
+    /// `USER` or `USER:GROUP`.
+    pub user: Option<String>,
+    /// The working directory.
+    pub workdir: Option<String>,
+    /// Further variables, each as `NAME=VALUE`.
+    pub env: Vec<String>,
 }
 
 /// The standard streams that a client requests for a process.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`records`] | the service and endpoint data that DNS needs; no secrets |
 //! | [`answer`] | pure: answers a query from the records, or decides to forward it |
+//! | [`clients`] | the namespaces of the pods that get short names |
 //! | [`wire`] | parses and encodes packets: size limits, truncation, malformed input |
 //! | [`resolv_conf`] | reads and writes `resolv.conf` |
 //! | [`upstream`], [`cache`], `slots` | forwarding of external names, with a cache and per-client limits |
@@ -14,6 +15,7 @@
 
 pub mod answer;
 mod cache;
+pub mod clients;
 pub mod feed;
 mod labels;
 pub mod process;

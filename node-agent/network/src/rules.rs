@@ -16,6 +16,7 @@
 //! | `hairpin` | enables hairpin mode on the bridge's ports |
 //! | `events` | detects changes to the table by other programs |
 //! | `conntrack` | deletes the conntrack entries of removed endpoints |
+//! | [`docker_dns`] | the rules inside a Compose service's pod that redirect `127.0.0.11` |
 //! | [`guard`] | with WireGuard, a second table that drops pod packets outside the tunnel |
 //!
 //! Several agents may share a network namespace, each with its own table for the same services, and the tables run in
@@ -24,6 +25,7 @@
 
 mod base;
 mod conntrack;
+pub mod docker_dns;
 mod edge;
 mod events;
 pub mod guard;

@@ -355,12 +355,13 @@ impl Agent {
         network: &watch::Receiver<NetworkState>,
     ) -> NameResolution {
         let (shown, cluster) = watch::channel(None);
+        // `run` has made the data directory absolute.
+        let dir = self.config.data_dir.join(dns_server::DIRECTORY);
         let manager = dns_server::DnsServerManager {
             client: self.client.clone(),
             node: self.facts.name.clone(),
             program: self.config.program.clone(),
-            // `run` has made the data directory absolute.
-            dir: self.config.data_dir.join(dns_server::DIRECTORY),
+            dir: dir.clone(),
             resolv_conf: self.config.resolv_conf.clone(),
             catalog: self.catalog.clone(),
             shown,
@@ -374,6 +375,7 @@ impl Agent {
             cluster,
             host_file: self.config.resolv_conf.clone(),
             hosts: crate::pod::hosts::MACHINE.into(),
+            clients: skiff_network::dns::clients::Clients::new(&dir),
         }
     }
 }

@@ -2,10 +2,8 @@
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 
-/// Where Docker's own DNS server listens in each namespace.
-const DOCKER_DNS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// Bounds the time for reading one table.
 const LINES_MAX: usize = 4096;
 /// The kernel's state of a listening TCP socket.
@@ -51,7 +49,10 @@ pub(crate) fn listeners(id: &str, pid: i32) -> Option<Listeners> {
         let file = File::open(format!("/proc/{pid}/net/{name}")).ok()?;
         let lines = BufReader::new(file).lines().map_while(Result::ok);
         let sockets = lines.take(LINES_MAX).filter_map(|line| socket(&line));
-        Some(sockets.filter(|socket| socket.address.ip() != DOCKER_DNS))
+        Some(
+            sockets
+                .filter(|socket| socket.address.ip() != skiff_network::rules::docker_dns::ADDRESS),
+        )
     };
     let mut found = Listeners::default();
     for sockets in std::iter::once(table("tcp")?).chain(table("tcp6")) {

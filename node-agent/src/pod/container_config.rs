@@ -128,7 +128,6 @@ pub fn container(
         Some(expand(list, &inputs.env))
     };
     let image = wire.image.clone().unwrap_or_default();
-    let qos = limits::oom_class(&spec);
     let lifecycle = wire.lifecycle.as_ref();
     let options = Options::of_container(&pod.wire, &wire.name);
     let pids = [
@@ -143,6 +142,7 @@ pub fn container(
     Ok(ContainerSpec {
         default_user: user,
         init: options.init,
+        is_attached: options.attached,
         ulimits: limits::granted(options.ulimits, wire),
         stop_timeout: Some(pod.shutdown_grace()),
         // Compose services keep Docker's behaviour.
@@ -153,7 +153,7 @@ pub fn container(
         stop_signal: lifecycle.and_then(|lifecycle| lifecycle.stop_signal.clone()),
         resources: Resources {
             pids: pids.into_iter().flatten().min(),
-            ..resources(wire, spec.resources.as_ref(), qos, inputs.node.memory_bytes)
+            ..resources(pod, wire, inputs.node.memory_bytes)
         },
         security: security(&spec, wire, &defaults, inputs.seccomp)?,
         processes: processes(&spec),

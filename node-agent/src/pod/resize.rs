@@ -85,9 +85,11 @@ pub fn due(
     if !part.is_resized || !is_running(container) {
         return None;
     }
-    let whole = pod.spec().resources.clone();
-    // The QoS class and node memory only affect settings that cannot be changed, so pass dummy values.
-    let wanted = resources(pod.container(&part.name)?, whole.as_ref(), "", 0).changeable();
+    // The node's memory only affects a setting that cannot be changed.
+    let mut wanted = resources(pod, pod.container(&part.name)?, 0).changeable();
+    // Docker cannot take a container's shares away again.
+    let present = container.resources.and_then(|present| present.cpu_shares);
+    wanted.cpu_shares = wanted.cpu_shares.or(present);
     (container.resources != Some(wanted)).then_some(wanted)
 }
 

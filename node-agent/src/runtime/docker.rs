@@ -7,7 +7,9 @@
 
 mod addresses;
 mod archive;
+mod attached;
 mod config;
+mod container;
 mod create;
 mod disk;
 mod error;
@@ -50,7 +52,7 @@ use bollard::query_parameters::{
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
 use skiff_api::observation::ContainerFacts;
-use skiff_streams::Stdio;
+use skiff_streams::{Overrides, Stdio};
 use tokio::net::TcpStream;
 
 use super::{
@@ -93,6 +95,7 @@ pub struct DockerRuntime {
     prerequisites: Arc<prerequisites::Prerequisites>,
     details: list::InspectionCache,
     addresses: addresses::Addresses,
+    attached: attached::Attached,
     eager_sandboxes: bool,
     /// The image store as last queried, so that measuring its disk needs no answer from Docker.
     last_store: tokio::sync::watch::Sender<Option<ImageStore>>,
@@ -118,6 +121,7 @@ impl DockerRuntime {
             prerequisites: Arc::default(),
             details: list::InspectionCache::default(),
             addresses: addresses::Addresses::default(),
+            attached: attached::Attached::default(),
             eager_sandboxes: config.eager_sandboxes,
             last_store: Default::default(),
         })
@@ -265,40 +269,11 @@ impl Runtime for DockerRuntime {
     }
 
     fn create_container<'a>(&'a self, spec: &'a ContainerSpec) -> RuntimeFuture<'a, ContainerId> {
-        Box::pin(async move {
-            let name = self.owner.container_name(&spec.container);
-            let mut body = create::container(&self.owner, spec)?;
-            Box::pin(self.assign_namespaces(&spec.sandbox, &name, &mut body)).await?;
-            if let Some(host) = &mut body.host_config {
-                host.oom_score_adj
-                    .take_if(|score| *score < 0 && !create::can_lower_oom_scores());
-            }
-            // Prepend the image's user: given only a group, Docker would run the container as root.
-            if let Some(user) = body.user.as_mut().filter(|user| user.starts_with(':'))
-                && let Some(image) = self.image(&spec.image).await?
-            {
-                user.insert_str(0, image.user.split(':').next().unwrap_or_default());
-            }
-            let id = create_named(&self.docker, Step::CreateContainer, &name, body).await?;
-            Ok(ContainerId(id.into()))
-        })
+        Box::pin(self.create(spec))
     }
 
     fn start_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()> {
-        Box::pin(async move {
-            let _starting = self.details.starting.begin(&id.0);
-            let started = self.start(Step::StartContainer, &id.0).await;
-            if let Err(RuntimeError::Refused { .. } | RuntimeError::Gone { .. }) = started {
-                Box::pin(self.end_deferral(id)).await?;
-            }
-            // The container may exit before the next listing.
-            if started.is_ok()
-                && let Ok(Some(found)) = list::inspect(&self.docker, &id.0).await
-            {
-                self.details.namespaces.hold(&found);
-            }
-            started
-        })
+        Box::pin(self.start_created(id))
     }
 
     fn resize_container<'a>(
@@ -465,7 +440,7 @@ impl Runtime for DockerRuntime {
     fn open<'a>(
         &'a self,
         id: &'a ContainerId,
-        command: Option<&'a [String]>,
+        command: Option<(&'a [String], &'a Overrides)>,
         stdio: Stdio,
     ) -> RuntimeFuture<'a, Process> {
         let opened = process::open(&self.docker, &self.socket, id, command, stdio);
@@ -473,10 +448,15 @@ impl Runtime for DockerRuntime {
     }
 
     fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> RuntimeFuture<'a, TcpStream> {
-        Box::pin(async move {
-            let holder = list::holder(&self.docker, &self.owner, id).await?;
-            loopback::dial(&self.docker, holder.as_deref().unwrap_or(&id.0), port).await
-        })
+        Box::pin(self.dial(id, port))
+    }
+
+    fn take_streams(&self, id: &ContainerId) -> Option<Process> {
+        self.attached.take(id)
+    }
+
+    fn redirect_dns<'a>(&'a self, id: &'a SandboxId, server: IpAddr) -> RuntimeFuture<'a, bool> {
+        Box::pin(self.redirect(id, server))
     }
 
     fn events(&self) -> RuntimeStream<Wake> {

@@ -171,6 +171,4 @@ pub struct HealthCheck {
     pub interval_seconds: Option<i32>,
     pub timeout_seconds: Option<i32>,
     pub retries: Option<i32>,
-    pub start_period_seconds: Option<i32>,
-    pub start_interval_seconds: Option<i32>,
 }

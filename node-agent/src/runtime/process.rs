@@ -18,7 +18,7 @@ pub struct Process {
     pub input: Option<Pin<Box<dyn AsyncWrite + Send>>>,
     /// The output, to be read up to [`Output::End`].
     pub output: BoxStream<'static, Output>,
-    /// Completes when an exec'd command has exited. Docker discards its unread output shortly afterwards.
+    /// Completes when the process has exited. Docker discards its unread output shortly afterwards.
     pub exit: BoxFuture<'static, ()>,
     /// Resizes the terminal, if the process has one.
     pub terminal: Option<Resize>,

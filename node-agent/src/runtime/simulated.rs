@@ -363,7 +363,7 @@ impl Runtime for SimRuntime {
     fn open<'a>(
         &'a self,
         _: &'a ContainerId,
-        _: Option<&'a [String]>,
+        _: Option<(&'a [String], &'a skiff_streams::Overrides)>,
         _: Stdio,
     ) -> RuntimeFuture<'a, Process> {
         Box::pin(async { Err(no_process(Step::Exec)) })

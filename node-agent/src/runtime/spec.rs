@@ -162,6 +162,8 @@ pub struct ContainerSpec {
     pub tty: bool,
     /// Its standard input.
     pub stdin: Stdin,
+    /// Keep its streams from its start; see [`super::Runtime::take_streams`].
+    pub is_attached: bool,
     /// A hash of the container's definition, stored as a label. If it changes, the container is replaced.
     pub spec_hash: String,
 }
@@ -193,6 +195,7 @@ impl ContainerSpec {
             host_users: false,
             tty: false,
             stdin: Stdin::Closed,
+            is_attached: false,
             spec_hash: String::new(),
         }
     }
@@ -277,7 +280,7 @@ pub enum Propagation {
 /// The resource limits of a container. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Resources {
-    /// The relative weight under CPU contention. 1024 corresponds to one core.
+    /// The relative weight under CPU contention; `None` for that of any Docker container.
     pub cpu_shares: Option<u64>,
     /// CPU time per 100 ms period, in microseconds; 50,000 is half a core.
     pub cpu_quota_micros: Option<u64>,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use skiff_api::fault::{Fault, ProbeKind};
 use skiff_api::k8s_openapi::api::core::v1::{Container, Probe};
 use skiff_network::Catalog;
-use skiff_node_contract::compose::HealthTiming;
+use skiff_node_contract::compose::is_service;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -33,6 +33,12 @@ const INITIAL_RETRY_DELAYS: [Duration; 3] = [
     Duration::from_millis(200),
     Duration::from_millis(400),
 ];
+
+/// The delay after a failed health check of a Compose service that has not passed one yet. Docker's `interval` is meant
+/// for monitoring, and would be downtime here. The delay grows with the container's `age`, in case it never passes.
+fn start_interval(age: Duration) -> Duration {
+    (age / 60).max(Duration::from_millis(500))
+}
 
 const fn name(kind: ProbeKind) -> &'static str {
     match kind {
@@ -81,8 +87,6 @@ struct Prober {
     container: Container,
     target: Target,
     image_id: Arc<str>,
-    /// The timing of a Compose service's health check.
-    timing: HealthTiming,
     /// How long the container had been running when the prober was created.
     age: Duration,
     /// When the prober was created.
@@ -102,8 +106,7 @@ impl Prober {
         let may_be_ready = self.apply_compose_options().await;
         if let (Some(probe), false) = (&self.container.startup_probe, known.started) {
             // Early failures count towards the threshold, which is ample for a Compose service.
-            let is_service = skiff_node_contract::compose::is_service(&self.pod.wire);
-            let pauses: &[Duration] = if is_service {
+            let pauses: &[Duration] = if is_service(&self.pod.wire) {
                 &INITIAL_RETRY_DELAYS
             } else {
                 &[]
@@ -154,6 +157,8 @@ impl Prober {
         mut tally: Tally,
     ) {
         let settings = ProbeSettings::read(probe, &self.container);
+        let mut is_starting =
+            kind == ProbeKind::Readiness && !pauses.is_empty() && is_service(&self.pod.wire);
         let age = self.age + self.created_at.elapsed();
         tokio::time::sleep(settings.initial_delay.saturating_sub(age)).await;
         let mut ticker = tokio::time::interval(settings.period);
@@ -180,10 +185,11 @@ impl Prober {
                 }
             };
             if result.is_ok() {
-                pauses = &[];
+                (pauses, is_starting) = (&[], false);
             } else if let Some(pause) = pauses.split_off_first() {
                 ticker.reset_after(*pause);
-            } else if let (ProbeKind::Readiness, Some(pause)) = (kind, self.start_interval()) {
+            } else if is_starting {
+                let pause = start_interval(self.age + self.created_at.elapsed());
                 ticker.reset_after(pause.min(settings.period));
             }
             if let Some((reason, fault, what)) = event {

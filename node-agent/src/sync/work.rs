@@ -157,12 +157,18 @@ impl PodServices {
 
     /// Refreshes the files in a pod's volumes.
     pub(crate) async fn refresh_volumes(&self, pod: Arc<DesiredPod>) {
-        if let Err(ActionError::Failed(_, _, why)) = self.prepare_volumes(&pod).await {
+        if let Err(ActionError::Failed(_, _, why)) =
+            self.write_volumes(&pod, Volumes::refresh).await
+        {
             tracing::debug!(pod = %pod.pod, why, "cannot refresh a pod's volumes");
         }
     }
 
-    async fn prepare_volumes(&self, pod: &Arc<DesiredPod>) -> Result<(), ActionError> {
+    async fn write_volumes(
+        &self,
+        pod: &Arc<DesiredPod>,
+        write: fn(&Volumes, &DesiredPod, &VolumeInputs<'_>) -> Result<(), VolumeError>,
+    ) -> Result<(), ActionError> {
         let wanted = crate::volumes::wanted(pod);
         let refs = self.fetch(&pod.pod.namespace, wanted).await;
         let mut refs = refs.map_err(|error| error.with_kind(FailureKind::Volume))?;
@@ -171,7 +177,7 @@ impl PodServices {
         let (volumes, pod, node) = (self.volumes.clone(), Arc::clone(pod), self.node.clone());
         on_disk(move || {
             let (refs, node, space) = (&refs, &node, &space);
-            volumes.prepare(&pod, &VolumeInputs { refs, node, space })
+            write(&volumes, &pod, &VolumeInputs { refs, node, space })
         })
         .await
     }

@@ -24,6 +24,7 @@ use tokio::sync::mpsc;
 use super::Tunnel;
 use super::export::{CHUNK_BYTES, CHUNKS_MAX, ChunkWriter};
 use super::router::{TunnelResponse, bad_request};
+use crate::host::priority::in_background;
 use crate::runtime::BlockingArchiveReader;
 use crate::sync::pressure::disks::REPOSITORIES;
 
@@ -92,7 +93,7 @@ impl Tunnel {
         let store = &self.copies()?.store;
         let directory = store.export(&read_records(from)?)?;
         let mut reader = Reader::start(directory.path(), &store.0, from)?;
-        reader.send_all(to)?;
+        in_background(|| reader.send_all(to))?;
         reader.finish(None, to)
     }
 
@@ -131,7 +132,7 @@ impl Tunnel {
             .ok_or(io::ErrorKind::NotFound)?;
         let mut reader = Reader::start(source.dir(), scratch, from)?;
         let paused = match pause_max.filter(|_| !source.is_snapshot()) {
-            None => reader.send_all(to).map(|()| Duration::ZERO)?,
+            None => in_background(|| reader.send_all(to)).map(|()| Duration::ZERO)?,
             Some(limit) => self.read_paused(name, &mut reader, limit, to)?,
         };
         if !source.is_snapshot() {
@@ -150,12 +151,12 @@ impl Tunnel {
         limit: Duration,
         to: &mut dyn Write,
     ) -> io::Result<Duration> {
-        reader.prepare(to)?;
+        in_background(|| reader.prepare(to))?;
         let runtime = Handle::current();
         let pause = runtime.block_on(self.pause_writers(name, limit))?;
         let captured = reader.capture(pause.deadline());
         match (captured, runtime.block_on(pause.resume())) {
-            (Ok(capture), Ok(paused)) => capture.send(to).map(|()| paused),
+            (Ok(capture), Ok(paused)) => in_background(|| capture.send(to)).map(|()| paused),
             (Err(error), _) | (_, Err(error)) if error.kind() == io::ErrorKind::TimedOut => {
                 let why = format!(
                     "cannot read the changed files within a pause of {limit:?}; allow a longer pause, use a backup hook, or use the class `replicated`"

@@ -8,7 +8,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use skiff_api::{Reason, Status};
-use skiff_streams::{End, Input, Output, Target, read_some, record};
+use skiff_node_contract::compose::{Options, is_service_container};
+use skiff_streams::{End, Input, Output, Overrides, Target, read_some, record};
 use skiff_util::Chain;
 use tokio::io::{AsyncRead, AsyncWriteExt as _};
 use tokio::sync::mpsc;
@@ -49,14 +50,20 @@ impl Tunnel {
                 container,
                 command,
                 stdio,
-            } => {
-                let id = self.running(uid, &container)?;
-                if command.is_none() {
-                    stall_timeout = ATTACH_STALL;
+                overrides,
+            } => match command {
+                None if self.options(uid, &container).attached => self.streams(uid, &container)?,
+                command => {
+                    let id = self.running(uid, &container)?;
+                    self.check_overrides(uid, &container, &overrides)?;
+                    if command.is_none() {
+                        stall_timeout = ATTACH_STALL;
+                    }
+                    let command = command.as_deref().map(|words| (words, &overrides));
+                    let opened = self.runtime.open(&id, command, stdio).await;
+                    opened.map_err(|err| unavailable(&err))?
                 }
-                let opened = self.runtime.open(&id, command.as_deref(), stdio).await;
-                opened.map_err(|err| unavailable(&err))?
-            }
+            },
         };
         let (to, records) = mpsc::channel(QUEUE + TAIL);
         let task = AbortOnDropHandle::new(tokio::spawn(relay(process, from, to, stall_timeout)));
@@ -65,6 +72,48 @@ impl Tunnel {
         });
         let body = BodyExt::boxed_unsync(StreamBody::new(frames));
         Ok(TunnelResponse::new(body))
+    }
+
+    fn options(&self, uid: &str, name: &str) -> Options {
+        let view = self.view.borrow();
+        let pod = view.desired.pods.get(uid);
+        pod.map(|pod| Options::of_container(&pod.wire, name))
+            .unwrap_or_default()
+    }
+
+    /// The streams of a container since its start. It may have exited.
+    fn streams(&self, uid: &str, name: &str) -> Result<Process, Status> {
+        let view = self.view.borrow();
+        let latest = view.observed_pods.get(uid).and_then(|pod| pod.latest(name));
+        let streams = latest.and_then(|container| self.runtime.take_streams(&container.id));
+        streams.ok_or_else(|| {
+            bad_request(format!(
+                "the streams of container {name:?} are no longer available"
+            ))
+        })
+    }
+
+    /// Another user must not get around `runAsNonRoot`, which Pod Security may have required.
+    fn check_overrides(&self, uid: &str, name: &str, overrides: &Overrides) -> Result<(), Status> {
+        let view = self.view.borrow();
+        let may_override = view.desired.pods.get(uid).is_some_and(|pod| {
+            let own = pod
+                .container(name)
+                .and_then(|container| container.security_context.as_ref()?.run_as_non_root);
+            let is_confined = own.or(pod
+                .spec()
+                .security_context
+                .as_ref()
+                .and_then(|context| context.run_as_non_root));
+            is_service_container(&pod.wire, name)
+                && (overrides.user.is_none() || is_confined != Some(true))
+        });
+        if may_override || *overrides == Overrides::default() {
+            return Ok(());
+        }
+        Err(bad_request(
+            "only a Compose service accepts user, workdir and env, and user only without runAsNonRoot".to_owned(),
+        ))
     }
 
     fn running(&self, uid: &str, name: &str) -> Result<ContainerId, Status> {

@@ -47,6 +47,11 @@ pub(super) fn create(
     inputs.space.enter(|| in_memory(dir, size, group, options))
 }
 
+/// Deletes the content of a volume.
+pub(super) fn clear(dir: &Path) -> io::Result<()> {
+    fs::read_dir(dir)?.try_for_each(|entry| super::atomic::remove(&entry?.path()))
+}
+
 fn on_disk(dir: &Path, group: Option<u32>) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());

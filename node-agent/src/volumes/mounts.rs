@@ -5,11 +5,15 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use skiff_api::k8s_openapi::api::core::v1::{Container, Volume, VolumeMount};
+use skiff_node_contract::compose::{Options, is_service_container};
 
 use super::atomic::{self, DATA};
 use super::entries::{MountPoint, MountPointType};
 use super::subpath::{self, IfMissing};
-use super::{StagingDir, VolumeError, Volumes, content, create_message_file, disk_error};
+use super::{
+    StagingDir, VolumeError, Volumes, content, create_message_file, disk_error, empty_dir,
+    is_memory,
+};
 use crate::pod::{DesiredPod, env};
 use crate::runtime::{Mount, MountNamespace, Propagation};
 
@@ -128,7 +132,15 @@ impl Volumes {
             }
         };
         create_token_dir(volume, &dir)?;
-        let below = sub_path(mount, start.env)?;
+        let mut below = sub_path(mount, start.env)?;
+        if below.is_empty()
+            && holds_files
+            && Options::of(&start.pod.wire).volume(&volume.name).plain
+        {
+            // The directory of the current version has the files themselves.
+            below.push('.');
+        }
+        reset_tmpfs(start, volume, &dir)?;
         let propagation = propagation(mount, &below)?;
         let (source, shape) = if below.is_empty() {
             // If the agent cannot stat the path, assume that it is a directory.
@@ -161,6 +173,17 @@ impl Volumes {
             parent,
         })
     }
+}
+
+/// Docker gives each start of a container an empty tmpfs, and programs keep their PID files there.
+fn reset_tmpfs(start: &ContainerStart<'_>, volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
+    let is_tmpfs = volume.empty_dir.as_ref().is_some_and(is_memory);
+    if is_tmpfs && start.attempt > 0 && is_service_container(&start.pod.wire, &start.container.name)
+    {
+        let cleared = start.space.enter(|| empty_dir::clear(dir));
+        cleared.map_err(disk_error(&volume.name, "empty", dir))?;
+    }
+    Ok(())
 }
 
 /// Creates the directory of the ServiceAccount token volume. A pod started by an older agent lacks this directory, and

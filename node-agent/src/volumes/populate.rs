@@ -3,9 +3,9 @@
 //! The files are never copied into the volume directly: a running container could redirect the copy with a symlink.
 //! They go to a directory beside it, and are then renamed.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -15,6 +15,9 @@ use skiff_api::k8s_openapi::api::core::v1::Volume;
 use super::{VolumeError, Volumes, disk_error, is_memory};
 use crate::host::ignore_not_found;
 use crate::pod::DesiredPod;
+
+/// The mode of a volume that nothing has prepared.
+const NEW_MODE: u32 = 0o777;
 
 /// The directory that receives the files for an empty volume.
 #[derive(Debug)]
@@ -42,9 +45,12 @@ impl Volumes {
         let path = destination.with_extension(&*pod.pod.uid);
         let create = || {
             ignore_not_found(fs::remove_dir_all(&path))?;
-            is_empty(&destination)?
-                .then(|| fs::create_dir(&path))
-                .transpose()
+            if !is_empty(&destination)? {
+                return Ok(None);
+            }
+            fs::create_dir(&path)?;
+            // It keeps this mode if the image has no such directory.
+            fs::set_permissions(&path, Permissions::from_mode(NEW_MODE)).map(Some)
         };
         let created = create().map_err(disk_error(&volume.name, "create", &path))?;
         let volume = volume.name.clone();
@@ -82,7 +88,9 @@ impl Draft {
         }
         // Keep an owner or mode that an earlier service has set to prepare the volume.
         let wanted = fs::metadata(&self.path)?;
-        if fs::metadata(&self.destination)?.uid() == 0 && (has_files || wanted.uid() != 0) {
+        let present = fs::metadata(&self.destination)?;
+        let is_new = present.mode() & 0o7777 == NEW_MODE;
+        if present.uid() == 0 && (is_new || has_files || wanted.uid() != 0) {
             chown(&self.destination, Some(wanted.uid()), Some(wanted.gid()))?;
             fs::set_permissions(&self.destination, wanted.permissions())?;
         }

@@ -122,7 +122,8 @@ impl Desired {
     }
 
     /// Whether writing it would change the stored object.
-    pub(crate) fn differs_from(&self, live: &Value) -> bool {
+    #[must_use]
+    pub fn differs_from(&self, live: &Value) -> bool {
         !is_empty(&self.own_patch(live))
     }
 

@@ -7,6 +7,7 @@ use skiff_engine::policy::release::{self, COMPOSE_PROJECT};
 
 use super::Stored;
 use super::view::Any;
+use crate::objects::merge::LAST_APPLIED;
 use crate::objects::persist;
 use crate::{Observer, Progress};
 
@@ -87,7 +88,9 @@ impl Project {
         let mut found: Vec<Value> = listed.await?.items;
         found.retain(|object| {
             let labels = Any::of(object).metadata.labels;
-            labels.get(COMPOSE_PROJECT) == Some(name) || !labels.contains_key(LABEL_VERSION)
+            let is_named =
+                labels.get(COMPOSE_PROJECT) == Some(name) || !labels.contains_key(LABEL_VERSION);
+            is_named && !has_borrowed_labels(kind, object)
         });
         Ok(found)
     }
@@ -104,4 +107,11 @@ impl Project {
     pub(super) fn tell(&self, progress: Progress) {
         (self.observer)(progress);
     }
+}
+
+/// Whether an object has a project's labels only because they were copied, as `expose` copies those of a workload.
+fn has_borrowed_labels(kind: Kind, object: &Value) -> bool {
+    let applied = serde_json::from_str::<Any>(json::annotation(object, LAST_APPLIED));
+    matches!(kind, Kind::Service | Kind::Ingress | Kind::NetworkPolicy)
+        && !applied.is_ok_and(|applied| applied.metadata.labels.contains_key(COMPOSE_PROJECT))
 }

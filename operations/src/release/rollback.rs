@@ -177,9 +177,10 @@ impl Project {
             if !basis.record.items.is_empty() {
                 project.save_record(&basis.record).await?;
             }
-            let leaving = Vec::from_iter(found.iter().filter(|one| !is_kept(one)));
             let deadline = Instant::now() + timeout;
-            delete::all(&project.client, &leaving, deadline, &project.observer).await?;
+            for leaving in super::dependencies::deletion_order(&found, |stored| !is_kept(stored)) {
+                delete::all(&project.client, &leaving, deadline, &project.observer).await?;
+            }
             if basis.record.unfinished().is_some() {
                 basis.live.retain(&is_kept);
                 basis.settle();

@@ -180,9 +180,10 @@ impl<'a> Switch<'a> {
 
     /// Writes the target, and waits until its services are ready.
     pub(super) async fn run(&mut self, attempt: &mut Attempt) -> Result<Vec<Running>, Error> {
-        let leaving = self.live.iter();
-        let leaving = leaving.filter(|(key, _)| self.target.leaving.contains(key));
-        self.delete(leaving.collect()).await?;
+        let is_leaving = |(key, _): &Stored| self.target.leaving.contains(key);
+        for leaving in super::dependencies::deletion_order(&self.live, is_leaving) {
+            self.delete(leaving).await?;
+        }
         for wanted in &self.target.shared {
             self.write(wanted).await?;
         }

@@ -70,7 +70,7 @@ pub struct Dependency {
 }
 
 /// The state that a dependency must reach.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Until {
     /// Its container is running.
     Started,

@@ -8,6 +8,7 @@ use skiff_api::exclusive::{Data, EXCLUSIVE_VOLUMES, written};
 use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec, PodTemplateSpec, Volume};
 use skiff_api::k8s_openapi::api::networking::v1::Ingress;
 use skiff_api::{Key, Kind};
+use skiff_engine::object::references::config_references;
 use skiff_engine::policy::anonymous;
 use skiff_engine::policy::release::{Image, STOPPED};
 use skiff_node_contract::answer::PORT;
@@ -198,6 +199,18 @@ impl Template {
         let end = name.rsplit([':', '-']).next().unwrap_or_default();
         let is_digest = end.len() == 16 && end.bytes().all(|digit| digit.is_ascii_hexdigit());
         if is_digest { end.to_owned() } else { name }
+    }
+
+    /// The kinds and names of the ConfigMaps, Secrets and claims that it uses.
+    #[must_use]
+    pub fn references(&self) -> Vec<(Kind, String)> {
+        let pod = serde_json::json!({"spec": self.spec});
+        let configs = config_references(&pod).into_iter();
+        let configs = configs.map(|(kind, at)| (kind, skiff_api::json::text(&pod, &at).to_owned()));
+        let volumes = self.spec.volumes.iter().flatten();
+        let claims = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
+        let claims = claims.map(|source| (Kind::PersistentVolumeClaim, source.claim_name.clone()));
+        configs.chain(claims).collect()
     }
 
     /// The data that it writes, by the path in its container.

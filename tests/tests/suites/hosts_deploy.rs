@@ -4,8 +4,10 @@ mod compose;
 mod failover;
 mod identity;
 mod images;
+mod life;
 mod owners;
 mod releases;
+mod scripts;
 
 use serde_json::json;
 use skiff_tests::developer::{Developer, HOST};

@@ -13,7 +13,7 @@ use super::build::ObjectBuilder;
 use super::files::{LocalFile, PathEntry, PathReader};
 use super::item::{Fields, Item};
 use super::mount::{Mount, Source};
-use super::{Context, names, text};
+use super::{Context, text};
 
 /// Maximum size of a ConfigMap or Secret as JSON. `apply` stores the whole object in an annotation, and an object's
 /// annotations are limited to 256 KiB.
@@ -131,11 +131,6 @@ impl<'r> Contents<'r> {
         files: &Files,
         mount: &mut Mount<'_>,
     ) -> Object {
-        for (key, file) in files {
-            if String::from_utf8_lossy(&file.content).contains(names::DOCKER_DNS) {
-                mount.item.warn(names::docker_dns_warning(key));
-            }
-        }
         let what = kind.info().name;
         let numbered = (2..).map(|number| format!("{name}-{number}"));
         let is_free = |name: &String| {

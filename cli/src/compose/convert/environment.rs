@@ -6,7 +6,7 @@ use super::files::PathEntry;
 use super::item::{Fields, Item};
 use super::load::{self, Lookup, Source, Variables};
 use super::secrecy::Secrecy;
-use super::{Context, names, text};
+use super::{Context, text};
 
 /// Linux starts no program with a longer `NAME=VALUE`.
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
@@ -49,10 +49,7 @@ pub(super) fn variables(
             None => all.remove(name),
         };
     }
-    all.retain(|name, value| {
-        if value.contains(names::DOCKER_DNS) {
-            service.warn(names::docker_dns_warning(name));
-        }
+    all.retain(|name, _| {
         let is_valid = !name.is_empty() && name.chars().all(|c| matches!(c, ' '..='~') && c != '=');
         if !is_valid {
             service.warn(format!(

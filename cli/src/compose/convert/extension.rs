@@ -7,7 +7,7 @@ pub(crate) const FIELD: &str = "x-skiff";
 
 /// The keys at the top of a file.
 pub(crate) const OF_PROJECT: [&str; 1] = ["namespace"];
-pub(crate) const OF_SERVICE: [&str; 10] = [
+pub(crate) const OF_SERVICE: [&str; 11] = [
     "host",
     "port",
     "https",
@@ -17,6 +17,7 @@ pub(crate) const OF_SERVICE: [&str; 10] = [
     "check",
     "schedule",
     "time-zone",
+    "run-timeout",
     "disposable",
 ];
 pub(crate) const OF_VOLUME: [&str; 2] = ["copies", "size"];

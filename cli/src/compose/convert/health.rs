@@ -26,6 +26,8 @@ pub(super) fn take(
         words = vec!["NONE".to_owned()];
     }
     let timing = timing(&mut check);
+    // A check is repeated quickly until it first passes, and no failure counts before that.
+    check.ignore(&["start_period", "start_interval"]);
     check.clone().finish();
     let Some((kind, rest)) = words.split_first() else {
         options.health = timing;
@@ -58,8 +60,6 @@ pub(super) fn take(
             return None;
         }
     };
-    options.health.start_period = timing.start_period;
-    options.health.start_interval = timing.start_interval;
     let timing = timing.or(HealthTiming::DOCKER);
     Some(
         json!({"exec": {"command": command}, "periodSeconds": timing.interval, "timeoutSeconds": timing.timeout,
@@ -78,7 +78,5 @@ fn timing(check: &mut Fields<'_>) -> HealthTiming {
         interval: seconds("interval"),
         timeout: seconds("timeout"),
         retries: retries.map(|count| count.try_into().unwrap_or(i32::MAX)),
-        start_period: seconds("start_period"),
-        start_interval: seconds("start_interval"),
     }
 }

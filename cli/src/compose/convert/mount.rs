@@ -10,6 +10,7 @@ use super::{Draft, text};
 
 /// The options of a tmpfs in Docker.
 const TMPFS: VolumeOptions = VolumeOptions {
+    plain: false,
     populate: false,
     owner: None,
     mode: Some(0o1777),

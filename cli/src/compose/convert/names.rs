@@ -16,18 +16,8 @@ use super::networks::Networks;
 use super::ports::{self, Port};
 use super::{Context, Diagnostics, Draft, KeyPath, text};
 
-/// The address of Docker's embedded DNS server, which configurations of nginx and HAProxy often name.
-pub(super) const DOCKER_DNS: &str = "127.0.0.11";
-
 /// Maximum number of replicas whose container names resolve.
 const REPLICAS_MAX: u64 = 16;
-
-/// The warning for a variable or file that contains [`DOCKER_DNS`].
-pub(super) fn docker_dns_warning(subject: &str) -> String {
-    format!(
-        "{subject} names Docker's DNS server {DOCKER_DNS}; use the server and search domain in /etc/resolv.conf"
-    )
-}
 
 /// The DNS names of a project, in lower case. Services are identified by their name in the cluster.
 #[derive(Debug, Default)]

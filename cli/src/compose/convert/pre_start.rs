@@ -1,8 +1,10 @@
 //! Converts the steps of `pre_start` to pods that run once, one after the other, before their service starts. Each is
 //! the service's pod without its ports, names and checks.
 
+use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
-use skiff_node_contract::compose::{ANNOTATION, Options};
+use skiff_api::image::ImageName;
+use skiff_node_contract::compose::{ANNOTATION, ImageSource, Options};
 use skiff_operations::release::Until;
 
 use super::build::ObjectBuilder;
@@ -46,7 +48,13 @@ pub(super) fn take(
         meta.set("name", name.as_str());
         meta.put_in("labels", "app", name.as_str());
         meta.put_in("labels", PRECEDES, draft.name.as_str());
-        let mut pod = pod(item.fields(), meta, spec.clone(), &mut draft.secrecy);
+        let mut pod = pod(
+            item.fields(),
+            meta,
+            spec.clone(),
+            &mut draft.secrecy,
+            context,
+        );
         add_variables(&mut pod, draft.secrecy.store(&name, secrets));
         let mut objects = vec![pod];
         objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(&name)));
@@ -79,6 +87,7 @@ fn pod(
     mut meta: ObjectBuilder,
     mut spec: ObjectBuilder,
     secrecy: &mut Secrecy,
+    context: &Context<'_>,
 ) -> Value {
     let inherited = Value::from(meta.clone());
     let inherited = json!({"metadata": inherited});
@@ -89,7 +98,18 @@ fn pod(
         ..options.unwrap_or_default()
     };
     spec.set("restartPolicy", "Never");
+    let registry = step
+        .peek("image")
+        .and_then(Value::as_str)
+        .map(ImageName::parse);
+    let login = registry.and_then(|image| context.target.pull_secrets.get(image.registry()));
     let mut spec = Value::from(spec);
+    if let (Some(secret), Some(fields)) = (login, spec.as_object_mut())
+        && let Value::Array(secrets) = fields.entry("imagePullSecrets").or_insert(json!([]))
+        && !secrets.contains(&json!({"name": secret}))
+    {
+        secrets.push(json!({"name": secret}));
+    }
     if let Some(Value::Object(container)) = spec.pointer_mut("/containers/0") {
         change(container, &mut step, &mut options, secrecy);
     }
@@ -120,9 +140,14 @@ fn change(
     let words = step.take("command").map(Item::command).unwrap_or_default();
     match step.take_text("image") {
         Some(image) => {
-            _ = own
-                .set("image", image)
-                .set("imagePullPolicy", "IfNotPresent")
+            // Such a step prepares what the service itself may not touch, such as the owner of a volume.
+            container.remove("securityContext");
+            options.user = None;
+            if options.volumes.values().any(|volume| volume.populate) {
+                options.files_from = ImageSource::deserialize(&*container).ok();
+            }
+            own.set("image", image)
+                .set("imagePullPolicy", "IfNotPresent");
         }
         None if words.is_empty() => step.error("a command is required"),
         None => {}

@@ -3,18 +3,14 @@
 use skiff_objects::AnyObject as _;
 use std::collections::BTreeSet;
 
-use skiff_engine::object::references::config_references;
-use skiff_operations::release::view::pod;
+use skiff_operations::release::view::Template;
 
-use super::Conversion;
+use super::{Conversion, Target};
 use crate::compose::diagnostic::{Diagnostics, KeyPath};
 use crate::json;
 
-pub(super) fn narrow(
-    conversion: &mut Conversion,
-    selected: &BTreeSet<String>,
-    remarks: &Diagnostics,
-) {
+pub(super) fn narrow(conversion: &mut Conversion, target: &Target, remarks: &Diagnostics) {
+    let selected = &target.selected;
     if selected.is_empty() {
         return;
     }
@@ -29,19 +25,28 @@ pub(super) fn narrow(
     }
     let mut needed = selected.clone();
     for step in steps.iter().rev() {
-        if needed.contains(&step.unit.name) {
-            needed.extend(step.after.iter().map(|one| one.name.clone()));
+        if step
+            .unit
+            .precedes
+            .as_ref()
+            .is_some_and(|service| needed.contains(service))
+        {
+            needed.insert(step.unit.name.clone());
+        }
+        if needed.contains(&step.unit.name) && !target.without_dependencies {
+            needed.extend(step.after.iter().map(|dependency| dependency.name.clone()));
         }
     }
     steps.retain(|step| needed.contains(&step.unit.name));
+    for step in steps.iter_mut() {
+        step.after
+            .retain(|dependency| needed.contains(&dependency.name));
+    }
 
     // The other services keep their files as they are.
-    let mut used = BTreeSet::new();
-    for workload in steps.iter().filter_map(|step| step.unit.objects.first()) {
-        let pod = pod(workload);
-        let references = config_references(pod).into_iter();
-        used.extend(references.map(|(_, pointer)| json::text(pod, &pointer)));
-    }
+    let workloads = steps.iter().filter_map(|step| step.unit.objects.first());
+    let used = workloads.flat_map(|workload| Template::of(workload).references());
+    let used: BTreeSet<String> = used.map(|(_, name)| name).collect();
     conversion.shared.retain(|object| {
         let is_config = matches!(object.kind(), "ConfigMap" | "Secret");
         !is_config || used.contains(json::name(object))

@@ -1,7 +1,7 @@
 //! Decides whether a service is a Deployment, a Pod or a CronJob, and builds that around its pod.
 
 use serde_json::{Value, json};
-use skiff_engine::policy::release::UNTIL_SUCCESS;
+use skiff_api::replicas::UNTIL_SUCCESS;
 
 use super::build::ObjectBuilder;
 use super::item::Fields;
@@ -44,12 +44,18 @@ impl Workload {
     ) -> Self {
         let must_complete = shared.is_awaited(&draft.name, Until::Done);
         let has_count = deploy.peek("replicas").is_some();
-        let mut run = run(&mut draft.fields, deploy, must_complete);
         let target = context.target;
-        let ends_with_success = run == RestartMode::UntilSuccess
-            && !must_complete
-            && target.is_up
-            && !target.former.contains(&draft.name);
+        let is_current = target.is_up && !target.former.contains(&draft.name);
+        let default = if must_complete {
+            RestartMode::Once
+        } else if is_current && own.peek("host").is_none() && own.peek("schedule").is_none() {
+            RestartMode::UntilSuccess
+        } else {
+            // A site that has exited is down, whatever its exit code.
+            RestartMode::Always
+        };
+        let mut run = run(&mut draft.fields, deploy, default);
+        let ends_with_success = run == RestartMode::UntilSuccess && !must_complete && is_current;
         if ends_with_success {
             run = RestartMode::Always;
         }
@@ -105,15 +111,10 @@ impl Workload {
     }
 }
 
-fn run(service: &mut Fields<'_>, deploy: &mut Fields<'_>, is_awaited: bool) -> RestartMode {
+fn run(service: &mut Fields<'_>, deploy: &mut Fields<'_>, default: RestartMode) -> RestartMode {
     let mut policy = deploy.take_fields("restart_policy");
     let condition = policy.take("condition").or(service.take("restart"));
     policy.finish();
-    let default = if is_awaited {
-        RestartMode::Once
-    } else {
-        RestartMode::Always
-    };
     let Some(condition) = condition.filter(|condition| condition.value != "") else {
         return default;
     };

@@ -173,13 +173,13 @@ pub(super) async fn while_unused(
         crate::json::flag(workload, "/spec/suspend") || view::start_patch(workload).is_some()
     };
     let users = live.iter().filter(is_user).filter(|one| !is_stopped(one));
-    let users = Vec::from_iter(users.cloned());
+    let users = users.map(|(key, _)| key.name.to_string()).collect();
     let stop_and_work = async {
-        control::stop(cluster, &users, timeout).await?;
+        control::stop(cluster, live, &users, timeout).await?;
         work.await
     };
     let result = Box::pin(stop_and_work).await;
-    let started = control::start(cluster, &users, timeout).await;
+    let started = control::start(cluster, live, &users, timeout).await;
     result.and(started)
 }
 

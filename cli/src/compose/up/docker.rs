@@ -1,11 +1,13 @@
 //! Builds images with the user's `docker` command, so that its contexts, builders and logins apply.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Seek as _, Write as _};
 use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::{Value, json};
+use skiff_api::Millis;
 use skiff_api::image::{ImageName, record::Digest};
 use tokio::process::Command;
 
@@ -15,7 +17,8 @@ use crate::json;
 use crate::output::{error::CliError, print};
 
 /// The flags that `docker build` lacks before version 23, from which on it runs buildx.
-const BUILDX_FLAGS: [&str; 6] = [
+const BUILDX_FLAGS: [&str; 7] = [
+    "--builder",
     "--allow",
     "--build-context",
     "--cache-to",
@@ -47,7 +50,7 @@ pub(super) fn docker(args: &[&str]) -> Command {
 }
 
 /// Runs a command that prints its own errors.
-async fn run(command: &mut Command, failure: &str) -> Result<(), CliError> {
+pub(super) async fn run(command: &mut Command, failure: &str) -> Result<(), CliError> {
     let status = command.status().await.map_err(|source| {
         CliError::process("cannot run `docker`, which builds the image", source)
     })?;
@@ -86,7 +89,56 @@ pub(super) fn is_build_of(image: &str, tag: &str) -> bool {
     hash.len() == 16 && hash.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
+/// What precedes the time in the tag under which `skiff compose build` keeps an image.
+fn kept_prefix(build: &Build) -> String {
+    format!("{}built-", name_prefix(&build.tag))
+}
+
+/// The tags of `skiff compose build` for a service, by their times. A machine without Docker has none.
+pub(super) async fn kept_builds(build: &Build) -> BTreeMap<Millis, String> {
+    let prefix = kept_prefix(build);
+    let repository = ImageName::parse(&build.tag).name;
+    let tags = output(&["images", "--format={{.Tag}}", "--", repository]).await;
+    let read = |tag: &str| {
+        let name = format!("{repository}:{tag}");
+        Some((Millis(name.strip_prefix(&prefix)?.parse().ok()?), name))
+    };
+    String::from_utf8_lossy(&tags.unwrap_or_default())
+        .lines()
+        .filter_map(read)
+        .collect()
+}
+
+/// Removes the tags of `skiff compose build`, which a newer build outdates.
+async fn forget_builds(build: &Build) {
+    for tag in kept_builds(build).await.into_values() {
+        output(&["rmi", "--no-prune", "--", &tag]).await;
+    }
+}
+
+async fn add_tag(image: &str, tag: &str) -> Result<(), CliError> {
+    let failure = format!("cannot tag the image {image}");
+    run(&mut docker(&["tag", "--", image, tag]), &failure).await
+}
+
 impl LocalImage {
+    /// Takes an image that this machine has.
+    pub(super) async fn from_tag(
+        build: &Build,
+        service: &str,
+        tag: &str,
+    ) -> Result<Self, CliError> {
+        let image = Self::new(build, service);
+        add_tag(tag, &image.tag).await?;
+        image.inspect().await
+    }
+
+    /// Keeps it for the next `up`.
+    pub(super) async fn keep(&self, build: &Build) -> Result<(), CliError> {
+        let tag = format!("{}{}", kept_prefix(build), crate::output::age::now().0);
+        add_tag(&self.tag, &tag).await
+    }
+
     fn new(build: &Build, service: &str) -> Self {
         let name = name_prefix(&build.tag);
         let tag = format!(
@@ -141,8 +193,8 @@ impl LocalImage {
         built?;
         // A build moves its tags before it unpacks the image. If the previous image lost its tag then, the containerd
         // store could delete the layers that both share, and fail the build.
-        let mut rename = docker(&["tag", "--", &image.tag, &build.tag]);
-        run(&mut rename, &format!("cannot tag the image of {service}")).await?;
+        add_tag(&image.tag, &build.tag).await?;
+        forget_builds(build).await;
         image.inspect().await
     }
 

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use skiff_api::Millis;
 use skiff_api::image::ImageName;
 use skiff_api::image::record::{Catalog, Delivery, Outcome, Record};
 use skiff_engine::policy::release;
 use skiff_objects::Container;
 use skiff_operations::release::Basis;
 
-use super::docker::{LocalImage, is_build_of};
+use super::docker::{self, LocalImage, is_build_of};
 use super::platform::{self, Wishes, architecture};
+use crate::args::UpArgs;
 use crate::client::connect::Cluster;
 use crate::client::images::{self, Sender};
 use crate::compose::convert::{Build, Conversion, Image, Step};
@@ -46,7 +48,7 @@ pub(super) fn named(step: &Step) -> &str {
 }
 
 /// The services with `build`, each after those whose images it uses.
-fn build_order(steps: &[Step]) -> Result<Vec<(&Step, &Build)>, CliError> {
+pub(super) fn build_order(steps: &[Step]) -> Result<Vec<(&Step, &Build)>, CliError> {
     let mut waiting = Vec::from_iter(
         steps
             .iter()
@@ -94,21 +96,35 @@ impl<'a, 'b> Images<'a, 'b> {
     pub(super) async fn prepare(
         &mut self,
         draft: &Conversion,
-        rebuilds: bool,
+        args: &UpArgs,
     ) -> Result<BTreeMap<String, Image>, CliError> {
         let steps = &draft.steps;
         let mut all = BTreeMap::new();
         let mut by_tag = BTreeMap::new();
         for (step, build) in build_order(steps)? {
-            let is_forced = rebuilds || build.is_forced;
-            let kept = if is_forced {
+            let service = &step.unit.name;
+            let kept = if args.build || (build.is_forced && !args.no_build) {
                 None
+            } else if let Some(local) = self.prebuilt(step, build, steps).await? {
+                print::note(&format!(
+                    "{service} gets the image of `skiff compose build`."
+                ));
+                let platform = self.platform(step, build, draft).await?;
+                Some(self.add(service, &platform, local)?)
             } else {
                 self.unbuilt(step, build, steps).await?
             };
             let image = match kept {
                 Some(image) => image,
-                None => self.build(step, build, draft).await?,
+                None if args.no_build => {
+                    return Err(CliError::Usage(format!(
+                        "{service} has no image; run `skiff compose build {service}`"
+                    )));
+                }
+                None => {
+                    let (platform, local) = self.build(step, build, draft).await?;
+                    self.add(service, &platform, local)?
+                }
             };
             by_tag.insert(ImageName::parse(&build.tag).canonical(), image.clone());
             all.insert(step.unit.name.clone(), image);
@@ -170,6 +186,32 @@ impl<'a, 'b> Images<'a, 'b> {
         of(step).or(own.filter(is_shared)).or_else(shared)
     }
 
+    /// The result of `skiff compose build` on this machine, if the service's image was sent before that.
+    pub(super) async fn prebuilt(
+        &mut self,
+        step: &Step,
+        build: &Build,
+        steps: &[Step],
+    ) -> Result<Option<LocalImage>, CliError> {
+        let Some((built, tag)) = docker::kept_builds(build).await.pop_last() else {
+            return Ok(None);
+        };
+        let running = self.released_build(step, build, steps);
+        for name in running
+            .map(|image| &image.name)
+            .into_iter()
+            .chain([&build.tag])
+        {
+            if self.load_time(name).await? > Some(built) {
+                return Ok(None);
+            }
+        }
+        let local = LocalImage::from_tag(build, &step.unit.name, &tag).await?;
+        Ok(running
+            .is_none_or(|image| image.name != local.name)
+            .then_some(local))
+    }
+
     /// The image of a service without `--build`; `None` if the project has none for it.
     async fn unbuilt(
         &mut self,
@@ -190,7 +232,8 @@ impl<'a, 'b> Images<'a, 'b> {
         };
         if let Some(kept) = kept
             && !step.unit.objects.first().is_some_and(pulls)
-            && (image.digest.is_none() || self.is_newer(&kept.name, &build.tag).await?)
+            && (image.digest.is_none()
+                || self.load_time(&kept.name).await? > self.load_time(&build.tag).await?)
         {
             image.built = Some(kept.name.clone());
             image.arch.clone_from(&kept.arch);
@@ -203,15 +246,12 @@ impl<'a, 'b> Images<'a, 'b> {
         Ok(Some(image))
     }
 
-    /// Whether the first image was loaded after the second.
-    async fn is_newer(&mut self, first: &str, second: &str) -> Result<bool, CliError> {
-        let all = &self.catalog().await?.items;
-        let time = |name: &str| {
-            all.iter()
-                .find(|one| one.record.canonical() == ImageName::parse(name).canonical())
-                .map(|one| &one.loaded)
-        };
-        Ok(time(first) > time(second))
+    /// When an image was last sent to the cluster.
+    async fn load_time(&mut self, name: &str) -> Result<Option<Millis>, CliError> {
+        let name = ImageName::parse(name).canonical();
+        let mut all = self.catalog().await?.items.iter();
+        let found = all.find(|item| item.record.canonical() == name);
+        Ok(found.and_then(|item| Millis::parse(&item.loaded)))
     }
 
     async fn catalog(&mut self) -> Result<&Catalog, CliError> {
@@ -255,14 +295,15 @@ impl<'a, 'b> Images<'a, 'b> {
         Ok(platform.to_owned())
     }
 
-    async fn build(
+    /// Returns the platform too.
+    pub(super) async fn build(
         &mut self,
         step: &Step,
         build: &Build,
         draft: &Conversion,
-    ) -> Result<Image, CliError> {
+    ) -> Result<(String, LocalImage), CliError> {
         let service = &step.unit.name;
-        let platform = &self.platform(step, build, draft).await?;
+        let platform = self.platform(step, build, draft).await?;
         let mut flags = vec![format!("--platform={platform}")];
         for (name, base) in &build.bases {
             let tag = draft
@@ -274,6 +315,11 @@ impl<'a, 'b> Images<'a, 'b> {
         }
         print::note(&format!("Building {service} for {platform}"));
         let local = LocalImage::build(build, service, &self.project.dir, &flags).await?;
+        Ok((platform, local))
+    }
+
+    /// Makes an image of this machine that of a service.
+    fn add(&mut self, service: &str, platform: &str, local: LocalImage) -> Result<Image, CliError> {
         if !platform::is_for(platform, &local.architecture) {
             return Err(CliError::Failed(format!(
                 "Docker has built {service} for {} instead of {platform}; nothing was deployed",
@@ -287,7 +333,7 @@ impl<'a, 'b> Images<'a, 'b> {
             arch: Some(local.architecture.clone()),
             ..Image::default()
         };
-        self.result.images.insert(service.clone(), local);
+        self.result.images.insert(service.to_owned(), local);
         Ok(image)
     }
 }

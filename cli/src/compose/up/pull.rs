@@ -277,10 +277,10 @@ pub(crate) async fn run(cluster: &Cluster, args: &PullArgs) -> Result<(), CliErr
     let mut known = Target {
         is_up: true,
         selected: text::names(&args.of.services),
+        without_dependencies: !args.include_deps,
         ..Target::default()
     };
-    let mut steps = project.check(&known)?.steps;
-    steps.retain(|step| known.selected.is_empty() || known.selected.contains(&step.unit.name));
+    let steps = project.check(&known)?.steps;
     let basis = Box::pin(marks::project(cluster, &project.id).preview()).await?;
     known.namespace.clone_from(&cluster.namespace);
     let logins = logins::prepare(
@@ -307,7 +307,13 @@ pub(crate) async fn run(cluster: &Cluster, args: &PullArgs) -> Result<(), CliErr
             ));
             continue;
         }
-        let digest = inspector.pull(step, &known).await?;
+        let digest = match inspector.pull(step, &known).await {
+            Err(error) if args.ignore_pull_failures => {
+                print::warning(error.line().trim_start_matches("error: "));
+                continue;
+            }
+            pulled => pulled?,
+        };
         if inspector.pulled(step).is_none() && digest == inspector.released(step) {
             print::line(&format!("{service} has the newest {name}"))?;
             continue;

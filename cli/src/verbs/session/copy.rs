@@ -35,7 +35,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliErr
     }
 }
 
-fn in_pod(location: &str) -> Option<(&str, &str)> {
+/// The pod and the path, unless the location is a local one.
+pub(crate) fn in_pod(location: &str) -> Option<(&str, &str)> {
     location
         .split_once(':')
         .filter(|_| !location.starts_with(['/', '.']))

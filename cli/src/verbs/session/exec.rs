@@ -6,7 +6,7 @@ use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetat
 use serde_json::Value;
 use skiff_objects::Pod;
 use skiff_streams::websocket::Side;
-use skiff_streams::{Connection, Input, Sink, Size};
+use skiff_streams::{Connection, Input, Overrides, Sink, Size};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{Container, pick, relay_streams};
@@ -22,6 +22,16 @@ pub(crate) async fn run(
     args: &AttachArgs,
     command: &[String],
 ) -> Result<(), CliError> {
+    run_with(cluster, args, command, Overrides::default()).await
+}
+
+/// Like [`run`], with settings that only a Compose service accepts.
+pub(crate) async fn run_with(
+    cluster: &Cluster,
+    args: &AttachArgs,
+    command: &[String],
+    overrides: Overrides,
+) -> Result<(), CliError> {
     let pod = pick::pod(cluster, &args.pod, &pick::named(cluster, &args.pod).await?).await?;
     let stdio = &args.stdio;
     let container = pick::container(
@@ -30,7 +40,16 @@ pub(crate) async fn run(
         stdio.container.as_deref(),
         stdio.quiet,
     )?;
-    join(&container, &pod, stdio, command).await
+    join(
+        &Container {
+            overrides,
+            ..container
+        },
+        &pod,
+        stdio,
+        command,
+    )
+    .await
 }
 
 /// Connects the local streams to the remote process until it exits.

@@ -1,19 +1,16 @@
 //! Runs a pod to its end with the local streams, removes it, and returns its exit code. It never reports success
 //! without having seen that code.
 
-use std::fs::File;
-use std::io::{self, Write as _};
 use std::time::Duration;
 
+use skiff_api::Kind;
 use skiff_api::k8s_openapi::api::core::v1::{ContainerState, Pod};
-use skiff_api::{Kind, Subresource};
-use skiff_client::request::object_path;
-use skiff_client::{DeleteOptions, Request, WriteOptions};
+use skiff_client::{DeleteOptions, WriteOptions};
 use skiff_operations::objects::blocking;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use super::{Container, exec, pick, relay_streams};
+use super::{Container, exec, pick};
 use crate::client::connect::Cluster;
 use crate::output::error::{CliError, EXIT_TIMEOUT};
 use crate::output::print;
@@ -21,7 +18,7 @@ use crate::output::print;
 /// How long the exit code may take to arrive after the output has ended.
 const EXIT_CODE_WAIT: Duration = Duration::from_secs(60);
 
-/// The pod has one container, with `stdinOnce`. `timeout` limits the wait for its start.
+/// The pod has one container, whose streams its node keeps from the start. `timeout` limits the wait for its start.
 pub(crate) async fn run(cluster: &Cluster, pod: &Pod, timeout: Duration) -> Result<(), CliError> {
     let listen = |kind| signal(kind).map_err(|why| CliError::process("cannot handle signals", why));
     let mut interrupted = listen(SignalKind::interrupt())?;
@@ -71,19 +68,21 @@ async fn follow(
             code: EXIT_TIMEOUT,
         });
     }
-    match has_terminal {
-        true => join_terminal(container).await?,
-        false => Box::pin(join_pipes(container)).await?,
-    }
+    let server = container.open(&[""; 0], true, has_terminal).await?;
+    exec::relay(server, true, has_terminal).await?;
     let state = until(container, EXIT_CODE_WAIT, |state| {
         state.terminated.is_some()
     })
     .await?;
     match state.and_then(|state| state.terminated) {
         Some(end) if end.exit_code == 0 => Ok(()),
-        Some(end) => Err(CliError::Exited(
-            end.exit_code.try_into().unwrap_or(u8::MAX),
-        )),
+        Some(end) => {
+            // Docker's reason why the program did not start.
+            end.message.iter().for_each(|why| print::note(why));
+            Err(CliError::Exited(
+                end.exit_code.try_into().unwrap_or(u8::MAX),
+            ))
+        }
         None => Err(CliError::process(
             "the command's exit code is unknown",
             "its output has ended",
@@ -115,60 +114,4 @@ async fn until(
         }
         sleep(pick::POLL_INTERVAL).await;
     }
-}
-
-/// Takes the output from the log, because an attachment lacks what was printed before it.
-async fn join_pipes(container: &Container<'_>) -> Result<(), CliError> {
-    let input = async {
-        // An attachment fails if the command has already ended.
-        if let Ok(server) = container.open(&[""; 0], true, false).await {
-            let unheard = || {
-                File::options()
-                    .write(true)
-                    .open("/dev/null")
-                    .map_err(CliError::Output)
-            };
-            let streams = [unheard()?.into(), unheard()?.into()];
-            drop(relay_streams(server, Some(Box::new(io::stdin())), streams.map(Some)).await);
-        }
-        std::future::pending().await
-    };
-    let to_stderr = |bytes: &[u8]| io::stderr().write_all(bytes).map_err(print::failed);
-    let output = async {
-        let out = print_log(container, "Stdout", true, print::bytes);
-        tokio::try_join!(out, print_log(container, "Stderr", true, to_stderr)).map(drop)
-    };
-    tokio::select! {
-        failed = input => failed,
-        ended = output => ended,
-    }
-}
-
-async fn join_terminal(container: &Container<'_>) -> Result<(), CliError> {
-    let attached = container.open(&[""; 0], true, true).await;
-    print_log(container, "All", attached.is_err(), print::bytes).await?;
-    match attached {
-        Ok(server) => {
-            print::note("If you don't see a command prompt, try pressing enter.");
-            exec::relay(server, true, true).await
-        }
-        Err(_) => Ok(()),
-    }
-}
-
-async fn print_log(
-    container: &Container<'_>,
-    stream: &str,
-    follows: bool,
-    print: impl Fn(&[u8]) -> Result<(), CliError>,
-) -> Result<(), CliError> {
-    let request = Request::get(object_path(&container.pod, Some(Subresource::Log)));
-    let request = request
-        .query("stream", stream)
-        .query("follow", follows.to_string());
-    let mut log = container.client.stream(request).await?;
-    while let Some(piece) = log.next().await? {
-        print(&piece)?;
-    }
-    Ok(())
 }

@@ -74,6 +74,7 @@ pub(super) fn container<'a>(
         client: &cluster.client,
         pod: field::key(Kind::Pod, pod),
         name,
+        overrides: skiff_streams::Overrides::default(),
     })
 }
 

@@ -21,7 +21,7 @@ pub(crate) const HELM_RELEASE: &str = "meta.helm.sh/release-name";
 const NAMESPACE: &str = "meta.helm.sh/release-namespace";
 
 /// The key of a Compose service that sets a field. The first row applies whose name is a step of the field's path.
-const KEYS: [(&str, &str); 19] = [
+const KEYS: [(&str, &str); 20] = [
     ("readinessProbe", "healthcheck"),
     ("livenessProbe", "healthcheck"),
     ("startupProbe", "healthcheck"),
@@ -41,6 +41,7 @@ const KEYS: [(&str, &str); 19] = [
     ("ports", "ports (or expose)"),
     ("hostAliases", "extra_hosts"),
     ("strategy", "deploy.update_config"),
+    ("activeDeadlineSeconds", "x-skiff.run-timeout"),
 ];
 
 /// The arguments by which Helm's commands name an object's release.

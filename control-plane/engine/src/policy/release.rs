@@ -27,9 +27,6 @@ pub const PREFIX: &str = "releases.";
 /// The annotation of a stopped Deployment with its former number of pods, and of a stopped pod's Services with
 /// [`Release::stop_mark`].
 pub const STOPPED: &str = "compose.skiff.io/stopped";
-/// Pod template annotation: with `true`, a ReplicaSet's pods are restarted only after a failure. One that has succeeded
-/// counts as an available replica, and is not replaced.
-pub const UNTIL_SUCCESS: &str = "compose.skiff.io/until-success";
 /// The annotation of a pod template with the hostname that Skiff keeps for a service whose file names none. Only the pod of
 /// a service with one replica has that hostname.
 pub const DEFAULT_HOSTNAME: &str = "compose.skiff.io/default-hostname";

@@ -39,6 +39,7 @@ pub(super) async fn run(
     let target = Target::Process {
         container: hook.container,
         command: Some(hook.command),
+        overrides: skiff_streams::Overrides::default(),
         stdio: Stdio {
             stdout: true,
             stderr: true,

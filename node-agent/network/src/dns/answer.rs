@@ -48,15 +48,25 @@ pub enum Decision {
     Forward,
 }
 
-/// Answers a query or decides to forward it. `rotation` rotates the order of the records, for round-robin.
+/// Answers a query or decides to forward it. `namespace` gives that of a client that gets short names. `rotation` rotates
+/// the order of the records, for round-robin.
 #[must_use]
-pub fn answer(records: &Records, settings: &Settings, query: &Query, rotation: usize) -> Decision {
-    let parsed = labels::read(query.name(), settings);
+pub fn answer(
+    records: &Records,
+    settings: &Settings,
+    query: &Query,
+    namespace: impl FnOnce() -> Option<String>,
+    rotation: usize,
+) -> Decision {
+    let mut parsed = labels::read(query.name(), settings);
     if parsed == ParsedName::External {
-        return match has_search_domain(records, settings, query.name()) {
-            true => Decision::Answer(Answer::code(ResponseCode::NXDomain)),
-            false => Decision::Forward,
-        };
+        if has_search_domain(records, settings, query.name()) {
+            return Decision::Answer(Answer::code(ResponseCode::NXDomain));
+        }
+        match namespace().and_then(|namespace| short_name(records, namespace, query.name())) {
+            Some(short) => parsed = short,
+            None => return Decision::Forward,
+        }
     }
     let kind = query.query_type();
     if query.query_class() != DNSClass::IN || matches!(kind, RecordType::AXFR | RecordType::IXFR) {
@@ -75,6 +85,15 @@ pub fn answer(records: &Records, settings: &Settings, query: &Query, rotation: u
         links: 0,
     };
     lookup.decide(parsed)
+}
+
+/// What a name without the cluster's domain means in a namespace, if a service there has it.
+fn short_name(records: &Records, namespace: String, name: &Name) -> Option<ParsedName> {
+    let name = name.to_lowercase().to_ascii();
+    let name = name.trim_end_matches('.');
+    let is_known =
+        records.service(&namespace, name).is_some() || !records.alias(&namespace, name).is_empty();
+    is_known.then(|| ParsedName::Service(namespace, name.to_owned()))
 }
 
 /// Whether a name is a service's full name, to which a client has appended a search domain of its host. Clients try that

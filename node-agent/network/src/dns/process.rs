@@ -124,7 +124,10 @@ pub async fn run(config: ProcessConfig) -> Result<(), ProcessError> {
     dir.create(&config.dir).map_err(failed)?;
     let (sockets, start_mode) = sockets::acquire(&config).await?;
     let (feed, feed_id) = open_feed(&config.dir)?;
-    let resolver = Arc::new(Resolver::new(config.settings()));
+    let resolver = Arc::new(Resolver::new(
+        config.settings(),
+        super::clients::Clients::new(&config.dir),
+    ));
     let process = Arc::new(Process {
         hello: config.hello(),
         resolver,

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use super::Settings;
 use super::answer::{Answer, Decision, answer};
+use super::clients::Clients;
 use super::labels::{self, ParsedName};
 use super::records::Records;
 use super::upstream::Upstream;
@@ -38,6 +39,7 @@ const ERROR_DELAY: Duration = Duration::from_millis(20);
 pub struct Resolver {
     settings: Settings,
     records: RwLock<Records>,
+    clients: Clients,
     /// Forwards queries to the upstream servers.
     pub upstream: Upstream,
 }
@@ -53,11 +55,12 @@ enum LocalResult {
 impl Resolver {
     /// Creates a resolver without records or upstream servers.
     #[must_use]
-    pub fn new(settings: Settings) -> Self {
+    pub fn new(settings: Settings, clients: Clients) -> Self {
         Self {
             upstream: Upstream::new(settings.address),
             settings,
             records: RwLock::default(),
+            clients,
         }
     }
 
@@ -73,7 +76,7 @@ impl Resolver {
         records.unwrap_or_else(PoisonError::into_inner).complete
     }
 
-    fn begin(&self, bytes: &[u8], transport: Transport) -> LocalResult {
+    fn begin(&self, from: IpAddr, bytes: &[u8], transport: Transport) -> LocalResult {
         let request = match read(bytes, transport) {
             Ok(request) => request,
             Err(InvalidPacket::Ignore) => return LocalResult::Ready(None),
@@ -84,7 +87,14 @@ impl Resolver {
         let rotation = usize::from(rand::random::<u16>());
         let decision = {
             let records = self.records.read().unwrap_or_else(PoisonError::into_inner);
-            answer(&records, &self.settings, &request.query, rotation)
+            let namespace = || self.clients.namespace(from);
+            answer(
+                &records,
+                &self.settings,
+                &request.query,
+                namespace,
+                rotation,
+            )
         };
         match decision {
             Decision::Answer(mut answer) => {
@@ -149,7 +159,7 @@ impl Resolver {
                 }
             };
             let packet = bytes.get(..count).unwrap_or_default();
-            match self.begin(packet, Transport::Udp) {
+            match self.begin(from.ip(), packet, Transport::Udp) {
                 LocalResult::Ready(bytes) => send(&socket, bytes, from).await,
                 LocalResult::Upstream(request, query, partial) => {
                     let (me, socket) = (Arc::clone(&self), Arc::clone(&socket));
@@ -197,7 +207,7 @@ impl Resolver {
                 Ok(read) => read?,
                 Err(_) => return Ok(()),
             };
-            let bytes = match self.begin(&packet, Transport::Tcp) {
+            let bytes = match self.begin(from, &packet, Transport::Tcp) {
                 LocalResult::Ready(bytes) => bytes,
                 LocalResult::Upstream(request, query, partial) => {
                     self.finish(from, &request, &query, partial).await

@@ -157,7 +157,7 @@ fn told(answer: &Answer) -> String {
 }
 
 fn ask(records: &Records, line: &str) -> String {
-    match answer(records, &settings(), &query(line), 0) {
+    match answer(records, &settings(), &query(line), || None, 0) {
         Decision::Answer(answer) => told(&answer),
         Decision::Continue(begun, name) => format!("{}, then {name}", told(&begun)),
         Decision::Forward => "forward".into(),
@@ -271,7 +271,9 @@ fn negative_answers_have_a_ttl() {
         ("99.0.43.10.in-addr.arpa. PTR", "43.10.in-addr.arpa."),
         ("9.0.43.10.in-addr.arpa. TXT", "43.10.in-addr.arpa."),
     ] {
-        let Decision::Answer(answer) = answer(&records(), &settings(), &query(question), 0) else {
+        let Decision::Answer(answer) =
+            answer(&records(), &settings(), &query(question), || None, 0)
+        else {
             panic!("{question} is answered here");
         };
         let [soa] = answer.authorities.as_slice() else {
@@ -289,7 +291,7 @@ fn negative_answers_have_a_ttl() {
 fn endpoints_are_rotated() {
     let records = records();
     let first = |turn| {
-        let decision = answer(&records, &settings(), &query("db.SVC A"), turn);
+        let decision = answer(&records, &settings(), &query("db.SVC A"), || None, turn);
         let Decision::Answer(answer) = decision else {
             panic!("{decision:?}");
         };
@@ -422,7 +424,7 @@ fn no_packet_panics_the_parser() {
             let mut bytes = good.clone();
             bytes[at] = byte;
             if let Ok(asked) = wire::read(&bytes, Transport::Udp) {
-                let decision = answer(&records(), &settings(), &asked.query, at);
+                let decision = answer(&records(), &settings(), &asked.query, || None, at);
                 if let Decision::Answer(answer) = decision {
                     asked.reply(answer, true).unwrap();
                 }

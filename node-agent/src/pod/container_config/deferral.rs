@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use skiff_api::k8s_openapi::api::core::v1::Volume;
+use skiff_node_contract::compose::is_service;
 
 use super::processes;
 use crate::pod::DesiredPod;
@@ -38,6 +39,8 @@ pub fn sole_container(pod: &DesiredPod, sandbox: &SandboxSpec) -> Option<Contain
         mounts.any(|mount| Path::new("/").join(&mount.mount_path) == Path::new("/dev/shm"));
     let can_defer = *sandbox == plain
         && !has_own_shm
+        // Docker's DNS address is redirected only after a deferred start, which is too late for a short command.
+        && !(is_service(&pod.wire) && pod.runs_once(part))
         && part.attempts_known == 0
         && processes(&pod.spec()) == Shared::Nothing
         && !added.into_iter().flatten().any(configures)

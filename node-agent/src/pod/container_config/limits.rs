@@ -5,25 +5,32 @@ use std::collections::BTreeMap;
 use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements};
 use skiff_api::k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use skiff_api::quantity;
+use skiff_node_contract::compose::{CLONE_CLASS, is_service};
 use skiff_node_contract::ulimit::{Requirement, requirement};
 
+use crate::pod::DesiredPod;
 use crate::runtime::Resources;
 
-/// Minimum CPU shares, as in Kubernetes. A container without a CPU request gets this value.
-const SHARES_MIN: u64 = 2;
+/// The CPU shares of a request of 100m, which is the least that a pod gets. Kubernetes goes down to 2, but inside a group
+/// that competes with the machine's other processes as a whole.
+const SHARES_MIN: u64 = 102;
+
+/// The CPU shares of a clone, whatever it requests.
+const CLONE_SHARES: u64 = SHARES_MIN / 2;
+
+/// The fewest shares that weigh as much as a container without any. Under cgroup v2 that has the weight 100, and runc
+/// before 1.3.2 turns 1024 shares into 39.
+const DOCKER_SHARES: u64 = 2598;
 
 /// The kernel's minimum CPU quota per 100 ms period.
 const QUOTA_MIN_MICROS: u64 = 1000;
 
-/// Computes a container's resource settings by Kubernetes' rules. `node_memory` is in bytes. A pod-level limit applies
-/// to each container that has no limit of its own.
+/// Computes a container's resource settings. `node_memory` is in bytes. A pod-level limit applies to each container that
+/// has no limit of its own.
 #[must_use]
-pub fn resources(
-    container: &Container,
-    pod: Option<&ResourceRequirements>,
-    qos: &str,
-    node_memory: i64,
-) -> Resources {
+pub fn resources(pod: &DesiredPod, container: &Container, node_memory: i64) -> Resources {
+    let spec = pod.spec();
+    let whole = spec.resources.as_ref();
     let own = container.resources.as_ref();
     let limit = |of: Option<&ResourceRequirements>, name: &str| {
         let limit = amount(of?.limits.as_ref()?, name);
@@ -34,15 +41,23 @@ pub fn resources(
         request.or_else(|| limit(own, name)).unwrap_or(0)
     };
     let (cpu_request, memory_request) = (request("cpu"), request("memory"));
-    let cpu_limit = limit(own, "cpu").or_else(|| limit(pod, "cpu"));
-    let memory_limit = limit(own, "memory").or_else(|| limit(pod, "memory"));
+    let cpu_limit = limit(own, "cpu").or_else(|| limit(whole, "cpu"));
+    let memory_limit = limit(own, "memory").or_else(|| limit(whole, "memory"));
+    let requested = cpu_request.saturating_mul(1024) / 1000;
+    let cpu_shares = if spec.priority_class_name.as_deref() == Some(CLONE_CLASS) {
+        Some(CLONE_SHARES)
+    } else if is_service(&pod.wire) {
+        (requested > 0).then(|| DOCKER_SHARES.saturating_add(requested))
+    } else {
+        Some(requested.max(SHARES_MIN))
+    };
     Resources {
-        cpu_shares: Some((cpu_request.saturating_mul(1024) / 1000).max(SHARES_MIN)),
+        cpu_shares,
         cpu_quota_micros: cpu_limit
             .map(|millicores| millicores.saturating_mul(100).max(QUOTA_MIN_MICROS)),
         memory_bytes: memory_limit,
         pids: None,
-        oom_score_adj: Some(oom_score(qos, memory_request, node_memory)),
+        oom_score_adj: Some(oom_score(oom_class(&spec), memory_request, node_memory)),
     }
 }
 
@@ -57,7 +72,7 @@ fn amount(amounts: &BTreeMap<String, Quantity>, name: &str) -> Option<u64> {
 }
 
 /// The QoS class by which a pod gets its OOM score. A node-critical pod is killed last, whatever it requests.
-pub(super) fn oom_class(spec: &PodSpec) -> &'static str {
+fn oom_class(spec: &PodSpec) -> &'static str {
     match spec.priority_class_name.as_deref() {
         Some("system-node-critical") => "Guaranteed",
         Some(_) | None => crate::pod::qos::class(spec),
@@ -98,13 +113,55 @@ pub(super) fn granted(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
+    fn settings(annotations: &Value, mut spec: Value, asked: &Value) -> Resources {
+        spec["containers"] = json!([{"name": "c", "resources": asked}]);
+        let pod = json!({"metadata": {"name": "p", "uid": "u", "annotations": annotations}, "spec": spec});
+        let pod = DesiredPod::read(serde_json::from_value(pod).unwrap()).unwrap();
+        resources(&pod, pod.container("c").unwrap(), 1 << 30)
+    }
+
+    #[test]
+    fn a_service_weighs_at_least_as_much_as_a_docker_container_in_both_cgroup_versions() {
+        let v1: fn(f64) -> f64 = |shares| shares / 1024.0;
+        let linear_v2 = |shares: f64| (1.0 + (shares - 2.0) * 9999.0 / 262_142.0).floor() / 100.0;
+        let quadratic_v2 = |shares: f64| {
+            let log = shares.log2();
+            10_f64
+                .powf((log * log + 125.0 * log) / 612.0 - 7.0 / 34.0)
+                .ceil()
+                / 100.0
+        };
+        let (service, plain) = (json!({"compose.skiff.io/options": "{}"}), json!({}));
+        for relative in [v1, linear_v2, quadratic_v2] {
+            let weight = |annotations, class: &str, cpu: &str| {
+                let asked = json!({"requests": {"cpu": cpu}, "limits": {"cpu": "8"}});
+                let shares =
+                    settings(annotations, json!({"priorityClassName": class}), &asked).cpu_shares;
+                shares.map_or(1.0, |shares| {
+                    relative(u32::try_from(shares).unwrap().into())
+                })
+            };
+            let rising = [
+                weight(&service, CLONE_CLASS, "4"),
+                weight(&plain, "", "0"),
+                weight(&plain, "", "1m"),
+                weight(&plain, "", "500m"),
+                weight(&service, "", "0"),
+                weight(&service, "", "1m"),
+                weight(&service, "", "2"),
+            ];
+            assert!(rising.is_sorted(), "{rising:?}");
+            assert!(rising[0] < rising[1] && rising[1] > 0.03, "{rising:?}");
+            assert!((rising[4] - 1.0).abs() < f64::EPSILON, "{rising:?}");
+        }
+    }
+
     #[test]
     fn requests_and_limits_become_cgroup_values() {
-        const GI: i64 = 1 << 30;
         let row = |shares, quota, memory, score| Resources {
             cpu_shares: Some(shares),
             cpu_quota_micros: quota,
@@ -113,42 +170,29 @@ mod tests {
             oom_score_adj: Some(score),
         };
         let cases = [
-            (
-                "nothing asked",
-                json!({}),
-                "BestEffort",
-                row(2, None, None, 1000),
-            ),
+            ("nothing asked", json!({}), row(102, None, None, 1000)),
             (
                 "a request is a weight",
                 json!({"requests": {"cpu": "250m", "memory": "512Mi"}}),
-                "Burstable",
                 row(256, None, None, 500),
             ),
             (
                 "a limit is a bound, and the request besides",
                 json!({"limits": {"cpu": "500m", "memory": "64Mi"}}),
-                "Guaranteed",
                 row(512, Some(50_000), Some(64 << 20), -997),
             ),
             (
                 "the least quota",
                 json!({"limits": {"cpu": "1m"}}),
-                "Burstable",
-                row(2, Some(1000), None, 999),
+                row(102, Some(1000), None, 999),
             ),
         ];
-        for (name, resources_json, qos, expected) in cases {
-            let container = json!({"name": "c", "resources": resources_json});
-            let container = serde_json::from_value(container).expect("a container");
-            assert_eq!(resources(&container, None, qos, GI), expected, "{name}");
+        for (name, asked, expected) in cases {
+            assert_eq!(settings(&json!({}), json!({}), &asked), expected, "{name}");
         }
-        let pod = json!({"requests": {"cpu": "2"}, "limits": {"cpu": "4", "memory": "1Gi"}});
-        let pod = serde_json::from_value(pod).expect("resources");
-        let container = json!({"name": "c", "resources": {"limits": {"cpu": "500m"}}});
-        let container = serde_json::from_value(container).expect("a container");
+        let pod = json!({"resources": {"requests": {"cpu": "2"}, "limits": {"cpu": "4", "memory": "1Gi"}}});
         assert_eq!(
-            resources(&container, Some(&pod), "Burstable", GI),
+            settings(&json!({}), pod, &json!({"limits": {"cpu": "500m"}})),
             row(512, Some(50_000), Some(1 << 30), 999),
             "the pod bounds what the container leaves open"
         );

@@ -208,8 +208,6 @@ fn health_check(check: HealthConfig, shell: Option<Vec<String>>) -> Option<Healt
         interval_seconds: seconds(check.interval),
         timeout_seconds: seconds(check.timeout),
         retries: check.retries.map(size).and_then(positive),
-        start_period_seconds: seconds(check.start_period),
-        start_interval_seconds: seconds(check.start_interval),
     })
 }
 

@@ -8,14 +8,16 @@ use std::time::Duration;
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::exec::{CreateExecOptions, ResizeExecOptions};
-use bollard::models::ExecInspectResponse;
+use bollard::models::{ContainerStateStatusEnum, ExecInspectResponse};
 use bollard::query_parameters::ResizeContainerTTYOptions;
 use futures_util::StreamExt as _;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use skiff_streams::{End, Output, PIECE_MAX, Size, Stdio, channel, read_piece, read_some};
+use skiff_streams::{
+    End, Output, Overrides, PIECE_MAX, Size, Stdio, channel, read_piece, read_some,
+};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, ReadHalf};
 
 use super::error::{Subject, within};
@@ -47,7 +49,7 @@ pub(super) async fn open(
     docker: &Docker,
     socket: &Path,
     id: &ContainerId,
-    command: Option<&[String]>,
+    command: Option<(&[String], &Overrides)>,
     mut stdio: Stdio,
 ) -> Result<Process, RuntimeError> {
     let mut handle = Handle {
@@ -86,7 +88,7 @@ impl Handle {
     async fn start(
         &mut self,
         socket: &Path,
-        command: &[String],
+        (command, overrides): (&[String], &Overrides),
         stdio: Stdio,
     ) -> Result<Upgraded, RuntimeError> {
         let options = CreateExecOptions {
@@ -97,6 +99,9 @@ impl Handle {
             tty: Some(stdio.tty),
             detach_keys: Some(DETACH_KEYS.to_owned()),
             cmd: Some(command.to_vec()),
+            user: overrides.user.clone(),
+            working_dir: overrides.workdir.clone(),
+            env: Some(overrides.env.clone()),
             ..CreateExecOptions::default()
         };
         let create = self.docker.create_exec(&self.container.0, options);
@@ -112,9 +117,10 @@ impl Handle {
         let path =
             format!("/containers/{id}/attach?stream=1&stdin={stdin}&stdout=1&stderr={stderr}");
         let stream = self.call(upgrade(socket, &path, String::new())).await?;
-        // Check that the container is running: Docker also attaches to an exited one and waits for its next start.
+        // Docker also attaches to an exited container, and waits for its next start.
         let found = self.call(self.docker.inspect_container(id, None)).await?;
-        if found.state.and_then(|state| state.running) != Some(true) {
+        let state = found.state.unwrap_or_default();
+        if state.running != Some(true) && state.status != Some(ContainerStateStatusEnum::CREATED) {
             return Err(RuntimeError::Refused {
                 step: Step::Exec,
                 message: "the container has exited".to_owned(),
@@ -170,15 +176,22 @@ impl Handle {
             match &seen {
                 Some(pid) if exists(pid) => {}
                 Some(_) => return,
-                None => match self.wait(has_started).await {
-                    Ok(Some(found)) if found.running == Some(true) => {
-                        seen = found.pid.filter(exists)
-                    }
-                    Ok(None) => std::future::pending().await,
-                    Ok(Some(_)) | Err(_) => return,
+                None => match self.running_pid().await {
+                    Some(pid) => seen = Some(pid).filter(exists),
+                    None => return,
                 },
             }
         }
+    }
+
+    /// The ID of the process, unless it has exited.
+    async fn running_pid(&self) -> Option<i64> {
+        if let Some(found) = self.wait(has_started).await.ok()? {
+            return found.pid.filter(|_| found.running == Some(true));
+        }
+        let inspect = self.docker.inspect_container(&self.container.0, None);
+        let state = self.call(inspect).await.ok()?.state?;
+        state.pid.filter(|pid| *pid != 0)
     }
 
     /// Sends SIGHUP to the command. Docker keeps its terminal open after the client disconnects, so a shell would run

@@ -69,7 +69,11 @@ pub fn awaits_restart(
     ended: &ObservedContainer,
 ) -> bool {
     let is_renewed = observed.pending_restarts.contains(&ended.id);
-    exit_code(ended).is_some_and(|code| is_renewed || will_restart(pod, part, code))
+    exit_code(ended).is_some_and(|code| {
+        let has_completed =
+            code == 0 && pod.ends_with_success() && !observed.was_interrupted(ended);
+        is_renewed || (will_restart(pod, part, code) && !has_completed)
+    })
 }
 
 /// Whether a container has exited and will not be restarted.

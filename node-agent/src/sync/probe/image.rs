@@ -6,7 +6,6 @@ use skiff_api::k8s_openapi::api::core::v1::{ExecAction, Probe};
 use skiff_node_contract::compose::{HealthTiming, ImageHealth, NO_HEALTH_CHECK, Options};
 
 use super::Prober;
-use crate::pod::seconds;
 
 /// The delay before an image is inspected again after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -15,7 +14,6 @@ impl Prober {
     /// Applies the pod's Compose settings to the probes. Returns whether the container may become ready.
     pub(super) async fn apply_compose_options(&mut self) -> bool {
         let options = Options::of_container(&self.pod.wire, &self.container.name);
-        self.timing = options.health.or(HealthTiming::DOCKER);
         let (Some(wanted), None) = (options.image_health, &self.container.readiness_probe) else {
             return true;
         };
@@ -47,26 +45,17 @@ impl Prober {
             interval: check.interval_seconds,
             timeout: check.timeout_seconds,
             retries: check.retries,
-            start_period: check.start_period_seconds,
-            start_interval: check.start_interval_seconds,
         };
-        self.timing = options.health.or(of_image).or(HealthTiming::DOCKER);
+        let timing = options.health.or(of_image).or(HealthTiming::DOCKER);
         self.container.readiness_probe = Some(Probe {
             exec: Some(ExecAction {
                 command: Some(check.command),
             }),
-            period_seconds: self.timing.interval,
-            timeout_seconds: self.timing.timeout,
-            failure_threshold: self.timing.retries,
+            period_seconds: timing.interval,
+            timeout_seconds: timing.timeout,
+            failure_threshold: timing.retries,
             ..Probe::default()
         });
         true
-    }
-
-    /// The delay after a failed check, while the container is in its start period.
-    pub(super) fn start_interval(&self) -> Option<Duration> {
-        let period = seconds(self.timing.start_period?.into());
-        let interval = seconds(self.timing.start_interval?.max(1).into());
-        (self.age + self.created_at.elapsed() < period).then_some(interval)
     }
 }

@@ -277,7 +277,6 @@ impl Probes {
                 },
             },
             image_id: Arc::clone(&observed.image_id),
-            timing: skiff_node_contract::compose::HealthTiming::default(),
             age: now.since(started_at),
             created_at: Instant::now(),
             events: self.events.clone(),

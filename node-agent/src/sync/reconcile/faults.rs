@@ -50,14 +50,23 @@ impl Reconciler {
         }
         let before = std::mem::take(&mut state.faults.exits);
         for (uid, observed) in observed_pods {
+            let pod = desired.pods.get(uid);
+            let can_complete = pod.is_some_and(|pod| pod.ends_with_success() && !pod.terminal);
+            let sandbox = observed.sandbox().map(|sandbox| sandbox.id.clone());
             let ended = observed
                 .containers
                 .values()
                 .flatten()
                 .filter(|one| exit_code(one).is_some());
             for one in ended {
-                let is_new_fault =
-                    || is_faulty || was_faulty || self.tools.fence.has_just_lapsed(uid);
+                // A program that exits with 0 on the stop signal of a shutdown has not completed.
+                let was_shut_down = desired.is_halting || sandbox.as_ref() != Some(&one.sandbox);
+                let is_new_fault = || {
+                    is_faulty
+                        || was_faulty
+                        || (can_complete && was_shut_down)
+                        || self.tools.fence.has_just_lapsed(uid)
+                };
                 let is_interrupted = before.get(&one.id).copied().unwrap_or_else(is_new_fault);
                 state.faults.exits.insert(one.id.clone(), is_interrupted);
                 observed

@@ -36,7 +36,16 @@ impl PodWorker {
                 name: format!("{}.files", mount.name).into(),
                 attempt: 0,
             };
-            let image = wire.image.as_deref().unwrap_or_default();
+            let mut source = wire.clone();
+            if let Some(other) = options.files_from.clone() {
+                (source.image, source.image_pull_policy) =
+                    (Some(other.image), other.image_pull_policy);
+                if let Err(error) = self.ensure_image(pod, &source).await {
+                    on_disk(move || draft.finish(false)).await?;
+                    return Err(error);
+                }
+            }
+            let image = source.image.as_deref().unwrap_or_default();
             let to = Mount::new(draft.path.clone(), &mount.mount_path);
             let copied = self
                 .tools

@@ -7,7 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::k8s_openapi::api::core::v1::Container;
+use skiff_network::dns::clients::Clients;
 use skiff_network::dns::resolv_conf::ResolvConf;
+use skiff_node_contract::compose::is_service;
+use skiff_util::Chain;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -16,7 +19,7 @@ use crate::pod::hosts::{self, Hostname};
 use crate::pod::resolv_conf::{ClusterDns, of_pod};
 use crate::pod::transient::FailureKind;
 use crate::pod::{DesiredPod, env};
-use crate::runtime::Mount;
+use crate::runtime::{Mount, SandboxId};
 
 /// The name of the resolver configuration file in `/etc`.
 const RESOLV_CONF: &str = "resolv.conf";
@@ -36,6 +39,8 @@ pub struct NameResolution {
     pub host_file: PathBuf,
     /// The path of the host's hosts file.
     pub hosts: PathBuf,
+    /// Tells the DNS server which pods get short names.
+    pub clients: Clients,
 }
 
 /// What to do if the pod's `resolv.conf` already exists.
@@ -85,7 +90,8 @@ impl PodServices {
         name.map_err(|why| ActionError::failed(FailureKind::Sandbox, why))
     }
 
-    /// Writes the file that a pod's containers get as `/etc/hosts`, using the pod's current IP address.
+    /// Writes the file that a pod's containers get as `/etc/hosts`, using the pod's current IP address, and tells the
+    /// DNS server whose address that is.
     pub(super) async fn write_hosts(
         &self,
         pod: &Arc<DesiredPod>,
@@ -100,9 +106,15 @@ impl PodServices {
             Some(hosts::of_pod(&pod.spec(), address, &name))
         };
         let (volumes, pod) = (self.volumes.clone(), Arc::clone(pod));
-        let machine = self.names.hosts.clone();
+        let (machine, clients) = (self.names.hosts.clone(), self.names.clients.clone());
         let more = hosts::of_compose(&pod, address, self.node.host_ip);
         on_disk(move || {
+            let namespace = is_service(&pod.wire).then_some(&*pod.pod.namespace);
+            if let (Some(_), Some(address)) = (&own, address)
+                && let Err(error) = clients.set(address, namespace)
+            {
+                tracing::warn!(%error, pod = %pod.pod, "cannot record a pod's namespace for the DNS server");
+            }
             let text = own.unwrap_or_else(|| {
                 let machine = std::fs::read_to_string(&machine).unwrap_or_default();
                 hosts::of_machine(&pod.spec(), &machine)
@@ -110,6 +122,20 @@ impl PodServices {
             volumes.write_shared_file(&pod.pod.uid, HOSTS, &(text + &more))
         })
         .await
+    }
+
+    /// Lets the node's DNS server answer at Docker's address in the pod of a Compose service. Returns `false` if that must
+    /// be repeated after the container's start, because the pod has no network namespace before.
+    pub(super) async fn redirect_docker_dns(&self, pod: &DesiredPod, sandbox: &SandboxId) -> bool {
+        let server = self.names.cluster.borrow().as_ref().map(|dns| dns.address);
+        let (Some(server), true) = (server, is_service(&pod.wire) && !pod.host_network()) else {
+            return true;
+        };
+        let redirected = self.runtime.redirect_dns(sandbox, server).await;
+        redirected.unwrap_or_else(|error| {
+            tracing::warn!(error = %Chain(&error), pod = %pod.pod, "cannot redirect Docker's DNS address");
+            true
+        })
     }
 
     /// The mounts of `/etc/resolv.conf` and `/etc/hosts`.

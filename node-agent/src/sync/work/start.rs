@@ -18,7 +18,7 @@ use crate::runtime::{ContainerId, ObservedSandbox, RuntimeError};
 use crate::servers::events::EventType;
 use crate::sync::handler::{Handler, Target};
 use crate::sync::probe::HookGuard;
-use crate::volumes::{ContainerStart, Mounts};
+use crate::volumes::{ContainerStart, Mounts, Volumes};
 
 /// Timeout of a `postStart` hook. Kubernetes has none, but a hung hook would block its pod forever.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -62,7 +62,7 @@ impl PodWorker {
         self.check_support(&pod)?;
         self.tools.attach_claims(&pod).await?;
         self.image_volumes(&pod).await?;
-        self.tools.prepare_volumes(&pod).await?;
+        self.tools.write_volumes(&pod, Volumes::prepare).await?;
         let mut spec = container_config::sandbox(&pod, attempt);
         if !spec.host_network {
             self.network().await?;
@@ -241,8 +241,12 @@ impl PodWorker {
         // Mark the `postStart` hook as running before the container starts, so that the container never appears ready
         // before the hook has finished.
         let hooked = post_start_hook(wire).map(|_| self.tools.hooks.begin(&id));
+        let is_redirected = self.tools.redirect_docker_dns(pod, &spec.sandbox).await;
         self.start_recorded(pod, &spec.container, &id).await?;
         drop(permit);
+        if !is_redirected {
+            self.tools.redirect_docker_dns(pod, &spec.sandbox).await;
+        }
         let message = format!("Started container {name}");
         events.container((pod, name), EventType::Normal, "Started", message);
         Ok((id, hooked))

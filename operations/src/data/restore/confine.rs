@@ -18,7 +18,7 @@ use super::rewrite::{self, remove};
 use super::{isolate, plan};
 
 /// The name of the PriorityClass of all clones, and of the NetworkPolicy in each.
-const NAME: &str = "skiff-clone";
+const NAME: &str = skiff_node_contract::compose::CLONE_CLASS;
 /// Below that of a pod without a class.
 const PRIORITY: i32 = -1000;
 const ANNOTATIONS: &str = "/metadata/annotations";

@@ -401,10 +401,14 @@ fn actual(objects: &[Value], workload: &Value) -> Facts {
             .map(expand)
             .collect(),
     );
-    add(
-        "hostname".into(),
-        options.get("hostname").unwrap_or(&pod["spec"]["hostname"]),
-    );
+    // Docker makes one up too.
+    if annotations["compose.skiff.io/default-hostname"]
+        .take()
+        .is_null()
+    {
+        let hostname = options.get("hostname").unwrap_or(&pod["spec"]["hostname"]);
+        add("hostname".into(), hostname);
+    }
     let ids = ["runAsUser", "runAsGroup"].map(|field| {
         container["securityContext"]
             .get(field)

@@ -78,7 +78,7 @@ fn a_pulled_image_changes_only_after_a_pull_and_a_lost_service_is_reported() {
     let registry = Registry::start();
     let publish = |version: &str| {
         let local = format!("skiff-test/{}:{version}", cluster.prefix);
-        super::life::image_with_volumes(&cluster, &local, version);
+        image_with_volumes(&cluster, &local, version);
         let name = registry.push(&cluster.docker, &local, "app");
         cluster.docker.invoke(&["rmi", &local]).ok();
         name
@@ -134,4 +134,34 @@ fn in_project(cluster: &Cluster, project: &str, script: &str) {
         .env("KUBECONFIG", cluster.kubeconfig())
         .env("SKIFF_BIN", binary());
     run(&mut shell).ok();
+}
+
+/// Makes an image with `VOLUME /image /parent/child`.
+fn image_with_volumes(cluster: &Cluster, image: &str, text: &str) {
+    let docker = &cluster.docker;
+    docker.busybox_image(BUSYBOX);
+    let name = format!("{}-image", cluster.prefix);
+    let script = format!("echo {text} >/version");
+    docker
+        .invoke(&[
+            "run",
+            "--network=none",
+            "--name",
+            &name,
+            BUSYBOX,
+            "sh",
+            "-c",
+            &script,
+        ])
+        .ok();
+    docker
+        .invoke(&[
+            "commit",
+            "--change",
+            "VOLUME /image /parent/child",
+            &name,
+            image,
+        ])
+        .ok();
+    docker.invoke(&["rm", &name]).ok();
 }

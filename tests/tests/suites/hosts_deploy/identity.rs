@@ -1,6 +1,6 @@
 //! What Docker keeps for a container, Skiff keeps for a Compose service: its addresses, its hostname and its machine.
 
-use skiff_tests::cluster::Cluster;
+use skiff_tests::cluster::{Cluster, UP_MAX};
 use skiff_tests::developer::{Developer, HOST};
 use skiff_tests::given::BUSYBOX;
 
@@ -11,7 +11,7 @@ const FUNCTIONS: &str = r#"inside() { skiff compose exec $1 sh -c "$2"; }
     soon() { for _ in $(seq 200); do ("$@") >~/tries 2>&1 && return; sleep 0.3; done; cat ~/tries; exit 1; }"#;
 
 /// What each service has unless it says otherwise: it answers with its hostname at port 80.
-const BASE: &str = r#"x-base: &base
+pub(super) const BASE: &str = r#"x-base: &base
   image: IMAGE
   restart: always
   stop_grace_period: 1s
@@ -42,7 +42,7 @@ pub(super) fn on_node(developer: &Developer, node: &str, script: &str) {
     ));
 }
 
-fn run(developer: &Developer, script: &str) {
+pub(super) fn run(developer: &Developer, script: &str) {
     developer.ok(&format!("{FUNCTIONS}\n{script}"));
 }
 
@@ -84,7 +84,7 @@ fn a_single_replica_keeps_its_hostname_and_is_reached_while_unhealthy() {
         one() { same $(skiff get pods -l app=site -o name | wc -l) 1; }; soon one
         same $(inside client 'wget -qO- app-site-1') app-site-1
         echo it can bind its names, and reach its address
-        inside site "httpd -p site:81 && httpd -p app-site-1:82 && wget -qO- $(addresses site):82"
+        inside site "httpd -p \$(hostname -i):81 && wget -qO- site:81 $(addresses site):81 && grep \$(hostname -i).*[[:space:]]site /etc/hosts"
         [ "$(skiff compose run site hostname)" != app-site-1 ]
         inside site 'touch /sick'; soon says 0/1 skiff get pods -l app=site
         for _ in $(seq 10); do get site.test; inside client 'wget -qO- site'; done"#;
@@ -110,6 +110,56 @@ fn a_published_port_stays_on_its_node_and_that_of_a_site_is_at_the_gateways() {
         skiff label node n2 node-restriction.kubernetes.io/gateway-; soon fails connect call {n2}:2222"#
     );
     run(&developer, &script);
+}
+
+#[test]
+fn the_address_of_dockers_dns_server_has_the_short_names_of_a_pods_own_namespace() {
+    let services = "services:
+  client: *base
+  my_app: {<<: *base, hostname: queue, networks: {default: {aliases: [api.internal]}}}";
+    let mut developer = with_nodes(1, &[BASE, services].concat());
+    let ask = r#"ask() { skiff compose ${2:-exec} -n $1 client busybox nslookup -type=a ${3:-queue}. 127.0.0.11 | sed -n '/^Name/{n;s/.* //p}'; }"#;
+    let script = r#"skiff compose up; skiff compose up -n other
+        for name in my_app api.internal queue; do same "$(ask default exec $name)" "$(addresses my-app)"; done
+        same "$(ask default run)" "$(addresses my-app)"
+        other=$(ask other); [ -n "$other" ]; [ "$other" != "$(addresses my-app)" ]
+        echo also in the sandbox that a restart begins
+        inside client 'kill 1'; soon says ' 1 (' skiff get pods -l app=client; soon inside client true
+        same "$(ask default)" "$(addresses my-app)""#;
+    run(&developer, &format!("{ask}\n{script}"));
+    developer.world.cluster.agent("n0").terminate(UP_MAX);
+    let docker = developer.world.docker(0);
+    let clients = docker
+        .invoke(&["ps", "--quiet", "--filter=label=io.skiff.container=client"])
+        .ok();
+    assert_eq!(clients.lines().count(), 2);
+    for client in clients.lines() {
+        docker
+            .invoke(&[
+                "exec",
+                client,
+                "busybox",
+                "nslookup",
+                "-type=a",
+                "my_app.",
+                "127.0.0.11",
+            ])
+            .ok();
+    }
+}
+
+#[test]
+fn a_service_weighs_at_least_as_much_as_a_docker_container() {
+    let services = "services: {usual: {<<: *base, cpus: 1}, reserved: {<<: *base, deploy: {resources: {reservations: {cpus: 0.1}}}}}";
+    let developer = with_nodes(1, &[BASE, services].concat());
+    let script = "skiff compose up; for service in usual reserved; do inside $service 'cd /sys/fs/cgroup; cat cpu.weight cpu/cpu.shares 2>/dev/null; true'; done >~/weights";
+    run(&developer, script);
+    let weights = developer.ok("cat ~/weights");
+    let weights: Vec<u32> = weights.lines().map(|line| line.parse().unwrap()).collect();
+    assert!(
+        [100, 1024].contains(&weights[0]) && weights[1] >= weights[0],
+        "{weights:?}"
+    );
 }
 
 #[test]

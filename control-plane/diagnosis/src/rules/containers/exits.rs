@@ -5,6 +5,7 @@ use std::time::Duration;
 use skiff_api::Millis;
 use skiff_api::fault::{Fault, ProbeKind};
 use skiff_api::finding::{Cause, Finding};
+use skiff_api::replicas::UNTIL_SUCCESS;
 use skiff_engine::object::timestamp;
 use skiff_objects::{ContainerStateTerminated, Event};
 
@@ -54,7 +55,9 @@ impl Container<'_> {
         let is_recent = exit
             .finished_at()
             .is_some_and(|at| timestamp::is_recent(at, OOM_COUNTS_FOR, self.pod.rules.now));
-        let has_completed = code == 0 && run == Run::Newest && (self.is_init || policy != "Always");
+        let annotations = self.pod.value.metadata().annotations();
+        let may_complete = self.is_init || policy != "Always" || annotations.has(UNTIL_SUCCESS);
+        let has_completed = code == 0 && run == Run::Newest && may_complete;
         if has_completed || !(is_final || self.is_looping(exit) || (is_oom && is_recent)) {
             return None;
         }

@@ -5,6 +5,7 @@ use skiff_api::{Kind, Object, Phase};
 use skiff_engine::object::cron::{Schedule, zone};
 use skiff_engine::object::owners;
 use skiff_engine::policy::queue::{self, Wait};
+use skiff_engine::policy::release::COMPOSE_PROJECT;
 use skiff_objects::{
     Condition, CronJob, Parse as _, ResourceQuotaStatus, Workload, WorkloadStatus,
 };
@@ -239,18 +240,21 @@ impl Classifier<'_> {
             );
             // Skipping one run is what the policy is for.
             let is_first = schedule.around(last, last).1 == Some(missed);
-            return Some(
-                own(
-                    "spec.concurrencyPolicy",
-                    summary,
-                    "If it hangs, delete it, and set activeDeadlineSeconds",
-                )?
-                .info_if(is_first),
+            let (job, namespace) = (active.name(), &key.namespace);
+            let advice = format!(
+                "If it hangs, run `skiff delete job {job} -n {namespace}`, and give the runs a time limit"
             );
+            let field = "spec.jobTemplate.spec.activeDeadlineSeconds";
+            return Some(own(field, summary, &advice)?.info_if(is_first));
         }
         self.events(object)
             .first()
             .filter(|event| event.reason() == "MissSchedule")?;
+        // A Compose service is meant to skip the runs that it misses, and has no key for the deadline.
+        if object.meta().labels.get(COMPOSE_PROJECT).is_some() {
+            self.checked(format!("Its run of {missed} was skipped."));
+            return None;
+        }
         own(
             "spec.startingDeadlineSeconds",
             format!("The run of {missed} could not start within its deadline."),

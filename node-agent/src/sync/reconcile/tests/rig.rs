@@ -338,6 +338,7 @@ impl Rig {
                 cluster: self.resolver.subscribe(),
                 host_file: self.dir.path().join("resolv.conf"),
                 hosts: self.dir.path().join("hosts"),
+                clients: skiff_network::dns::clients::Clients::new(self.dir.path()),
             },
             clock: Arc::clone(&self.clock),
             network: self.network.subscribe(),

@@ -46,15 +46,15 @@ fn upgrade(developer: &mut Developer) {
 }
 
 #[test]
-fn projects_of_format_12_are_taken_over_without_a_restart_and_its_cli_still_deploys() {
+fn projects_of_format_12_are_taken_over_and_its_cli_still_deploys() {
     let previous = installed("release-12/skiff");
     let mut developer = with_binary(&previous, || deployed_by(&previous));
     let containers = run(&developer, "pods");
     assert_eq!(containers.matches("docker://").count(), 7, "{containers}");
     upgrade(&mut developer);
+    assert_eq!(run(&developer, "pods"), containers);
     developer.ok("says 'recorded as release 1' skiff deploy
         cd ~/store; says 'recorded as release 1' skiff compose up -n store");
-    assert_eq!(run(&developer, "pods"), containers);
 
     run(
         &developer,
@@ -104,7 +104,7 @@ END
     }
     developer.join(0..2);
     developer.ok(&format!("ln -sf {} ~/bin/skiff", binary().display()));
-    developer.eventually("says v1 get app.test; skiff compose up");
+    developer.eventually("says v1 get app.test");
     assert_eq!(run(&developer, "pods"), containers);
     let has_files = "for service in web db; do says v1 skiff compose exec $service /busybox cat /data/page; done
         says v1 skiff compose exec db /busybox cat /scratch/page";

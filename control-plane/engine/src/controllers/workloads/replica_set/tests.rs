@@ -405,7 +405,7 @@ fn pods_wait_for_their_runtime_class() {
 #[test]
 fn a_pod_that_runs_until_success_is_replaced_only_after_a_failure() {
     let mut world = world(1);
-    let annotations = json!({crate::policy::release::UNTIL_SUCCESS: "true"});
+    let annotations = json!({skiff_api::replicas::UNTIL_SUCCESS: "true"});
     world.patch(
         &key(),
         json!({"spec": {"replicas": 0, "template": {"metadata": {"annotations": annotations}}}}),
@@ -414,7 +414,6 @@ fn a_pod_that_runs_until_success_is_replaced_only_after_a_failure() {
     scale(&mut world, 2);
     world.run_agent();
     let pods = world.active();
-    assert_eq!(pods[0].to_value()["spec"]["restartPolicy"], "OnFailure");
     world.exit(pods[0].key(), 0);
     assert_eq!(world.active().len(), 2);
     assert_eq!(status(&world)["availableReplicas"], 2);

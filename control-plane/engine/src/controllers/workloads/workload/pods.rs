@@ -6,6 +6,7 @@
 use serde_json::Value;
 use skiff_api::fault::Refusal;
 use skiff_api::gateway::FIRST_ANSWER;
+use skiff_api::replicas::UNTIL_SUCCESS;
 use skiff_api::{Key, Kind, Millis, Model, Object, json};
 use skiff_objects::{AnyObject as _, Pod};
 
@@ -66,9 +67,6 @@ impl Workload<'_> {
         if let Some(check) = release::first_answer(self.state, self.owner) {
             pod.annotate(FIRST_ANSWER, Some(&check));
         }
-        if self.runs_until_success() {
-            pod.edit::<Pod>().spec_mut().set_restart_policy("OnFailure");
-        }
         if template
             .metadata()
             .annotations()
@@ -80,10 +78,10 @@ impl Workload<'_> {
         pod
     }
 
-    /// Whether it is a ReplicaSet with [`release::UNTIL_SUCCESS`].
+    /// Whether it is a ReplicaSet with [`UNTIL_SUCCESS`].
     pub(crate) fn runs_until_success(&self) -> bool {
         self.owner.kind() == Kind::ReplicaSet
-            && json::annotation(self.spec.template(), release::UNTIL_SUCCESS) == "true"
+            && json::annotation(self.spec.template(), UNTIL_SUCCESS) == "true"
     }
 
     /// Admits and creates a pod or a claim. `None` means that nothing more can be created in this pass.
