@@ -4,6 +4,7 @@
 
 mod checks;
 mod claims;
+pub mod compose;
 mod course;
 mod damage;
 mod faults;
@@ -16,6 +17,7 @@ mod releases;
 mod risks;
 mod round;
 mod schedule;
+mod timeline;
 mod visits;
 
 use std::fmt;

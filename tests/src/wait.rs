@@ -61,7 +61,7 @@ fn poll<T>(
     }
 }
 
-fn slowdown() -> u32 {
+pub(crate) fn slowdown() -> u32 {
     std::env::var(SLOWDOWN).map_or(1, |factor| factor.parse().expect(SLOWDOWN))
 }
 

@@ -122,6 +122,16 @@ pub(crate) fn real_programs() -> Done {
     )
 }
 
+/// Installs `image-NAME`, from which the Compose campaign imports an image.
+pub(crate) fn image(name: &str) -> Done {
+    busybox()?;
+    let script = include_str!("../../tests/clients/soak/compose/install.sh");
+    install(
+        &format!("image-{name}"),
+        &format!("{UNPACK}{script}make_image {name}"),
+    )
+}
+
 /// Unpacks Python's gRPC and WebSocket libraries into `python-servers/root`, as a layer for the stand-in of `python`.
 pub(crate) fn python_servers() -> Done {
     let script = format!(

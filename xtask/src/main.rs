@@ -88,6 +88,9 @@ usage: cargo xtask COMMAND
   soak --releases [--seed N] [--steps N] [--no-faults] [--step NAME]
                    take 50 random steps of a developer there, a quarter of them with a fault, or only
                    the named ones; --list and --plant work as above
+  soak --compose [--seed N] [--steps N] [--stack NAME] [--step NAME]
+                   run 50 random commands, or only the named ones, under Docker Compose and under Skiff,
+                   and compare what works; --list shows all
   schema [VERSION] regenerate lib/api/schema.txt and the fields' descriptions from the Kubernetes sources (1.37)
   hot              regenerate cli/hot.txt.gz (functions run while idle); use it when `bench memory` grows
   notices          regenerate THIRD-PARTY.txt, the licence notices that the packages carry

@@ -49,6 +49,9 @@ pub(crate) const PARTS: &[Part] = &[
     ("release-faults", Suites("hosts_soak::releases::.*through_faults")),
     ("release-bugs", Suites("hosts_soak::releases::")),
     ("regressions", Suites("hosts_soak::")),
+    // It builds version 0.3.0.
+    ("compose-upgrade", Suites("hosts_compose::full::upgrade::")),
+    ("compose-campaign", Suites("hosts_compose::")),
     ("failover", Suites("hosts_failover::")),
     ("replication", Suites("(hosts_(replicated_claims|single_writer|trash)|powerloss)::")),
     ("transfers", Suites("hosts_transfers::")),

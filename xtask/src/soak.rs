@@ -11,7 +11,12 @@ use crate::{build, sudo, suites};
 /// # Errors
 /// If a prerequisite is missing, or an invariant is violated.
 pub(crate) fn soak(args: &[String]) -> Done {
-    tools::provide_all(&[&[Need::Compiler], suites::SOAK].concat())?;
+    let needs = if args.iter().any(|arg| arg == "--compose") {
+        suites::COMPOSE_CAMPAIGN
+    } else {
+        suites::SOAK
+    };
+    tools::provide_all(&[&[Need::Compiler], needs].concat())?;
     run(cargo("build --locked --bin skiff --bin soak --test tidy").args(build::PACKAGES))?;
     let binary = shell::prebuilt("SKIFF_BIN")?.unwrap_or_else(build::binary);
     let mut soak = Command::new(shell::target_dir().join("debug/soak"));

@@ -9,6 +9,12 @@ pub(crate) type Suite = (&'static str, &'static [Need]);
 #[rustfmt::skip]
 pub(crate) const SOAK: &[Need] = &[Machines, PowerCuts, Postgres, S3, Ufw, DockerNewest, Buildx, StandIns];
 
+/// What the Compose campaign needs for all of its stacks.
+#[rustfmt::skip]
+pub(crate) const COMPOSE_CAMPAIGN: &[Need] = &[
+    Nodes, DockerNewest, Buildx, DockerCompose, Image("files"), Image("nginx"), Image("rabbitmq"), Image("php"), Image("mariadb"),
+];
+
 /// All suites; `tidy` checks that none is missing. A `SUITE::full` row lists the additional prerequisites of that
 /// suite's `full` module.
 #[rustfmt::skip]
@@ -54,6 +60,9 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_address", &[Nodes, Clients, Kubectl]),
     ("hosts_address::full", &[Machines]),
     ("hosts_backups", &[Nodes, Mounts, Shop, Curl, S3, Restic, Postgres, Clients]),
+    ("hosts_compose", &[Nodes, DockerNewest, Buildx, DockerCompose, Image("files"), Image("nginx")]),
+    ("hosts_compose::full", COMPOSE_CAMPAIGN),
+    ("hosts_compose::full::upgrade", &[Releases]),
     ("hosts_deploy", &[Nodes, DockerNewest, Buildx, Pebble, Registry]),
     ("hosts_deploy::full::applications", &[StandIns, PythonServers]),
     ("hosts_deploy::full::data", &[StandIns]),
@@ -62,6 +71,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_deploy::full::life", &[StandIns, DockerCompose]),
     ("hosts_deploy::full::machines", &[StandIns, Machines]),
     ("hosts_deploy::full::previous_version", &[StandIns, Releases]),
+    ("hosts_deploy::identity::full", &[DockerCompose]),
     ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
     ("hosts_docker::full", &[DockerNewest, Docker26]),
     ("hosts_edge", &[Machines, WireguardGo, Busybox, Curl]),

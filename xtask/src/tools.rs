@@ -96,6 +96,8 @@ pub(crate) enum Need {
     StandIns,
     /// The languages and servers that the cases of `skiff why` run.
     RealPrograms,
+    /// An image of the Compose campaign.
+    Image(&'static str),
     /// Python's gRPC and WebSocket libraries.
     PythonServers,
     /// [`Need::Mounts`], and `xfs_io`, which shuts a file system down as a power cut does.
@@ -173,6 +175,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Redis => installed("redis-check-rdb", "redis-tools"),
         Need::StandIns => installed("git", "git").and_then(|()| counterparts::stand_ins()),
         Need::RealPrograms => counterparts::real_programs(),
+        Need::Image(name) => counterparts::image(name),
         Need::PythonServers => counterparts::python_servers(),
         Need::PowerCuts => mounts().and_then(|()| counterparts::xfs_io()),
         Need::Ufw => counterparts::ufw(),

@@ -9,18 +9,19 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::faults::Fault;
+use super::timeline::Timeline;
 use crate::bucket::{self, Minio, Proxy};
 use crate::clients::fixture;
 use crate::hosts::Hosts;
 use crate::machines::Machines;
 use crate::postgres::{self, Client, Load};
 use crate::receiver::Receiver;
-use crate::skiff::{self, CommandOutput, run};
+use crate::skiff::{CommandOutput, run};
 use crate::ufw::Ufw;
 use crate::{given, installed, wait};
 
@@ -40,14 +41,14 @@ pub(super) struct Lab {
     pub seed: u64,
     minio: LazyCell<Minio>,
     is_bucket_failing: Arc<AtomicBool>,
-    began: Instant,
+    timeline: Timeline,
 }
 
 impl Lab {
     pub(super) fn start(seed: u64, count: usize) -> Self {
         let hosts = Hosts::with_far(OUTSIDE + 1, OUTSIDE);
         let lab = Self {
-            began: Instant::now(),
+            timeline: Timeline::start(&seed.to_string()),
             receiver: Receiver::http(&hosts.own_address()),
             machines: Machines::boot_with_disks(hosts, count, DISK_MB),
             is_bucket_failing: Arc::default(),
@@ -319,23 +320,12 @@ impl Lab {
 
     /// Adds a line to the timeline.
     pub(super) fn note(&self, text: &str) {
-        let time = run(Command::new("date").arg("+%T")).out;
-        println!(
-            "{} {:5} s  {text}",
-            time.trim(),
-            self.began.elapsed().as_secs()
-        );
-    }
-
-    fn log_directory(&self) -> PathBuf {
-        skiff::root().join(format!("target/soak/{}", self.seed))
+        self.timeline.note(text);
     }
 
     /// Writes a file to the directory of the logs.
     pub(super) fn keep(&self, name: &str, text: &str) {
-        let directory = self.log_directory();
-        fs::create_dir_all(&directory).expect("create the directory of the logs");
-        fs::write(directory.join(name), text).expect("write a log");
+        self.timeline.keep(name, text);
     }
 
     pub(super) fn keep_logs(&self) {
@@ -347,7 +337,7 @@ impl Lab {
             do timeout 20 skiff $line 2>&1 || true; done";
         self.keep("cluster.txt", &self.shell(self.operator, script).out);
         self.note_lost_nodes();
-        let directory = self.log_directory();
+        let directory = &self.timeline.directory;
         self.note(&format!("the logs are in {}", directory.display()));
     }
 

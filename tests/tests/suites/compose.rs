@@ -1,7 +1,7 @@
 //! Runs a Docker Compose project in the cluster and checks its start order, DNS names, mounted files and removal.
 
 mod behaviour;
-mod life;
+mod flags;
 mod oracle;
 mod verbs;
 

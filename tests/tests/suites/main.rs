@@ -28,6 +28,7 @@ mod gateway_agent;
 mod harness;
 mod hosts_address;
 mod hosts_backups;
+mod hosts_compose;
 mod hosts_deploy;
 mod hosts_docker;
 mod hosts_edge;

@@ -8,7 +8,7 @@ use skiff_tests::given::BUSYBOX;
 const FUNCTIONS: &str = r#"inside() { skiff compose exec $1 sh -c "$2"; }
     addresses() { inside client "nslookup $1.default.svc.cluster.local" | sed -n '/^Name/{n;s/.* //p}' | sort; }
     same() { [ "$1" = "$2" ] || { echo "'$1' is not '$2'"; exit 1; }; }
-    soon() { for _ in $(seq 200); do ("$@") >~/tries 2>&1 && return; sleep 0.3; done; cat ~/tries; exit 1; }"#;
+    soon() { local end=$((SECONDS + 90)); while [ $SECONDS -lt $end ]; do ("$@") >~/tries 2>&1 && return; sleep 0.3; done; cat ~/tries; exit 1; }"#;
 
 /// What each service has unless it says otherwise: it answers with its hostname at port 80.
 pub(super) const BASE: &str = r#"x-base: &base
