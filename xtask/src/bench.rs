@@ -96,7 +96,7 @@ fn needs(args: &[String]) -> Vec<Need> {
     if all || names.contains(&"network") {
         needs.extend([Need::Nodes, Need::WireguardGo]);
     }
-    if all || names.contains(&"deploy") {
+    if all || names.contains(&"deploy") || names.contains(&"busy") {
         needs.extend([Need::Nodes, Need::Buildx, Need::DockerCompose]);
     }
     if all || names.contains(&"streams") {

@@ -5,6 +5,7 @@
 mod api;
 mod api3;
 mod boot;
+mod busy;
 mod churn;
 mod client_pod;
 mod commits;
@@ -59,7 +60,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 37] = [
+const BENCHES: [Bench; 38] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("churn", |_| churn::rows()),
@@ -99,6 +100,7 @@ const BENCHES: [Bench; 37] = [
     bench("deploy", |options| {
         deploy::rows(options.rounds, options.binary.as_deref())
     }),
+    bench("busy", |options| busy::rows(options.rounds)),
     bench("rollout", |_| rollout::rows()),
     bench("outage", |options| outage::rows(options.outages)),
     bench("services", |_| services::rows()),
