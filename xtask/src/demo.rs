@@ -1,11 +1,12 @@
 //! `demo`: a narrated tour of Skiff on one machine. It starts the servers, three agents, the shop behind a gateway, and
 //! a database. It kills the leader (if there are several servers) and a container. Then, under constant load, it shows
-//! scaling, a rollout and the loss of the database's node.
+//! scaling, a rollout and the loss of the database's node. Last, a Compose project loses the node of its API.
 //!
 //! It stops everything that it started, unless `--keep` is given. The release checks run it, or parts of it, on other
 //! binaries.
 
 mod cluster;
+mod compose;
 mod database;
 mod installation;
 mod leader;
@@ -94,7 +95,7 @@ fn install(options: &Options) -> Done {
         tools::provide(Need::Kubectl)?;
     }
     match options.tour {
-        Tour::Whole => database::prepare()?,
+        Tour::Whole => database::prepare().and_then(|()| compose::prepare())?,
         Tour::Spark => spark::prepare()?,
         Tour::Shop => {}
         Tour::Server => return Ok(()),
@@ -218,7 +219,8 @@ fn show(cluster: &mut Cluster) -> Done {
     let shown = under_load(cluster, &load);
     // Stop the load even after a failure, and before the gateway stops.
     let left = load.stop();
-    shown.and(left)
+    shown.and(left)?;
+    compose::show(cluster)
 }
 
 fn under_load(cluster: &mut Cluster, load: &Load) -> Done {
