@@ -110,12 +110,16 @@ fn unchecked(what: &str, failure: Failure) -> Done {
 }
 
 fn shellcheck() -> Done {
-    let folders = ["tests", "xtask", "manifests", "-name", "*.sh"];
-    let found = shell::read(&mut command("find", folders))?;
-    let scripts = found
-        .lines()
-        .filter(|name| !UNCHECKED_SCRIPTS.contains(name));
-    run(command("shellcheck", ["--shell=sh"]).args(scripts))
+    for dialect in ["sh", "bash"] {
+        let pattern = format!("*.{dialect}");
+        let search = ["tests", "xtask", "manifests", "-name", &pattern];
+        let found = shell::read(&mut command("find", search))?;
+        let scripts = found
+            .lines()
+            .filter(|name| !UNCHECKED_SCRIPTS.contains(name));
+        run(command("shellcheck", ["--shell", dialect]).args(scripts))?;
+    }
+    Ok(())
 }
 
 /// Applies the automatic fixes of clippy and rustfmt.

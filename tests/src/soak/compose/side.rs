@@ -61,7 +61,7 @@ impl Side {
             daemons: hosts.iter().copied().map(daemon).collect(),
             entry: world.hosts().address(hosts[0]),
             variables: vec![
-                ("BASH_ENV", directory.join("functions.sh")),
+                ("BASH_ENV", directory.join("functions.bash")),
                 ("CLIENTS", target_dir().join("clients")),
                 (
                     "DOCKER_COMPOSE",

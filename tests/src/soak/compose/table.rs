@@ -1,5 +1,5 @@
 //! The stacks, actions and allowed differences of the Compose campaign. Their scripts use the shell functions of
-//! `tests/clients/soak/compose/functions.sh`, and those of the stack's `user.sh`.
+//! `tests/clients/soak/compose/functions.bash`, and those of the stack's `user.bash`.
 
 /// A Compose project in `tests/clients/soak/compose/NAME/`.
 #[derive(Debug)]

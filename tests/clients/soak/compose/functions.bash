@@ -50,6 +50,7 @@ crash() {
 # once run|exec: prints the bytes and the exit code of a command that calls another service.
 once() {
   local code=0
+  # shellcheck disable=SC2016,SC2153 # The container expands VERSION, and the campaign sets SERVICE.
   compose "$1" -T "$SERVICE" sh -c "$CALL"'; printf "\374\r\n$VERSION"; exit 3' >output || code=$?
   [ $code = 3 ] || return 1
   echo "$1 prints $(od -An -v -c output | tr -d ' \n')"
@@ -65,4 +66,5 @@ address() {
 
 get() { curl -fsS --max-time 3 "$@"; }
 
-if [ -e user.sh ]; then . ./user.sh; fi
+# shellcheck source=/dev/null
+if [ -e user.bash ]; then . ./user.bash; fi

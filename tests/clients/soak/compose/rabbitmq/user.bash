@@ -5,6 +5,7 @@ collect() {
   local code=0
   amqp declare-queue -d -q "$1" >/dev/null
   while [ $code = 0 ]; do
+    # shellcheck disable=SC2094 # The argument names the queue.
     amqp get -q "$1" >>"$1" || code=$?
     echo >>"$1"
   done
