@@ -43,6 +43,11 @@ impl Removed {
         let mut gone = BTreeSet::new();
         for key in changed {
             let left = BTreeSet::from_iter(now.endpoints_of(key).map(|one| one.address));
+            // An endpoint that returns was not removed for a failure.
+            let listed: BTreeSet<_> = before.endpoints_of(key).map(|old| old.address).collect();
+            for returned in left.difference(&listed) {
+                self.0.remove(returned);
+            }
             for old in before
                 .endpoints_of(key)
                 .filter(|old| old.pod_uid.is_some() && !left.contains(&old.address))
