@@ -158,6 +158,10 @@ fn fault(root: &Command, mut form: Form, written: &[String]) -> Option<String> {
         }
     }
     let words = crate::args::help::expand(words.into_iter().map(Into::into).collect());
+    let words = match crate::args::reorder(root, words) {
+        Ok(words) => words,
+        Err(error) => return Some(summary(&error)),
+    };
     let mut command = root.clone();
     let mut relaxed = BTreeSet::new();
     loop {

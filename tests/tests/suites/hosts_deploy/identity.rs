@@ -124,7 +124,7 @@ fn the_address_of_dockers_dns_server_has_the_short_names_of_a_pods_own_namespace
         same "$(ask default run)" "$(addresses my-app)"
         other=$(ask other); [ -n "$other" ]; [ "$other" != "$(addresses my-app)" ]
         echo also in the sandbox that a restart begins
-        inside client 'kill 1'; soon says ' 1 (' skiff get pods -l app=client; soon inside client true
+        inside client 'kill 1' || true; soon says ' 1 (' skiff get pods -l app=client; soon inside client true
         same "$(ask default)" "$(addresses my-app)""#;
     run(&developer, &format!("{ask}\n{script}"));
     developer.world.cluster.agent("n0").terminate(UP_MAX);
