@@ -56,7 +56,7 @@ fn members(application: &Application, is_wanted: impl Fn(Kind) -> bool) -> Vec<K
         .collect()
 }
 
-/// The applications of a namespace; none if the servers are too old.
+/// The applications of a namespace; none if the user may not list them.
 pub(super) async fn all_in(api: &Api, namespace: Option<&str>) -> Fetched<Vec<Application>> {
     let request = Request::get(protocol::APPLICATIONS).query_opt("namespace", namespace);
     Ok(api
@@ -159,6 +159,7 @@ async fn summary(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
         (controllers(view, workloads, &autoscalers).card("Workloads"))
         (card("Pods", &workload::pods(view, &pods)))
         (workload::limits(workloads).card("Images and limits"))
+        @if !claims.is_empty() { (catalog.findings.notice) }
         (catalog.claims(view, &claims).card("Claims"))
         (card("Objects", &html! { p.references { @for member in &application.members { (reference(view, member)) " " } } }))
     })

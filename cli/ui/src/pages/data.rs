@@ -8,7 +8,6 @@ use skiff_api::volume::inventory::{NO_CLAIM, PURGE_AFTER, Role, holders};
 use skiff_api::volume::{self, replicated::Record};
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::{ListOptions, Request};
-use skiff_diagnosis::status::Status;
 use skiff_engine::policy::backup::points::{Point, Standing, name_of};
 use skiff_engine::policy::backup::release_points;
 use skiff_objects::PersistentVolumeClaim;
@@ -31,7 +30,7 @@ pub(super) struct Catalog {
     /// Newest first.
     restore_points: Vec<Point>,
     #[serde(skip)]
-    status: Status,
+    pub(super) findings: findings::Findings,
 }
 
 fn usage(volume: &Value) -> Markup {
@@ -44,7 +43,7 @@ impl Catalog {
         let request = Request::get(protocol::VOLUMES).query_opt("namespace", namespace);
         let (found, status) = tokio::join!(api.optional(request), api.slow(status_of(namespace)));
         Ok(Self {
-            status: status.ready().unwrap_or_default(),
+            findings: status.into(),
             ..found?.unwrap_or_default()
         })
     }
@@ -63,7 +62,7 @@ impl Catalog {
 
     pub(super) fn claims(&self, view: View<'_>, claims: &[Value]) -> Table<'static> {
         let mut table = Table::new(&["Claim", "Status", "Copies", "Size", "Last backup"]);
-        let problems = Problems::of(&self.status);
+        let problems = Problems::of(&self.findings.status);
         for claim in claims {
             let key = json::key(Kind::PersistentVolumeClaim, claim);
             let bound = self.items.iter().find(|one| volume::are_bound(claim, one));
@@ -161,6 +160,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     let (shown, pager) = table::paged(link, &claims);
     Ok(html! {
         header { h1 { "Data" } (widgets::filter(link)) }
+        (catalog.findings.notice)
         section.card { h2 { "Claims" } (catalog.claims(view, shown).or("No claims found.")) (pager) }
         (catalog.points(view, |claim| claim.contains(&filter)))
         @if view.access.is_admin() { p.muted { "A schedule's earlier backups are under " a href=(link.to("backups")) { "Backups" } "." } }

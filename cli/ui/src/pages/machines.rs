@@ -11,7 +11,6 @@ use skiff_api::usage::{GROUP, VERSION};
 use skiff_api::volume::inventory::Role;
 use skiff_api::{Key, Kind, protocol, quantity};
 use skiff_client::{ListOptions, Request};
-use skiff_diagnosis::status::Status;
 use skiff_objects::{AnyObject as _, Node, TextMap};
 
 use crate::api::{Fetched, key_named, listing, status_of};
@@ -32,7 +31,7 @@ const CONSUMERS_SHOWN: [usize; 2] = [3, 10];
 pub(super) struct Cluster {
     servers: Value,
     gateways: Heard,
-    status: Status,
+    pub(super) findings: findings::Findings,
 }
 
 impl Cluster {
@@ -46,7 +45,7 @@ impl Cluster {
         Self {
             servers: servers.ready().unwrap_or_default(),
             gateways: gateways.ready().unwrap_or_default(),
-            status: status.ready().unwrap_or_default(),
+            findings: status.into(),
         }
     }
 
@@ -85,7 +84,7 @@ impl Cluster {
         html! {
             (widgets::badge(if is_ready { "Ready" } else { "NotReady" }))
             @if node.spec().unschedulable() { (widgets::badge("Cordoned")) }
-            @if let Some(found) = Problems::of(&self.status).about(&(&key).into()) { (findings::badge(found)) }
+            @if let Some(found) = Problems::of(&self.findings.status).about(&(&key).into()) { (findings::badge(found)) }
             @for (role, _) in roles.iter().filter(|(_, has)| *has) { span.badge.plain.role { (role) } }
         }
     }
@@ -166,6 +165,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     Ok(html! {
         header { h1 { "Machines" } @if !is_few { (widgets::filter(view.link)) } }
         @if nodes.is_empty() { p.notice.warn { "The cluster has no node." } }
+        @if is_few { (cluster.findings.notice) }
         (list) (cluster.server_table().card("Servers")) (usage)
     })
 }

@@ -11,6 +11,7 @@ use skiff_diagnosis::status::{Entry, Status};
 use skiff_diagnosis::why::Explanation;
 
 use crate::api::{Fetched, key_of, status_of};
+use crate::memo::Slow;
 use crate::view::View;
 use crate::widgets::chart::{self, Capacity};
 use crate::widgets::findings::{self, Problems};
@@ -31,7 +32,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
         Request::get(protocol::APPLICATIONS).query_opt("namespace", link.namespace());
     let (report, applications, charts) = tokio::try_join!(
         api.get::<Status>(status_of(link.namespace())),
-        api.optional::<Applications>(applications),
+        api.get::<Applications>(applications),
         Box::pin(charts(view)),
     )?;
     let is_small = report
@@ -65,10 +66,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
         (tiles(view, &report))
         section.card #applications {
             header { h2 { "Applications" } (widgets::filter(link)) }
-            @match &applications {
-                Some(all) => (list(view, all, &report)),
-                None => p.empty { "The servers are too old to list applications. Run " code { "skiff upgrade" } "." },
-            }
+            (list(view, &applications, &report))
         }
         (others.card("Other findings"))
         (risks)
@@ -79,12 +77,13 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
 /// What the loss of each machine would cost, and the missing precautions.
 async fn risks(view: View<'_>, report: &Status) -> Markup {
     let request = status_of(None).query("risks", "true");
-    let found = match report.missing_precautions {
-        Some(_) => view.api.slow::<Risks>(request).await.ready(),
-        None => None,
-    };
-    let Some(risks) = found else {
+    if report.missing_precautions.is_none() {
         return html! {};
+    }
+    let risks: Risks = match view.api.slow(request).await {
+        Slow::Ready(risks) => risks,
+        Slow::Pending => return html! {},
+        Slow::Failed(why) => return html! { p.notice.warn { "Risks are not shown: " (why) } },
     };
     let mut losses = Table::new(&["Application", "Without", "Downtime", "Data"]);
     for cells in risks.losses.iter().map(Loss::cells) {

@@ -33,12 +33,12 @@ pub(super) async fn render(view: View<'_>, key: &Key, object: &Value) -> Fetched
             let meters = Box::pin(machines::card(view, &cluster, Node::of(object), true)).await;
             let capacity = machines::capacity([object].into_iter());
             let usage = chart::usage(view.api, Some(own), capacity).await?;
-            html! { (meters) (usage) }
+            html! { (cluster.findings.notice) (meters) (usage) }
         }
         Kind::PersistentVolumeClaim => {
             let catalog = data::Catalog::read(view.api, Some(&key.namespace)).await?;
             let name = name_of(key);
-            html! { (catalog.claims(view, std::slice::from_ref(object)).card("Data")) (catalog.points(view, |claim| claim == name)) }
+            html! { (catalog.findings.notice) (catalog.claims(view, std::slice::from_ref(object)).card("Data")) (catalog.points(view, |claim| claim == name)) }
         }
         kind if kind == Kind::Pod || WORKLOADS.contains(&kind) => {
             Box::pin(of_workload(view, key, object)).await?

@@ -7,6 +7,8 @@ use skiff_api::finding::{Cause, Finding, Reference, Severity};
 use skiff_diagnosis::applications::Application;
 use skiff_diagnosis::status::Status;
 
+use crate::memo::Slow;
+
 /// The worst problem of each object in a report. A stopped workload counts too: it is intended, but not healthy.
 pub(crate) struct Problems<'a> {
     by_object: BTreeMap<&'a Reference, &'a Finding>,
@@ -33,6 +35,33 @@ pub(crate) const fn tone(severity: Severity) -> &'static str {
 
 pub(crate) fn badge(finding: &Finding) -> Markup {
     html! { span.badge.(tone(finding.severity)) title=(finding.evidence) { (finding.cause.title()) } }
+}
+
+/// The findings for the badges of a list, which does not wait for them.
+#[derive(Default)]
+pub(crate) struct Findings {
+    pub(crate) status: Status,
+    /// Says why there are none, unless they were read. Without it, the list would look healthy.
+    pub(crate) notice: Markup,
+}
+
+impl From<Slow<Status>> for Findings {
+    fn from(answer: Slow<Status>) -> Self {
+        let notice = match answer {
+            Slow::Ready(status) => {
+                return Self {
+                    status,
+                    notice: Markup::default(),
+                };
+            }
+            Slow::Pending => html! { p.muted { "Asking for problems…" } },
+            Slow::Failed(why) => html! { p.notice.warn { "Problems are not shown: " (why) } },
+        };
+        Self {
+            status: Status::default(),
+            notice,
+        }
+    }
 }
 
 impl<'a> Problems<'a> {
@@ -155,5 +184,15 @@ mod tests {
                 "{name}"
             );
         }
+    }
+
+    #[test]
+    fn findings_that_could_not_be_read_are_not_shown_as_none() {
+        let notice = |answer| Findings::from(answer).notice.into_string();
+        assert_eq!(notice(Slow::Ready(Status::default())), "");
+        assert!(
+            notice(Slow::Failed("no leader".into())).contains("Problems are not shown: no leader")
+        );
+        assert!(notice(Slow::Pending).contains("Asking"));
     }
 }

@@ -160,8 +160,8 @@ pub(crate) async fn objects(view: View<'_>, search: &Search<'_>) -> Fetched<Mark
         view.api.slow::<Status>(status_of(view.link.namespace()))
     );
     let found = found?;
-    let status = status.ready().unwrap_or_default();
-    let problems = Problems::of(&status);
+    let findings = findings::Findings::from(status);
+    let problems = Problems::of(&findings.status);
     let is_worth_showing = |column: &Value| {
         int(column, "/priority") == 0
             || EXTRA_COLUMNS.contains(&text(column, "/name").to_lowercase().as_str())
@@ -193,6 +193,7 @@ pub(crate) async fn objects(view: View<'_>, search: &Search<'_>) -> Fetched<Mark
         table.row(key, first.chain(rest));
     }
     Ok(html! {
+        (findings.notice)
         (table.or(&format!("No {} found.", search.kind.info().plural)))
         @if found.has_unread && found.rows.len() <= wanted { p.empty { "Only the first " (SCANNED_MAX) " were searched. Choose a namespace." } }
         (pager)
