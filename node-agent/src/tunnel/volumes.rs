@@ -12,11 +12,54 @@ use serde_json::json;
 use skiff_api::volume::{health, inventory, is_directory_name};
 use skiff_api::{Millis, Reason, Status};
 use skiff_util::Chain;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
 
 use super::Tunnel;
 use super::router::{TunnelResponse, json_response};
-use crate::runtime::BlockingArchiveReader;
+use crate::runtime::{BlockingArchiveReader, RuntimeError};
+use crate::volumes::Unusable;
+
+/// Why a request about a volume fails. Servers decide by the status code, and never by the text.
+#[derive(Debug, thiserror::Error)]
+enum VolumeRouteError {
+    #[error("unsupported")]
+    Unsupported,
+    #[error("{}", Unusable::Missing)]
+    VolumeMissing,
+    #[error("a pod on the node is still using the volume")]
+    InUse,
+    #[error(transparent)]
+    Docker(#[from] RuntimeError),
+    #[error(transparent)]
+    Interrupted(#[from] JoinError),
+    #[error(transparent)]
+    Failed(io::Error),
+}
+
+impl From<io::Error> for VolumeRouteError {
+    fn from(error: io::Error) -> Self {
+        // A file that vanishes during a walk is `NotFound` too.
+        match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(Unusable::Missing) => Self::VolumeMissing,
+            Some(Unusable::NoDataDirectory(_) | Unusable::NotRepaired { .. }) | None => {
+                Self::Failed(error)
+            }
+        }
+    }
+}
+
+impl From<VolumeRouteError> for Status {
+    fn from(error: VolumeRouteError) -> Self {
+        use VolumeRouteError::{Docker, Failed, InUse, Interrupted, Unsupported, VolumeMissing};
+        let reason = match error {
+            Unsupported => Reason::NotFound,
+            VolumeMissing => Reason::Gone,
+            InUse => Reason::Conflict,
+            Docker(_) | Interrupted(_) | Failed(_) => Reason::InternalError,
+        };
+        Self::failure(reason, Chain(&error).to_string())
+    }
+}
 
 impl Tunnel {
     pub(super) async fn volume(
@@ -24,31 +67,33 @@ impl Tunnel {
         path: &[&str],
         request: Request<Incoming>,
     ) -> Result<TunnelResponse, Status> {
-        let response = match (request.method().as_str(), path) {
-            ("GET", ["volumes", name]) if is_directory_name(name) => {
-                self.export((*name).into(), Duration::ZERO).await
-            }
+        Ok(self.route_volume(path, request).await?)
+    }
+
+    async fn route_volume(
+        self: &Arc<Self>,
+        path: &[&str],
+        request: Request<Incoming>,
+    ) -> Result<TunnelResponse, VolumeRouteError> {
+        match (request.method().as_str(), path) {
             ("POST", ["volumes", name, "export", pause_millis]) if is_directory_name(name) => {
                 let pause_max = Duration::from_millis(pause_millis.parse().unwrap_or(0));
-                self.export((*name).into(), pause_max).await
+                Ok(self.export((*name).into(), pause_max).await?)
             }
             ("POST", ["volumes", name, "export-failure"]) => Ok(json_response(
                 json!({"message": self.take_export_failure(name)}).to_string(),
             )),
-            ("POST", ["volumes"]) => self.inventory(request.into_body()).await,
+            ("POST", ["volumes"]) => Ok(self.inventory(request.into_body()).await?),
             ("POST", ["volumes", name, operation]) if is_directory_name(name) => {
                 self.act((*name).into(), operation, request.into_body())
                     .await
             }
             ("POST", ["docker-volumes", name, "remove"]) => {
-                let removed = self.runtime.remove_volume(name).await;
-                removed
-                    .map(|()| TunnelResponse::default())
-                    .map_err(io::Error::other)
+                self.runtime.remove_volume(name).await?;
+                Ok(TunnelResponse::default())
             }
-            _ => Err(io::ErrorKind::Unsupported.into()),
-        };
-        response.map_err(|error| Status::failure(Reason::InternalError, Chain(&error).to_string()))
+            _ => Err(VolumeRouteError::Unsupported),
+        }
     }
 
     async fn act(
@@ -56,7 +101,7 @@ impl Tunnel {
         name: String,
         operation: &str,
         body: Incoming,
-    ) -> io::Result<TunnelResponse> {
+    ) -> Result<TunnelResponse, VolumeRouteError> {
         if let Some(result) = self.act_on_replicated(&name, operation).await? {
             return Ok(json_response(result.to_string()));
         }
@@ -79,21 +124,19 @@ impl Tunnel {
                 json!({"taken": taken.map(Millis::rfc3339)})
             }
             "remove" => {
-                let space = self.runtime.mount_space().await.map_err(io::Error::other)?;
+                let space = self.runtime.mount_space().await?;
                 let view = self.view.borrow().clone();
                 let remove = move || {
                     if volumes.is_attached(&name, |uid| may_run(&view, uid)) {
-                        return Err(io::Error::other(
-                            "a pod on the node is still using the volume",
-                        ));
+                        return Err(VolumeRouteError::InUse);
                     }
                     tracing::info!(volume = name, "removing a volume");
-                    volumes.managed().remove(&name, &space)
+                    Ok(volumes.managed().remove(&name, &space)?)
                 };
                 spawn_blocking(remove).await??;
                 json!({})
             }
-            _ => return Err(io::ErrorKind::Unsupported.into()),
+            _ => return Err(VolumeRouteError::Unsupported),
         };
         Ok(json_response(result.to_string()))
     }
@@ -122,4 +165,25 @@ pub(super) fn may_run(view: &crate::sync::reconcile::View, uid: &str) -> bool {
     let (pod, observed) = (view.desired.pods.get(uid), view.observed_pods.get(uid));
     pod.is_none_or(|pod| !pod.terminal)
         || observed.is_some_and(|pod| pod.all().any(crate::pod::observed::is_running))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_directory_has_the_code_of_a_missing_volume() {
+        let code = |error: io::Error| Status::from(VolumeRouteError::from(error)).code;
+        assert_eq!(
+            code(io::Error::new(io::ErrorKind::NotFound, Unusable::Missing)),
+            410
+        );
+        assert_eq!(
+            code(io::ErrorKind::NotFound.into()),
+            500,
+            "a file has vanished"
+        );
+        let named_alike = format!("cannot read the file {:?}", Unusable::Missing.to_string());
+        assert_eq!(code(io::Error::other(named_alike)), 500);
+    }
 }

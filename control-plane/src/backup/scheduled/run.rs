@@ -23,6 +23,7 @@ use super::{
 };
 use crate::http::progress::Progress;
 use crate::nodes::repository::{NewSnapshot, Repository, Snapshot};
+use crate::nodes::volumes::transfer::VolumeRequestError;
 use crate::util::{lock, now};
 
 /// The shortest interval between two prunes. A prune reads every tree, and locks the repository.
@@ -131,10 +132,9 @@ pub(super) async fn coverage(backups: &Backups, state: &State, claim: &Object) -
         .map(Object::to_value)
         .unwrap_or_default();
     if contents::may_be_unused(state, claim.key(), &volume)
-            && let Some(data) = DataLocation::of(&volume)
-            && let Err(error) = backups.transfer.walk(&data, "measure").await
-            // Agents use one status code for all errors.
-            && error.to_string().contains("is not on this node")
+        && let Some(data) = DataLocation::of(&volume)
+        && let Err(VolumeRequestError::VolumeMissing { .. }) =
+            backups.transfer.walk(&data, "measure").await
     {
         return Coverage::Empty;
     }

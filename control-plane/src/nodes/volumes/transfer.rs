@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use http::Response;
+use http::{Response, StatusCode};
 use serde_json::Value;
 use skiff_api::json::{annotation, text};
 use skiff_api::volume::trailer::{self, Discarded, Trailer};
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 
 use crate::http::progress::{Progress, stalled};
 use crate::nodes::s3::{S3Object, SECRET, Settings};
-use crate::nodes::{Caller, Nodes, refusal};
+use crate::nodes::{Nodes, refusal};
 use crate::util::lock;
 
 /// Idle timeout for the sender of an archive.
@@ -40,6 +40,28 @@ const STAGE_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 const EXPLANATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size limit for an agent's response, which holds a number or a time.
 const RESPONSE_BYTES_MAX: usize = 4096;
+
+/// Why a node did not carry out a request about a volume.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VolumeRequestError {
+    #[error("{}", .0.message)]
+    Unreachable(Box<Status>),
+    /// The node does not have the volume's directory.
+    #[error("node {node}: {message}")]
+    VolumeMissing { node: String, message: String },
+    #[error("node {node}: {message}")]
+    Refused { node: String, message: String },
+    #[error("the response of node {node} is unreadable: {source}")]
+    Unreadable { node: String, source: axum::Error },
+    #[error("node {node} did not respond in time")]
+    TimedOut { node: String },
+}
+
+impl From<VolumeRequestError> for io::Error {
+    fn from(error: VolumeRequestError) -> Self {
+        Self::other(error)
+    }
+}
 
 /// A stream of a tar archive. An incomplete archive ends with an error.
 pub(crate) type Archive = BoxStream<'static, io::Result<Bytes>>;
@@ -95,14 +117,7 @@ impl Transfer {
             self.nodes.post(node, &export, stream::empty()),
         )
         .await?;
-        match accepted(node, answer).await {
-            // An older agent can only read the files while they are in use.
-            Err(error) if error.to_string() == format!("node {node}: unsupported") => {}
-            answer => return answer.map(archive),
-        }
-        accepted(node, self.nodes.get(node, Caller::Server, path).await)
-            .await
-            .map(archive)
+        Ok(archive(accepted(node, answer).await?))
     }
 
     /// For how long the containers that write to a PersistentVolume may be paused.
@@ -125,7 +140,7 @@ impl Transfer {
             return Ok(Source { archive, size });
         };
         // Ask the node to estimate the archive's size. The volume's measured disk usage would be too low for sparse
-        // files, which take their full size in an archive. Older agents cannot estimate, so the size may be unknown.
+        // files, which take their full size in an archive.
         let estimate = self.walk(&self.volume(name).await?.1, "estimate").await;
         let size = estimate.ok().and_then(|reply| reply.get("bytes")?.as_u64());
         let archive = self.read(location, progress).await?;
@@ -203,9 +218,17 @@ impl Transfer {
     }
 
     /// Has the volume's node run an operation that visits every file of the volume: `measure`, `estimate` or `remove`.
-    pub(crate) async fn walk(&self, data: &DataLocation, verb: &str) -> io::Result<Value> {
+    pub(crate) async fn walk(
+        &self,
+        data: &DataLocation,
+        verb: &str,
+    ) -> Result<Value, VolumeRequestError> {
         let call = self.call_agent(data, verb, stream::empty().boxed());
-        timeout(WALK_TIMEOUT, call).await?
+        timeout(WALK_TIMEOUT, call)
+            .await
+            .map_err(|_| VolumeRequestError::TimedOut {
+                node: data.node.to_string(),
+            })?
     }
 
     /// Sends an operation on a volume's data to its node. The caller must apply a timeout.
@@ -214,11 +237,15 @@ impl Transfer {
         data: &DataLocation,
         verb: &str,
         body: Archive,
-    ) -> io::Result<Value> {
+    ) -> Result<Value, VolumeRequestError> {
         let path = format!("{}/{verb}", data.path);
         let answer = self.nodes.post(&data.node, &path, body).await;
         let body = to_bytes(accepted(&data.node, answer).await?, RESPONSE_BYTES_MAX).await;
-        Ok(serde_json::from_slice(&body.map_err(io::Error::other)?).unwrap_or_default())
+        let body = body.map_err(|source| VolumeRequestError::Unreadable {
+            node: data.node.to_string(),
+            source,
+        })?;
+        Ok(serde_json::from_slice(&body).unwrap_or_default())
     }
 
     pub(crate) async fn volume(&self, name: &str) -> io::Result<(Value, DataLocation)> {
@@ -265,15 +292,21 @@ pub(crate) fn bucket_settings(store: &Store) -> Settings {
     Settings(entries.collect())
 }
 
-async fn accepted(node: &str, answer: Result<Response<Body>, Status>) -> io::Result<Body> {
-    let answer = answer.map_err(|status| io::Error::other(status.message))?;
-    if answer.status().is_success() {
+async fn accepted(
+    node: &str,
+    answer: Result<Response<Body>, Status>,
+) -> Result<Body, VolumeRequestError> {
+    let answer = answer.map_err(|status| VolumeRequestError::Unreachable(Box::new(status)))?;
+    let code = answer.status();
+    if code.is_success() {
         return Ok(answer.into_body());
     }
-    Err(io::Error::other(format!(
-        "node {node}: {}",
-        refusal(answer).await.message
-    )))
+    let node = node.to_owned();
+    let message = refusal(answer).await.message;
+    Err(match code {
+        StatusCode::GONE => VolumeRequestError::VolumeMissing { node, message },
+        _ => VolumeRequestError::Refused { node, message },
+    })
 }
 
 /// Wraps an HTTP body as an archive stream with an idle timeout.
