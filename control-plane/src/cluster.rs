@@ -34,6 +34,7 @@ pub(crate) mod request;
 mod status;
 pub(crate) mod upgrade;
 mod users;
+pub(crate) mod versions;
 
 pub(crate) use join::{Announcement, ServerJoinResponse, TokensRequest};
 pub use reconcile::run;

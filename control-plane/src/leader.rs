@@ -6,7 +6,6 @@
 //! still has the revision that its controller saw. Between passes, a controller's loop remembers only which keys are
 //! queued. A panic stops only its own object or loop, which is retried with back-off.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -67,8 +66,6 @@ pub struct LiveReports {
     pub canaries: Canaries,
     /// What keeps addresses from working, according to the agents' reports.
     pub address_problems: tokio::sync::watch::Sender<Problems>,
-    /// The ids of the servers that are known to support long fencing leases.
-    pub long_lease_servers: tokio::sync::watch::Sender<BTreeSet<u64>>,
     /// The loops and objects that a panic has stopped.
     pub panics: Panics,
     /// Recent resource usage and traffic, for charts.

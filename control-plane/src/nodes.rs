@@ -37,7 +37,6 @@ mod stats;
 pub(crate) mod streams;
 mod unreachable;
 pub(crate) mod upgrade;
-mod usage;
 pub(crate) mod volumes;
 
 use crate::util::{lock, now, ticker};
@@ -352,7 +351,7 @@ impl Nodes {
     }
 }
 
-/// Sends a best-effort notification to an agent, such as the reason for a refusal. Older agents may not understand it.
+/// Sends a best-effort notification to an agent, such as the reason for a refusal.
 async fn notify_agent(sender: &Link, what: &str) {
     drop(tokio::time::timeout(NOTIFY_TIMEOUT, sender.get(&format!("/{what}"))).await);
 }

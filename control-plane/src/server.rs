@@ -93,6 +93,7 @@ impl Server {
         let tls = listener::tls_config(&pki)?;
         let dialling = Arc::new(peers::tls_config(&pki)?);
         locate::check_move(&dialling, &record.founders, former.as_ref(), &me).await?;
+        cluster::versions::check_servers(&dialling, &roster.members(), record.id).await?;
         let local_url = naming::kubeconfig_url(&config, address, &url).await;
         let kubeconfig = pki.write_admin_kubeconfig(dir, &local_url, &urls(&roster.members()))?;
         let peers = Peers::new(record.id, dialling.clone(), roster.watch());
@@ -229,7 +230,6 @@ fn maintenance_of(
     Maintenance {
         cluster: locator.cluster.clone(),
         nodes: reports.nodes.clone(),
-        long_lease_servers: reports.long_lease_servers.clone(),
         roster: locator.roster.clone(),
         dir: config.data_dir.clone(),
         url,

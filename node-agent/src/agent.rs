@@ -37,9 +37,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::identity::Refusal;
-use skiff_client::{Client, ClientConfig, Server, Trust, Writes};
+use skiff_client::{Client, ClientConfig, Request, Server, Trust, Writes};
 use skiff_network::routes::Overlay;
 use skiff_network::{Catalog, follow};
+use skiff_upgrade::compatibility::{self, ServerVersion, TooOld};
 use skiff_util::Chain;
 use tokio::sync::watch;
 use tokio::task::{self, JoinSet};
@@ -56,7 +57,7 @@ use crate::network::{forward, wireguard};
 use crate::node::{self, NodeFacts};
 use crate::runtime::{Runtime, RuntimeInfo};
 use crate::servers::discovery::KnownServers;
-use crate::volumes::{VolumeError, Volumes};
+use crate::volumes::Volumes;
 
 /// Interval between attempts to reach Docker at startup.
 const DOCKER_RETRY: Duration = Duration::from_secs(1);
@@ -93,9 +94,14 @@ pub enum AgentError {
     /// The node's gateway failed to start.
     #[error("cannot start the gateway")]
     Gateway(#[source] skiff_gateway::GatewayError),
-    /// The volumes of running pods cannot be moved to where this release mounts them.
+    /// The agent that has started this machine's pods is too old for this one to take them over.
+    #[error(
+        "pods have volumes in /dev/shm, where an agent before version 0.3.0 has put them; upgrade this agent to 0.3.0 first, or reboot the machine"
+    )]
+    OldMounts,
+    /// A server is too old for this agent.
     #[error(transparent)]
-    Volumes(#[from] VolumeError),
+    TooOld(#[from] TooOld),
     /// A task that should run forever has exited.
     #[error("an agent task exited unexpectedly: {0}")]
     Ended(String),
@@ -201,6 +207,7 @@ fn lasting_tasks(
     let name = renewal.config.name.clone();
     let mut tasks = JoinSet::new();
     tasks.spawn(follow_network(client.clone(), catalog.clone()));
+    tasks.spawn(check_server_version(client.clone()));
     tasks.spawn(async move { renewal.run(&name).await });
     tasks
 }
@@ -231,34 +238,14 @@ async fn initialize(
     runtime: &dyn Runtime,
 ) -> Result<(Identity, RuntimeInfo), AgentError> {
     forward::warn_missing_programs();
-    crate::volumes::inventory::remove_leftovers(&config.data_dir);
+    if Volumes::new(&config.data_dir).has_mounts_in_dev_shm() {
+        return Err(AgentError::OldMounts);
+    }
     if let Some(freezer) = runtime.freezer() {
         tokio::spawn(freezer.clone().recover(config.data_dir.clone()));
     }
     let identity = identity(config, home).await?;
-    let engine = docker(runtime).await;
-    move_old_mounts(&config.data_dir, runtime).await?;
-    Ok((identity, engine))
-}
-
-/// Moves the mounts that an earlier release has made for running pods. The agent does not start without that, because
-/// the pods' files are in danger, and an upgrade must not be reported as a success.
-async fn move_old_mounts(data_dir: &Path, runtime: &dyn Runtime) -> Result<(), AgentError> {
-    let volumes = Volumes::new(data_dir);
-    if !volumes.has_old_mounts() {
-        return Ok(());
-    }
-    let space = loop {
-        match runtime.mount_space().await {
-            Ok(space) => break space,
-            Err(error) => {
-                tracing::warn!(error = %Chain(&error), "cannot move the pods' mounts yet")
-            }
-        }
-        tokio::time::sleep(DOCKER_RETRY).await;
-    };
-    let moved = task::spawn_blocking(move || volumes.move_old_mounts(&space)).await;
-    Ok(moved.map_err(|error| AgentError::Ended(error.to_string()))??)
+    Ok((identity, docker(runtime).await))
 }
 
 /// Runs the agent's tasks until `shutdown`, and restarts them whenever the machine's IP address or its WireGuard
@@ -313,6 +300,20 @@ async fn supervise(
 async fn follow_network(client: Client, shown: watch::Sender<Arc<Catalog>>) -> AgentError {
     follow::follow(client, shown).await;
     AgentError::Ended("the watch of nodes, services and endpoints stopped".into())
+}
+
+/// Returns only if the first server that answers is too old for this agent.
+async fn check_server_version(client: Client) -> AgentError {
+    let version: ServerVersion = loop {
+        match client.json(Request::get(ServerVersion::PATH)).await {
+            Ok(version) => break version,
+            Err(_) => tokio::time::sleep(RESPONSE_TIMEOUT).await,
+        }
+    };
+    match compatibility::check("a server", version.number()) {
+        Ok(()) => std::future::pending().await,
+        Err(too_old) => too_old.into(),
+    }
 }
 
 /// The error for a task that exited although it should run forever.

@@ -104,26 +104,15 @@ impl NodeSyncer {
         let key = Key::cluster(Kind::Node, &self.facts.name);
         let options = WriteOptions::by(MANAGER);
         let found: Node = self.client.get(&key).await?;
-        if let Some(patch) = changes(&self.facts, &found) {
-            let patch = Patch::Merge(patch);
-            self.client
-                .patch::<Value>(&key, None, &patch, &options)
-                .await?;
-        }
-        // Separate requests, because an older server refuses these annotations.
-        let newer = [
+        let patches = [
+            changes(&self.facts, &found),
             skiff_node_contract::host::changes(&self.sysctls, &found),
             object::replication(&self.facts, &found),
         ];
-        for patch in newer.into_iter().flatten().map(Patch::Merge) {
-            match self
-                .client
+        for patch in patches.into_iter().flatten().map(Patch::Merge) {
+            self.client
                 .patch::<Value>(&key, None, &patch, &options)
-                .await
-            {
-                Err(error) if !error.is(skiff_api::Reason::Forbidden) => return Err(error),
-                Ok(_) | Err(_) => {}
-            }
+                .await?;
         }
         let health = NodeHealth {
             skipped: skipped::summary(&skipped::watch().borrow()),

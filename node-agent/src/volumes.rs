@@ -262,7 +262,7 @@ impl Volumes {
         let staging = Path::new(stage::STAGING_ROOT);
         stage::clear_all(uid, space).map_err(disk_error("(all)", "unmount", staging))?;
         // The pod's directory goes last, because it is the record that anything is left.
-        for path in mount_points::all_of_pod(uid).chain([self.root.join(uid)]) {
+        for path in [mount_points::of_pod(uid), self.root.join(uid)] {
             remove_all(&path, space).map_err(disk_error("(all)", "remove", &path))?;
         }
         Ok(())
@@ -277,7 +277,7 @@ impl Volumes {
         for path in self
             .empty_dirs_on_disk(pod)
             .into_iter()
-            .chain(mount_points::all_of_pod(&pod.pod.uid))
+            .chain([mount_points::of_pod(&pod.pod.uid)])
         {
             remove_all(&path, space).map_err(disk_error("(all)", "remove", &path))?;
         }
@@ -379,7 +379,7 @@ pub(crate) fn remove_pod_mounts(data_dir: Option<&Path>, uid: &str) -> io::Resul
     if let Some(data_dir) = data_dir {
         mounted::clear(&Volumes::new(data_dir).root.join(uid))?;
     }
-    mount_points::all_of_pod(uid).try_for_each(|dir| remove_all(&dir, &MountNamespace::own()))
+    remove_all(&mount_points::of_pod(uid), &MountNamespace::own())
 }
 
 /// Whether a file's content equals `text`. Limits the read, because a container may have made the file huge.

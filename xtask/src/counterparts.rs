@@ -26,24 +26,8 @@ const LINK_DOCKER: &str = "link containerd containerd-shim-runc-v2 docker-proxy 
 /// The version of nextest that is installed where there is none.
 const NEXTEST: &str = "0.9.100";
 
-/// A released version that the full run upgrades from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Release {
-    /// What the names of its tests contain. The first release of a storage format is named after the format.
-    pub(crate) word: &'static str,
-    /// The directory of its binary.
-    pub(crate) directory: &'static str,
-    pub(crate) commit: &'static str,
-}
-
-/// The releases, oldest first.
-#[rustfmt::skip]
-pub(crate) const RELEASES: [Release; 4] = [
-    Release { word: "format_8", directory: "release-8", commit: "5d3b3d4" },
-    Release { word: "format_11", directory: "release-11", commit: "6ef8b6d0" },
-    Release { word: "format_12", directory: "release-12", commit: "2a676a0f" },
-    Release { word: "version_0_3", directory: "release-0.3.0", commit: "48db347d" },
-];
+/// The commit of the previous release, from which the tests upgrade.
+pub(crate) const PREVIOUS_RELEASE: &str = "48db347d";
 
 /// Installs dockerd and containerd from a Debian suite into `docker-NAME/bin`.
 pub(crate) fn docker(name: &str, suite: &str) -> Done {
@@ -317,24 +301,18 @@ pub(crate) fn programs(name: &str) -> PathBuf {
     shell::target_dir().join("clients").join(name).join("bin")
 }
 
-/// Builds every released version.
-pub(crate) fn releases() -> Done {
-    RELEASES.into_iter().try_for_each(release)
-}
-
-/// Builds a release from this repository's history, as `DIRECTORY/skiff`.
-pub(crate) fn release(release: Release) -> Done {
+/// Builds the previous release from this repository's history.
+pub(crate) fn previous_release() -> Done {
     let script = format!(
-        r#"git -C {:?} archive --prefix source/ {} >source.tar
+        r#"git -C {:?} archive --prefix source/ {PREVIOUS_RELEASE} >source.tar
             tar -xf source.tar
             export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
             (cd source && cargo build --quiet --locked --target-dir target)
             mv source/target/debug/skiff .
             rm -r source source.tar"#,
         shell::root(),
-        release.commit
     );
-    install(release.directory, &script)
+    install("release-0.3.0", &script)
 }
 
 #[cfg(test)]

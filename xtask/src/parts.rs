@@ -49,8 +49,8 @@ pub(crate) const PARTS: &[Part] = &[
     ("release-faults", Suites("hosts_soak::releases::.*through_faults")),
     ("release-bugs", Suites("hosts_soak::releases::")),
     ("regressions", Suites("hosts_soak::")),
-    // It builds version 0.3.0.
-    ("compose-upgrade", Suites("hosts_compose::full::upgrade::")),
+    // It builds the previous release.
+    ("upgrade", Suites("(hosts_compose::)?full::upgrade::")),
     ("compose-campaign", Suites("hosts_compose::")),
     ("failover", Suites("hosts_failover::")),
     ("replication", Suites("(hosts_(replicated_claims|single_writer|trash)|powerloss)::")),
@@ -60,8 +60,6 @@ pub(crate) const PARTS: &[Part] = &[
     ("backups", Suites("hosts_backups::")),
     ("applications", Suites("hosts_deploy::full::applications::")),
     ("guides", Suites("hosts_deploy::full::guides::")),
-    // It builds version 0.2.0.
-    ("previous-version", Suites("hosts_deploy::full::previous_version::")),
     ("deploy", Suites("hosts_(deploy|docker)::")),
     ("edge", Suites("hosts_(address|edge)::")),
     ("routes", Suites("network_hosts::")),
@@ -70,11 +68,6 @@ pub(crate) const PARTS: &[Part] = &[
     ("guest", Suites("full::guest::")),
     ("stock-12", Suites("full::stock::debian_12::")),
     ("stock-13", Suites("full::stock::debian_13::")),
-    // Each builds one released version.
-    ("upgrade-8", Suites("full::upgrade::.*format_8")),
-    ("upgrade-11", Suites("full::upgrade::.*format_11")),
-    ("upgrade-12", Suites("full::upgrade::.*format_12")),
-    ("upgrade-0.3", Suites("full::upgrade::")),
     ("other-hosts", Suites("hosts_")),
     ("other", Suites("")),
     ("benchmarks", Benchmarks),

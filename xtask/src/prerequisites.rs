@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use crate::counterparts::RELEASES;
 use crate::plan::Plan;
 use crate::runner::Listing;
 use crate::shell::{Done, Failure};
@@ -35,16 +34,9 @@ impl Prerequisites {
         }
     }
 
-    /// Those of the listed tests, with only the released versions that they use.
+    /// Those of the listed tests.
     pub(crate) fn of(listing: &Listing) -> Self {
-        let mut prerequisites = Self::new(|row| !listing.tests_of(row).is_empty());
-        for (name, needs) in &mut prerequisites.suites {
-            if needs.contains(&Need::Releases) {
-                needs.retain(|need| *need != Need::Releases);
-                needs.extend(listing.tests_of(name).into_iter().filter_map(release));
-            }
-        }
-        prerequisites
+        Self::new(|row| !listing.tests_of(row).is_empty())
     }
 
     /// Adds a need to every suite.
@@ -98,12 +90,6 @@ impl Prerequisites {
     }
 }
 
-/// The released version that a test uses: the one in its name, as in `upgraded_from_format_11`.
-fn release(test: &str) -> Option<Need> {
-    let named = RELEASES.into_iter().find(|one| test.contains(one.word));
-    named.map(Need::Release)
-}
-
 fn why_missing(need: Need) -> Done<Option<String>> {
     match tools::provide(need) {
         Ok(()) => Ok(None),
@@ -128,27 +114,4 @@ fn of_machine(needs: &[Need]) -> Vec<Need> {
     };
     let needed = includes.into_iter().filter(is_needed);
     needed.map(|(basic, _)| basic).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_releases_that_the_tests_name_are_built() {
-        let needs = RELEASES.map(Need::Release);
-        let cases: [(&str, &[Need]); 4] = [
-            ("from_format_8", &needs[..1]),
-            ("format_11_is from_format_12", &needs[1..3]),
-            ("from_version_0_3", &needs[3..4]),
-            ("a_rollback", &[]),
-        ];
-        for (tests, expected) in cases {
-            let lines = format!(" {tests}").replace(' ', "\n    full::upgrade::");
-            let found = Prerequisites::of(&Listing(format!("skiff-tests::suites:{lines}")));
-            let mut needs = found.suites[0].1.clone();
-            needs.retain(|need| matches!(need, Need::Release(_) | Need::Releases));
-            assert_eq!(needs, expected, "{tests}");
-        }
-    }
 }

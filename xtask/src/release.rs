@@ -130,8 +130,7 @@ fn interfaces() -> Done<Outcome> {
     clients::install("cargo-semver-checks", script)?;
     let program = counterparts::programs("cargo-semver-checks").join("cargo-semver-checks");
     // A version 0.x may break anything, so demand what a minor release of 1.x would.
-    let [.., last] = counterparts::RELEASES;
-    let released = last.commit;
+    let released = counterparts::PREVIOUS_RELEASE;
     let args = format!(
         "semver-checks --package skiff-api --package skiff-client --release-type minor --baseline-rev {released}"
     );

@@ -106,10 +106,8 @@ pub(crate) enum Need {
     Ufw,
     /// `wireguard-go`, and `wg` to inspect devices.
     WireguardGo,
-    /// Released versions of Skiff, to upgrade from.
-    Releases,
-    /// One released version.
-    Release(counterparts::Release),
+    /// The previous release of Skiff, to upgrade from.
+    PreviousRelease,
     /// nginx, as a benchmark baseline.
     Nginx,
     /// `HAProxy`, as a benchmark baseline.
@@ -180,8 +178,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::PowerCuts => mounts().and_then(|()| counterparts::xfs_io()),
         Need::Ufw => counterparts::ufw(),
         Need::WireguardGo => counterparts::wireguard_go(),
-        Need::Releases => counterparts::releases(),
-        Need::Release(release) => counterparts::release(release),
+        Need::PreviousRelease => counterparts::previous_release(),
         Need::Nginx => apt::installed_without_service("nginx", "nginx-light"),
         Need::Haproxy => apt::installed_without_service("haproxy", "haproxy"),
         Need::Caddy => counterparts::conda_forge("caddy", "caddy=2.11.2"),

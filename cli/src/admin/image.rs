@@ -75,7 +75,7 @@ async fn load(client: &Client, image: &str, args: &LoadArgs) -> Result<(), CliEr
     let advice = check(start.split_at(length).0)
         .map_err(|why| CliError::Failed(format!("cannot load {image}: {why}")))?;
     let catalog = match images::catalog(client).await {
-        Err(error) if images::is_unavailable(&error) => None,
+        Err(error) if error.is(Reason::Forbidden) => None,
         catalog => Some(catalog?),
     };
     let has_records = catalog.is_some();
@@ -85,12 +85,9 @@ async fn load(client: &Client, image: &str, args: &LoadArgs) -> Result<(), CliEr
         nodes: &args.nodes,
     };
     if has_records && let Ok(saved) = sender.open(archive.try_clone().map_err(unreadable)?).await {
-        match send_layers(&sender, &saved).await {
-            Err(CliError::Client(error)) if error.is(Reason::MethodNotAllowed) => {}
-            sent => return report(&sent?),
-        }
+        return report(&send_layers(&sender, &saved).await?);
     }
-    // Docker reads more formats than Skiff does, and older agents take only whole archives.
+    // Docker reads more formats than Skiff does.
     archive.rewind().map_err(unreadable)?;
     let size = archive.metadata().map_err(unreadable)?.len();
     let request = Request::new(Method::POST, protocol::IMAGES);

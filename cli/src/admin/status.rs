@@ -68,13 +68,6 @@ fn outage(error: ClientError) -> Result<Finding, CliError> {
     } else if error.is(Reason::ServiceUnavailable) {
         let remedy = "Start a majority of the servers, which `skiff cluster status` lists, and check that they reach each other. If they are lost for good: skiff cluster recover";
         (Cause::NoLeader, remedy)
-    } else if error
-        .status()
-        .is_some_and(|status| status.code == 404 && status.details.is_none())
-    {
-        return Err(CliError::usage(
-            "the server is too old for `skiff status`; upgrade it, or use `skiff cluster status`",
-        ));
     } else {
         return Err(error.into());
     };

@@ -17,13 +17,13 @@ use serde_json::json;
 use skiff_api::{Kind, protocol};
 use skiff_client::{ListOptions, Request};
 use skiff_objects::Node;
-use skiff_upgrade::build;
 use skiff_upgrade::wire::{Change, Pending, View};
+use skiff_upgrade::{build, compatibility};
 #[cfg(feature = "node")]
 use {
     crate::args::UpgradeStep,
     skiff_control_plane::cluster::members::Formats,
-    skiff_upgrade::{Role, switch, wire::Description},
+    skiff_upgrade::{Role, switch, versions, wire::Description},
 };
 
 use self::assign::Offer;
@@ -63,6 +63,7 @@ pub(crate) async fn step(step: UpgradeStep) -> Result<(), CliError> {
         UpgradeStep::Server { build } => (Role::Server, build),
         UpgradeStep::Agent { build } => (Role::Agent, build),
         UpgradeStep::Describe => {
+            versions::check_installed().await?;
             let formats = Formats::default();
             let description = Description {
                 version: build::VERSION.to_owned(),
@@ -83,6 +84,11 @@ async fn upgrade(
     first: &View,
     skip: &[String],
 ) -> Result<(), CliError> {
+    for process in &first.processes {
+        if let Some(report) = &process.report {
+            compatibility::check(&process.id, &report.version)?;
+        }
+    }
     let goal = Goal {
         builds: assigned(cluster, binaries, first, skip).await?,
         skip,

@@ -3,15 +3,12 @@
 
 mod curl;
 
-use k8s_openapi::api::rbac::v1::Subject;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::identity::USER_RECORD;
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::{DeleteOptions, ListOptions};
-use skiff_engine::policy::built_in_roles::{READER_ROLE, READERS};
-use skiff_objects::ConfigMap;
+use skiff_engine::policy::built_in_roles::READERS;
+use skiff_objects::{ConfigMap, RoleBinding};
 
 use crate::admin::cluster::post;
 use crate::args::{AddUserArgs, Connection, UserCommand};
@@ -22,13 +19,6 @@ use crate::output::print;
 use crate::output::table::Table;
 
 const NAMESPACE: &str = "kube-system";
-
-/// A RoleBinding or a ClusterRoleBinding.
-#[derive(Deserialize)]
-struct Binding {
-    metadata: ObjectMeta,
-    subjects: Option<Vec<Subject>>,
-}
 
 /// Runs a `skiff user` subcommand.
 pub(crate) async fn run(connection: &Connection, command: UserCommand) -> Result<(), CliError> {
@@ -86,7 +76,7 @@ async fn add(
     Ok(())
 }
 
-/// Adds the default namespace to a kubeconfig. The server does not, so that older servers work too.
+/// Adds the default namespace to a kubeconfig.
 fn with_namespace(kubeconfig: &str, cluster: &Cluster) -> String {
     if !cluster.namespace_named {
         return kubeconfig.to_owned();
@@ -100,26 +90,20 @@ fn with_namespace(kubeconfig: &str, cluster: &Cluster) -> String {
 /// Fails unless a new certificate for `name` would get the readers' role and no other. Bindings name a user and not a
 /// certificate, and they outlast a revocation.
 async fn check_read_only(cluster: &Cluster, name: &str) -> Result<(), CliError> {
-    let mut has_reader_binding = false;
     for kind in [Kind::ClusterRoleBinding, Kind::RoleBinding] {
         let options = ListOptions::default();
-        let bindings = cluster.client.list::<Binding>(kind, None, &options).await?;
-        for Binding { metadata, subjects } in bindings.items {
-            let binding = metadata.name.unwrap_or_default();
-            has_reader_binding |= kind == Kind::ClusterRoleBinding && binding == READER_ROLE;
-            let mut subjects = subjects.iter().flatten();
-            if subjects.any(|subject| subject.kind == "User" && subject.name == name) {
-                let key = Key::new(kind, &metadata.namespace.unwrap_or_default(), &binding);
+        for binding in cluster.list_as::<RoleBinding>(kind, None, &options).await? {
+            if binding
+                .subjects()
+                .iter()
+                .any(|subject| subject.kind() == "User" && subject.name() == name)
+            {
+                let key = json::key(kind, &binding);
                 return Err(CliError::Usage(format!(
                     "user {name:?} has further permissions through {key}; choose another name, or remove the user from that binding"
                 )));
             }
         }
-    }
-    if !has_reader_binding {
-        return Err(CliError::usage(
-            "the servers are too old for --read-only; upgrade them with `skiff upgrade FILE`",
-        ));
     }
     Ok(())
 }

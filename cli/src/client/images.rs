@@ -23,18 +23,13 @@ pub(crate) async fn catalog(client: &Client) -> Result<Catalog, ClientError> {
     client.json(Request::get(protocol::IMAGE_RECORDS)).await
 }
 
-/// Whether a route is closed to the user, or unknown to an older server or agent.
-pub(crate) fn is_unavailable(error: &ClientError) -> bool {
-    error.is(Reason::Forbidden) || error.is_not_found() || error.is(Reason::MethodNotAllowed)
-}
-
 /// The records of a name, one for each platform.
 pub(crate) async fn resolve(client: &Client, name: &str) -> Result<Vec<Record>, ClientError> {
     match client
         .json(Request::get(protocol::IMAGE_RESOLVE).query("name", name))
         .await
     {
-        Err(error) if is_unavailable(&error) => Ok(Vec::new()),
+        Err(error) if error.is(Reason::Forbidden) => Ok(Vec::new()),
         records => records,
     }
 }

@@ -164,10 +164,6 @@ async fn patch(cluster: &Cluster, key: &Key, patch: Value, done: &str) -> Result
     ))
 }
 
-fn has_ended(pod: &Pod) -> bool {
-    matches!(pod.status().phase(), "Succeeded" | "Failed")
-}
-
 /// Stops the named ones of `all` services, each after those that depend on it. A scheduled run goes on to its end.
 pub(super) async fn stop(
     cluster: &Cluster,
@@ -183,7 +179,7 @@ pub(super) async fn stop(
         }
         for (key, _) in wave {
             until(cluster, &key.name, "stopped", deadline, |pods| {
-                pods.iter().all(has_ended)
+                pods.iter().all(Pod::has_ended)
             })
             .await?;
         }
@@ -205,7 +201,7 @@ async fn begin_stop(cluster: &Cluster, key: &Key, object: &Value) -> Result<(), 
         let meta = json!({"annotations": {STOPPED: count.to_string()}});
         let stop = json!({"metadata": meta, "spec": {"replicas": 0}});
         patch(cluster, key, stop, "scaled to 0").await?;
-    } else if key.kind == Kind::Pod && !has_ended(Pod::of(object)) {
+    } else if key.kind == Kind::Pod && !Pod::of(object).has_ended() {
         let _: Value = cluster
             .client
             .delete(key, &DeleteOptions::default())

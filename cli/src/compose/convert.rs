@@ -80,11 +80,6 @@ pub(super) struct Target {
     pub has_own_acme: bool,
     /// Variables that every service gets as if from its last `env_file`.
     pub variables: Variables,
-    /// The services that are converted as by Skiff 0.2.0, because they run unchanged since then.
-    pub unchanged: BTreeSet<String>,
-    /// The services that run unchanged since before anonymous volumes were claims. They get no digest and no `ulimits`,
-    /// and `restart: on-failure` makes them pods.
-    pub former: BTreeSet<String>,
     /// The services that answer plain HTTP beside HTTPS today, and go on doing so unless the file says otherwise.
     pub serving_http: BTreeSet<String>,
     /// The services that the command names, by their names in the cluster. If there are none, all are converted.
@@ -301,7 +296,7 @@ fn drafts<'r>(
         add_implied_dependencies(&fields, &mut after);
         let mounts = mount::take(&mut fields);
         let mut draft = Draft {
-            secrecy: Secrecy::take(&name, &mut fields, context),
+            secrecy: Secrecy::take(&mut fields, context),
             name,
             own_name,
             fields,

@@ -3,10 +3,11 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize as _;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use skiff_api::k8s_openapi::api::core::v1::{EnvVar, Secret};
 use skiff_api::{Key, Kind};
+use skiff_objects::{EnvVar, Secret};
 use skiff_operations::objects::merge::LAST_APPLIED;
 use skiff_operations::release::Basis;
 use skiff_operations::release::view::{Route, Template, is_workload};
@@ -80,7 +81,7 @@ fn check_origin(basis: &Basis, name: &str) -> Result<(), CliError> {
     let is_from_file = |(key, object): &(Key, Value)| {
         is_workload(key)
             && marks::label(object, PRECEDES).is_none()
-            && !Template::of(object).annotations.contains_key(GIVEN_PORT)
+            && !Template::of(object).annotations().has(GIVEN_PORT)
     };
     if basis.live.iter().any(is_from_file) {
         return Err(CliError::Usage(format!(
@@ -151,10 +152,10 @@ fn service(args: &DeployArgs, name: &str, basis: &Basis, migrate: &str) -> Resul
         _ => (args.hosts.clone(), !args.no_https),
     };
     hosts.retain(|host| !host.is_empty());
-    let annotations = Template::of(object(Kind::Deployment)).annotations;
+    let template = Template::of(object(Kind::Deployment));
     let port = args
         .port
-        .or_else(|| annotations.get(GIVEN_PORT)?.parse().ok());
+        .or_else(|| template.annotations().get(GIVEN_PORT)?.parse().ok());
     let replicas = args.replicas.map(i64::from);
     let replicas = replicas.or(basis.replicas(name).map(i64::from));
     let mut files = Vec::new();
@@ -186,31 +187,34 @@ fn service(args: &DeployArgs, name: &str, basis: &Basis, migrate: &str) -> Resul
 fn variables(basis: &Basis, name: &str) -> Result<Variables, CliError> {
     let workload = basis.object(Kind::Deployment, name).unwrap_or(&Value::Null);
     let applied = serde_json::from_str(json::annotation(workload, LAST_APPLIED));
-    let listed = |workload: &Value| {
-        let template = Template::of(workload);
-        template.container().and_then(|one| one.env.clone())
-    };
-    let own = listed(&applied.unwrap_or_default()).unwrap_or_default();
+    let applied = Template::of(&applied.unwrap_or_default());
     let mut all = Variables::new();
-    for variable in listed(workload).unwrap_or_default() {
-        if own.iter().any(|one| one.name == variable.name) {
-            let value = value_of(basis, &variable)?;
-            all.insert(variable.name, value);
+    for variable in Template::of(workload).container().env() {
+        if applied
+            .container()
+            .env()
+            .iter()
+            .any(|own| own.name() == variable.name())
+        {
+            all.insert(variable.name().to_owned(), value_of(basis, variable)?);
         }
     }
     Ok(all)
 }
 
 fn value_of(basis: &Basis, variable: &EnvVar) -> Result<String, CliError> {
-    let Some(source) = &variable.value_from else {
-        return Ok(variable.value.clone().unwrap_or_default());
-    };
-    let stored = source.secret_key_ref.as_ref().and_then(|reference| {
-        let secret = Secret::deserialize(basis.object(Kind::Secret, &reference.name)?).ok()?;
-        String::from_utf8(secret.data?.remove(&reference.key)?.0).ok()
-    });
+    if !variable.has_value_from() {
+        return Ok(variable.value().to_owned());
+    }
+    let reference = variable.value_from().secret_key_ref();
+    let stored = basis
+        .object(Kind::Secret, reference.name())
+        .and_then(|secret| {
+            let encoded = Secret::of(secret).data().get(reference.key())?;
+            String::from_utf8(STANDARD.decode(encoded).ok()?).ok()
+        });
     stored.ok_or_else(|| {
-        let name = &variable.name;
+        let name = variable.name();
         CliError::Usage(format!(
             "the value of {name} is missing from the application's Secret; pass --env-file again"
         ))

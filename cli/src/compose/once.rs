@@ -3,16 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use serde::Deserialize as _;
-use serde_json::Value;
-use skiff_api::k8s_openapi::api::core::v1::{Container, EnvVar, Pod, PodTemplateSpec};
-use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use serde_json::{Value, json};
+use skiff_api::Kind;
 use skiff_api::replicas::UNTIL_SUCCESS;
-use skiff_api::{Key, Kind};
 use skiff_engine::policy::anonymous;
 use skiff_engine::policy::release::DEFAULT_HOSTNAME;
 use skiff_node_contract::compose::{ANNOTATION, Options};
-use skiff_objects::AnyObject as _;
+use skiff_objects::{AnyObject as _, Container, EnvVar, ObjectMeta, Pod};
 use skiff_operations::objects::merge::LAST_APPLIED;
 use skiff_operations::release::dependencies::add_dependencies;
 use skiff_operations::release::{LABEL_VERSION, Stored, view};
@@ -161,58 +158,47 @@ impl Task<'_> {
         let applied = serde_json::from_str(json::annotation(workload, LAST_APPLIED));
         let applied: Option<Value> = applied.ok().filter(|_| key.kind == Kind::Pod);
         let mut pod = self.pod(&key.name, applied.as_ref().unwrap_or(workload));
-        pod.metadata.owner_references = Some(vec![owner(key, workload)]);
+        let info = key.kind.info();
+        let owner = json!({"apiVersion": info.api_version().to_string(), "kind": info.name, "name": key.name, "uid": workload.metadata().uid()});
+        pod.metadata_mut().set_owner_references([owner]);
         pod
     }
 
     fn pod(&self, service: &str, workload: &Value) -> Pod {
-        let template = PodTemplateSpec::deserialize(view::pod(workload)).unwrap_or_default();
-        let mut spec = template.spec.unwrap_or_default();
-        spec.restart_policy = Some("Never".to_owned());
-        spec.containers.truncate(1);
-        let volumes = spec.volumes.iter_mut().flatten();
-        for volume in volumes.filter(|one| one.name.starts_with(anonymous::PREFIX)) {
-            volume.persistent_volume_claim = None;
-            volume.empty_dir = Some(Default::default());
+        let template = Pod::of(view::pod(workload));
+        let mut spec = template.spec().clone();
+        spec.set_restart_policy("Never");
+        for volume in spec.volumes_mut() {
+            if volume.name().starts_with(anonymous::PREFIX) {
+                volume.remove_persistent_volume_claim();
+                volume.set_empty_dir(json!({}));
+            }
         }
-        spec.containers.iter_mut().for_each(|one| self.change(one));
-        let mut metadata = metadata(
-            service,
-            template.metadata.unwrap_or_default(),
-            self.args.of.user.as_ref(),
-        );
+        let mut container = spec.containers().first().cloned().unwrap_or_default();
+        self.change(&mut container);
+        spec.set_containers([container]);
         // A second RabbitMQ with the service's hostname would open its data.
-        if metadata
-            .annotations
-            .as_mut()
-            .and_then(|all| all.remove(DEFAULT_HOSTNAME))
-            .is_some()
-        {
-            spec.hostname = None;
+        if template.metadata().annotations().has(DEFAULT_HOSTNAME) {
+            spec.remove_hostname();
         }
-        Pod {
-            metadata,
-            spec: Some(spec),
-            status: None,
-        }
+        let metadata = metadata(service, template.metadata(), self.args.of.user.as_ref());
+        Pod(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
     }
 
     fn change(&self, container: &mut Container) {
-        container.ports = None;
-        container.startup_probe = None;
-        container.readiness_probe = None;
-        container.liveness_probe = None;
-        container.stdin = Some(true);
-        container.stdin_once = Some(true);
-        container.tty = Some(inspect::wants_terminal(&self.args.of));
-        container.working_dir = self
-            .args
-            .of
-            .workdir
-            .clone()
-            .or(container.working_dir.take());
-        if let (Some(_), Some(security)) = (&self.args.of.user, &mut container.security_context) {
-            (security.run_as_user, security.run_as_group) = (None, None);
+        container.remove_ports();
+        container.remove_startup_probe();
+        container.remove_readiness_probe();
+        container.remove_liveness_probe();
+        container.set_stdin(true);
+        container.set_stdin_once(true);
+        container.set_tty(inspect::wants_terminal(&self.args.of));
+        if let Some(directory) = &self.args.of.workdir {
+            container.set_working_dir(directory);
+        }
+        if self.args.of.user.is_some() && container.has_security_context() {
+            container.security_context_mut().remove_run_as_user();
+            container.security_context_mut().remove_run_as_group();
         }
         let mut command = self.command;
         if let Some(entrypoint) = &self.args.entrypoint {
@@ -221,42 +207,38 @@ impl Task<'_> {
             if words.is_empty() {
                 words = std::mem::take(&mut command).to_vec();
             }
-            container.command = Some(words.into_iter().map(text::literal).collect());
-            container.args = None;
+            container.set_command(words.into_iter().map(text::literal).collect::<Value>());
+            container.remove_args();
         }
         if !command.is_empty() {
-            container.args = Some(command.iter().cloned().map(text::literal).collect());
+            container.set_args(
+                command
+                    .iter()
+                    .cloned()
+                    .map(text::literal)
+                    .collect::<Value>(),
+            );
         }
-        let all = container.env.get_or_insert_default();
-        all.retain(|one| !self.variables.contains_key(&one.name));
-        all.extend(self.variables.iter().map(|(name, value)| EnvVar {
-            name: name.clone(),
-            value: Some(text::literal(value.clone())),
-            value_from: None,
-        }));
-    }
-}
-
-fn owner(key: &Key, workload: &Value) -> OwnerReference {
-    OwnerReference {
-        api_version: key.kind.info().api_version().to_string(),
-        kind: key.kind.info().name.to_string(),
-        name: key.name.to_string(),
-        uid: workload.metadata().uid().to_owned(),
-        ..OwnerReference::default()
+        container.retain_env(|variable| !self.variables.contains_key(variable.name()));
+        for (name, value) in &self.variables {
+            container.push_env(EnvVar(
+                json!({"name": name, "value": text::literal(value.clone())}),
+            ));
+        }
     }
 }
 
 /// Keeps the labels of the service's networks, but not its names and checks.
-fn metadata(service: &str, template: ObjectMeta, user: Option<&String>) -> ObjectMeta {
+fn metadata(service: &str, template: &ObjectMeta, user: Option<&String>) -> ObjectMeta {
     let name = text::distinct_name(&format!("{service}-run"));
-    let mut labels = template.labels.unwrap_or_default();
-    labels.retain(|label, _| ![marks::LABEL, LABEL_VERSION].contains(&label.as_str()));
-    labels.insert("app".to_owned(), name.clone());
-    let mut annotations = template.annotations.unwrap_or_default();
+    let mut labels = template.labels().clone();
+    labels.remove(marks::LABEL);
+    labels.remove(LABEL_VERSION);
+    labels.insert("app", &name);
+    let mut annotations = template.annotations().clone();
     annotations.remove(UNTIL_SUCCESS);
-    let text = annotations.entry(ANNOTATION.to_owned()).or_default();
-    let inherited: Options = serde_json::from_str(text).unwrap_or_default();
+    annotations.remove(DEFAULT_HOSTNAME);
+    let inherited: Options = serde_json::from_str(annotations.text(ANNOTATION)).unwrap_or_default();
     let options = Options {
         own_names: Vec::new(),
         image_health: None,
@@ -264,11 +246,8 @@ fn metadata(service: &str, template: ObjectMeta, user: Option<&String>) -> Objec
         user: user.or(inherited.user.as_ref()).cloned(),
         ..inherited
     };
-    *text = serde_json::json!(options).to_string();
-    ObjectMeta {
-        generate_name: Some(format!("{name}-")),
-        labels: Some(labels),
-        annotations: Some(annotations),
-        ..ObjectMeta::default()
-    }
+    annotations.insert(ANNOTATION, json!(options).to_string());
+    ObjectMeta(
+        json!({"generateName": format!("{name}-"), "labels": labels, "annotations": annotations}),
+    )
 }

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
 use skiff_client::{ListOptions, Patch, WriteOptions};
@@ -298,7 +297,7 @@ impl Needs {
                     "the claim {name} holds another volume, {volume}; choose another namespace with --namespace"
                 )));
             }
-            if Deserialize::deserialize(found).is_ok_and(|claim| claims::is_replicated(&claim)) {
+            if claims::is_replicated(skiff_objects::PersistentVolumeClaim::of(found)) {
                 needs.has_replicated = true;
                 continue;
             }

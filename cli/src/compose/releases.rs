@@ -28,7 +28,7 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
             )));
         }
     }
-    // Only who may release the project can ask, and an older server has none.
+    // Only who may release the project can ask.
     let points = project.restore_points().await.ok();
     let has_point = |release: &Release| {
         points

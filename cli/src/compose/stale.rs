@@ -35,7 +35,7 @@ pub(super) async fn check(
     {
         let mut template = Template::of(workload);
         // Variables are no files.
-        template.spec.containers.clear();
+        template.0.spec_mut().remove_containers();
         let mounted = template.references();
         for wanted in local
             .iter()

@@ -76,7 +76,7 @@ fn converted_for(files: Files<'_>, profiles: &[&str], target: Target) -> (Conver
     let conversion = convert::convert(value, &context, &remarks);
     for step in &conversion.steps {
         let template = skiff_operations::release::view::Template::of(&step.unit.objects[0]);
-        assert!(template.container().is_some(), "a release cannot read it");
+        assert!(template.container().exists(), "a release cannot read it");
     }
     let remarks = remarks.into_list().into_iter().map(|remark| {
         let is_error = remark.severity == Severity::Error;

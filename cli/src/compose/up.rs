@@ -22,9 +22,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::k8s_openapi::api::core::v1::{ContainerPort, Pod};
 use skiff_api::{Key, Kind, Reason};
 use skiff_engine::policy::release::{Action, Source};
+use skiff_objects::{ContainerPort, Pod};
 use skiff_operations::objects::write::{Desired, Form, Reach};
 use skiff_operations::release::{self, Attempt, Basis, Intent, Options, Running};
 use tokio::time::Instant;
@@ -243,7 +243,7 @@ impl Request<'_> {
             // A clone's claims stay local.
             conversion.wishes.clear();
         }
-        let adapted = anonymous::prepare(cluster, &mut conversion, &known, existing);
+        let adapted = anonymous::prepare(cluster, &mut conversion, existing);
         let keeping = Box::pin(adapted).await?;
         conversion.shared.extend(logins);
         marks::annotate_hashes(&mut conversion);
@@ -287,8 +287,6 @@ impl Request<'_> {
             logins: &logins,
             timeout: args.release.timeout,
         };
-        let renewed = inspector.renewed(steps, known, args.pull);
-        target::keep_former_rules(project, known, &basis.live, &renewed)?;
         inspector
             .complete(steps, known, args.pull, &args.release)
             .await?;
@@ -399,17 +397,10 @@ async fn missing_namespace(cluster: &Cluster) -> Result<Option<Desired>, CliErro
 
 /// Where a port is published, if it is.
 fn address(pod: &Pod, port: &ContainerPort) -> Option<String> {
-    let number = port.host_port.filter(|number| *number != 0)?;
-    let protocol = match port.protocol.as_deref() {
-        Some("UDP") => "/udp",
-        _ => "",
-    };
-    let node = pod
-        .status
-        .as_ref()
-        .and_then(|status| status.host_ip.as_deref());
-    let node = node.unwrap_or("its node");
-    Some(match port.host_ip.as_deref().unwrap_or_default() {
+    let number = port.host_port_opt().filter(|number| *number != 0)?;
+    let protocol = if port.protocol() == "UDP" { "/udp" } else { "" };
+    let node = pod.status().host_ip_opt().unwrap_or("its node");
+    Some(match port.host_ip() {
         "" | "0.0.0.0" => format!(
             "{node}:{number}{protocol} and at the node's other addresses, including public ones"
         ),
@@ -421,8 +412,12 @@ fn address(pod: &Pod, port: &ContainerPort) -> Option<String> {
 /// Prints the addresses of a service's published ports.
 fn print_addresses(name: &str, running: &Running) -> Result<(), CliError> {
     for pod in &running.pods {
-        let containers = pod.spec.iter().flat_map(|spec| spec.containers.first());
-        let ports = containers.flat_map(|one| &one.ports).flatten();
+        let ports = pod
+            .spec()
+            .containers()
+            .iter()
+            .take(1)
+            .flat_map(|container| container.ports());
         for address in ports.filter_map(|port| address(pod, port)) {
             print::line(&format!("{name} listens at {address}"))?;
         }

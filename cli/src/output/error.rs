@@ -21,6 +21,9 @@ pub(crate) const EXIT_REFUSED: u8 = 4;
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CliError {
+    /// A process is too old to be upgraded to this version.
+    #[error(transparent)]
+    TooOld(#[from] skiff_upgrade::compatibility::TooOld),
     /// The arguments are invalid or cannot be carried out.
     #[error("{0}")]
     Usage(String),
@@ -165,6 +168,7 @@ impl CliError {
             #[cfg(feature = "node")]
             Self::ConfigFile(_) => 1,
             Self::Usage(_)
+            | Self::TooOld(_)
             | Self::UnknownKind(_)
             | Self::Config(_)
             | Self::Client(_)

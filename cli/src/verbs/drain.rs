@@ -155,7 +155,7 @@ fn actions<'a>(pods: &'a [Value], args: &DrainArgs) -> DrainActions<'a> {
     for pod in pods {
         let pod = Pod::of(pod);
         let shown = format!("{}/{}", json::namespace(pod), json::name(pod));
-        let over = matches!(pod.status().phase(), "Succeeded" | "Failed");
+        let over = pod.has_ended();
         let controller = json::controller(pod).map(|(kind, _)| kind);
         let mirror = !json::annotation(pod, "kubernetes.io/config.mirror").is_empty();
         let has_data = pod

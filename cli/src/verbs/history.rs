@@ -6,8 +6,8 @@ mod list;
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Millis, protocol};
+use skiff_client::Request;
 use skiff_client::request::about;
-use skiff_client::{ClientError, Request};
 use skiff_engine::journal::{CommandView, EditView};
 
 use crate::args::{HistoryArgs, Moment};
@@ -26,30 +26,12 @@ struct Items<T> {
     items: Vec<T>,
 }
 
-fn is_unknown_route(error: &ClientError) -> bool {
-    error.status().is_some_and(|status| {
-        status.code == 404
-            && status
-                .message
-                .contains("could not find the requested resource")
-    })
-}
-
-/// Explains the response of a server that does not have a route yet.
-pub(super) fn needs_upgrade(error: ClientError) -> CliError {
-    match is_unknown_route(&error) {
-        true => CliError::usage("the server is too old for this command; upgrade it"),
-        false => error.into(),
-    }
-}
-
-/// A moment on the server's clock. Asking for the clock also proves that the server will not ignore the time.
+/// A moment on the server's clock.
 pub(super) async fn server_time(cluster: &Cluster, moment: Moment) -> Result<Millis, CliError> {
     let clock: Value = cluster
         .client
         .json(Request::get(protocol::JOURNAL_TIME))
-        .await
-        .map_err(needs_upgrade)?;
+        .await?;
     let now = Millis::parse(json::text(&clock, "/time")).unwrap_or_default();
     match moment {
         Moment::Ago(duration) => Ok(now.before(duration).max(Millis(0))),
@@ -90,18 +72,14 @@ pub(crate) async fn run(cluster: &Cluster, args: &HistoryArgs) -> Result<(), Cli
         about(protocol::JOURNAL_CHANGES, &key).query("showSecrets", args.show_secrets.to_string());
     let changes: Vec<EditView> = match cluster.client.json(request).await {
         Ok(Items { items }) => items,
-        // The audit log needs neither a leader nor a recent server.
-        Err(error)
-            if args.output.is_none()
-                && (is_unknown_route(&error)
-                    || error.is(skiff_api::Reason::ServiceUnavailable)) =>
-        {
+        // The audit log needs no leader.
+        Err(error) if args.output.is_none() && error.is(skiff_api::Reason::ServiceUnavailable) => {
             print::warning(
                 "the journal is unavailable; this list lacks undos, revisions and values",
             );
             Vec::new()
         }
-        Err(error) => return Err(needs_upgrade(error)),
+        Err(error) => return Err(error.into()),
     };
     if let Some(format) = args.output {
         return print::document(format, &json!({"items": changes}));
@@ -127,8 +105,7 @@ async fn commands(cluster: &Cluster, args: &HistoryArgs) -> Result<(), CliError>
         "namespace",
         cluster.namespace_named.then_some(&cluster.namespace),
     );
-    let Items::<CommandView> { items } =
-        cluster.client.json(request).await.map_err(needs_upgrade)?;
+    let Items::<CommandView> { items } = cluster.client.json(request).await?;
     if let Some(format) = args.output {
         return print::document(format, &json!({"items": items}));
     }

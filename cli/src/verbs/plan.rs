@@ -8,7 +8,6 @@ use skiff_client::request::object_path;
 use skiff_diagnosis::plan::{self, Plan, Question, Scenario};
 use skiff_operations::objects::delete;
 
-use super::history::needs_upgrade;
 use crate::args::{PlanArgs, VersionFormat};
 use crate::client::connect::Cluster;
 use crate::client::input::{self, Manifest};
@@ -101,7 +100,7 @@ async fn apply_requests(
 
 pub(super) async fn forecast(cluster: &Cluster, question: &Question) -> Result<Plan, CliError> {
     let request = Request::new(Method::POST, protocol::PLAN).json("application/json", question)?;
-    cluster.client.json(request).await.map_err(needs_upgrade)
+    Ok(cluster.client.json(request).await?)
 }
 
 /// Sends requests that the leader has prepared.

@@ -12,7 +12,7 @@ use skiff_engine::journal::undo::STILL_DELETING;
 use skiff_engine::journal::{CommandView, Verb};
 use skiff_operations::release::{Goal, Project, Return, Rollback, Undo};
 
-use super::history::{needs_upgrade, object_key, server_time};
+use super::history::{object_key, server_time};
 use super::operation;
 use crate::args::UndoCommandArgs;
 use crate::client::connect::Cluster;
@@ -168,7 +168,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &UndoCommandArgs) -> Result<(),
     let mut subject = Subject::of(cluster, args).await?;
     let answer = subject.plan(cluster, args.timeout).await;
     match Undo::of(&cluster.client, &answer, operation::printer()).await? {
-        Undo::Journal => reverse(cluster, subject, answer.map_err(needs_upgrade)?, args).await,
+        Undo::Journal => reverse(cluster, subject, answer?, args).await,
         Undo::Refused => {
             print::note("The failed deployment has left nothing to take back.");
             args.output.map_or(Ok(()), |format| {

@@ -7,7 +7,6 @@ use skiff_diagnosis::why::Explanation;
 use skiff_diagnosis::{Problem, Repair, plan::Question};
 use skiff_engine::policy::release;
 
-use super::history::needs_upgrade;
 use crate::args::WhyArgs;
 use crate::client::connect::Cluster;
 use crate::client::resource;
@@ -52,7 +51,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliErro
             .as_ref()
             .map(|pod| pod.strip_prefix("pod/").unwrap_or(pod)),
     );
-    let found: Explanation = cluster.client.json(request).await.map_err(needs_upgrade)?;
+    let found: Explanation = cluster.client.json(request).await?;
     let printed = match args.output {
         Some(format) => print::document(format, &serde_json::json!(found)),
         None => print::text(&screen(&found)),

@@ -104,7 +104,7 @@ pub enum BackupError {
     #[error("the backup is damaged or truncated; use another one")]
     State(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The state is unencrypted, so it has no checksums that [`ChecksumsOnly`] could verify.
-    #[error("the backup comes from an older server; run the command on one of its machines")]
+    #[error("the backup is not encrypted, and only the full binary on Linux reads that")]
     Unencrypted,
 }
 

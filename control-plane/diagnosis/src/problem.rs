@@ -12,7 +12,7 @@ use crate::text::{LINE_MAX, one_line};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Grade {
-    /// The state, the kernel or a test has shown it. Also the default, for older servers.
+    /// The state, the kernel or a test has shown it.
     #[default]
     Observed,
     /// Only a symptom was observed, and the program's last error says more.
@@ -96,7 +96,6 @@ pub(crate) fn edit(text: impl Into<String>, object: &Key) -> Advice {
     }
 }
 
-/// An older server sends none.
 const fn default_severity() -> Severity {
     Severity::Warning
 }

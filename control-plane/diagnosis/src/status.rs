@@ -27,7 +27,7 @@ pub struct Entry {
     /// The symptom. Its cause stays the same while the explanation changes, so alerts are identified by it.
     #[serde(flatten)]
     pub finding: Finding,
-    /// The cause behind the symptom. An older server sends none.
+    /// The cause behind the symptom.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root_cause: Option<Cause>,
     /// The further symptoms of a pod's failure, such as its Service without endpoints.

@@ -29,7 +29,7 @@ pub enum Verdict {
     Healthy,
     /// There is a problem.
     Unhealthy,
-    /// No problem was found, but something could not be checked. Also the default, for older servers.
+    /// No problem was found, but something could not be checked.
     #[default]
     Unverified,
 }

@@ -43,12 +43,12 @@ enum Subject {
 }
 
 fn require_journal(api: &Api) -> Result<(), Refused> {
-    match api.store.journal().is_enabled() && api.store.records_authors() {
-        true => Ok(()),
-        false => Err(bad_request(
-            "undo needs a journal: --journal-max-size must not be 0, and an upgrade must be confirmed first",
-        )),
+    if !api.store.journal().is_enabled() {
+        return Err(bad_request(
+            "undo needs a journal: --journal-max-size must not be 0",
+        ));
     }
+    Ok(())
 }
 
 /// Undoes the command in the parameter `id`, or the user's last in the parameter `namespace`.

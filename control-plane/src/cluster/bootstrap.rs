@@ -132,9 +132,7 @@ fn access(state: &State, pki: &Pki, stamper: &mut Stamper) -> Vec<Write> {
     // During an upgrade, skip objects whose kind some servers do not support yet.
     let written = write_format(&crate::cluster::members::of(state));
     writes.retain(|write| write.format() <= written);
-    if written >= replicated::SINCE {
-        writes.extend(replicated::built_in_class(state, stamper));
-    }
+    writes.extend(replicated::built_in_class(state, stamper));
     let bundle = pki.authorities().bundle();
     writes.extend(service_account::publish_trust(state, &bundle, stamper));
     writes.extend(pki.authorities().for_extensions().publish(state, stamper));

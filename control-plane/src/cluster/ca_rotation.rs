@@ -14,10 +14,10 @@ use skiff_engine::Write;
 use tokio::time::timeout;
 
 use super::{Cluster, refuse};
-use crate::cluster::members::{self, Member, Members, write_format};
+use crate::cluster::members::{self, Member, Members};
 use crate::http::failure::{Failure, read};
 use crate::http::response::{ok, unavailable};
-use crate::identity::ca_rotation::{CA_ROTATION_SINCE, CaRotation, Stage, nodes_on_other_ca};
+use crate::identity::ca_rotation::{CaRotation, Stage, nodes_on_other_ca};
 use crate::identity::pki::{Ca, PkiError};
 use crate::identity::{instance, token};
 use crate::util::stamper;
@@ -144,7 +144,7 @@ impl Cluster {
 
     /// Creates a new CA and adds it to the trusted CAs.
     async fn introduce_ca(&self) -> Result<(), Status> {
-        let (list, _) = self.view().await?;
+        self.view().await?;
         let state = self.store().state();
         let found = CaRotation::read(&state);
         match found.as_ref().map(|found| &found.stage) {
@@ -154,15 +154,6 @@ impl Cluster {
                 return Err(refuse(why));
             }
             Some(Stage::Settled { .. }) | None => {}
-        }
-        if write_format(&list.members) < CA_ROTATION_SINCE {
-            let servers = list.members.values();
-            let older = servers.filter(|one| one.format < CA_ROTATION_SINCE);
-            let older: Vec<&str> = older.map(|one| one.name.as_str()).collect();
-            return Err(refuse(format!(
-                "these servers are too old to support CA rotation; upgrade them first: {}",
-                older.join(", ")
-            )));
         }
         // If the Secret with the rotation state was deleted mid-rotation, continue from this server's own step and
         // reuse its copy of the new CA. Agents may already have certificates from that CA.

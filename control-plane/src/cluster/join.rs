@@ -108,8 +108,8 @@ pub(super) async fn announce(
     Ok(ok(&json!({})))
 }
 
-/// Request for new join tokens, naming the requesting server. Older servers send no name.
-#[derive(Default, Serialize, Deserialize)]
+/// Request for new join tokens, naming the requesting server.
+#[derive(Serialize, Deserialize)]
 pub(crate) struct TokensRequest {
     pub server: String,
 }
@@ -120,7 +120,7 @@ pub(super) async fn tokens(
     body: Bytes,
 ) -> Result<Response, Failure> {
     cluster.require_leader()?;
-    let TokensRequest { server } = read(&body).unwrap_or_default();
+    let TokensRequest { server } = read(&body)?;
     Ok(ok(&cluster.issue_tokens(&server).await?))
 }
 

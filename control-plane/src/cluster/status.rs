@@ -1,6 +1,5 @@
 //! Routes that report the server list and the cluster's status.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::Extension;
@@ -8,13 +7,9 @@ use axum::extract::{RawQuery, State as Shared};
 use axum::response::Response;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use skiff_api::fence::FENCING_LEASE;
-use skiff_api::{Millis, Object, protocol};
-use skiff_objects::Parse as _;
+use skiff_api::{Millis, protocol};
 use skiff_store::raft::RaftStatus;
 use skiff_upgrade::build;
-use skiff_util::ticks::next_tick;
-use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::{Cluster, OptionalIdentity, upgrade};
@@ -27,9 +22,6 @@ const LOCAL_QUERY: &str = "own";
 
 /// Timeout for querying another server's version and disk state. A healthy server responds immediately.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Interval for asking the other servers whether they support long fencing leases, while a pod has one.
-const LONG_LEASES_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Serialize)]
 struct Servers<'a> {
@@ -93,7 +85,7 @@ struct MemberView {
     /// The build id of the member's binary.
     #[serde(default)]
     build: Option<String>,
-    /// Whether the member, as the leader, waits for fencing leases that are longer than the default.
+    /// Always true. Without it, a leader of version 0.3.0 grants no fencing lease that is longer than the default.
     #[serde(default)]
     long_leases: Option<bool>,
 }
@@ -167,33 +159,8 @@ async fn fetch_own_state(cluster: &Cluster, member: &mut MemberView) {
     };
     if let Some(itself) = theirs.members.into_iter().find(|one| one.id == member.id) {
         member.disk_full = itself.disk_full;
-        member.long_leases = Some(itself.long_leases == Some(true));
+        member.long_leases = itself.long_leases;
         (member.version, member.build) = (itself.version, itself.build);
-    }
-}
-
-impl Cluster {
-    /// Keeps `supporting` at the ids of the servers that support long fencing leases. Never returns. An unreachable
-    /// server keeps its last answer, and followers ask too, so that a new leader knows about its failed predecessor.
-    pub(crate) async fn track_long_leases(&self, supporting: &watch::Sender<BTreeSet<u64>>) {
-        let own = self.store().status().member;
-        supporting.send_replace(BTreeSet::from([own]));
-        let has_lease = |pod: &Object| pod.annotation(FENCING_LEASE).is_some();
-        loop {
-            next_tick(LONG_LEASES_INTERVAL).await;
-            let is_needed = self.store().state().fenced_pods().any(has_lease);
-            if !is_needed {
-                supporting.send_replace(BTreeSet::from([own]));
-                continue;
-            }
-            let mut others = view(&self.members(), &self.store().status()).members;
-            others.retain(|one| one.id != own);
-            join_all(others.iter_mut().map(|one| fetch_own_state(self, one))).await;
-            supporting.send_modify(|ids| {
-                others.retain(|one| one.long_leases.unwrap_or_else(|| ids.contains(&one.id)));
-                *ids = others.iter().map(|one| one.id).chain([own]).collect();
-            });
-        }
     }
 }
 

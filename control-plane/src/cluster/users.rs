@@ -10,14 +10,14 @@ use bytes::Bytes;
 use http::Extensions;
 use serde::Deserialize;
 use serde_json::json;
-use skiff_api::{Kind, Reason, Status};
+use skiff_api::{Reason, Status};
 use skiff_engine::Write;
 use skiff_engine::policy::built_in_roles::READERS;
 use skiff_engine::policy::network::floating;
 use skiff_util::dial::host_of;
 
 use super::Cluster;
-use crate::cluster::members::{urls, write_format};
+use crate::cluster::members::urls;
 use crate::http::failure::{Failure, read};
 use crate::http::response::ok;
 use crate::identity::audit::Entry;
@@ -68,10 +68,6 @@ pub(super) async fn add(
         return Err(bad(why.into()).into());
     }
     let members = cluster.members();
-    if write_format(&members) < Kind::Role.info().since {
-        let why = "a server is too old to support users; upgrade it first";
-        return Err(bad(why.into()).into());
-    }
     let authorities = cluster.0.pki.authorities();
     let ca = authorities.signing();
     let record = users::record(&name, &groups, life, ca, &mut stamper());

@@ -59,7 +59,7 @@ pub(super) async fn node_disks(
             .flatten()
             .map(|all| ok(&all))
     };
-    let why = format!("node {node:?} does not answer, or its agent is too old");
+    let why = format!("node {node:?} does not answer");
     Ok(answer.ok_or_else(|| Status::failure(Reason::NotFound, why))?)
 }
 

@@ -21,9 +21,6 @@ use skiff_engine::{Draft, Stamper, State, Write};
 use crate::identity::credentials::has_agent;
 use crate::util::secret_text;
 
-/// First format version in which servers support CA rotation.
-pub(crate) const CA_ROTATION_SINCE: u16 = 4;
-
 /// Namespace and name of the Secret that holds the CA rotation state. Nodes can never read it, even if their pods
 /// reference it.
 const SECRET: (&str, &str) = ("kube-system", "skiff-ca");

@@ -17,10 +17,6 @@ use crate::identity::join::AGENT_ID;
 use crate::identity::pki::sha256_hex;
 use crate::util::now;
 
-/// First format version in which servers record each node's public key. While older servers exist, existing node names
-/// are not bound to a key, because those servers renew certificates without recording the new key.
-pub(crate) const KEY_BINDING_SINCE: u16 = 3;
-
 /// Hex SHA-256 of a public key's DER encoding, including the algorithm.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyHash(Arc<str>);

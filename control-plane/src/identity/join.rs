@@ -15,7 +15,6 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use bytes::Bytes;
 use http::header;
-use skiff_api::identity::instance_of_ca;
 use skiff_api::protocol::{CertificateRequest, JoinRequest, NodeCertificate};
 use skiff_api::{Reason, Status, protocol};
 use skiff_store::Store;
@@ -26,7 +25,7 @@ use crate::identity::auth::{self, Identity};
 use crate::identity::credentials::KeyHash;
 use crate::identity::credentials::revocation::RevocationCheck;
 use crate::identity::instance;
-use crate::identity::pki::{self, Authorities, Ca, Pki, PkiError};
+use crate::identity::pki::{self, Authorities, Pki, PkiError};
 
 /// Annotation that agents set on their Node before node names were bound to keys.
 pub(crate) const AGENT_ID: &str = "skiff.io/agent-id";
@@ -60,12 +59,12 @@ async fn join_node(Shared(join): Shared<Arc<Join>>, body: Bytes) -> Result<Respo
     let request: JoinRequest = read(&body)?;
     check_name("node", &request.node)?;
     let key = key_of(&request.request.csr)?;
-    let issuer = join.issuer(&request.request)?;
-    let certified_by = issuer.ca().hash();
+    let authorities = join.pki.authorities();
+    let certified_by = authorities.signing().hash();
     claim::joined(&join.store, &request.node, &key, &certified_by).await?;
     join.revocation.forget(&auth::node_user(&request.node));
     tracing::info!(node = request.node, "an agent joined");
-    join.sign(&issuer, &request.request.csr, &request.node)
+    join.sign(&authorities, &request.request.csr, &request.node)
 }
 
 /// Renews a node's certificate. The revocation check has already verified that the Node exists and has the caller's
@@ -80,59 +79,23 @@ async fn renew(
     let node = identity.node().ok_or_else(auth::unauthorized)?;
     let request: CertificateRequest = read(&body)?;
     let asked = key_of(&request.csr)?;
-    let issuer = join.issuer(&request)?;
+    let authorities = join.pki.authorities();
     // Record the new CA on the Node only once the agent reports that it holds a certificate from that CA. Issuing one
     // is not enough: the response may be lost, or the agent's disk may be full.
-    let certified_by =
-        Some(issuer.ca().hash()).filter(|ca| request.holds.as_ref().is_none_or(|held| held == ca));
+    let certified_by = Some(authorities.signing().hash())
+        .filter(|ca| request.holds.as_ref().is_none_or(|held| held == ca));
     let (shown, certified_by) = (shown.as_deref(), certified_by.as_deref());
     claim::renewed(&join.store, node, shown, &asked, certified_by).await?;
-    join.sign(&issuer, &request.csr, node)
-}
-
-/// The CA that signs an agent's certificate.
-struct Issuer {
-    authorities: Arc<Authorities>,
-    /// Whether to sign with the newest CA and send the agent all trusted CAs.
-    is_newest: bool,
-}
-
-impl Issuer {
-    fn ca(&self) -> &Ca {
-        match self.is_newest {
-            true => self.authorities.signing(),
-            false => self.authorities.serving(),
-        }
-    }
+    join.sign(&authorities, &request.csr, node)
 }
 
 impl Join {
-    /// Chooses the CA that signs an agent's certificate. Older agents derive the cluster's instance name from the CA,
-    /// so a new CA would make them lose track of their containers. They get the old CA while it is still in use, and an
-    /// error afterwards.
-    fn issuer(&self, request: &CertificateRequest) -> Result<Issuer, Status> {
-        let authorities = self.pki.authorities();
-        let shown = authorities.serving().hash();
-        let named = instance::of(&self.store.state(), &shown);
-        if !request.keeps_instance && named != instance_of_ca(&shown) {
-            let why = "the cluster's CA was rotated, and this agent is too old to support that: upgrade it";
-            return Err(Status::failure(Reason::BadRequest, why));
-        }
-        Ok(Issuer {
-            authorities,
-            is_newest: request.keeps_instance,
-        })
-    }
-
-    fn sign(&self, issuer: &Issuer, csr: &str, node: &str) -> Result<Response, Failure> {
-        let certificate = self.pki.sign_node(issuer.ca(), csr, node);
-        let serving = issuer.authorities.serving().hash();
+    fn sign(&self, authorities: &Authorities, csr: &str, node: &str) -> Result<Response, Failure> {
+        let certificate = self.pki.sign_node(authorities.signing(), csr, node);
+        let serving = authorities.serving().hash();
         let joined = NodeCertificate {
             certificate: certificate.map_err(|err| unusable(&err))?,
-            ca: match issuer.is_newest {
-                true => issuer.authorities.bundle(),
-                false => issuer.ca().pem().to_owned(),
-            },
+            ca: authorities.bundle(),
             instance: Some(instance::of(&self.store.state(), &serving)),
         };
         Ok(ok(&joined))

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use axum::body::to_bytes;
 use futures_util::stream;
-use http::StatusCode;
 use skiff_api::address::{Assignment, BODY_MAX, Exchange, ExchangeReply, PATH};
 use skiff_api::{Key, Kind};
 use skiff_engine::State;
@@ -194,12 +193,6 @@ impl Session {
 async fn exchange(nodes: &Nodes, node: &str, request: &Exchange) -> Option<ExchangeReply> {
     let body = stream::iter([Ok(serde_json::to_vec(request).ok()?.into())]);
     let response = nodes.post(node, PATH, body).await.ok()?;
-    if response.status() == StatusCode::METHOD_NOT_ALLOWED
-        || response.status() == StatusCode::NOT_FOUND
-    {
-        // An older agent.
-        return Some(ExchangeReply::default());
-    }
     let body = response
         .status()
         .is_success()

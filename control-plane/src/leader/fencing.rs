@@ -9,7 +9,6 @@ use skiff_store::Store;
 use skiff_util::ticks::next_tick;
 
 use super::{HEALTH_INTERVAL, LiveReports, log_failure};
-use crate::cluster::members;
 use crate::util::stamper;
 
 /// Runs the loop until the future is dropped.
@@ -31,9 +30,6 @@ pub(super) async fn run(store: Store, reports: LiveReports) {
         let Some(state) = state.filter(|_| store.leads_in() == Some(term)) else {
             continue;
         };
-        grantor.grants_long_leases = members::of(&state)
-            .keys()
-            .all(|id| reports.long_lease_servers.borrow().contains(id));
         let fencing = grantor.reconcile(&state, &sent, begun.elapsed(), &mut stamper());
         for (node, grant) in &fencing.grants {
             nodes.grant(node, grant);

@@ -59,8 +59,7 @@ async fn ping_all(nodes: &Nodes, requests: &Pings) -> Pings {
     join_all(pings).await.into_iter().flatten().collect()
 }
 
-/// Has the agent of node `witness` ping `addresses`, and returns those that replied. `None` if the request fails, as it
-/// does with older agents.
+/// Has the agent of node `witness` ping `addresses`, and returns those that replied. `None` if the request fails.
 async fn ping_via(
     nodes: &Nodes,
     witness: &str,

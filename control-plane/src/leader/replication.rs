@@ -19,7 +19,6 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{BATCH, HEALTH_INTERVAL, log_failure};
-use crate::cluster::members;
 use crate::nodes::volumes::transfer::Transfer;
 use crate::nodes::{Caller, Nodes};
 use crate::util::stamper;
@@ -168,7 +167,6 @@ impl Session {
             answered.is_some()
         });
         self.seen.age = self.began.elapsed();
-        self.seen.is_upgrading = members::write_format(&members::of(state)) < replicated::SINCE;
         replication::reconcile(state, &self.seen, &mut stamper())
     }
 

@@ -52,7 +52,6 @@ pub(crate) async fn run(store: Store, nodes: Nodes) {
             let delay = exchange(&store, &nodes, &state, &node, &labels)
                 .await
                 .unwrap_or_else(|error| {
-                    // An older agent has no such route.
                     tracing::debug!(node, %error, "cannot take the inventory of a node's volumes");
                     REPORT_EVERY
                 });

@@ -17,7 +17,6 @@ use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
 use futures_util::{StreamExt as _, stream};
-use http::StatusCode;
 use skiff_api::logs::{DeletedPod, DeletedPods, KeptPod, LoggedPod, PODS_MAX, is_plain};
 use skiff_api::{Key, Kind, LabelSelector, Object, Reason, Status, json, protocol};
 use skiff_engine::{State, rbac::Action};
@@ -225,10 +224,6 @@ impl Nodes {
         };
         let list = async {
             let response = self.get(node, caller, &path).await?;
-            // An older agent keeps no logs.
-            if response.status() == StatusCode::NOT_FOUND {
-                return Ok(Vec::new());
-            }
             let body = to_bytes(response.into_body(), LIST_BYTES_MAX).await;
             serde_json::from_slice(&body.map_err(|_| invalid())?).map_err(|_| invalid())
         };

@@ -290,12 +290,5 @@ async fn connect(nodes: &Nodes, node: &str, path: &str) -> io::Result<Pipe> {
     let pipe = nodes
         .pipe(node, Caller::Server, Method::POST, path, &[])
         .await;
-    pipe.map_err(
-        |status| match status.message.contains("does not support the method") {
-            true => io::Error::other(format!(
-                "the agent of node {node} is too old for `skiff backup`; run `skiff upgrade`"
-            )),
-            false => io::Error::other(format!("node {node}: {}", status.message)),
-        },
-    )
+    pipe.map_err(|status| io::Error::other(format!("node {node}: {}", status.message)))
 }

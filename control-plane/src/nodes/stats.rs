@@ -1,15 +1,18 @@
-//! Requests a node's counters from its agent. The response is untrusted: its size and its time are limited here, and
-//! callers look up only the pods that the state assigns to the node.
+//! Requests counters and resource usage from the agents. A response is untrusted: its size and its time are limited
+//! here, and callers look up only the pods that the state assigns to the node.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::response::Response;
-use http::StatusCode;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use serde::de::DeserializeOwned;
 use skiff_api::stats::NodeStats;
-use skiff_api::usage::NodeUsage;
 use skiff_api::{Reason, Status};
+use skiff_engine::controllers::workloads::usage::Measured;
 
 use super::{Caller, Nodes, refusal};
 
@@ -19,20 +22,37 @@ const TIME_MAX: Duration = Duration::from_secs(3);
 const BYTES_MAX: usize = 1 << 20;
 
 impl Nodes {
-    /// The counters of a node and its pods. An older agent reports only CPU time and memory.
+    /// The counters of a node and its pods.
     ///
     /// # Errors
     /// 503 if the agent is not connected or its response is invalid, 504 on timeout.
     pub(crate) async fn stats(&self, node: &str, caller: Caller<'_>) -> Result<NodeStats, Status> {
-        let request = async {
-            let response = self.get(node, caller, "/stats").await?;
-            if response.status() != StatusCode::NOT_FOUND {
-                return parse::<NodeStats>(node, response).await;
+        self.metrics(node, caller, "/stats").await
+    }
+
+    /// The usage of `nodes`, which are asked concurrently. One whose response is late or invalid has none. The agents
+    /// compute the rates, so that all servers share the earlier sample that a rate needs.
+    pub(crate) async fn measure(&self, nodes: BTreeSet<Arc<str>>, caller: Caller<'_>) -> Measured {
+        let mut responses: FuturesUnordered<_> = nodes
+            .into_iter()
+            .map(|node| async move { (self.metrics(&node, caller, "/usage").await, node) })
+            .collect();
+        let mut measured = Measured::default();
+        while let Some((usage, node)) = responses.next().await {
+            if let Ok(usage) = usage {
+                measured.insert(node, usage);
             }
-            drop(response);
-            let usage = self.get(node, caller, "/usage").await?;
-            parse::<NodeUsage>(node, usage).await.map(NodeStats::from)
-        };
+        }
+        measured
+    }
+
+    async fn metrics<T: DeserializeOwned>(
+        &self,
+        node: &str,
+        caller: Caller<'_>,
+        path: &str,
+    ) -> Result<T, Status> {
+        let request = async { parse(node, self.get(node, caller, path).await?).await };
         tokio::time::timeout(TIME_MAX, request).await.map_err(|_| {
             let message = format!("the agent of node {node:?} did not send its metrics in time");
             Status::failure(Reason::Timeout, message)

@@ -240,18 +240,12 @@ impl Relay {
     async fn ask_server(&self, member: &Member) -> Result<(Report, bool), Status> {
         let path = protocol::SERVER_UPGRADE;
         let request = self.cluster.server_request(&member.address, path);
-        match request.get::<own::OwnState>().await {
-            Ok(state) => Ok((state.report, state.ready)),
-            Err(ServerRequestError::Refused(status)) if status.code == 404 => Ok(too_old()),
-            Err(error) => Err(status(error)),
-        }
+        let state: own::OwnState = request.get().await.map_err(status)?;
+        Ok((state.report, state.ready))
     }
 
     async fn ask_agent(&self, node: &str) -> Result<(Report, bool), Status> {
         let response = self.nodes.get(node, Caller::Server, "/upgrade").await?;
-        if response.status() == http::StatusCode::NOT_FOUND {
-            return Ok(too_old());
-        }
         let body = axum::body::to_bytes(response.into_body(), REPORT_BYTES_MAX).await;
         let report = body.ok().and_then(|body| parse_report(&body));
         let report = report.ok_or_else(malformed)?;
@@ -334,16 +328,6 @@ fn parse_report(body: &[u8]) -> Option<Report> {
         text.retain(|c| !c.is_control());
     }
     (report.build.is_empty() || build::is_id(&report.build)).then_some(report)
-}
-
-/// The report and readiness of a process that does not know these requests.
-fn too_old() -> (Report, bool) {
-    let why = "its version does not support `skiff upgrade`; run `skiff install` with the new binary on its machine";
-    let report = Report {
-        refusal: Some(why.to_owned()),
-        ..Report::default()
-    };
-    (report, true)
 }
 
 fn parse(query: Option<&str>) -> Result<Query, Status> {

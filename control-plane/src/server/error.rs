@@ -34,6 +34,9 @@ pub enum ServerError {
     /// The data directory is a copy of a running server's.
     #[error(transparent)]
     Copied(#[from] crate::cluster::locate::StillRuns),
+    /// Another server of the cluster is too old for this one.
+    #[error(transparent)]
+    TooOld(#[from] skiff_upgrade::compatibility::TooOld),
     /// The data directory belongs to an agent.
     #[error(
         "{path} is an agent's data directory; give the server its own --data-dir, such as /var/lib/skiff"

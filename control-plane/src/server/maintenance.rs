@@ -3,7 +3,6 @@
 //!
 //! Each pass checks everything, so a failed step is retried by the next pass.
 
-use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,8 +42,6 @@ pub(crate) struct Maintenance {
     pub cluster: Cluster,
     /// The connected agents, which are notified of changes to the members and of CA rotation steps.
     pub nodes: Nodes,
-    /// The ids of the servers that are known to support long fencing leases.
-    pub long_lease_servers: tokio::sync::watch::Sender<BTreeSet<u64>>,
     pub roster: Roster,
     /// The data directory.
     pub dir: PathBuf,
@@ -96,11 +93,7 @@ enum Stage {
 impl Maintenance {
     /// Runs until `stop` is cancelled.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        tokio::select! {
-            () = stop.cancelled() => {}
-            () = self.run_forever() => {}
-            () = self.cluster.track_long_leases(&self.long_lease_servers) => {}
-        }
+        stop.run_until_cancelled(self.run_forever()).await;
     }
 
     async fn run_forever(&self) {

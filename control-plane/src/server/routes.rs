@@ -87,6 +87,7 @@ pub(super) fn all(
         .or(is_archive, auth::guard(archives, store).into())
         .behind(revocation.clone())
         .behind(authn)
+        .behind(crate::cluster::versions::AgentVersion)
         .behind(audit);
     ConnectionHandlers {
         handler,

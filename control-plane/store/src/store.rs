@@ -205,7 +205,7 @@ impl Store {
         // Check all sizes first, so that an oversized write does not leave the batch partly applied.
         check_sizes(&writes)?;
         let shared = &self.inner.shared;
-        let author = author.filter(|_| self.records_authors()).map(Arc::new);
+        let author = author.map(Arc::new);
         let mut outcomes = Vec::with_capacity(writes.len());
         for part in in_parts(writes, PART_BYTES) {
             let replies = propose(
@@ -359,12 +359,6 @@ impl Store {
     #[must_use]
     pub fn journal(&self) -> &Journal {
         &self.inner.journal
-    }
-
-    /// Whether all servers can read commands that name their author.
-    #[must_use]
-    pub fn records_authors(&self) -> bool {
-        self.write_format() >= Author::SINCE
     }
 
     fn not_leader(&self) -> ProposeError {

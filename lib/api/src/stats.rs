@@ -113,7 +113,7 @@ impl From<Usage> for ResourceStats {
     }
 }
 
-/// The counters that are known of an older agent, which serves only `GET /usage`.
+/// The counters that a usage contains.
 impl From<NodeUsage> for NodeStats {
     fn from(usage: NodeUsage) -> Self {
         let pods = usage.pods.into_iter().map(|(uid, containers)| {

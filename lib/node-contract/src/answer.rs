@@ -141,11 +141,22 @@ impl Answer {
     pub fn of(pod: &Pod) -> Option<Self> {
         let conditions = pod.status.as_ref()?.conditions.as_ref()?;
         let found = conditions.iter().find(|one| one.type_ == FIRST_ANSWER)?;
-        let reason = found.reason.as_deref()?;
+        Self::from_condition(
+            &found.status,
+            found.reason.as_deref()?,
+            found.message.as_deref().unwrap_or_default(),
+        )
+    }
+
+    /// Reads the fields of the condition [`FIRST_ANSWER`].
+    #[must_use]
+    pub fn from_condition(status: &str, reason: &str, message: &str) -> Option<Self> {
         Some(Self {
-            grade: Grade::ALL.into_iter().find(|one| one.reason() == reason)?,
-            has_passed: found.status == "True",
-            message: found.message.clone().unwrap_or_default(),
+            grade: Grade::ALL
+                .into_iter()
+                .find(|grade| grade.reason() == reason)?,
+            has_passed: status == "True",
+            message: message.to_owned(),
         })
     }
 }

@@ -112,7 +112,22 @@ impl Workload {
     }
 }
 
+impl Pod {
+    /// Whether it has succeeded or failed, for good.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        matches!(self.status().phase(), "Succeeded" | "Failed")
+    }
+}
+
 impl PodSpec {
+    /// The names of the claims that its volumes name.
+    pub fn claim_names(&self) -> impl Iterator<Item = &str> {
+        self.volumes()
+            .iter()
+            .filter_map(|volume| volume.persistent_volume_claim().claim_name_opt())
+    }
+
     /// The init containers, the containers and the ephemeral containers, in the order in which they start.
     pub fn all_containers(&self) -> impl Iterator<Item = &Container> + Clone {
         let regular = self.init_containers().iter().chain(self.containers());

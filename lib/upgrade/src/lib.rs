@@ -2,6 +2,7 @@
 //! switches a systemd service to it. Also reboots the machine. The order of the machines is not decided here.
 
 pub mod build;
+pub mod compatibility;
 pub mod elf;
 mod error;
 mod program;

@@ -17,6 +17,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use crate::compatibility::{self, TooOld};
 use crate::wire::{Description, SUBCOMMAND};
 use crate::{UpgradeError, build, elf, program, switch};
 
@@ -183,6 +184,22 @@ async fn check(path: &Path, expected: &str) -> Result<Description, UpgradeError>
     };
     let printed = printed.map_err(UpgradeError::Probe)?;
     serde_json::from_str(&printed).map_err(|error| UpgradeError::Probe(error.into()))
+}
+
+/// Refuses if a service of this machine is too old to be upgraded to this build. A running service calls this through
+/// `describe`, so that the `skiff upgrade` of any version stops before it restarts a process.
+///
+/// # Errors
+/// [`TooOld`].
+pub async fn check_installed() -> Result<(), TooOld> {
+    for role in [Role::Server, Role::Agent] {
+        let printed = program::run(role.link(), &["--version"], PROBE_MAX).await;
+        // A machine need not have both services.
+        let printed = printed.unwrap_or_default();
+        let version = printed.split_whitespace().nth(1).unwrap_or_default();
+        compatibility::check(&format!("the installed {role}"), version)?;
+    }
+    Ok(())
 }
 
 /// The build ids of the installed binaries.

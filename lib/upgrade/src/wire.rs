@@ -27,7 +27,7 @@ pub struct Report {
     pub version: String,
     /// The build id of the running binary.
     pub build: String,
-    /// The architecture of the running binary, such as `arm64`. Empty if it, or the server that relays it, is 0.1.0.
+    /// The architecture of the running binary, such as `arm64`.
     pub architecture: String,
     /// The build ids of the binaries on the machine.
     pub builds: Vec<String>,
@@ -37,7 +37,7 @@ pub struct Report {
     pub switching: bool,
     /// Why the last switch failed.
     pub failure: Option<String>,
-    /// Whether its version has `skiff node reboot`. An older server drops this field from the reports that it relays.
+    /// Always true. Without it, the command line of 0.3.0 refuses to reboot the node.
     pub supports_reboot: bool,
 }
 
@@ -67,7 +67,7 @@ pub struct Pending {
     pub version: String,
     /// The new build id of one architecture. It identifies the upgrade.
     pub build: String,
-    /// The new build id of each architecture. A leader of version 0.1.0 drops this field.
+    /// The new build id of each architecture.
     pub builds: BTreeMap<String, String>,
     /// The storage format that the cluster keeps writing. The leader sets it.
     pub format: u16,

@@ -103,7 +103,6 @@ pub(crate) async fn send(
         match sent {
             Ok(response) => {
                 failing = false;
-                // An older server may respond in a different format.
                 let response: Told = serde_json::from_slice(&response).unwrap_or_default();
                 if let Some(new) = response.duties.filter(|new| *new != *duties.borrow()) {
                     duties.send_replace(new);

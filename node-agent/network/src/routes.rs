@@ -218,18 +218,6 @@ pub struct Claim {
     pub overlay: Overlay,
     /// The cluster's pod CIDR.
     pub pods: Cidr,
-    /// Which unmarked routes also belong to this cluster.
-    pub unmarked: Unmarked,
-}
-
-/// Which routes without a cluster mark (route realm) to treat as this cluster's. Agents of older releases did not mark
-/// their routes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unmarked {
-    /// Unmarked routes into the cluster's pod CIDR.
-    ToPods,
-    /// All unmarked routes. Older agents added a route to any range that a Node claimed, even outside the pod CIDR.
-    All,
 }
 
 /// A network interface of this machine.

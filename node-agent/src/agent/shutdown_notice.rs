@@ -24,7 +24,7 @@ const INIT_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(100);
 
 /// Waits until other nodes have pinged this node's pods, so that the leader notices if they stop responding right after
-/// the agent exits. Returns whether the pings happened. Older servers reject the request.
+/// the agent exits. Returns whether the pings happened.
 pub(super) async fn await_baseline(client: &Client, node: &str) -> bool {
     let id = format!("{:016x}", rand::random::<u64>());
     let taken = async {

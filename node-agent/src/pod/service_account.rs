@@ -48,7 +48,7 @@ pub(crate) fn wanted(pod: &DesiredPod) -> Vec<TokenSpec> {
 }
 
 /// Gives `token`, `ca.crt` and `namespace` to the containers that were stored without them, unless
-/// `automountServiceAccountToken` is false. Older servers store no token volume.
+/// `automountServiceAccountToken` is false. Pods that were stored before format 12 have no token volume.
 pub(crate) fn automount(spec: &mut PodSpec) {
     if spec.automount_service_account_token == Some(false) {
         return;

@@ -118,8 +118,7 @@ impl DiscoveryError {
 #[derive(Deserialize)]
 struct ServerList {
     servers: Vec<ServerEntry>,
-    /// Hashes of the CAs that the servers trust. Older servers omit this field.
-    #[serde(default)]
+    /// Hashes of the CAs that the servers trust.
     authorities: Vec<String>,
 }
 
@@ -197,8 +196,6 @@ impl ServerDiscovery {
         request.timeout = RESPONSE_TIMEOUT;
         let response: ServerList = match self.client.json(request).await {
             Ok(response) => response,
-            // Older servers do not provide the list, so keep the current one.
-            Err(error) if error.is_not_found() => return Ok(()),
             Err(ClientError::Status(status)) if status.code < 500 => {
                 return Err(DiscoveryError::Refused(status));
             }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::fault::{self, Fault};
-use skiff_api::{Key, Kind, Millis, Reason};
-use skiff_client::ClientError;
+use skiff_api::{Key, Kind, Millis};
+use skiff_objects::AnyObject as _;
 use skiff_util::Chain;
 use tokio::sync::mpsc;
 
@@ -221,8 +221,10 @@ async fn repeat(
     let count = before.count.saturating_add(more);
     let key = Key::new(Kind::Event, &pod_event.pod.namespace, &before.name);
     let patch = json!({"count": count, "lastTimestamp": now.rfc3339()});
-    let write = |patch| servers.patch_event(&key, patch);
-    match write_coded(patch, pod_event.fault.as_ref(), write).await {
+    match servers
+        .patch_event(&key, with_code(patch, pod_event.fault.as_ref()))
+        .await
+    {
         Ok(Presence::Known) => Some(SentEvent {
             count,
             last: now,
@@ -245,8 +247,8 @@ async fn first(
 ) -> Option<SentEvent> {
     let name = format!("{}.{:016x}", pod_event.pod.name, rand::random::<u64>());
     let event = object(pod_event, &name, node, count, now);
-    let write = |event| servers.create_event(&pod_event.pod.namespace, event);
-    match write_coded(event, pod_event.fault.as_ref(), write).await {
+    let event = with_code(event, pod_event.fault.as_ref());
+    match servers.create_event(&pod_event.pod.namespace, event).await {
         Ok(()) => Some(SentEvent {
             name,
             count,
@@ -259,25 +261,14 @@ async fn first(
     }
 }
 
-/// Writes an Event, or a patch for one, with its code. An older server forbids the annotation, and gets the Event
-/// without it; a repeat after that server's upgrade adds it.
-async fn write_coded<T, F: Future<Output = Result<T, ClientError>>>(
-    body: Value,
-    fault: Option<&Fault>,
-    write: impl Fn(Value) -> F,
-) -> Result<T, ClientError> {
-    if let Some(fault) = fault
-        && let Value::Object(mut coded) = body.clone()
-        && let Value::Object(metadata) = coded.entry("metadata").or_insert_with(|| json!({}))
-    {
-        let annotations = json!({fault::ANNOTATION: fault.encode()});
-        metadata.insert("annotations".into(), annotations);
-        match write(coded.into()).await {
-            Err(error) if error.is(Reason::Forbidden) => {}
-            written => return written,
-        }
+/// Adds the code of a fault to an Event, or to a patch for one.
+fn with_code(mut body: Value, fault: Option<&Fault>) -> Value {
+    if let Some(fault) = fault {
+        body.metadata_mut()
+            .annotations_mut()
+            .insert(fault::ANNOTATION, fault.encode());
     }
-    write(body).await
+    body
 }
 
 fn object(pod_event: &PodEvent, name: &str, node: &str, count: u32, now: Millis) -> Value {
@@ -316,23 +307,11 @@ fn object(pod_event: &PodEvent, name: &str, node: &str, count: u32, now: Millis)
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn only_an_older_server_gets_an_event_without_its_code() {
-        let fault = Fault::PostStartHook;
-        for is_older in [false, true] {
-            let write = |body: Value| async move {
-                if is_older && Fault::of(&body).is_some() {
-                    let status = skiff_api::Status::failure(Reason::Forbidden, "annotations");
-                    return Err(ClientError::Status(Box::new(status)));
-                }
-                Ok(body)
-            };
-            let written = write_coded(json!({"count": 2}), Some(&fault), write)
-                .await
-                .unwrap();
-            assert_eq!(written["count"], 2);
-            assert_eq!(Fault::of(&written).is_none(), is_older);
-        }
+    #[test]
+    fn an_event_carries_the_code_of_its_fault() {
+        let written = with_code(json!({"count": 2}), Some(&Fault::PostStartHook));
+        assert_eq!(written["count"], 2);
+        assert_eq!(Fault::of(&written), Some(Fault::PostStartHook));
     }
 
     #[tokio::test]

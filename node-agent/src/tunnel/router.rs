@@ -13,15 +13,10 @@ use serde_json::json;
 use skiff_api::grace::{PING_MAX, PING_TIMEOUT};
 use skiff_api::identity::Refusal;
 use skiff_api::{Reason, Status};
-use tokio::time::Instant;
 
 use super::admission::Admission;
 use super::{Tunnel, heartbeats};
 use crate::runtime::RuntimeError;
-
-/// The agent considers itself accepted once it has sent heartbeats for this long, since a rejection would have arrived
-/// sooner. Needed for older servers, which send no explicit acceptance.
-const IMPLICIT_ACCEPT_AFTER: Duration = Duration::from_secs(2);
 
 /// An HTTP response on the reverse connection.
 pub(super) type TunnelResponse = Response<UnsyncBoxBody<Bytes, RuntimeError>>;
@@ -115,16 +110,10 @@ impl Tunnel {
         json_response(serde_json::to_vec(&usage.unwrap_or_default()).unwrap_or_default())
     }
 
-    fn heartbeats(self: &Arc<Self>) -> TunnelResponse {
+    fn heartbeats(&self) -> TunnelResponse {
         let applied = self.applied.clone();
         let view = self.view.clone();
         let beats = heartbeats::stream(self.agent_id.clone(), self.heartbeat, applied, view);
-        let (this, begun) = (Arc::clone(self), Instant::now());
-        let beats = beats.inspect(move |_| {
-            if begun.elapsed() > IMPLICIT_ACCEPT_AFTER {
-                this.mark_accepted();
-            }
-        });
         let mut answer = Response::new(BodyExt::boxed_unsync(StreamBody::new(beats.boxed())));
         set_type(&mut answer, "application/json");
         answer

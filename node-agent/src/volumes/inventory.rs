@@ -119,19 +119,6 @@ fn store(root: &Path, labels: &Labels, held: &Report) -> io::Result<()> {
     Ok(())
 }
 
-/// Deletes the temporary copies of volumes that an agent of an older version has left, in the background.
-pub(crate) fn remove_leftovers(data_dir: &Path) {
-    let root = data_dir.join(FOLDER);
-    for name in names(&root)
-        .into_iter()
-        .flatten()
-        .filter(|name| name.ends_with(".staged"))
-    {
-        let path = root.join(name);
-        tokio::task::spawn_blocking(move || fs::remove_dir_all(path));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

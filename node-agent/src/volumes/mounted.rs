@@ -42,12 +42,6 @@ pub(super) fn clear(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether something is mounted at a path without symbolic links. Unlike `stat`, this never waits for an NFS server.
-pub(super) fn is_mount_point(path: &Path) -> io::Result<bool> {
-    let mounts = below(&fs::read(TABLE)?, path);
-    Ok(mounts.iter().any(|mounted| mounted.mount_point == path))
-}
-
 /// Lazily unmounts a path; does nothing if it is not a mount point.
 pub(super) fn detach(path: &Path) -> io::Result<()> {
     match unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {

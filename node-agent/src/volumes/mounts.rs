@@ -131,7 +131,6 @@ impl Volumes {
                 return of_driver(start, mount, whole);
             }
         };
-        create_token_dir(volume, &dir)?;
         let mut below = sub_path(mount, start.env)?;
         if below.is_empty()
             && holds_files
@@ -184,15 +183,6 @@ fn reset_tmpfs(start: &ContainerStart<'_>, volume: &Volume, dir: &Path) -> Resul
         cleared.map_err(disk_error(&volume.name, "empty", dir))?;
     }
     Ok(())
-}
-
-/// Creates the directory of the ServiceAccount token volume. A pod started by an older agent lacks this directory, and
-/// gets its token at the next volume refresh.
-fn create_token_dir(volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
-    if volume.name != crate::pod::service_account::VOLUME {
-        return Ok(());
-    }
-    fs::create_dir_all(dir).map_err(disk_error(&volume.name, "create", dir))
 }
 
 /// The mount of a Docker driver volume. Docker can only mount it whole, so other options are rejected.

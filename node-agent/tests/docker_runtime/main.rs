@@ -498,9 +498,6 @@ async fn containers_of_a_pod_share_their_memory() {
     );
     let setting = ["/bin/cat", "/proc/sys/kernel/shmmni"];
     assert_eq!(rig.exec(&second, &setting).await.1, "77\n");
-    let older = rig.older_sandbox().await;
-    let third = rig.run(&rig.script(&older, "c", "exec sleep 1000")).await;
-    assert_eq!(rig.exec(&third, &["/bin/id"]).await.0, 0, "it runs");
 }
 
 #[tokio::test]

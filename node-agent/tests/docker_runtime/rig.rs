@@ -12,11 +12,9 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::time::Duration;
 
-use bollard::models::{ContainerCreateBody, HostConfig};
 use bollard::query_parameters::{
-    CreateContainerOptions, CreateImageOptionsBuilder, ListContainersOptionsBuilder,
-    ListNetworksOptionsBuilder, RemoveContainerOptionsBuilder, RemoveImageOptions,
-    StartContainerOptions,
+    CreateImageOptionsBuilder, ListContainersOptionsBuilder, ListNetworksOptionsBuilder,
+    RemoveContainerOptionsBuilder, RemoveImageOptions,
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::{StreamExt, TryStreamExt};
@@ -120,28 +118,6 @@ impl Rig {
             .run_sandbox(&SandboxSpec::new(pod()))
             .await
             .unwrap()
-    }
-
-    /// Starts a sandbox with a private IPC namespace, as older agents did.
-    pub(crate) async fn older_sandbox(&self) -> SandboxId {
-        let label = ("io.skiff.instance".to_owned(), self.instance.clone());
-        let host = HostConfig {
-            ipc_mode: Some("private".to_owned()),
-            ..HostConfig::default()
-        };
-        let body = ContainerCreateBody {
-            image: Some(self.image.clone()),
-            entrypoint: Some(vec!["/bin/sleep".to_owned(), "1000".to_owned()]),
-            labels: Some([label].into()),
-            host_config: Some(host),
-            ..ContainerCreateBody::default()
-        };
-        let docker = docker();
-        let made = docker.create_container(None::<CreateContainerOptions>, body);
-        let id = made.await.unwrap().id;
-        let started = docker.start_container(&id, None::<StartContainerOptions>);
-        started.await.unwrap();
-        SandboxId(id.into())
     }
 
     /// Creates and starts a container.

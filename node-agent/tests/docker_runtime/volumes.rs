@@ -5,12 +5,11 @@
     reason = "the tests' own helpers: what fails here fails the test"
 )]
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs::{self};
 use std::path::Path;
 
 use futures_util::TryStreamExt as _;
-use rustix::mount::{MountFlags, mount, mount_bind};
+use rustix::mount::mount_bind;
 use serde_json::{Value, json};
 use skiff_node_agent::pod::DesiredPod;
 use skiff_node_agent::pod::downward_api::NodeContext;
@@ -158,43 +157,6 @@ async fn volumes_take_no_more_and_remove_no_more_than_their_own() {
     assert!(others.path().join("file").exists());
     assert!(!volume.exists());
     assert!(!Path::new(&format!("/run/skiff-{uid}")).exists());
-}
-
-/// logind deletes a user's files in `/dev/shm` after a logout, also across mounts. Releases up to 0.2.0 mounted
-/// volumes there, and the first one used plain directories.
-#[tokio::test]
-async fn volumes_of_earlier_releases_leave_dev_shm_with_their_files() {
-    for (name, is_mounted) in [("moved-mount", true), ("moved-plain", false)] {
-        let mounts = json!([{"name": "v", "mountPath": "/v"}]);
-        let volumes = json!([{"name": "v", "emptyDir": {"medium": "Memory"}}]);
-        let fixture = Fixture::new(name, mounts, volumes).await;
-        let uid = &*fixture.pod.pod.uid;
-        let old = Path::new("/dev/shm").join(format!("skiff-{uid}"));
-        let volume = old.join("v");
-        fs::create_dir_all(&volume).unwrap();
-        fs::create_dir_all(fixture.dir.path().join("pods").join(uid)).unwrap();
-        if is_mounted {
-            mount("tmpfs", &volume, "tmpfs", MountFlags::empty(), None).unwrap();
-        }
-        fs::set_permissions(&volume, Permissions::from_mode(0o777)).unwrap();
-        fs::write(volume.join("word"), "kept").unwrap();
-
-        for _repeated in 0..2 {
-            let moved = fixture.volumes().move_old_mounts(&MountNamespace::own());
-            moved.unwrap();
-        }
-        // logind follows no symbolic link, and the earlier release does after a rollback.
-        assert!(volume.is_symlink(), "{name}");
-        assert_eq!(fs::read_to_string(volume.join("word")).unwrap(), "kept");
-        fixture.prepare("");
-        let id = fixture.start().await;
-        assert_eq!(fixture.sh(&id, "cat /v/word").await.1, "kept", "{name}");
-
-        fixture.remove();
-        assert!(!old.exists(), "{name}");
-        let table = fs::read_to_string("/proc/mounts").unwrap();
-        assert!(!table.contains(&format!("skiff-{uid}")), "{name}: {table}");
-    }
 }
 
 #[tokio::test]

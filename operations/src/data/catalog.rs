@@ -15,14 +15,14 @@ pub struct Catalog {
     pub points: Vec<Point>,
 }
 
-/// A user who may list PersistentVolumes needs no other permission, and an older server offers nothing else.
+/// A user who may list PersistentVolumes needs no other permission.
 ///
 /// # Errors
 /// If the requests fail.
 pub async fn read(client: &Client, namespace: Option<&str>) -> Result<Catalog, ClientError> {
     let request = Request::get(protocol::VOLUMES).query_opt("namespace", namespace);
     let answer = match client.json::<Value>(request).await {
-        Err(error) if !error.is(Reason::Forbidden) && !error.is_not_found() => return Err(error),
+        Err(error) if !error.is(Reason::Forbidden) => return Err(error),
         answer => answer,
     };
     if let Ok(answer) = &answer

@@ -18,8 +18,7 @@ use crate::{Copied, Error, Progress};
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Maximum length of a line of a response. One holds all objects of a backup.
 const LINE_BYTES_MAX: usize = 2 << 30;
-/// Timeout for the start of a response. It is long because an older server responds only once the copy has finished or
-/// failed.
+/// Timeout for the start of a response. A node may first make a temporary copy of a large volume.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// A request for the data of a volume, without its source and its target.
@@ -92,10 +91,7 @@ impl Session {
                 self.report(&line);
             }
         }
-        // An older server sends only the result, without a newline.
-        let rest = serde_json::from_slice::<Value>(&buffer).ok();
-        let rest = rest.filter(|line| line.get(result).is_some());
-        Ok(rest.ok_or(Failure::ServerStopped)?)
+        Err(Failure::ServerStopped.into())
     }
 
     pub(super) fn report(&self, report: &Value) {

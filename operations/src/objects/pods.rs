@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use skiff_api::json;
-use skiff_api::k8s_openapi::api::core::v1::Node;
 use skiff_api::{Key, Kind, LabelSelector, Subresource};
 use skiff_client::request::object_path;
 use skiff_client::{Client, ListOptions, Request};
-use skiff_objects::{AnyObject as _, Pod, Workload};
+use skiff_objects::{AnyObject as _, Node, Pod, Workload};
 
 /// The pod annotation that names the default container.
 pub const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
@@ -38,12 +37,14 @@ async fn unready_nodes(client: &Client) -> BTreeSet<String> {
     let all = ListOptions::default();
     let listed = client.list::<Node>(Kind::Node, None, &all).await;
     let nodes = listed.map(|list| list.items).unwrap_or_default();
-    let unready = |node: Node| {
-        let mut conditions = node.status?.conditions?.into_iter();
-        conditions.find(|one| one.type_ == "Ready" && one.status != "True")?;
-        node.metadata.name
-    };
-    nodes.into_iter().filter_map(unready).collect()
+    nodes
+        .iter()
+        .filter(|node| {
+            node.condition("Ready")
+                .is_some_and(|ready| ready.status() != "True")
+        })
+        .map(|node| node.metadata().name().to_owned())
+        .collect()
 }
 
 fn best_of<'a>(pods: &'a [Value], broken: &BTreeSet<String>) -> Option<&'a Value> {

@@ -11,6 +11,7 @@ use skiff_api::{Key, Kind, Millis};
 use skiff_client::{Patch, WriteOptions};
 use skiff_engine::policy::backup::release_points::ReleaseId;
 use skiff_engine::policy::release::{Action, Migration, Outcome, Record, Release, Source, Step};
+use skiff_objects::Pod;
 use skiff_util::Chain;
 use tokio::time::{Instant, sleep};
 
@@ -21,7 +22,7 @@ use super::project::Project;
 use super::snapshot::Snapshot;
 use super::switch::{Running, Switch};
 use super::target::Target;
-use super::view::{Any, service_of};
+use super::view::service_of;
 use crate::objects::{POLL_INTERVAL, persist};
 use crate::{Error, Progress};
 
@@ -114,12 +115,12 @@ impl Held {
         let project = &self.project;
         let name = &migration.name;
         let key = project.key(Kind::Pod, name);
-        while let Some(pod) = persist(|| project.client.get_opt::<Any>(&key)).await? {
+        while let Some(pod) = persist(|| project.client.get_opt::<Pod>(&key)).await? {
             if pod.has_ended() {
-                migration.succeeded = Some(pod.status.phase == "Succeeded");
+                migration.succeeded = Some(pod.status().phase() == "Succeeded");
                 migration.output = project.output(name).await;
             }
-            if pod.status.phase != "Running" || pod.spec.restart_policy != "Never" {
+            if pod.status().phase() != "Running" || pod.spec().restart_policy() != "Never" {
                 break;
             }
             if Instant::now() >= deadline {

@@ -7,12 +7,13 @@ use serde_json::Value;
 use skiff_api::json::map_at;
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::release::{Action, Outcome, Record, Release};
+use skiff_objects::{AnyObject as _, Pod, Secret};
 
 use super::basis::{Basis, KEPT};
 use super::project::SERVICE_KINDS;
 use super::snapshot::{Snapshot, id, is_config};
 use super::target::{Role, Service, Target};
-use super::view::{Any, Template, is_workload, service_of};
+use super::view::{self, Template, is_workload, service_of};
 use super::{Stored, carried, find, identity};
 use crate::Refusal;
 use crate::objects::write::{Desired, Form};
@@ -148,7 +149,7 @@ impl Restoration<'_> {
         let mut own = BTreeMap::<String, Vec<Desired>>::new();
         let needed = self.needed_by_kept();
         for (key, object) in self.snapshot.iter(self.namespace) {
-            let is_login = Any::of(object).secret_type == LOGIN && find(self.live, &key).is_some();
+            let is_login = Secret::of(object).type_() == LOGIN && find(self.live, &key).is_some();
             match service_of(object) {
                 Some(service) if self.kept.contains(&service) => {}
                 Some(service) => own
@@ -195,7 +196,7 @@ impl Restoration<'_> {
 
     /// A stored object, unless it is being deleted.
     fn lasting(&self, key: &Key) -> Option<&Value> {
-        find(self.live, key).filter(|object| !Any::of(object).is_deleted())
+        find(self.live, key).filter(|object| !object.metadata().has_deletion_timestamp())
     }
 
     /// The stored objects, with only those ConfigMaps and Secrets that the kept services use.
@@ -233,22 +234,23 @@ impl Restoration<'_> {
         if wanted.key.kind != Kind::Pod {
             return false;
         }
-        let phase = find(self.live, &wanted.key).map(|pod| Any::of(pod).status.phase);
-        match Any::of(&wanted.value).spec.restart_policy.as_str() {
-            "Never" => phase.as_deref() != Some("Running"),
-            _ => phase.as_deref() == Some("Succeeded"),
+        let phase = find(self.live, &wanted.key).map(|pod| Pod::of(pod).status().phase());
+        match Pod::of(&wanted.value).spec().restart_policy() {
+            "Never" => phase != Some("Running"),
+            _ => phase == Some("Succeeded"),
         }
     }
 
     /// Whether the snapshot lacks a stored object. A failed pod stays for its logs, and a migration runs to its end.
     fn is_leaving(&self, (key, object): &Stored) -> bool {
-        let view = Any::of(object);
-        let is_migrating = view.spec.restart_policy == "Never" && view.status.phase == "Running";
+        let pod = Pod::of(object);
+        let is_migrating =
+            pod.spec().restart_policy() == "Never" && pod.status().phase() == "Running";
         SERVICE_KINDS.contains(&key.kind)
             && !self.snapshot.objects.contains_key(&id(key))
             && service_of(object).is_none_or(|service| !self.kept.contains(&service))
             && !is_migrating
-            && view.status.phase != "Failed"
+            && pod.status().phase() != "Failed"
     }
 }
 
@@ -268,7 +270,7 @@ pub(super) fn kept(
         let former = Template::of(former).image();
         let is_reloaded = image.name == former.name && image.digest != former.digest;
         let has_opened = new.is_exclusive(live) && started.contains(&*key.name);
-        is_reloaded && !Any::of(object).starts_first() || image.is_other_than(&former) && has_opened
+        is_reloaded && !view::starts_first(object) || image.is_other_than(&former) && has_opened
     };
     let kept = live.iter().filter(is_kept);
     kept.map(|(key, _)| key.name.to_string()).collect()

@@ -7,9 +7,10 @@ use serde_json::Value;
 use skiff_api::json::annotation;
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::release::{Action, Image, Outcome, Record, Release, Standing, Step};
+use skiff_objects::Pod;
 
 use super::snapshot::{self, Snapshot, id};
-use super::view::{Any, Template, is_workload};
+use super::view::{self, Template, is_workload};
 use super::{Stored, find};
 use crate::objects::merge::LAST_APPLIED;
 use crate::objects::write::copy;
@@ -39,7 +40,7 @@ impl Basis {
     /// Whether none of its services exists, as after `down`.
     #[must_use]
     pub fn is_down(&self) -> bool {
-        let is_service = |(key, object): &Stored| is_workload(key) && !Any::of(object).has_ended();
+        let is_service = |(key, object): &Stored| is_workload(key) && !Pod::of(object).has_ended();
         !self.live.iter().any(is_service)
     }
 
@@ -66,7 +67,7 @@ impl Basis {
     #[must_use]
     pub fn replicas(&self, service: &str) -> Option<i32> {
         let key = Key::new(Kind::Deployment, &self.namespace, service);
-        Any::of(find(&self.live, &key)?).spec.replicas
+        view::replicas(find(&self.live, &key)?)
     }
 
     pub(super) fn standing(&self) -> Standing {
@@ -111,7 +112,7 @@ impl Basis {
                 let copied = live.map(|object| copy(key.kind, object));
                 mark(live) == *written
                     && copied.as_ref() != self.snapshot.objects.get(id)
-                    && live.map_or(!is_down, |one| Any::of(one).status.phase != "Failed")
+                    && live.map_or(!is_down, |one| Pod::of(one).status().phase() != "Failed")
                     && seen.insert(id.clone())
             });
         }
@@ -197,7 +198,10 @@ impl Basis {
         let current = self.record.current();
         let mut images = current.map(|one| one.images.clone()).unwrap_or_default();
         for (key, object) in &self.live {
-            if is_workload(key) && !self.is_left(key) && Any::of(object).status.phase != "Failed" {
+            if is_workload(key)
+                && !self.is_left(key)
+                && Pod::of(object).status().phase() != "Failed"
+            {
                 images.insert(key.name.to_string(), Template::of(object).image());
             }
         }

@@ -23,7 +23,7 @@ pub(super) struct Seen {
     /// Whether one of its pods is ready.
     pub(super) is_serving: bool,
     /// The restarts of all its pods.
-    pub(super) restarts: i32,
+    pub(super) restarts: i64,
     pub(super) keeps_exiting: bool,
     /// The worst first answer of its pods.
     pub(super) answer: Option<Answer>,
@@ -53,7 +53,7 @@ pub(super) struct Judge {
 #[derive(Debug, Default)]
 struct History {
     /// When it was first ready, and its restarts until then.
-    ready: Option<(Duration, i32)>,
+    ready: Option<(Duration, i64)>,
     bad_since: Option<Duration>,
     keeps_exiting: bool,
     has_served: bool,

@@ -2,32 +2,29 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
 use serde_json::Value;
 use skiff_api::finding::Cause;
 use skiff_api::json::annotation;
-use skiff_api::k8s_openapi::api::core::v1::{ContainerStatus, Pod};
-use skiff_api::k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use skiff_api::{Key, Kind, Millis, Reason, Subresource, protocol};
 use skiff_client::request::{about, object_path};
 use skiff_client::{ClientError, ListOptions, Request};
 use skiff_diagnosis::Problem;
 use skiff_diagnosis::why::Explanation;
 use skiff_engine::policy::release::REVISION;
-use skiff_node_contract::answer::{Answer, Check, Grade, PORT, VISITED_ORIGIN};
+use skiff_node_contract::answer::{Check, Grade, PORT, VISITED_ORIGIN};
 use skiff_node_contract::compose::NO_HEALTH_CHECK;
-use skiff_objects::Workload;
+use skiff_objects::{AnyObject as _, ContainerStatus, Event, Pod, Workload};
 
 use super::judge::Seen;
 use super::project::Project;
 use super::target::{Role, Service};
-use super::view::{APP, Any};
+use super::view::{self, APP};
 use crate::Diagnosis;
 use crate::objects::blocking;
 use crate::objects::rollout::{self, State};
 
 /// After this many restarts, which take about ten seconds, a new version counts as broken.
-const RESTARTS_MAX: i32 = 2;
+const RESTARTS_MAX: i64 = 2;
 /// A version that has exited within this time was not stable.
 const STABLE_TIME: Duration = Duration::from_secs(600);
 /// How many lines of a pod's output are shown and recorded, and how many bytes of them at most.
@@ -42,58 +39,32 @@ const TEMPLATE_HASH: &str = "pod-template-hash";
 pub(super) struct Observed {
     deployments: Vec<Value>,
     sets: Vec<Value>,
-    pods: Vec<(Pod, Value)>,
+    pods: Vec<Pod>,
     /// The Events about health checks that do not exist.
     events: Vec<Event>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Event {
-    involved_object: Involved,
-    message: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Involved {
-    uid: Option<String>,
-}
-
-fn label<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
-    Some(pod.metadata.labels.as_ref()?.get(name)?)
-}
-
 fn container(pod: &Pod) -> Option<&ContainerStatus> {
-    pod.status.as_ref()?.container_statuses.as_ref()?.first()
-}
-
-fn phase(pod: &Pod) -> Option<&str> {
-    pod.status.as_ref()?.phase.as_deref()
+    pod.status().container_statuses().first()
 }
 
 /// The port that a running container has yet to open.
-fn closed_port(pod: &Pod) -> Option<i32> {
-    let status = container(pod).filter(|one| one.started == Some(false))?;
-    status.state.as_ref()?.running.as_ref()?;
-    let probe = pod
-        .spec
-        .as_ref()?
-        .containers
+fn closed_port(pod: &Pod) -> Option<i64> {
+    container(pod)
+        .filter(|status| status.started_opt() == Some(false) && status.state().has_running())?;
+    pod.spec()
+        .containers()
         .first()?
-        .startup_probe
-        .as_ref()?;
-    match probe.tcp_socket.as_ref()?.port {
-        IntOrString::Int(port) => Some(port),
-        IntOrString::String(_) => None,
-    }
+        .startup_probe()
+        .tcp_socket()
+        .port()
+        .as_i64()
 }
 
 /// The exit code and the time of the end before a container's last start.
-fn last_exit(pod: &Pod) -> Option<(i32, Millis)> {
-    let exit = container(pod)?.last_state.as_ref()?.terminated.as_ref()?;
-    let at = exit.finished_at.as_ref()?.0.as_millisecond();
-    Some((exit.exit_code, Millis(at)))
+fn last_exit(pod: &Pod) -> Option<(i64, Millis)> {
+    let exit = container(pod)?.last_state().terminated();
+    Some((exit.exit_code(), exit.finished_at()?))
 }
 
 impl Observed {
@@ -107,15 +78,14 @@ impl Observed {
         let own = ListOptions::labels(format!("{APP} in ({})", names.join(",")));
         let deployments = project.of_kind(Kind::Deployment).await?;
         let sets = client.list(Kind::ReplicaSet, scope, &own).await?.items;
-        let pods = client.list::<Value>(Kind::Pod, scope, &own).await?.items;
-        let typed = |pod: Value| Some((Pod::deserialize(&pod).ok()?, pod));
+        let pods = client.list(Kind::Pod, scope, &own).await?.items;
         // Events only end a wait early, so a user who may not read them loses nothing else.
         let unchecked = ListOptions::field(format!("reason={NO_HEALTH_CHECK}"));
         let events = client.list(Kind::Event, scope, &unchecked).await;
         Ok(Self {
             deployments,
             sets,
-            pods: pods.into_iter().filter_map(typed).collect(),
+            pods,
             events: events.map(|list| list.items).unwrap_or_default(),
         })
     }
@@ -123,29 +93,29 @@ impl Observed {
     /// A service's Deployment or pod.
     pub(super) fn workload(&self, service: &str) -> Option<(Kind, &Value)> {
         let deployments = self.deployments.iter().map(|one| (Kind::Deployment, one));
-        let mut all = deployments.chain(self.pods.iter().map(|(_, one)| (Kind::Pod, one)));
+        let mut all = deployments.chain(self.pods.iter().map(|pod| (Kind::Pod, &pod.0)));
         all.find(|(_, object)| skiff_api::json::name(object) == service)
     }
 
     /// A service's pods of any version.
     pub(super) fn all_pods<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Pod> {
-        let pods = self.pods.iter().map(|(pod, _)| pod);
-        pods.filter(move |pod| {
-            label(pod, APP) == Some(service) && pod.metadata.deletion_timestamp.is_none()
+        self.pods.iter().filter(move |pod| {
+            pod.metadata().labels().get(APP) == Some(service)
+                && !pod.metadata().has_deletion_timestamp()
         })
     }
 
     /// A service's pods that have exited with 0, for good.
     pub(super) fn succeeded_pods<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Pod> {
         self.all_pods(service)
-            .filter(|pod| phase(pod) == Some("Succeeded"))
+            .filter(|pod| pod.status().phase() == "Succeeded")
     }
 
     /// The name of one of a service's ready pods.
     pub(super) fn ready_pod<'a>(&'a self, service: &'a str) -> Option<&'a str> {
-        let is_ready = |pod: &&Pod| container(pod).is_some_and(|one| one.ready);
+        let is_ready = |pod: &&Pod| container(pod).is_some_and(|one| one.ready());
         let pod = self.all_pods(service).find(is_ready)?;
-        pod.metadata.name.as_deref()
+        Some(pod.metadata().name())
     }
 
     /// The pods of a service's newest version.
@@ -154,36 +124,39 @@ impl Observed {
             return self.all_pods(service).collect();
         };
         let is_newest = |set: &&Value| {
-            let labels = Any::of(set).metadata.labels;
+            let labels = set.metadata().labels();
             labels.get(APP).is_some_and(|name| name == service)
                 && annotation(set, REVISION) == annotation(deployment, REVISION)
         };
         let newest = self.sets.iter().find(is_newest);
-        let hash = newest.and_then(|set| Any::of(set).metadata.labels.remove(TEMPLATE_HASH));
+        let hash = newest.and_then(|set| {
+            set.metadata()
+                .labels()
+                .get(TEMPLATE_HASH)
+                .map(str::to_owned)
+        });
         // Under `Recreate`, the revision changes only when the old pods are gone.
         let hash = hash.filter(|_| rollout::has_updated_pods(Workload::of(deployment)));
-        let is_own = |pod: &&Pod| hash.is_some() && label(pod, TEMPLATE_HASH) == hash.as_deref();
+        let is_own = |pod: &&Pod| {
+            hash.is_some() && pod.metadata().labels().get(TEMPLATE_HASH) == hash.as_deref()
+        };
         self.all_pods(service).filter(is_own).collect()
     }
 
     pub(super) fn see(&self, service: &Service) -> Seen {
         let pods = self.pods(&service.name);
         let containers = Vec::from_iter(pods.iter().filter_map(|pod| container(pod)));
-        let is_down = |one: &ContainerStatus| {
-            let state = one.state.as_ref();
-            state.is_none_or(|state| state.running.is_none())
-        };
-        let answers = pods.iter().filter_map(|pod| Answer::of(pod));
+        let answers = pods.iter().filter_map(|pod| view::answer(pod));
         Seen {
             state: self.state(service, &pods),
             has_started: pods
                 .iter()
-                .any(|pod| matches!(phase(pod), Some("Running" | "Succeeded" | "Failed"))),
-            is_serving: containers.iter().any(|one| one.ready),
-            restarts: containers.iter().map(|one| one.restart_count).sum(),
+                .any(|pod| pod.status().phase() == "Running" || pod.has_ended()),
+            is_serving: containers.iter().any(|one| one.ready()),
+            restarts: containers.iter().map(|one| one.restart_count()).sum(),
             keeps_exiting: containers
                 .iter()
-                .any(|one| one.restart_count >= RESTARTS_MAX && is_down(one)),
+                .any(|one| one.restart_count() >= RESTARTS_MAX && !one.state().has_running()),
             answer: answers.min_by_key(|answer| (answer.has_passed, answer.grade)),
         }
     }
@@ -196,20 +169,21 @@ impl Observed {
         let Some((kind, object)) = self.workload(name) else {
             return State::Waiting(format!("Waiting for {name} to be created..."));
         };
-        let view = Any::of(object);
         let closed_port = pods.iter().find_map(|pod| closed_port(pod));
         let is_own = |event: &&Event| {
-            let mut uids = pods.iter().map(|pod| &pod.metadata.uid);
-            uids.any(|uid| *uid == event.involved_object.uid)
+            pods.iter()
+                .any(|pod| pod.metadata().uid() == event.involved_object().uid())
         };
         match (
             rollout::evaluate(kind, object),
             self.events.iter().find(is_own),
         ) {
             (State::Waiting(_), Some(event)) => {
-                State::Failed(format!("service {name}: {}", event.message))
+                State::Failed(format!("service {name}: {}", event.message()))
             }
-            (State::Done(_), _) if service.role != Role::Lasting && !view.has_ended() => {
+            (State::Done(_), _)
+                if service.role != Role::Lasting && !Pod::of(object).has_ended() =>
+            {
                 State::Waiting(format!("Waiting for {name} to complete..."))
             }
             (State::Waiting(_), _) if closed_port.is_some() => State::Waiting(format!(
@@ -217,7 +191,7 @@ impl Observed {
                 closed_port.unwrap_or_default()
             )),
             // kubectl's wording blames the old pods.
-            (State::Waiting(_), _) if view.starts_first() => State::Waiting(format!(
+            (State::Waiting(_), _) if view::starts_first(object) => State::Waiting(format!(
                 "Waiting for the new version of {name} to take over..."
             )),
             (state, _) => state,
@@ -226,13 +200,13 @@ impl Observed {
 
     /// The pod of a service's newest version that has restarted most often, or else one that is not ready.
     pub(super) fn worst_pod<'a>(&'a self, service: &'a str) -> Option<&'a Pod> {
-        let trouble = |pod: &&Pod| container(pod).map(|one| (one.restart_count, !one.ready));
+        let trouble = |pod: &&Pod| container(pod).map(|one| (one.restart_count(), !one.ready()));
         self.pods(service).into_iter().max_by_key(trouble)
     }
 
     /// Whether one of a service's containers has exited lately.
     pub(super) fn is_unstable(&self, service: &str, now: Millis) -> bool {
-        let ready = |pod: &&Pod| Answer::of(pod).is_none_or(|answer| answer.has_passed);
+        let ready = |pod: &&Pod| view::answer(pod).is_none_or(|answer| answer.has_passed);
         let mut exits = self.all_pods(service).filter(ready).filter_map(last_exit);
         exits.any(|(_, at)| now.since(at) < STABLE_TIME)
     }
@@ -246,7 +220,7 @@ impl Observed {
 
 impl Project {
     pub(super) async fn delete_pod(&self, pod: &Pod) -> Result<(), ClientError> {
-        let key = self.key(Kind::Pod, pod.metadata.name.as_deref().unwrap_or_default());
+        let key = self.key(Kind::Pod, pod.metadata().name());
         let options = skiff_client::DeleteOptions::default();
         match self.client.delete(&key, &options).await {
             Err(error) if !error.is_not_found() => Err(error),
@@ -318,7 +292,7 @@ impl Project {
             .and_then(|found| found.problems.first());
         let output = match pod.filter(|_| problem.is_none_or(|one| one.log.is_empty())) {
             Some(pod) => {
-                let name = pod.metadata.name.clone().unwrap_or_default();
+                let name = pod.metadata().name().to_owned();
                 let log = self.log(&name, last_exit(pod).is_some()).await;
                 Some((name, log))
             }

@@ -4,9 +4,9 @@ use serde_json::Value;
 use skiff_api::{Key, Kind, Reason, json};
 use skiff_client::{Client, ClientError, ListOptions};
 use skiff_engine::policy::release::{self, COMPOSE_PROJECT};
+use skiff_objects::AnyObject as _;
 
 use super::Stored;
-use super::view::Any;
 use crate::objects::merge::LAST_APPLIED;
 use crate::objects::persist;
 use crate::{Observer, Progress};
@@ -87,9 +87,8 @@ impl Project {
         let listed = self.client.list(kind, Some(&self.namespace), &options);
         let mut found: Vec<Value> = listed.await?.items;
         found.retain(|object| {
-            let labels = Any::of(object).metadata.labels;
-            let is_named =
-                labels.get(COMPOSE_PROJECT) == Some(name) || !labels.contains_key(LABEL_VERSION);
+            let labels = object.metadata().labels();
+            let is_named = labels.get(COMPOSE_PROJECT) == Some(name) || !labels.has(LABEL_VERSION);
             is_named && !has_borrowed_labels(kind, object)
         });
         Ok(found)
@@ -111,7 +110,7 @@ impl Project {
 
 /// Whether an object has a project's labels only because they were copied, as `expose` copies those of a workload.
 fn has_borrowed_labels(kind: Kind, object: &Value) -> bool {
-    let applied = serde_json::from_str::<Any>(json::annotation(object, LAST_APPLIED));
+    let applied = serde_json::from_str::<Value>(json::annotation(object, LAST_APPLIED));
     matches!(kind, Kind::Service | Kind::Ingress | Kind::NetworkPolicy)
-        && !applied.is_ok_and(|applied| applied.metadata.labels.contains_key(COMPOSE_PROJECT))
+        && !applied.is_ok_and(|applied| applied.metadata().labels().has(COMPOSE_PROJECT))
 }

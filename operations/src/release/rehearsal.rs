@@ -302,9 +302,7 @@ impl Trial<'_> {
             self.clone.delete_pod(pod).await?;
         }
         for pod in &pods {
-            let key = self
-                .clone
-                .key(Kind::Pod, pod.metadata.name.as_deref().unwrap_or_default());
+            let key = self.clone.key(Kind::Pod, pod.metadata().name());
             delete::until_gone(client, &key, "", deadline).await?;
         }
         match ready::until(

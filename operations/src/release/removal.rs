@@ -28,10 +28,7 @@ impl Project {
         for release in self.releases().await?.good() {
             let snapshot = self.snapshot(release).await?;
             for (_, object) in snapshot.iter(&self.namespace) {
-                let volumes = Template::of(object).spec.volumes.into_iter().flatten();
-                names.extend(
-                    volumes.filter_map(|one| Some(one.persistent_volume_claim?.claim_name)),
-                );
+                names.extend(Template::of(object).spec().claim_names().map(str::to_owned));
             }
         }
         let own = self.of_kind(Kind::PersistentVolumeClaim).await?;

@@ -9,9 +9,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::{Key, Kind, json};
 use skiff_engine::object::references::config_references;
+use skiff_objects::Pod;
 
 use super::Stored;
-use super::view::{self, Any};
+use super::view::{self};
 use crate::objects::write::copy;
 
 /// The bytes in one Secret, which holds at most 1 MiB.
@@ -61,12 +62,11 @@ impl Snapshot {
     }
 
     pub(super) fn add(&mut self, (key, object): &Stored) {
-        let view = Any::of(object);
-        if key.kind == Kind::PersistentVolumeClaim || view.has_ended() {
+        if key.kind == Kind::PersistentVolumeClaim || Pod::of(object).has_ended() {
             return;
         }
         self.objects.insert(id(key), copy(key.kind, object));
-        if let Some(replicas) = view.spec.replicas {
+        if let Some(replicas) = view::replicas(object) {
             self.replicas.insert(key.name.to_string(), replicas);
         }
     }
@@ -85,9 +85,12 @@ impl Snapshot {
             for (kind, pointer) in config_references(pod) {
                 used.insert(Key::new(kind, "", json::text(pod, &pointer)));
             }
-            let logins = view::Template::of(workload).spec.image_pull_secrets;
-            let logins = logins.into_iter().flatten();
-            used.extend(logins.map(|one| Key::new(Kind::Secret, "", &one.name)));
+            let logins = Pod::of(pod).spec().image_pull_secrets();
+            used.extend(
+                logins
+                    .iter()
+                    .map(|login| Key::new(Kind::Secret, "", login.name())),
+            );
         }
         let is_used = |key: Key| !is_config(&key) || used.contains(&key);
         self.objects

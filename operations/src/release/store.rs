@@ -7,12 +7,13 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
 use skiff_client::{ClientError, DeleteOptions, ListOptions, Patch, WriteOptions};
 use skiff_engine::policy::release::{LABEL, Record, Release, Standing};
+use skiff_objects::AnyObject as _;
 
 use super::basis::Basis;
 use super::lease::Clock;
 use super::project::Project;
 use super::snapshot::Snapshot;
-use super::view::{Any, Template};
+use super::view::Template;
 use crate::Error;
 use crate::objects::persist;
 
@@ -81,7 +82,7 @@ impl Project {
         let options = ListOptions::labels(LABEL);
         let listed = client.list(Kind::ConfigMap, Some(namespace), &options);
         let records: Vec<Value> = listed.await?.items;
-        let name = |record| Any::of(record).metadata.labels.remove(LABEL);
+        let name = |record: &Value| record.metadata().labels().get(LABEL).map(str::to_owned);
         Ok(records.iter().filter_map(name).collect())
     }
 
@@ -184,7 +185,10 @@ impl Project {
             .client
             .list(Kind::Secret, Some(&self.namespace), &options);
         let secrets: Vec<Value> = listed.await?.items;
-        for name in secrets.iter().map(|secret| Any::of(secret).metadata.name) {
+        for name in secrets
+            .iter()
+            .map(|secret| secret.metadata().name().to_owned())
+        {
             if record.items.iter().all(|one| !one.content.contains(&name)) {
                 let key = self.key(Kind::Secret, &name);
                 self.client.delete(&key, &DeleteOptions::default()).await?;
@@ -196,7 +200,7 @@ impl Project {
 
 fn standing_by_images(record: &Record, deployments: &[Value]) -> Standing {
     let is_released = |deployment: &Value| {
-        let name = Any::of(deployment).metadata.name;
+        let name = deployment.metadata().name().to_owned();
         let image = record.current().and_then(|one| one.images.get(&name));
         image == Some(&Template::of(deployment).image())
     };

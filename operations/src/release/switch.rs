@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::k8s_openapi::api::core::v1::Pod;
+use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::{Key, Kind};
 use skiff_client::{Patch, WriteOptions};
 use skiff_engine::policy::release::Step;
 use skiff_engine::policy::volume::SELECTED_NODE;
-use skiff_node_contract::answer::{Answer, Check, Grade};
+use skiff_node_contract::answer::{Check, Grade};
+use skiff_objects::{AnyObject as _, Pod};
 use tokio::time::{Instant, sleep};
 
 use super::attempt::{Attempt, Options};
@@ -21,7 +22,7 @@ use super::judge::{Judge, Verdict};
 use super::observe::Observed;
 use super::project::Project;
 use super::target::{Dependency, Role, Service, Target, Until};
-use super::view::{Any, is_workload};
+use super::view::{self, is_workload};
 use super::{Stored, order};
 use crate::objects::write::{Desired, Form, Reach};
 use crate::objects::{POLL_INTERVAL, delete, persist};
@@ -49,7 +50,7 @@ pub(super) struct Switch<'a> {
     /// The objects before the first write.
     live: Vec<Stored>,
     /// The UIDs of the changed services' pods at that time.
-    former_pods: BTreeSet<Option<String>>,
+    former_pods: BTreeSet<String>,
     began: Instant,
     /// The services that have not been written, with what they wait for.
     pending: BTreeMap<&'a str, Vec<Dependency>>,
@@ -115,9 +116,9 @@ impl<'a> Switch<'a> {
         self.judge.changed.insert(name.clone(), program);
         let pods = self.observed.all_pods(name);
         self.former_pods
-            .extend(pods.map(|pod| pod.metadata.uid.clone()));
+            .extend(pods.map(|pod| pod.metadata().uid().to_owned()));
         let is_running = |(key, object): &Stored| {
-            is_workload(key) && *key.name == **name && !Any::of(object).has_ended()
+            is_workload(key) && *key.name == **name && !Pod::of(object).has_ended()
         };
         let mut former = Grade::NoAnswer;
         if self.live.iter().any(is_running) {
@@ -223,13 +224,14 @@ impl<'a> Switch<'a> {
     async fn until_bound(&self) -> Result<(), Error> {
         let deadline = self.deadline().min(Instant::now() + BINDING_WAIT);
         let is_placed = |one: &&Desired| {
-            let annotations = Any::of(&one.value).metadata.annotations;
-            annotations.contains_key(SELECTED_NODE)
+            let annotations = one.value.metadata().annotations();
+            annotations.has(SELECTED_NODE)
         };
         for claim in self.target.shared.iter().filter(is_placed) {
             while Instant::now() < deadline {
-                let stored: Any = persist(|| self.project.client.get(&claim.key)).await?;
-                if stored.status.phase == "Bound" {
+                let stored: skiff_objects::PersistentVolumeClaim =
+                    persist(|| self.project.client.get(&claim.key)).await?;
+                if stored.status().phase() == "Bound" {
                     break;
                 }
                 sleep(POLL_INTERVAL).await;
@@ -360,8 +362,9 @@ impl<'a> Switch<'a> {
     /// Deletes the pods of this same version that an earlier attempt holds back with another check.
     async fn replace_held_pods(&self, service: &str, check: Option<&Check>) -> Result<(), Error> {
         let is_held = |pod: &&Pod| {
-            Answer::of(pod).is_some_and(|answer| !answer.has_passed)
-                && Check::of(pod).as_ref() != check
+            let own: Option<Check> =
+                serde_json::from_str(pod.metadata().annotations().text(FIRST_ANSWER)).ok();
+            view::answer(pod).is_some_and(|answer| !answer.has_passed) && own.as_ref() != check
         };
         for pod in self.observed.pods(service).into_iter().filter(is_held) {
             self.project.delete_pod(pod).await?;

@@ -8,10 +8,11 @@ use skiff_api::{Key, Kind};
 use skiff_diagnosis::plan::{Question, Scenario};
 use skiff_engine::policy::release::Image;
 use skiff_node_contract::answer::{Check, Grade};
+use skiff_objects::{AnyObject as _, Pod};
 
 use super::project::SERVICE_KINDS;
 use super::snapshot::{digest, id, is_config};
-use super::view::{self, Any, Route, Template, service_of};
+use super::view::{self, Route, Template, service_of};
 use super::{Stored, find};
 use crate::objects::delete;
 use crate::objects::merge::LAST_APPLIED;
@@ -94,7 +95,7 @@ impl Service {
 
     pub(super) fn starts_first(&self) -> bool {
         let workload = self.workload();
-        workload.is_some_and(|one| Any::of(&one.value).starts_first())
+        workload.is_some_and(|one| view::starts_first(&one.value))
     }
 
     pub(super) fn is_scheduled(&self) -> bool {
@@ -116,14 +117,18 @@ impl Service {
     /// The patch that starts it, if it is stopped and its file does not say how many pods it has.
     pub(super) fn start_patch(&self, live: &[Stored]) -> Option<Value> {
         let wanted = self.workload().filter(|one| one.form == Form::Generated)?;
-        let has_count = Any::of(&wanted.value).spec.replicas.is_some();
+        let has_count = view::replicas(&wanted.value).is_some();
         view::start_patch(find(live, &wanted.key)?).filter(|_| !has_count)
     }
 
     pub(super) fn publishes_a_port(&self) -> bool {
-        let containers = self.template().spec.containers;
-        let mut ports = containers.iter().flat_map(|one| &one.ports).flatten();
-        ports.any(|port| port.host_port.is_some())
+        let template = self.template();
+        template
+            .spec()
+            .containers()
+            .iter()
+            .flat_map(|container| container.ports())
+            .any(|port| port.has_host_port())
     }
 
     /// Whether a stored object must be gone before the service is written: the service no longer has it, it cannot be
@@ -133,17 +138,20 @@ impl Service {
             return SERVICE_KINDS.contains(&key.kind)
                 && service_of(object).is_some_and(|name| name == self.name);
         };
-        let view = Any::of(object);
-        if view.is_deleted() {
+        let pod = Pod::of(object);
+        if object.metadata().has_deletion_timestamp() {
             return true;
         }
         if key.kind == Kind::Service {
-            return (view.spec.cluster_ip == "None")
-                != (Any::of(&wanted.value).spec.cluster_ip == "None");
+            return (skiff_objects::Service::of(object).spec().cluster_ip() == "None")
+                != (skiff_objects::Service::of(&wanted.value)
+                    .spec()
+                    .cluster_ip()
+                    == "None");
         }
-        let is_done = self.role == Role::PreStart && view.status.phase == "Succeeded";
+        let is_done = self.role == Role::PreStart && pod.status().phase() == "Succeeded";
         let has_changed = || annotation(object, LAST_APPLIED) != wanted.last_applied();
-        key.kind == Kind::Pod && (view.has_ended() && !is_done || has_changed())
+        key.kind == Kind::Pod && (pod.has_ended() && !is_done || has_changed())
     }
 
     /// Whether its Ingress lacks a host name that the stored one has.
@@ -170,8 +178,8 @@ impl Service {
     /// The first request for its new pods. `former` is what the version that stops first has answered.
     pub(super) fn first_answer(&self, live: &[Stored], former: Grade) -> Option<Check> {
         let ingress = self.ingress()?;
-        let mut route = Route::of(&ingress.value);
-        let path = route.annotations.remove(CHECK);
+        let route = Route::of(&ingress.value);
+        let path = route.annotations.get(CHECK).map(str::to_owned);
         let stored = find(live, &ingress.key).unwrap_or(&ingress.value);
         let protocol = annotation(stored, BACKEND_PROTOCOL);
         let host = route.hosts.into_iter().next()?;
@@ -233,8 +241,8 @@ impl Target {
     pub(super) fn replicas_before(&self, live: &[Stored]) -> BTreeMap<String, i32> {
         let changed = self.services.iter().filter_map(|service| {
             let wanted = service.workload()?;
-            let before = Any::of(find(live, &wanted.key)?).spec.replicas?;
-            let after = Any::of(&wanted.value).spec.replicas?;
+            let before = view::replicas(find(live, &wanted.key)?)?;
+            let after = view::replicas(&wanted.value)?;
             (before != after).then(|| (service.name.clone(), before))
         });
         changed.collect()

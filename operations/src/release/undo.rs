@@ -7,10 +7,10 @@ use skiff_client::{Client, ClientError, Request};
 use skiff_diagnosis::plan::Plan;
 use skiff_engine::journal::CommandView;
 use skiff_engine::policy::release::{Action, LABEL, PREFIX, Record, UNDOES_PARAMETER};
+use skiff_objects::AnyObject as _;
 
 use super::back::Goal;
 use super::project::Project;
-use super::view::Any;
 use crate::objects::write::{Desired, Form, Reach};
 use crate::{Error, Observer, Refusal};
 
@@ -89,10 +89,11 @@ impl Undo {
         {
             return Ok(Self::Journal);
         }
-        let name = Any::of(&stored)
-            .metadata
-            .labels
-            .remove(LABEL)
+        let name = stored
+            .metadata()
+            .labels()
+            .get(LABEL)
+            .map(str::to_owned)
             .unwrap_or_default();
         let project = Project {
             client: client.with_query(UNDOES_PARAMETER, command.id.to_string()),

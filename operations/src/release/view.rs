@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
 use serde_json::Value;
 use skiff_api::exclusive::{Data, EXCLUSIVE_VOLUMES, written};
-use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec, PodTemplateSpec, Volume};
-use skiff_api::k8s_openapi::api::networking::v1::Ingress;
+use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::{Key, Kind};
 use skiff_engine::object::references::config_references;
 use skiff_engine::policy::anonymous;
 use skiff_engine::policy::release::{Image, STOPPED};
-use skiff_node_contract::answer::PORT;
-use skiff_objects::AnyObject as _;
+use skiff_node_contract::answer::{Answer, PORT};
+use skiff_objects::{
+    AnyObject as _, Container, Ingress, NetworkPolicy, Pod, PodSpec, Service, TextMap, Volume,
+    Workload,
+};
 
 use super::Stored;
 use crate::objects::merge::LAST_APPLIED;
@@ -24,95 +25,43 @@ pub const IMAGE_VOLUMES: &str = "compose.skiff.io/image-volumes";
 /// The label of a service's pods, with its name.
 pub(super) const APP: &str = "app";
 
-type Texts = BTreeMap<String, String>;
-
-/// The fields that releases read of an object of any kind.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Any {
-    pub(super) metadata: Metadata,
-    pub(super) spec: Spec,
-    pub(super) status: Status,
-    #[serde(rename = "type")]
-    pub(super) secret_type: String,
+/// Whether an object is a Deployment whose new pods start before the old ones stop.
+#[must_use]
+pub fn starts_first(workload: &Value) -> bool {
+    Workload::of(workload).spec().strategy().type_() == "RollingUpdate"
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct Metadata {
-    pub(super) name: String,
-    deletion_timestamp: Option<String>,
-    pub(super) labels: Texts,
-    pub(super) annotations: Texts,
+/// A Deployment's number of pods, if it has one.
+pub(super) fn replicas(deployment: &Value) -> Option<i32> {
+    Workload::of(deployment)
+        .spec()
+        .replicas_opt()?
+        .try_into()
+        .ok()
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct Spec {
-    pub(super) replicas: Option<i32>,
-    pub(super) strategy: Strategy,
-    pub(super) restart_policy: String,
-    #[serde(rename = "clusterIP")]
-    pub(super) cluster_ip: String,
-    selector: Selector,
-    pod_selector: Selector,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Strategy {
-    #[serde(rename = "type")]
-    name: String,
-}
-
-/// A Service's selector, or a label selector.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Selector {
-    app: Option<String>,
-    match_labels: Texts,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Status {
-    pub(super) phase: String,
-}
-
-impl Any {
-    pub(super) fn of(object: &Value) -> Self {
-        Self::deserialize(object).unwrap_or_default()
-    }
-
-    /// Whether it is a Deployment whose new pods start before the old ones stop.
-    pub(super) fn starts_first(&self) -> bool {
-        self.spec.strategy.name == "RollingUpdate"
-    }
-
-    /// Whether its deletion has begun.
-    pub(super) const fn is_deleted(&self) -> bool {
-        self.metadata.deletion_timestamp.is_some()
-    }
-
-    /// Whether it is a pod that has ended.
-    pub(super) fn has_ended(&self) -> bool {
-        matches!(self.status.phase.as_str(), "Succeeded" | "Failed")
-    }
+/// How a pod has answered its first request, if its node has asked.
+pub(super) fn answer(pod: &Pod) -> Option<Answer> {
+    let condition = pod.condition(FIRST_ANSWER)?;
+    Answer::from_condition(condition.status(), condition.reason(), condition.message())
 }
 
 /// The name of the service that an object belongs to, unless it is shared.
 #[must_use]
 pub fn service_of(object: &Value) -> Option<String> {
-    let Any {
-        mut metadata,
-        mut spec,
-        ..
-    } = Any::of(object);
-    let selected = spec.selector.match_labels.remove(APP);
-    selected
-        .or(spec.selector.app)
-        .or(spec.pod_selector.match_labels.remove(APP))
-        .or(metadata.labels.remove(APP))
+    let selectors = [
+        Workload::of(object).spec().selector().match_labels(),
+        Service::of(object).spec().selector(),
+        NetworkPolicy::of(object)
+            .spec()
+            .pod_selector()
+            .match_labels(),
+        object.metadata().labels(),
+    ];
+    selectors
+        .into_iter()
+        .find_map(|labels| labels.get(APP))
+        .map(str::to_owned)
 }
 
 /// Whether an object is the Deployment, the pod or the CronJob of a service.
@@ -134,14 +83,16 @@ pub fn pod(workload: &Value) -> &Value {
 /// The patch that starts a Deployment again; `None` if it runs, or if its file gives it no pods.
 #[must_use]
 pub fn start_patch(deployment: &Value) -> Option<Value> {
-    let view = Any::of(deployment);
-    view.spec.replicas.filter(|count| *count == 0)?;
-    let former = view.metadata.annotations.get(STOPPED);
-    let applied = view.metadata.annotations.get(LAST_APPLIED);
-    let applied = applied.and_then(|text| serde_json::from_str::<Any>(text).ok());
-    let count = former.and_then(|text| text.parse().ok());
-    let count = count
-        .or(applied.and_then(|one| one.spec.replicas))
+    if replicas(deployment) != Some(0) {
+        return None;
+    }
+    let annotations = deployment.metadata().annotations();
+    let applied: Value = serde_json::from_str(annotations.text(LAST_APPLIED)).unwrap_or_default();
+    let count = annotations
+        .text(STOPPED)
+        .parse()
+        .ok()
+        .or(replicas(&applied))
         .unwrap_or(1);
     let patch = serde_json::json!({"metadata": {"annotations": {STOPPED: null}}, "spec": {"replicas": count}});
     (count > 0).then_some(patch)
@@ -149,47 +100,55 @@ pub fn start_patch(deployment: &Value) -> Option<Value> {
 
 /// The pods of a service.
 #[derive(Debug, Default)]
-pub struct Template {
-    /// Their annotations.
-    pub annotations: Texts,
-    /// Their spec.
-    pub spec: PodSpec,
-}
+pub struct Template(pub Pod);
 
 impl Template {
     /// Reads a workload. Anything else has no containers.
     #[must_use]
     pub fn of(workload: &Value) -> Self {
-        let read = PodTemplateSpec::deserialize(pod(workload)).unwrap_or_default();
-        let annotations = read.metadata.and_then(|meta| meta.annotations);
-        Self {
-            annotations: annotations.unwrap_or_default(),
-            spec: read.spec.unwrap_or_default(),
-        }
+        Self(Pod(pod(workload).clone()))
     }
 
-    /// The service's container.
+    /// The pods' annotations.
     #[must_use]
-    pub fn container(&self) -> Option<&Container> {
-        self.spec.containers.first()
+    pub fn annotations(&self) -> &TextMap {
+        self.0.metadata().annotations()
+    }
+
+    /// The pods' spec.
+    #[must_use]
+    pub fn spec(&self) -> &PodSpec {
+        self.0.spec()
+    }
+
+    /// The service's container, which is empty if there is none.
+    #[must_use]
+    pub fn container(&self) -> &Container {
+        self.spec()
+            .containers()
+            .first()
+            .unwrap_or(Container::of(&Value::Null))
     }
 
     /// Its image.
     #[must_use]
     pub fn image(&self) -> Image {
-        let container = self.container();
-        let mut ports = container.into_iter().flat_map(|one| &one.ports).flatten();
-        let port = ports.find(|port| port.name.as_deref() == Some(PORT));
-        let selector = self.spec.node_selector.as_ref();
-        let name = container.and_then(|one| one.image.clone());
-        let volumes = self.annotations.get(IMAGE_VOLUMES);
-        let volumes = volumes.and_then(|text| serde_json::from_str(text).ok());
+        let port = self
+            .container()
+            .ports()
+            .iter()
+            .find(|port| port.name() == PORT);
         Image {
-            name: name.unwrap_or_default(),
-            volumes: volumes.unwrap_or_default(),
-            digest: self.annotations.get(IMAGE_DIGEST).cloned(),
-            arch: selector.and_then(|all| all.get("kubernetes.io/arch").cloned()),
-            port: port.and_then(|port| port.container_port.try_into().ok()),
+            name: self.container().image().to_owned(),
+            volumes: serde_json::from_str(self.annotations().text(IMAGE_VOLUMES))
+                .unwrap_or_default(),
+            digest: self.annotations().get(IMAGE_DIGEST).map(str::to_owned),
+            arch: self
+                .spec()
+                .node_selector()
+                .get("kubernetes.io/arch")
+                .map(str::to_owned),
+            port: port.and_then(|port| port.container_port().try_into().ok()),
         }
     }
 
@@ -204,47 +163,50 @@ impl Template {
     /// The kinds and names of the ConfigMaps, Secrets and claims that it uses.
     #[must_use]
     pub fn references(&self) -> Vec<(Kind, String)> {
-        let pod = serde_json::json!({"spec": self.spec});
-        let configs = config_references(&pod).into_iter();
-        let configs = configs.map(|(kind, at)| (kind, skiff_api::json::text(&pod, &at).to_owned()));
-        let volumes = self.spec.volumes.iter().flatten();
-        let claims = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
-        let claims = claims.map(|source| (Kind::PersistentVolumeClaim, source.claim_name.clone()));
+        let configs = config_references(&self.0)
+            .into_iter()
+            .map(|(kind, at)| (kind, skiff_api::json::text(&self.0, &at).to_owned()));
+        let claims = self
+            .spec()
+            .claim_names()
+            .map(|name| (Kind::PersistentVolumeClaim, name.to_owned()));
         configs.chain(claims).collect()
     }
 
     /// The data that it writes, by the path in its container.
     pub(super) fn data(&self) -> BTreeMap<String, Data> {
-        let spec = serde_json::json!(self.spec);
-        let volumes = Vec::from_iter(written(&spec));
-        let mounts = self.container().and_then(|one| one.volume_mounts.as_ref());
-        let data = mounts.into_iter().flatten().filter_map(|mount| {
-            let is_mounted = |volume: &skiff_objects::Volume| volume.name() == mount.name;
-            let (_, data) = volumes
-                .iter()
-                .find(|(volume, _)| is_mounted(skiff_objects::Volume::of(volume)))?;
-            Some((mount.mount_path.clone(), data.clone()))
-        });
-        data.collect()
+        self.container()
+            .volume_mounts()
+            .iter()
+            .filter_map(|mount| {
+                let (_, data) = written(self.spec())
+                    .find(|(volume, _)| Volume::of(volume).name() == mount.name())?;
+                Some((mount.mount_path().to_owned(), data))
+            })
+            .collect()
     }
 
     /// Its anonymous volumes, by their paths in its container.
     #[must_use]
     pub fn anonymous(&self) -> BTreeMap<String, Volume> {
-        let mounts = self.container().and_then(|one| one.volume_mounts.as_ref());
-        let own = mounts.into_iter().flatten();
-        let own = own.filter(|mount| mount.name.starts_with(anonymous::PREFIX));
-        let found = own.filter_map(|mount| {
-            let mut volumes = self.spec.volumes.iter().flatten();
-            let volume = volumes.find(|volume| volume.name == mount.name)?;
-            Some((mount.mount_path.clone(), volume.clone()))
-        });
-        found.collect()
+        self.container()
+            .volume_mounts()
+            .iter()
+            .filter(|mount| mount.name().starts_with(anonymous::PREFIX))
+            .filter_map(|mount| {
+                let volume = self
+                    .spec()
+                    .volumes()
+                    .iter()
+                    .find(|volume| volume.name() == mount.name())?;
+                Some((mount.mount_path().to_owned(), volume.clone()))
+            })
+            .collect()
     }
 
     /// Whether it writes data on which two versions must not overlap. `live` has its claims.
     pub(super) fn is_exclusive(&self, live: &[Stored]) -> bool {
-        let listed = self.annotations.get(EXCLUSIVE_VOLUMES);
+        let listed = self.annotations().get(EXCLUSIVE_VOLUMES);
         let is_empty = |data: &Data| matches!(data, Data::Claim(name) if claim(live, name).is_some_and(anonymous::is_empty));
         listed.is_none_or(|list| !list.is_empty()) && !self.data().values().all(is_empty)
     }
@@ -267,24 +229,33 @@ pub struct Route {
     /// The Service with its ready pods.
     pub(super) service: String,
     /// Those of the Ingress.
-    pub annotations: Texts,
+    pub annotations: TextMap,
 }
 
 impl Route {
     /// Reads an Ingress.
     #[must_use]
     pub fn of(ingress: &Value) -> Self {
-        let ingress = Ingress::deserialize(ingress).unwrap_or_default();
-        let spec = ingress.spec.unwrap_or_default();
-        let rules = spec.rules.unwrap_or_default();
-        let mut paths = rules.iter().flat_map(|rule| &rule.http);
-        let backend = paths.find_map(|http| http.paths.first()?.backend.service.as_ref());
-        let sections = spec.tls.into_iter().flatten();
+        let ingress = Ingress::of(ingress);
+        let spec = ingress.spec();
+        let service = ingress
+            .backends()
+            .find_map(|backend| backend.service().name_opt());
         Self {
-            service: backend.map(|one| one.name.clone()).unwrap_or_default(),
-            hosts: rules.iter().filter_map(|rule| rule.host.clone()).collect(),
-            certified: sections.filter_map(|tls| tls.hosts).flatten().collect(),
-            annotations: ingress.metadata.annotations.unwrap_or_default(),
+            service: service.unwrap_or_default().to_owned(),
+            hosts: spec
+                .rules()
+                .iter()
+                .filter_map(|rule| rule.host_opt())
+                .map(str::to_owned)
+                .collect(),
+            certified: spec
+                .tls()
+                .iter()
+                .flat_map(|tls| tls.hosts().iter())
+                .map(str::to_owned)
+                .collect(),
+            annotations: ingress.metadata().annotations().clone(),
         }
     }
 }

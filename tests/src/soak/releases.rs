@@ -94,17 +94,13 @@ impl Campaign<'_> {
             self.workstation.wrap_skiff(&bug.script);
             named.extend(bug.steps);
         }
-        let is_possible =
-            |turn: &Turn| self.workstation.has_releases || !turn.step.needs_releases();
         let mut turns: Vec<Turn> = match named.is_empty() {
-            true => {
-                let possible = steps::random(options.seed).filter(is_possible);
-                possible.take(options.step_count).collect()
-            }
+            true => steps::random(options.seed)
+                .take(options.step_count)
+                .collect(),
             false => Vec::from_iter(named.iter().map(|text| text.parse().expect("a step"))),
         };
         for turn in &mut turns {
-            assert!(is_possible(turn), "{turn} needs a Skiff with releases");
             turn.disturbance.take_if(|_| options.is_without_faults);
         }
         turns
@@ -195,8 +191,7 @@ impl Campaign<'_> {
             false => LIMIT,
         };
         // The command has waited for its result, so not even the first answer after it may be a wrong one.
-        let is_prompt = self.workstation.has_releases
-            && intent.step != Step::Undo
+        let is_prompt = intent.step != Step::Undo
             && !report.had_fault
             && !report.endings.contains(&Ending::Killed);
         let mut seen = Observation::default();

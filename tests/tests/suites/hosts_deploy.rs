@@ -115,12 +115,12 @@ fn a_broken_version_does_not_serve(developer: &Developer) {
 
 mod full {
     mod applications;
+    mod carried;
     mod data;
     mod guides;
     mod keys;
     mod life;
     mod machines;
-    mod previous_version;
 
     use super::*;
 

@@ -180,7 +180,7 @@ fn a_shrunk_file_is_reported_on_a_node(cluster: &Cluster) {
 
 fn an_incomplete_copy_is_reported(cluster: &Cluster) {
     // Run a backup's steps by hand and omit the last one, as if it were interrupted. This also checks the response
-    // that an older CLI gets.
+    // without `progress`.
     let reserve = json!({"Reserve": {"node": "n1", "purpose": "Backup"}});
     let reserve = Call::post(
         "/skiff/v1/volumes/step?namespace=default&claim=log",

@@ -4,7 +4,6 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
-use skiff_api::Key;
 use skiff_backup::wire::{Access, Operation, ScheduleView};
 use skiff_client::DeleteOptions;
 use skiff_engine::policy::backup as policy;
@@ -13,7 +12,7 @@ use skiff_operations::data::{Repository, Session};
 
 use super::Output;
 use super::repository;
-use crate::args::{ScheduleArgs, parse_duration};
+use crate::args::ScheduleArgs;
 use crate::output::error::CliError;
 use crate::output::table::{Table, non_empty_or};
 use crate::output::{age, print};
@@ -57,13 +56,6 @@ pub(super) async fn run(
 /// The flags as a merge patch of the ConfigMap's data.
 fn settings(args: &ScheduleArgs) -> Map<String, Value> {
     let count = |count: Option<u32>| count.map(|count| count.to_string());
-    // Servers up to 0.2.0 have no unit for days.
-    let in_hours = |text: String| match parse_duration(&text) {
-        Ok(every) if text.ends_with('d') => {
-            format!("{}h", every.as_secs() / 3600)
-        }
-        Ok(_) | Err(_) => text,
-    };
     let given = [
         (
             "to",
@@ -71,7 +63,7 @@ fn settings(args: &ScheduleArgs) -> Map<String, Value> {
                 .as_ref()
                 .map(|to| to.trim().trim_end_matches('/').to_owned()),
         ),
-        ("every", args.every.clone().map(in_hours)),
+        ("every", args.every.clone()),
         ("cron", args.cron.clone()),
         ("time-zone", args.time_zone.clone()),
         ("namespaces", args.namespaces.clone()),
@@ -106,25 +98,6 @@ fn settings(args: &ScheduleArgs) -> Map<String, Value> {
         .collect()
 }
 
-/// Adds the settings that keep a namespace's hooks from holding up or failing a run. An older server refuses them.
-async fn with_hook_limits(
-    session: &Session,
-    key: &Key,
-    settings: Value,
-) -> Result<Value, CliError> {
-    let mut limited = settings.as_object().cloned().unwrap_or_default();
-    limited
-        .entry("max-hook-time")
-        .or_insert_with(|| "10m".into());
-    limited
-        .entry("on-hook-failure")
-        .or_insert_with(|| "pause".into());
-    match session.merge(key, limited.clone().into(), true).await {
-        Err(error) if error.is(skiff_api::Reason::Invalid) => Ok(settings),
-        checked => Ok(checked.map(|_| limited.into())?),
-    }
-}
-
 async fn change(
     session: &Session,
     name: &str,
@@ -138,8 +111,14 @@ async fn change(
             "backup schedule {name:?} not found; {CREATE}"
         )));
     }
-    if is_new {
-        settings = with_hook_limits(session, &key, settings).await?;
+    if is_new && let Some(settings) = settings.as_object_mut() {
+        // A namespace's hooks must neither hold up nor fail a run.
+        settings
+            .entry("max-hook-time")
+            .or_insert_with(|| "10m".into());
+        settings
+            .entry("on-hook-failure")
+            .or_insert_with(|| "pause".into());
     }
     let checked = session.merge(&key, settings.clone(), true).await?;
     if args.to.is_some() || args.keys.password_file.is_some() || args.keys.s3_from_env {

@@ -119,7 +119,7 @@ fn summary(backup: &Backup, destination: &str) -> Vec<String> {
                  made with --with-keys."
         }
         (false, false) => {
-            "The backup comes from an older server: it is not encrypted and contains every Secret. Store \
+            "The backup is not encrypted and contains every Secret. Store \
                  it securely, together with pki/ca.crt and pki/ca.key from a server's data directory."
         }
     };

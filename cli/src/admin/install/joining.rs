@@ -22,7 +22,7 @@ use crate::output::print;
 const REACH_MAX: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(1);
 
-/// `None` if the machine joins no cluster, or if the servers are too old to tell.
+/// `None` if the machine joins no cluster, or if the servers refuse its token.
 pub(super) async fn survey(
     request: &Request,
     services: &[Service],

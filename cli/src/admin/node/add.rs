@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
-use skiff_api::{Key, Kind, protocol, routing};
+use skiff_api::{Key, Kind, protocol};
 use skiff_client::{Client, DeleteOptions, ListOptions};
 use skiff_util::layout::Role;
 use tokio::io::AsyncWriteExt as _;
@@ -101,12 +101,7 @@ async fn add(
         *url = moved;
         *client = connect::installed()?.client;
     }
-    let mut inherited = local_settings(token);
-    // An older server does not tell the new machine.
-    if nodes.iter().any(|node| routing::mode(node) == "wireguard") {
-        inherited.set("network", "wireguard");
-    }
-    let arguments = arguments(role, args, &servers, inherited);
+    let arguments = arguments(role, args, &servers, local_settings(token));
     install(args, binary, &arguments, token).await
 }
 

@@ -21,14 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs `skiff node reboot`.
 pub(super) async fn run(cluster: &Cluster, args: &RebootArgs) -> Result<(), CliError> {
-    let first = match Box::pin(observe(cluster)).await {
-        Err(error) if error.is_not_found() => {
-            return Err(CliError::usage(
-                "the server's version does not support `skiff node reboot`; upgrade it first",
-            ));
-        }
-        observed => observed?,
-    };
+    let first = Box::pin(observe(cluster)).await?;
     let mut left: Vec<&str> = first.nodes.iter().map(|one| json::name(one)).collect();
     if !args.all {
         let name = args.node.as_deref().unwrap_or_default();

@@ -1,7 +1,7 @@
 //! `skiff status --risks`: prints what the loss of each machine would cost, and the missing precautions.
 
 use serde_json::json;
-use skiff_client::{ClientError, Request};
+use skiff_client::Request;
 use skiff_diagnosis::risks::Risks;
 
 use crate::args::FindingsArgs;
@@ -14,15 +14,7 @@ pub(super) async fn run(
     status: Request,
     args: &FindingsArgs,
 ) -> Result<(), CliError> {
-    let risks: Risks = match cluster.client.json(status.query("risks", "true")).await {
-        // Such a server ignores the parameter, and sends the status.
-        Err(ClientError::Decode(_)) => {
-            return Err(CliError::usage(
-                "the servers are too old for --risks; run `skiff upgrade`",
-            ));
-        }
-        answer => answer?,
-    };
+    let risks: Risks = cluster.client.json(status.query("risks", "true")).await?;
     match args.output {
         Some(format) => print::document(format, &json!(risks)),
         None => print::text(&screen(&risks)),

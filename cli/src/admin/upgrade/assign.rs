@@ -1,11 +1,11 @@
 //! Decides which of the given binaries each process gets, and checks that they are one version. Does no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use skiff_upgrade::wire::{Process, Report, View};
+use skiff_upgrade::wire::{Process, View};
 
 use super::package::package_names;
-use super::plan::{is_server, is_skipped, name};
+use super::plan::{is_skipped, name};
 use crate::output::error::CliError;
 
 /// A binary that the user has given.
@@ -17,7 +17,7 @@ pub(super) struct Offer<'a> {
 }
 
 /// The build id for each process that is not skipped, by process id. `nodes` has the architecture of each node, for
-/// the processes that do not report theirs. If that is unknown too, a process gets the first binary, and its machine
+/// the processes that cannot be reached. If that is unknown too, a process gets the first binary, and its machine
 /// refuses a wrong one before anything restarts.
 ///
 /// # Errors
@@ -50,7 +50,6 @@ pub(super) fn builds(
         };
         builds.extend(offer.map(|offer| (process.id.clone(), offer.build.to_owned())));
     }
-    check_relays(view, &builds)?;
     Ok(builds)
 }
 
@@ -68,22 +67,6 @@ fn missing(process: &Process, architecture: &str, offers: &[Offer<'_>]) -> CliEr
         package_names("VERSION", architecture),
         name(process)
     ))
-}
-
-/// A server that reports no architecture neither passes on a foreign binary nor records a second build.
-fn check_relays(view: &View, builds: &BTreeMap<String, String>) -> Result<(), CliError> {
-    let is_old = |report: &Report| report.architecture.is_empty();
-    let mut servers = view.processes.iter().filter(|one| is_server(one));
-    match servers.find(|one| one.report.as_ref().is_some_and(is_old)) {
-        Some(old) if BTreeSet::from_iter(builds.values()).len() > 1 => {
-            Err(CliError::Usage(format!(
-                "nothing was upgraded: the version of {} upgrades only its own architecture; first --skip the machines of \
-             the other one, then repeat this command",
-                old.id
-            )))
-        }
-        Some(_) | None => Ok(()),
-    }
 }
 
 /// The version of a build, if a process runs it.
@@ -111,9 +94,11 @@ pub(super) fn common_version(versions: &[(String, String)]) -> Result<String, Cl
 
 #[cfg(test)]
 mod tests {
+    use skiff_upgrade::wire::Report;
+
     use super::*;
 
-    /// Parses processes such as `server/a=amd64 agent/b= agent/c`. The second is old, and the third unreachable.
+    /// Parses processes such as `server/a=amd64 agent/b`. The second is unreachable.
     fn view(text: &str) -> View {
         let process = |word: &str| Process {
             id: word.split('=').next().unwrap_or_default().to_owned(),
@@ -139,10 +124,7 @@ mod tests {
             ("one missing", "server/a=amd64 agent/b=arm64", "amd64", "", "add skiff_VERSION_arm64.deb or"),
             ("missing but skipped", "server/a=amd64 agent/b=arm64", "amd64", "b", "Ok(server/a:amd64)"),
             ("twice", "server/a=amd64", "amd64 amd64", "", "are both for amd64"),
-            ("an old agent", "server/a=amd64 agent/arm=", "amd64 arm64", "", "Ok(agent/arm:arm64 server/a:amd64)"),
             ("an unreachable agent", "server/a=amd64 agent/arm", "amd64", "", "agent/arm needs arm64"),
-            ("an old server without a node", "server/a=", "amd64 arm64", "", "Ok(server/a:amd64)"),
-            ("an old server and two builds", "server/a= agent/arm=", "amd64 arm64", "", "first --skip"),
         ];
         for (name, processes, files, skip, expected) in cases {
             let offers = Vec::from_iter(files.split(' ').map(|architecture| Offer {

@@ -25,7 +25,7 @@ pub(super) fn report(backup: &Written) {
             "The backup is point-in-time; containers were paused for {millis} ms."
         )),
         (None, None) => print::note(
-            "The backup is not point-in-time, so that of a running database may be inconsistent: the claim allows no pause, or the cluster runs an older Skiff.",
+            "The backup is not point-in-time, so that of a running database may be inconsistent: the claim allows no pause.",
         ),
     }
 }

@@ -16,7 +16,7 @@ pub(super) enum Life {
     Pod,
     /// The same, and those of an earlier version's pods are not kept either.
     Disposable,
-    /// They are deleted with their pod, because no claim can be made or the service would restart. Docker handles those of the image.
+    /// They are deleted with their pod, because no claim can be made. Docker handles those of the image.
     Unmanaged,
 }
 
@@ -56,7 +56,7 @@ pub(super) fn take<'r>(
 ) -> Life {
     let target = context.target;
     let is_disposable = own.take_switch("disposable");
-    if !target.is_up || target.former.contains(&draft.name) || target.avoids_claims {
+    if !target.is_up || target.avoids_claims {
         return Life::Unmanaged;
     }
     if workload.is_task() {

@@ -28,10 +28,6 @@ pub(super) fn take(
     variables.extend(secrecy.store(&draft.name, secrets));
     container.set("env", variables);
     container.set("workingDir", service.take_text("working_dir"));
-    if context.target.former.contains(&draft.name) {
-        let ignored = service.take("ulimits");
-        ignored.inspect(|item| item.warn("applied when the service next changes"));
-    }
     ulimits::take(service, options);
     container.set("securityContext", security(service, options));
     let stop_signal = service.take("stop_signal");

@@ -232,7 +232,7 @@ fn replica_count(service: &Fields<'_>) -> u64 {
         .unwrap_or(1)
 }
 
-/// The name of a service's Service. It begins with a letter, which servers up to 0.2.0 require.
+/// The name of a service's Service. It begins with a letter, as in Kubernetes.
 pub(super) fn object_name(name: &str) -> String {
     match text::name(name) {
         name if name.starts_with(|c: char| c.is_ascii_digit()) => {

@@ -66,8 +66,6 @@ pub(super) struct Sharing {
     pub writes_data: bool,
     /// Whether it has several pods anyway.
     pub is_replicated: bool,
-    /// Whether it runs as an older version of Skiff has converted it.
-    pub stays_exclusive: bool,
 }
 
 impl Site {
@@ -265,7 +263,7 @@ impl Route {
             update.warn(format!("an update interrupts the service, because it has {what}; `order: stop-first` accepts that{hint}"));
         }
         update.finish();
-        is_wanted && obstacle.is_none() && !(sharing.writes_data && sharing.stays_exclusive)
+        is_wanted && obstacle.is_none()
     }
 }
 

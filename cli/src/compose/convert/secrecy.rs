@@ -25,11 +25,11 @@ pub(super) struct Secrecy {
 }
 
 impl Secrecy {
-    pub(super) fn take(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> Self {
+    pub(super) fn take(service: &mut Fields<'_>, context: &Context<'_>) -> Self {
         let origins = service.take(ORIGINS).map(|item| item.value);
         let origins = serde_json::from_value(origins.unwrap_or_default());
         Self {
-            is_on: context.target.is_up && !context.target.unchanged.contains(name),
+            is_on: context.target.is_up,
             origins: origins.unwrap_or_default(),
             hidden: Variables::new(),
         }

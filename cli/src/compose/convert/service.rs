@@ -160,9 +160,7 @@ impl Template {
         if let Some(digest) = image.digest {
             meta.put_in("annotations", IMAGE_DIGEST, digest);
         }
-        let is_recorded =
-            |all: &Vec<String>| !all.is_empty() && !context.target.former.contains(name);
-        if let Some(paths) = image.volumes.filter(is_recorded) {
+        if let Some(paths) = image.volumes.filter(|paths| !paths.is_empty()) {
             meta.put_in("annotations", IMAGE_VOLUMES, json!(paths).to_string());
         }
         self.pod
@@ -212,7 +210,6 @@ pub(super) fn unit(
         obstacle: obstacle(mode, &ports, workload.run),
         writes_data: template.writes_data,
         is_replicated: workload.replicas.is_some_and(|count| count > 1),
-        stays_exclusive: context.target.unchanged.contains(&name),
     };
     let shares_claims = template.has_claims && route.asks_to_overlap(&deploy);
     let starts_first = route.starts_first(&mut deploy, sharing);

@@ -163,8 +163,7 @@ impl Storage {
                     mount,
                 );
                 mount.sub_path = files.into_keys().next().filter(|_| is_file);
-                mount.options.plain =
-                    !is_file && context.target.is_up && !context.target.former.contains(service);
+                mount.options.plain = !is_file && context.target.is_up;
                 return self.add(&copy.name, copy.source, mount);
             }
             let effect = match (has_files, is_written) {

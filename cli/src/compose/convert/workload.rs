@@ -44,18 +44,17 @@ impl Workload {
     ) -> Self {
         let must_complete = shared.is_awaited(&draft.name, Until::Done);
         let has_count = deploy.peek("replicas").is_some();
-        let target = context.target;
-        let is_current = target.is_up && !target.former.contains(&draft.name);
+        let is_up = context.target.is_up;
         let default = if must_complete {
             RestartMode::Once
-        } else if is_current && own.peek("host").is_none() && own.peek("schedule").is_none() {
+        } else if is_up && own.peek("host").is_none() && own.peek("schedule").is_none() {
             RestartMode::UntilSuccess
         } else {
             // A site that has exited is down, whatever its exit code.
             RestartMode::Always
         };
         let mut run = run(&mut draft.fields, deploy, default);
-        let ends_with_success = run == RestartMode::UntilSuccess && !must_complete && is_current;
+        let ends_with_success = run == RestartMode::UntilSuccess && !must_complete && is_up;
         if ends_with_success {
             run = RestartMode::Always;
         }

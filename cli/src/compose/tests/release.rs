@@ -175,15 +175,14 @@ fn the_origin_of_a_value_follows_an_override() {
     let base = "services: {web: {image: a, environment: {A: $TAG, B: b}}}";
     let other = "services: {web: {environment: [A=a, B=$TAG]}}";
     let files = [("compose.yaml", base), ("compose.override.yaml", other)];
-    let hidden = |unchanged: &[&str]| {
-        let target = Target {
-            is_up: true,
-            unchanged: unchanged.iter().map(|name| (*name).to_owned()).collect(),
-            ..Target::default()
-        };
-        let secrets = converted_for(&files, &[], target).0.shared;
-        Value::from_iter(secrets.iter().map(|one| one["data"].clone()))
+    let target = Target {
+        is_up: true,
+        ..Target::default()
     };
-    assert_eq!(hidden(&[]), json!([{"B": "MS4y"}]));
-    assert_eq!(hidden(&["web"]), json!([]));
+    let secrets = converted_for(&files, &[], target).0.shared;
+    let hidden: Value = secrets
+        .iter()
+        .map(|secret| secret["data"].clone())
+        .collect();
+    assert_eq!(hidden, json!([{"B": "MS4y"}]));
 }

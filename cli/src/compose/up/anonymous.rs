@@ -5,19 +5,18 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use skiff_api::exclusive::EXCLUSIVE_VOLUMES;
-use skiff_api::k8s_openapi::api::core::v1::{Pod, Volume};
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::{ListOptions, Patch, Request, WriteOptions};
 use skiff_engine::policy::anonymous::{CARRIED_FROM, REPLACE, Replacement, has_files};
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::inspection::KEEP_VOLUMES;
-use skiff_objects::Workload;
+use skiff_objects::{Pod, Volume};
 use skiff_operations::release::Stored;
-use skiff_operations::release::view::{Template, claim};
+use skiff_operations::release::view::{self, Template, claim};
 
 use crate::client::connect::Cluster;
 use crate::compose::convert::anonymous::pod_name;
-use crate::compose::convert::{Conversion, Step, Target, VOLUME};
+use crate::compose::convert::{Conversion, Step, VOLUME};
 use crate::compose::marks;
 use crate::json;
 use crate::output::error::CliError;
@@ -38,20 +37,19 @@ struct Service<'a> {
 }
 
 fn claim_name(volume: &Volume) -> Option<&str> {
-    Some(&volume.persistent_volume_claim.as_ref()?.claim_name)
+    volume.persistent_volume_claim().claim_name_opt()
 }
 
 /// Changes the conversion, and says what happens to each volume.
 pub(super) async fn prepare(
     cluster: &Cluster,
     conversion: &mut Conversion,
-    known: &Target,
     live: &[Stored],
 ) -> Result<Keeping, CliError> {
     let mut keeping = Keeping::default();
     for step in &mut conversion.steps {
         let name = &step.unit.name;
-        if step.unit.precedes.is_some() || known.former.contains(name) {
+        if step.unit.precedes.is_some() {
             continue;
         }
         let running = marks::find(live, &[Kind::Deployment, Kind::Pod], name);
@@ -84,22 +82,22 @@ async fn pods(cluster: &Cluster, service: &str) -> Result<Vec<Pod>, CliError> {
         .client
         .list::<Pod>(Kind::Pod, Some(&cluster.namespace), &own);
     let mut pods = listed.await?.items;
-    pods.retain(|pod| node(pod).is_some() && pod.metadata.deletion_timestamp.is_none());
+    pods.retain(|pod| pod.spec().has_node_name() && !pod.metadata().has_deletion_timestamp());
     Ok(pods)
-}
-
-fn node(pod: &Pod) -> Option<&str> {
-    pod.spec.as_ref()?.node_name.as_deref()
 }
 
 impl Service<'_> {
     /// Whether it runs as an earlier version has converted it, and has volumes that such a pod takes with it.
     fn may_have_unclaimed_files(&self) -> bool {
         let has_volumes = |template: &Template| !template.image().volumes.is_empty();
-        let mut mounted = self.running.spec.volumes.iter().flatten();
-        let has_scratch = mounted.any(|volume| volume.empty_dir.is_some());
+        let has_scratch = self
+            .running
+            .spec()
+            .volumes()
+            .iter()
+            .any(Volume::has_empty_dir);
         let is_former = self.running.anonymous().is_empty() && !has_volumes(&self.running);
-        self.running.container().is_some()
+        self.running.container().exists()
             && is_former
             && !self.step.unit.is_disposable
             && (has_scratch || has_volumes(&self.wanted))
@@ -111,7 +109,7 @@ impl Service<'_> {
         cluster: &Cluster,
         pod: &Pod,
     ) -> Option<(Key, BTreeMap<String, String>)> {
-        let name = pod.metadata.name.as_deref()?;
+        let name = pod.metadata().name();
         let request = Request::get(protocol::VOLUMES_ANONYMOUS).query("pod", name);
         let request = request.query("namespace", &cluster.namespace);
         let filled: Option<Vec<String>> = cluster.client.json(request).await.ok();
@@ -123,7 +121,7 @@ impl Service<'_> {
                 .map(|path| (path.clone(), pod_name(&path))),
         );
         let service = self.step.unit.name.clone();
-        let node = node(pod)?;
+        let node = pod.spec().node_name();
         for (path, directory) in &names {
             let has_files = filled.as_ref().map(|all| all.contains(path));
             // A program may write its files only when it stops.
@@ -134,7 +132,7 @@ impl Service<'_> {
                     "The files of {service} in {path} are carried over."
                 ));
             } else if has_files != Some(false) {
-                let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+                let uid = pod.metadata().uid();
                 print::warning(&format!(
                     "the files of pod {name} in {path} cannot be carried over; node {node} keeps them in volumes/{uid}-{directory}, see `skiff volume ls -A`"
                 ));
@@ -151,7 +149,7 @@ impl Service<'_> {
 
     /// Whether these are all of its claims and host paths.
     fn writes_only(&self, volumes: &[Volume]) -> bool {
-        let all = self.wanted.spec.volumes.iter().flatten();
+        let all = self.wanted.spec().volumes().iter();
         let mut others = all.filter(|one| !volumes.contains(one));
         !self.step.unit.is_on_node && others.all(|one| claim_name(one).is_none())
     }
@@ -187,7 +185,7 @@ impl Service<'_> {
 
     fn starts_first(&self) -> bool {
         let workload = self.step.unit.objects.first();
-        workload.is_some_and(|one| Workload::of(one).spec().strategy().type_() == "RollingUpdate")
+        workload.is_some_and(view::starts_first)
     }
 
     fn stop_first(&mut self) {
@@ -231,7 +229,7 @@ impl Service<'_> {
             if Replacement::of(stored) == Some(Replacement::IfEmpty) {
                 effects.push("tie it to their node");
             }
-            if self.starts_first() && !self.wanted.annotations.contains_key(EXCLUSIVE_VOLUMES) {
+            if self.starts_first() && !self.wanted.annotations().has(EXCLUSIVE_VOLUMES) {
                 effects.push("make an update interrupt it");
                 self.stop_first();
             }
@@ -239,9 +237,12 @@ impl Service<'_> {
         }
         for (path, volume) in self.running.anonymous() {
             let name = claim_name(&volume).unwrap_or_default();
-            let mut mounted = self.wanted.spec.volumes.iter().flatten();
             if claim(self.live, name).is_some_and(has_files)
-                && mounted.all(|one| claim_name(one) != Some(name))
+                && self
+                    .wanted
+                    .spec()
+                    .claim_names()
+                    .all(|mounted| mounted != name)
             {
                 print::warning(&format!(
                     "{service} no longer gets its files in {path}; they stay in the claim {name}"

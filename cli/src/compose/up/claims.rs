@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use skiff_api::{Kind, quantity};
 use skiff_client::{Patch, WriteOptions};
 use skiff_engine::policy::replicated::{CLASS, CONVERTED, COPIES};
+use skiff_objects::PersistentVolumeClaim;
 use skiff_operations::release::Stored;
 use skiff_operations::release::view::{self, Template, is_workload};
 
@@ -28,28 +28,17 @@ pub(super) struct Change {
     is_converted: bool,
 }
 
-fn annotation<'a>(claim: &'a PersistentVolumeClaim, name: &str) -> Option<&'a str> {
-    Some(claim.metadata.annotations.as_ref()?.get(name)?)
-}
-
 pub(in crate::compose) fn is_replicated(claim: &PersistentVolumeClaim) -> bool {
-    let class = claim
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.storage_class_name.as_deref());
-    class == Some(CLASS) || annotation(claim, CONVERTED) == Some("true")
-}
-
-fn requested_bytes(claim: &PersistentVolumeClaim) -> Option<i64> {
-    let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
-    quantity::units(&requests.get("storage")?.0).ok()
+    claim.spec().storage_class_name() == CLASS
+        || claim.metadata().annotations().text(CONVERTED) == "true"
 }
 
 impl Change {
     /// Also returns what cannot be done.
     fn of(name: &str, claim: &PersistentVolumeClaim, wish: Wish) -> (Self, Option<String>) {
-        let bytes = requested_bytes(claim).unwrap_or_default();
-        let copies = annotation(claim, COPIES).and_then(|text| text.parse().ok());
+        let bytes = quantity::units(claim.spec().resources().requests().text("storage"))
+            .unwrap_or_default();
+        let copies = claim.metadata().annotations().text(COPIES).parse().ok();
         let is_converted = wish.replicas().is_some() && !is_replicated(claim);
         let change = Self {
             claim: name.to_owned(),
@@ -164,9 +153,11 @@ pub(super) async fn while_unused(
     work: impl Future<Output = Result<(), CliError>>,
 ) -> Result<(), CliError> {
     let is_user = |(key, workload): &&Stored| {
-        let volumes = Template::of(workload).spec.volumes.into_iter().flatten();
-        let mut mounted = volumes.filter_map(|volume| volume.persistent_volume_claim);
-        is_workload(key) && mounted.any(|source| claims.contains(&source.claim_name.as_str()))
+        is_workload(key)
+            && Template::of(workload)
+                .spec()
+                .claim_names()
+                .any(|name| claims.contains(&name))
     };
     // What is stopped or suspended already must not be started afterwards.
     let is_stopped = |(_, workload): &&Stored| {

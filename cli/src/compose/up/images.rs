@@ -257,7 +257,10 @@ impl<'a, 'b> Images<'a, 'b> {
     async fn catalog(&mut self) -> Result<&Catalog, CliError> {
         if self.result.catalog.is_none() {
             let found = images::catalog(&self.cluster.client).await;
-            if found.as_ref().is_err_and(images::is_unavailable) {
+            if found
+                .as_ref()
+                .is_err_and(|error| error.is(skiff_api::Reason::Forbidden))
+            {
                 print::note(
                     "Deploying a build needs the cluster role skiff:image-loader, and servers of this version.",
                 );

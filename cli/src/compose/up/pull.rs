@@ -8,10 +8,11 @@ use http::Method;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use skiff_api::image::ImageName;
-use skiff_api::k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
+use skiff_api::k8s_openapi::api::core::v1::Secret;
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::{ClientError, Request};
 use skiff_node_contract::inspection::{Answer, Facts, Pull, Question};
+use skiff_objects::{ConfigMap, ServiceAccount};
 use skiff_operations::objects::write::Reach;
 use skiff_operations::release::Basis;
 use skiff_operations::release::view::Template;
@@ -19,7 +20,7 @@ use skiff_operations::release::view::Template;
 use super::{images, logins};
 use crate::args::{PullArgs, PullPolicy, ReleaseArgs};
 use crate::client::connect::Cluster;
-use crate::client::images::{is_unavailable, resolve};
+use crate::client::images::resolve;
 use crate::compose::convert::{Image, Step, Target};
 use crate::compose::project::Project;
 use crate::compose::{marks, text};
@@ -51,13 +52,10 @@ fn template(step: &Step) -> Template {
 /// When the file has a service's image pulled.
 fn policy(step: &Step) -> Pull {
     let template = template(step);
-    match template
-        .container()
-        .and_then(|one| one.image_pull_policy.as_deref())
-    {
-        Some("Always") => Pull::Always,
-        Some("Never") => Pull::Never,
-        Some(_) | None => Pull::Missing,
+    match template.container().image_pull_policy() {
+        "Always" => Pull::Always,
+        "Never" => Pull::Never,
+        _ => Pull::Missing,
     }
 }
 
@@ -74,10 +72,11 @@ impl Inspector<'_> {
     fn pulled(&self, step: &Step) -> Option<String> {
         let name = record_name(&step.unit.name);
         let record = marks::find(&self.basis.live, &[Kind::ConfigMap], &name);
-        let mut data = ConfigMap::deserialize(record).ok()?.data?;
-        data.get("image")
-            .filter(|name| *name == images::named(step))?;
-        data.remove("digest")
+        let data = ConfigMap::of(record).data();
+        if data.get("image") != Some(images::named(step)) {
+            return None;
+        }
+        data.get("digest").map(str::to_owned)
     }
 
     /// The digest under which the current release has a service's image.
@@ -85,22 +84,6 @@ impl Inspector<'_> {
         let image = self.basis.inherited()?.images.get(&step.unit.name)?;
         let (name, digest) = image.name.split_once('@')?;
         (name == images::named(step)).then(|| digest.to_owned())
-    }
-
-    /// The services whose images the user has asked to renew.
-    pub(super) fn renewed(
-        &self,
-        steps: &[Step],
-        known: &Target,
-        asked: Option<PullPolicy>,
-    ) -> BTreeSet<String> {
-        let is_renewed = |step: &&Step| {
-            let image = known.images.get(&step.unit.name);
-            image.is_some_and(|image| follows_a_tag(step, image))
-                && (asked == Some(PullPolicy::Always) || self.pulled(step).is_some())
-        };
-        let renewed = steps.iter().filter(is_renewed);
-        renewed.map(|step| step.unit.name.clone()).collect()
     }
 
     /// The records that a release of these services consumes.
@@ -113,7 +96,7 @@ impl Inspector<'_> {
         keys.filter(exists).collect()
     }
 
-    /// Adds digests and volumes to the images of the services that are converted by today's rules.
+    /// Adds digests and volumes to the services' images.
     pub(super) async fn complete(
         &self,
         steps: &[Step],
@@ -124,7 +107,7 @@ impl Inspector<'_> {
         for step in steps.iter().filter(|step| step.unit.precedes.is_none()) {
             let name = &step.unit.name;
             let mut image = known.images.get(name).cloned().unwrap_or_default();
-            if image.volumes.is_some() || known.former.contains(name) {
+            if image.volumes.is_some() {
                 continue;
             }
             let pull = match asked {
@@ -196,7 +179,7 @@ impl Inspector<'_> {
             Ok(Answer::Failed(why)) => return Ok(Some(why)),
             Ok(Answer::Missing) => {}
             Err(error) if pull == Pull::Always => return Ok(Some(error.to_string())),
-            Err(error) if is_unavailable(&error) => {}
+            Err(error) if error.is(skiff_api::Reason::Forbidden) => {}
             Err(error) => print::warning(&format!(
                 "cannot inspect the image of {service}, so a new VOLUME in it is not kept: {error}"
             )),
@@ -241,10 +224,9 @@ impl Inspector<'_> {
             let account = client.get::<ServiceAccount>(&key).await.unwrap_or_default();
             names.extend(
                 account
-                    .image_pull_secrets
-                    .into_iter()
-                    .flatten()
-                    .map(|one| one.name),
+                    .image_pull_secrets()
+                    .iter()
+                    .map(|login| login.name().to_owned()),
             );
         }
         let mut secrets = Vec::new();

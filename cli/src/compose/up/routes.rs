@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use skiff_api::k8s_openapi::api::core::v1::ConfigMap;
 use skiff_api::{Key, Kind, Reason, protocol};
 use skiff_client::{ListOptions, Patch, Request, WriteOptions};
 use skiff_engine::policy::host_names;
-use skiff_objects::{AnyObject as _, Event, Ingress, IngressRule};
+use skiff_objects::{AnyObject as _, ConfigMap, Event, Ingress, IngressRule};
 use skiff_operations::objects::{POLL_INTERVAL, blocking};
 use skiff_operations::release::{Basis, view};
 use tokio::time::{Instant, sleep};
@@ -50,7 +49,7 @@ pub(super) fn serving_http(project: &Project, basis: &Basis) -> BTreeSet<String>
     let serves_http = |service: &String| {
         basis.object(Kind::Ingress, service).is_some_and(|ingress| {
             let route = view::Route::of(ingress);
-            !route.certified.is_empty() && !route.annotations.contains_key(HTTPS_ONLY)
+            !route.certified.is_empty() && !route.annotations.has(HTTPS_ONLY)
         })
     };
     project.services().filter(serves_http).collect()
@@ -127,9 +126,9 @@ async fn other_contact(cluster: &Cluster, given: Option<&str>) -> Result<Option<
             );
             return Ok(None);
         }
-        found => found?.and_then(|one| one.data?.remove("contact")),
+        found => found?.unwrap_or_default(),
     };
-    if stored.as_deref() == Some(given) {
+    if stored.data().text("contact") == given {
         return Ok(None);
     }
     match is_address(given) {

@@ -1,14 +1,9 @@
 //! Turns a converted project into the target of a release.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 use skiff_api::Kind;
-use skiff_api::json::annotation;
 use skiff_operations::Error;
-use skiff_operations::objects::merge::LAST_APPLIED;
-use skiff_operations::release::view::{Template, is_workload};
-use skiff_operations::release::{Dependency, Role, Service, Stored, Target, Until};
+use skiff_operations::release::{Dependency, Role, Service, Target, Until};
 
 use crate::client::input::Manifest;
 use crate::compose::convert::{self, Conversion, Step};
@@ -51,48 +46,6 @@ pub(super) fn of(id: &ProjectName, conversion: &Conversion, known: &convert::Tar
         services: conversion.steps.iter().map(service).collect(),
         ..Target::default()
     }
-}
-
-/// Converts the services that an earlier version has deployed by its rules, until they change. Today's would restart
-/// them. Those in `renewed` get another image.
-pub(super) fn keep_former_rules(
-    project: &Project,
-    known: &mut convert::Target,
-    existing: &[Stored],
-    renewed: &BTreeSet<String>,
-) -> Result<(), CliError> {
-    let is_candidate = |(key, object): &&Stored| {
-        is_workload(key)
-            && !renewed.contains(&*key.name)
-            && Template::of(object).anonymous().is_empty()
-    };
-    let candidates = existing.iter().filter(is_candidate);
-    known.former = candidates.map(|(key, _)| key.name.to_string()).collect();
-    known.unchanged = known.former.clone();
-    known.unchanged = unchanged(project, known, existing)?;
-    known.former = unchanged(project, known, existing)?;
-    Ok(())
-}
-
-/// Those of `known.former` whose workloads would stay as they are.
-fn unchanged(
-    project: &Project,
-    known: &convert::Target,
-    existing: &[Stored],
-) -> Result<BTreeSet<String>, CliError> {
-    let mut conversion = project.check(known)?;
-    marks::annotate_hashes(&mut conversion);
-    let is_unchanged = |step: &&Step| {
-        let kinds = [Kind::Deployment, Kind::Pod, Kind::CronJob];
-        let live = marks::find(existing, &kinds, &step.unit.name);
-        let applied: Value =
-            serde_json::from_str(annotation(live, LAST_APPLIED)).unwrap_or_default();
-        let workload = step.unit.objects.first();
-        workload.is_some_and(|workload| workload.get("spec") == applied.get("spec"))
-    };
-    let names = conversion.steps.iter().filter(is_unchanged);
-    let names = names.map(|step| step.unit.name.clone());
-    Ok(names.filter(|name| known.former.contains(name)).collect())
 }
 
 /// Adds the file and the line to the error of an object that the server has refused.

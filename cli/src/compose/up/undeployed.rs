@@ -65,9 +65,10 @@ pub(crate) async fn prepare(
         .workload()
         .map(|workload| Template::of(&workload.value))
         .unwrap_or_default();
-    if let Some(volumes) = &mut template.spec.volumes {
-        volumes.retain(|volume| !volume.name.starts_with(anonymous::PREFIX));
-    }
+    template
+        .0
+        .spec_mut()
+        .retain_volumes(|volume| !volume.name().starts_with(anonymous::PREFIX));
     let used = template.references();
     let namespace = missing_namespace(cluster).await?;
     let shared = prepared.target.shared.iter().filter(|wanted| {

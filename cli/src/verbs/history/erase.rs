@@ -6,7 +6,6 @@ use skiff_api::{Key, protocol};
 use skiff_client::{Request, request::about};
 use skiff_engine::journal::ErasureReport;
 
-use super::needs_upgrade;
 use crate::args::HistoryArgs;
 use crate::client::connect::Cluster;
 use crate::output::error::CliError;
@@ -23,7 +22,7 @@ pub(super) async fn run(
         ..about(protocol::JOURNAL_ERASE, key).query("revision", revision.to_string())
     };
     let found = cluster.client.json(request.clone().query("dryRun", "All"));
-    let ErasureReport { version, .. } = found.await.map_err(needs_upgrade)?;
+    let ErasureReport { version, .. } = found.await?;
     print::note(&format!(
         "This erases {} as it was from revision {} until revision {} replaced it. Other versions stay, even if they have the same values.",
         Reference::from(key),

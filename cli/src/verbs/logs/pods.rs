@@ -178,7 +178,7 @@ impl<'a> Pods<'a> {
         for one in self.pods.values() {
             self.has_seen_finished |= one.has_finished();
             one.logs.iter().for_each(|log| log.note_end(&one.pod));
-            if one.is_deleted || is_terminal(&one.pod) {
+            if one.is_deleted || one.pod.has_ended() {
                 one.ended.cancel();
             }
         }
@@ -229,15 +229,11 @@ impl Followed {
     /// replaced.
     fn has_finished(&self) -> bool {
         let text = |pointer| json::text(&self.pod, pointer);
-        is_terminal(&self.pod)
+        self.pod.has_ended()
             && !self.is_deleted
             && text("/spec/restartPolicy") != "Always"
             && text("/metadata/deletionTimestamp").is_empty()
     }
-}
-
-fn is_terminal(pod: &Pod) -> bool {
-    matches!(pod.status().phase(), "Succeeded" | "Failed")
 }
 
 fn container_status<'a>(pod: &'a Value, container: &str) -> Option<&'a Value> {

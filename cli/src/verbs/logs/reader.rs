@@ -37,7 +37,7 @@ pub(super) struct Run {
 /// Copies a run's log to the output in whole lines. A slow terminal applies backpressure.
 pub(super) struct Reader {
     pub(super) run: Run,
-    /// Shared by all runs of the container, because an older agent responds with the newest run to every request.
+    /// Shared by all runs of the container.
     pub(super) position: Position,
     client: Client,
     args: LogsArgs,

@@ -233,7 +233,7 @@ async fn started(container: &Container<'_>) -> Result<bool, CliError> {
         if !status.container_id().is_empty() {
             return Ok(status.state().has_running());
         }
-        if matches!(pod.status().phase(), "Succeeded" | "Failed") {
+        if pod.has_ended() {
             return Err(CliError::process(
                 "the debug container did not start",
                 "its pod has terminated; debug a copy of the pod with --copy-to NAME",

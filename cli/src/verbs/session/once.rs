@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use skiff_api::Kind;
-use skiff_api::k8s_openapi::api::core::v1::{ContainerState, Pod};
 use skiff_client::{DeleteOptions, WriteOptions};
+use skiff_objects::{ContainerState, Pod};
 use skiff_operations::objects::blocking;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
@@ -26,12 +26,13 @@ pub(crate) async fn run(cluster: &Cluster, pod: &Pod, timeout: Duration) -> Resu
     let client = &cluster.client;
     let options = WriteOptions::default();
     let scope = Some(cluster.namespace.as_str());
-    let created: skiff_objects::Pod = client
-        .create(Kind::Pod, scope, &serde_json::json!(pod), &options)
-        .await?;
+    let created: Pod = client.create(Kind::Pod, scope, pod, &options).await?;
     let container = pick::container(cluster, &created, None, true)?;
-    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let has_terminal = containers.any(|one| one.tty == Some(true));
+    let has_terminal = pod
+        .spec()
+        .containers()
+        .iter()
+        .any(|container| container.tty());
     let ended = tokio::select! {
         ended = Box::pin(follow(&container, has_terminal, timeout)) => ended,
         _ = interrupted.recv() => Err(CliError::Exited(130)),
@@ -59,8 +60,7 @@ async fn follow(
     has_terminal: bool,
     timeout: Duration,
 ) -> Result<(), CliError> {
-    let has_started =
-        |state: &ContainerState| state.running.is_some() || state.terminated.is_some();
+    let has_started = |state: &ContainerState| state.has_running() || state.has_terminated();
     if until(container, timeout, has_started).await?.is_none() {
         let state = format!("pod/{} has not started", container.pod.name);
         return Err(CliError::Timeout {
@@ -70,17 +70,16 @@ async fn follow(
     }
     let server = container.open(&[""; 0], true, has_terminal).await?;
     exec::relay(server, true, has_terminal).await?;
-    let state = until(container, EXIT_CODE_WAIT, |state| {
-        state.terminated.is_some()
-    })
-    .await?;
-    match state.and_then(|state| state.terminated) {
-        Some(end) if end.exit_code == 0 => Ok(()),
+    let state = until(container, EXIT_CODE_WAIT, |state| state.has_terminated()).await?;
+    match state.as_ref().map(ContainerState::terminated) {
+        Some(end) if end.exit_code() == 0 => Ok(()),
         Some(end) => {
             // Docker's reason why the program did not start.
-            end.message.iter().for_each(|why| print::note(why));
+            if let Some(why) = end.message_opt() {
+                print::note(why);
+            }
             Err(CliError::Exited(
-                end.exit_code.try_into().unwrap_or(u8::MAX),
+                end.exit_code().try_into().unwrap_or(u8::MAX),
             ))
         }
         None => Err(CliError::process(
@@ -99,18 +98,14 @@ async fn until(
     let deadline = Instant::now() + timeout;
     loop {
         let pod: Pod = container.client.get(&container.pod).await?;
-        let status = pod.status.unwrap_or_default();
-        let mut states = status
-            .container_statuses
-            .into_iter()
-            .flatten()
-            .filter_map(|one| one.state);
-        let state = states.find(&is_reached);
-        if state.is_some()
-            || status.phase.as_deref() == Some("Failed")
-            || Instant::now() >= deadline
-        {
-            return Ok(state);
+        let state = pod
+            .status()
+            .container_statuses()
+            .iter()
+            .map(|status| status.state())
+            .find(|state| is_reached(state));
+        if state.is_some() || pod.status().phase() == "Failed" || Instant::now() >= deadline {
+            return Ok(state.cloned());
         }
         sleep(pick::POLL_INTERVAL).await;
     }

@@ -2,13 +2,12 @@
 //! `skiff compose up` takes a direct change back, and Helm's next upgrade fails with a conflict.
 
 use skiff_api::finding::Cause;
-use skiff_api::json::annotation;
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::journal::{EditView, Verb};
 use skiff_engine::policy::release::{
     self, COMPOSE_PROJECT, Outcome, PRE_START_OF, Record, VARIABLES_OF,
 };
-use skiff_objects::may_contain;
+use skiff_objects::Parse as _;
 
 use super::Classifier;
 use crate::observe::{Answer, Inquiry};
@@ -46,9 +45,11 @@ const KEYS: [(&str, &str); 20] = [
 
 /// The arguments by which Helm's commands name an object's release.
 fn release_of(object: &Object) -> Option<String> {
-    let value = may_contain(object, HELM_RELEASE).then(|| object.to_value())?;
-    let words = [HELM_RELEASE, NAMESPACE].map(|name| annotation(&value, name));
-    let is_plain = |word: &&str| !word.is_empty() && word.chars().all(is_host_character);
+    let words = [
+        object.annotation(HELM_RELEASE)?,
+        object.annotation(NAMESPACE)?,
+    ];
+    let is_plain = |word: &String| !word.is_empty() && word.chars().all(is_host_character);
     words.iter().all(is_plain).then(|| words.join(" -n "))
 }
 

@@ -93,7 +93,9 @@ impl Classifier<'_> {
 
     pub(super) fn docker_unchecked(&self, node: &str) {
         if self.purpose != Purpose::LargeSurvey {
-            self.unchecked(format!("the containers on node {node}: its Docker did not answer, or its agent is of an older version"));
+            self.unchecked(format!(
+                "the containers on node {node}: its Docker did not answer"
+            ));
         }
     }
 

@@ -7,9 +7,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::image::ImageName;
-use skiff_api::json::annotation;
 use skiff_api::{Key, Kind, Millis, Object};
-use skiff_objects::may_contain;
+use skiff_objects::Parse as _;
 
 use crate::State;
 use crate::object::owners;
@@ -429,9 +428,9 @@ pub fn is_held(state: &State, record: &Key, now: Millis) -> bool {
 /// The check for a workload's next pod. Only the newest ReplicaSet of a Deployment has one, so the running version
 /// replaces its pods without.
 pub(crate) fn first_answer(state: &State, set: &Object) -> Option<String> {
-    let deployment = owners::parent(state, set).filter(|one| may_contain(one, FIRST_ANSWER))?;
-    let deployment = deployment.to_value();
-    let is_newest = annotation(&deployment, REVISION) == annotation(&set.to_value(), REVISION);
-    let check = annotation(&deployment, FIRST_ANSWER);
-    (is_newest && !check.is_empty()).then(|| check.to_owned())
+    let deployment = owners::parent(state, set)?;
+    let check = deployment
+        .annotation(FIRST_ANSWER)
+        .filter(|check| !check.is_empty())?;
+    (deployment.annotation(REVISION) == set.annotation(REVISION)).then_some(check)
 }

@@ -15,8 +15,6 @@ use crate::object::edit::{child, entry};
 use crate::policy::volume::{LOCAL, bound_volume, claims_of, class_of};
 use crate::{Draft, Stamper, State, Write};
 
-/// The first format whose servers manage replicated volumes.
-pub const SINCE: u16 = 10;
 /// The name of the built-in StorageClass.
 pub const CLASS: &str = "replicated";
 /// Claim annotation, `true` on a converted claim. Its class is immutable, but its new volumes must be replicated too.

@@ -16,9 +16,6 @@ pub struct Author<T = String> {
 }
 
 impl Author {
-    /// The first format in which commands have authors.
-    pub const SINCE: u16 = 11;
-
     /// The encoded size, in bytes.
     #[must_use]
     pub const fn size(&self) -> usize {

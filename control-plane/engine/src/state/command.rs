@@ -8,13 +8,7 @@ use super::author::Author;
 /// The newest format version of commands and snapshots. A format covers both their encoding and the kinds they may
 /// contain. Servers of different versions share a Raft log, so a leader only writes what all servers support; see
 /// [`Write::format`].
-///
-/// Formats 3, 4, 10 and 11 add no kinds. Since format 3, servers record which public key owns a node name; since format 4,
-/// they support CA rotation; since format 10, replicated volumes; since format 11, commands name their [`Author`].
 pub const FORMAT: u16 = 12;
-
-/// The first format that supports write groups.
-const GROUPS_SINCE: u16 = 6;
 
 /// One entry of the replicated log.
 ///
@@ -163,10 +157,7 @@ impl Write {
     pub fn format(&self) -> u16 {
         match self {
             Self::Put { .. } | Self::Delete { .. } => self.key().kind.info().since,
-            Self::Group(group) => group
-                .writes()
-                .map(Self::format)
-                .fold(GROUPS_SINCE, u16::max),
+            Self::Group(group) => group.writes().map(Self::format).fold(0, u16::max),
         }
     }
 

@@ -13,7 +13,7 @@ use skiff_engine::policy::network::{API_SERVICE, CONFIG_NAME, CONFIG_NAMESPACE, 
 use skiff_engine::{Draft, Stamper, State, Write};
 use skiff_util::dial::host_of;
 
-use crate::cluster::members::{Members, write_format};
+use crate::cluster::members::Members;
 
 /// Port of the `kubernetes` Service.
 const PORT: u16 = 443;
@@ -52,9 +52,6 @@ pub(super) fn writes(
     writes.extend(dns_service(state, settings, stamper).map(Draft::create));
     writes.extend(slices(state, &reached, first, stamper));
     writes.extend(endpoints(state, &reached, stamper).write());
-    // During an upgrade, some servers may not support Services yet.
-    let written = write_format(members);
-    writes.retain(|write| write.format() <= written);
     writes
 }
 
@@ -300,17 +297,6 @@ mod tests {
             let service = state.get(&Key::new(Kind::Service, "kube-system", "kube-dns"));
             assert_eq!(service.unwrap().to_value()["spec"]["clusterIP"], expected);
         }
-    }
-
-    #[test]
-    fn beside_an_older_server_only_the_settings_are_written() {
-        let mut members = members(&["10.0.0.1:6443", "10.0.0.2:6443"]);
-        members.entry(2).and_modify(|member| member.format = 1);
-        let mut stamper = Stamper::new(Millis(0), 1);
-        let (state, given) = (State::default(), Settings::default());
-        let written = writes(&state, &given, &members, &mut stamper);
-        let kinds: Vec<Kind> = written.iter().map(|write| write.key().kind).collect();
-        assert_eq!(kinds, [Kind::ConfigMap]);
     }
 
     #[test]

@@ -11,7 +11,6 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use http::{Method, Request, Response};
-use tokio::time::{Duration, Instant};
 
 use super::ForwardError;
 use super::link::Link;
@@ -30,14 +29,11 @@ pub(super) const PATH: &str = "/raft/requests";
 const OBJECTS: [&str; 2] = ["/api/", "/apis/"];
 /// Maximum body size of a request on the forwarding stream. A larger request would delay the ones behind it.
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// How long to avoid the stream after a server turned out not to support it. The server may be upgraded meanwhile.
-const UNSUPPORTED_FOR: Duration = Duration::from_secs(60);
 
 /// The forwarding stream to one member, opened on demand.
 #[derive(Default)]
 pub(super) struct Forwarding {
     open: Mutex<Option<Arc<Stream>>>,
-    unsupported_until: Mutex<Option<Instant>>,
 }
 
 /// Whether a request may use the forwarding stream: both it and its response must be small.
@@ -58,7 +54,7 @@ impl Forwarding {
         link: &Arc<Link>,
         request: &Request<Bytes>,
     ) -> Option<Result<Response<Bytes>, ForwardError>> {
-        if !carries(request) || self.is_unsupported() {
+        if !carries(request) {
             return None;
         }
         let stream = match self.stream(link).await {
@@ -68,15 +64,6 @@ impl Forwarding {
         // A request with oversized headers also falls back to an ordinary request.
         let asked = stream.send(request)?;
         Some(asked.await)
-    }
-
-    fn is_unsupported(&self) -> bool {
-        lock(&self.unsupported_until).is_some_and(|until| Instant::now() < until)
-    }
-
-    /// Records that the member does not support the forwarding stream.
-    fn mark_unsupported(&self) {
-        *lock(&self.unsupported_until) = Some(Instant::now() + UNSUPPORTED_FOR);
     }
 
     #[cfg(test)]

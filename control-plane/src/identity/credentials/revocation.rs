@@ -14,14 +14,13 @@ use skiff_store::watch::{Interest, Watch, WatchHub};
 use skiff_store::{ReadError, Store};
 use tokio::sync::watch;
 
-use super::{KEY_BINDING_SINCE, KeyHash, NodeKeyStatus, node_key_status, refused};
+use super::{KeyHash, NodeKeyStatus, node_key_status, refused};
 use crate::http::handler::{Gate, Handler};
 use crate::http::response;
 use crate::identity::auth::{self, Identity};
 use crate::identity::pki::Authorities;
 use crate::identity::token::Token;
 use crate::util::lock;
-use skiff_store::members::{self, write_format};
 
 /// Least interval between checks of an open connection, and so the longest time that a removed node stays connected.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -160,9 +159,6 @@ impl RevocationCheck {
         let Some(found) = state.get(&Key::cluster(Kind::Node, node)) else {
             return;
         };
-        if write_format(&members::of(&state)) < KEY_BINDING_SINCE {
-            return;
-        }
         let mut draft = Draft::of(found);
         draft.annotate(PUBLIC_KEY, Some(&key.to_string()));
         let writes = draft.write().into_iter().collect();

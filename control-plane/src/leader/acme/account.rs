@@ -1,5 +1,5 @@
 //! The cluster's ACME account. It is created once and stored in a Secret in `kube-system` with the fields `key` (PKCS
-//! #8), `account` (its URL) and `terms` (directory and contact). Older servers read the same fields.
+//! #8), `account` (its URL) and `terms` (directory and contact).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

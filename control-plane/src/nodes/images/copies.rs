@@ -10,7 +10,6 @@ use axum::{Extension, Router};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
-use http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use skiff_api::image::record::{Digest, Record, Sources};
@@ -43,7 +42,7 @@ pub(crate) fn router(cluster: Transfer) -> Router {
         .with_state(cluster)
 }
 
-/// Posts to an agent. Fails with `MethodNotAllowed` if the agent is too old for the request.
+/// Posts to an agent.
 pub(super) async fn send(
     nodes: &Nodes,
     node: &str,
@@ -51,12 +50,6 @@ pub(super) async fn send(
     body: Chunks,
 ) -> Result<Bytes, Status> {
     let response = nodes.post(node, path, body).await?;
-    if response.status() == StatusCode::METHOD_NOT_ALLOWED {
-        return Err(Status::failure(
-            Reason::MethodNotAllowed,
-            format!("the agent of node {node} is too old; run `skiff upgrade`"),
-        ));
-    }
     if !response.status().is_success() {
         return Err(refusal(response).await);
     }
@@ -84,8 +77,7 @@ async fn sources(
     Extension(who): Extension<Identity>,
     body: axum::body::Body,
 ) -> Result<Response, Failure> {
-    let is_user = who.node().is_none();
-    if is_user {
+    if who.node().is_none() {
         super::authorize(&cluster.store, &who, None).await?;
     }
     let record: Record = read(&crate::http::body::read(body).await?)?;
@@ -100,13 +92,7 @@ async fn sources(
     let answers = join_all(answers).await;
     let mut sources = Sources::new();
     for (node, answer) in asked.into_iter().zip(answers) {
-        let present = match answer {
-            // The command then sends the whole archive.
-            Err(status) if is_user && status.code == StatusCode::METHOD_NOT_ALLOWED => {
-                return Err(status.into());
-            }
-            answer => answer.unwrap_or_default(),
-        };
+        let present = answer.unwrap_or_default();
         for blob in record.blobs().filter(|blob| present.contains(&blob.digest)) {
             sources
                 .entry(blob.digest.clone())

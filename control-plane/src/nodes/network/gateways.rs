@@ -56,7 +56,7 @@ struct GatewayRegistry {
 /// Responses by Service; under `None`, all of them.
 type Totals = BTreeMap<Option<Key>, Responses>;
 
-/// The parts of a report that an older gateway does not send.
+/// The parts of a report that `skiff_api` has no type for.
 #[derive(Default)]
 struct Details {
     failures: Vec<RouteFailures>,

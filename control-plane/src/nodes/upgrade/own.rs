@@ -10,6 +10,7 @@ use futures_util::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 use skiff_api::{Reason, Status};
 use skiff_store::Store;
+use skiff_upgrade::compatibility::{self, PREVIOUS_RELEASE};
 use skiff_upgrade::versions::{self, Foreign};
 use skiff_upgrade::wire::{Description, Report};
 use skiff_upgrade::{Role, UpgradeError, switch};
@@ -58,7 +59,7 @@ pub(super) async fn post(
     let query = parse(query.as_deref())?;
     let id = query.get("build").unwrap_or_default();
     let description = versions::describe(id).await.map_err(refused)?;
-    check_formats(&description, write_format(&members::of(&store.state())))?;
+    check_binary(&description, write_format(&members::of(&store.state())))?;
     switch::start(Role::Server, id).await.map_err(refused)?;
     Ok(ok(&description))
 }
@@ -71,7 +72,7 @@ pub(super) async fn receive(
     let pieces = body.into_data_stream().map_err(io::Error::other);
     let received = Box::pin(versions::receive(Role::Server, sha256, pieces)).await;
     let description = received.map_err(refused)?;
-    check_formats(&description, write_format(&members::of(&store.state())))?;
+    check_binary(&description, write_format(&members::of(&store.state())))?;
     Ok(description)
 }
 
@@ -81,7 +82,14 @@ pub(super) async fn receive_foreign(sha256: &str, body: Body) -> Result<Foreign,
     received.map_err(refused)
 }
 
-fn check_formats(binary: &Description, written: u16) -> Result<(), Status> {
+fn check_binary(binary: &Description, written: u16) -> Result<(), Status> {
+    if compatibility::check("the binary", &binary.version).is_err() {
+        let why = format!(
+            "Skiff {} cannot run beside this version; go back to {PREVIOUS_RELEASE} first",
+            binary.version
+        );
+        return Err(Status::failure(Reason::BadRequest, why));
+    }
     let (oldest, newest) = (binary.oldest_format, binary.newest_format);
     if (oldest..=newest).contains(&written) {
         return Ok(());
@@ -119,13 +127,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_binary_must_support_the_written_format() {
+    fn a_binary_must_be_recent_and_support_the_written_format() {
         let binary = Description {
-            version: "0.2.0".into(),
+            version: "0.3.0".into(),
             oldest_format: 7,
             newest_format: 9,
         };
-        let accepted = [6, 7, 9, 10].map(|written| check_formats(&binary, written).is_ok());
+        let accepted = [6, 7, 9, 10].map(|written| check_binary(&binary, written).is_ok());
         assert_eq!(accepted, [false, true, true, false]);
+        let too_old = Description {
+            version: "0.2.0".into(),
+            ..binary
+        };
+        assert!(check_binary(&too_old, 8).is_err());
     }
 }

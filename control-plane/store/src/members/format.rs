@@ -7,8 +7,8 @@ use super::Members;
 
 /// The newest format that this version reads and writes.
 pub const FORMAT: u16 = skiff_engine::FORMAT;
-/// The oldest format that this version still reads and writes.
-pub const FORMAT_OLDEST: u16 = 1;
+/// The oldest format that this version writes: that of the previous release. It reads all earlier ones.
+pub const FORMAT_OLDEST: u16 = 12;
 
 /// The range of formats that a server reads and writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,8 +34,10 @@ impl Default for Formats {
 /// newer one.
 #[must_use]
 pub fn write_format(members: &Members) -> u16 {
-    // A member without a recorded format supports only format 1.
-    let newest = members.values().map(|member| member.format.max(1));
+    // An earlier format is only a stored entry, which its server replaces when it starts.
+    let newest = members
+        .values()
+        .map(|member| member.format.max(FORMAT_OLDEST));
     newest.min().unwrap_or(FORMAT)
 }
 
@@ -89,11 +91,11 @@ mod tests {
     fn the_oldest_server_limits_the_format() {
         let cases: [(&str, &[u16], u16); 6] = [
             ("nobody is known yet", &[], FORMAT),
-            ("all are old", &[1, 1, 1], 1),
-            ("one is still old", &[2, 1, 2], 1),
-            ("all are new", &[2, 2, 2], 2),
-            ("one is newer than the rest", &[2, 3, 2], 2),
-            ("one says nothing", &[0, 2], 1),
+            ("all are old", &[12, 12, 12], 12),
+            ("one is still old", &[13, 12, 13], 12),
+            ("all are new", &[13, 13, 13], 13),
+            ("one is newer than the rest", &[13, 14, 13], 13),
+            ("entries of an earlier release", &[0, 8], FORMAT_OLDEST),
         ];
         for (name, formats, expected) in cases {
             assert_eq!(write_format(&cluster(formats)), expected, "{name}");
@@ -112,27 +114,32 @@ mod tests {
     #[test]
     fn a_server_joins_if_it_understands_what_is_written() {
         let cases: [Case; 6] = [
-            ("the same version", &[1, 1], (1, 1), None),
+            ("the same version", &[12, 12], (12, 12), None),
             (
                 "a newer one that still writes the old",
-                &[1, 1],
-                (1, 2),
+                &[12, 12],
+                (12, 13),
                 None,
             ),
-            ("an old one while an old one is in", &[2, 1], (1, 1), None),
+            (
+                "an old one while an old one is in",
+                &[13, 12],
+                (12, 12),
+                None,
+            ),
             (
                 "an old one among new ones",
-                &[2, 2],
-                (1, 1),
+                &[13, 13],
+                (12, 12),
                 Some("upgrade it"),
             ),
             (
                 "a new one that forgot the old",
-                &[1],
-                (2, 3),
+                &[12],
+                (13, 14),
                 Some("upgrade the other servers first"),
             ),
-            ("nonsense", &[1], (3, 2), Some("invalid range")),
+            ("nonsense", &[12], (14, 13), Some("invalid range")),
         ];
         for (name, formats, (oldest, newest), expected) in cases {
             let refused = check(&cluster(formats), Formats { oldest, newest }).err();

@@ -190,7 +190,7 @@ impl Kernel {
             Change::AddRoute(range, hop) | Change::ReplaceRoute(range, hop) => {
                 let mut route = self.route(*range, hop, device).await?;
                 // Mark the route with the cluster's realm only when adding it. A delete request omits the realm, so
-                // that it also matches the unmarked routes of older agents.
+                // that it also matches a route without one.
                 route.attributes.push(RouteAttribute::Realm(mark(overlay)));
                 let mut request = self.handle.route().add(route);
                 if matches!(change, Change::ReplaceRoute(..)) {

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::desired::{DesiredRoutes, LocalNode, desired, tunnel_owner};
 use super::diff::{Change, diff};
-use super::{Claim, Kernel, KernelError, Overlay, PeerRoutes, Route, Unmarked};
+use super::{Claim, Kernel, KernelError, Overlay, PeerRoutes, Route};
 use crate::catalog::{Catalog, Cidr, Node};
 use crate::routes::wireguard::{Devices, PrivateKey};
 
@@ -87,19 +87,13 @@ impl RouteSyncer {
         // Subscribe before reading the routes, so that no change is missed.
         let mut changes = Kernel::changes()?;
         let kernel = Kernel::open()?;
-        // Only the first pass removes unmarked routes outside the cluster's pod CIDR. Such a route may belong to an older
-        // agent of another cluster. That agent would recreate the route, and the two agents would fight forever.
-        let mut unmarked = Unmarked::All;
         loop {
             let current = Arc::clone(&catalog.borrow_and_update());
-            let result = self.pass(&kernel, &current, unmarked).await;
+            let result = self.pass(&kernel, &current).await;
             let is_done = result
                 .as_ref()
                 .is_ok_and(|result| result.refused.is_empty() && result.wireguard.is_none());
             let wait = if is_done { RESYNC } else { RETRY };
-            if result.is_ok() {
-                unmarked = Unmarked::ToPods;
-            }
             publish_status(status, result);
             tokio::time::sleep(PASS_GAP).await;
             tokio::select! {
@@ -114,24 +108,14 @@ impl RouteSyncer {
 
     /// Applies the desired routes. On any error it tries once more, because another agent on this machine may have made
     /// the same change concurrently.
-    async fn pass(
-        &self,
-        kernel: &Kernel,
-        catalog: &Catalog,
-        unmarked: Unmarked,
-    ) -> Result<PassResult, KernelError> {
-        match self.attempt(kernel, catalog, unmarked).await {
+    async fn pass(&self, kernel: &Kernel, catalog: &Catalog) -> Result<PassResult, KernelError> {
+        match self.attempt(kernel, catalog).await {
             Ok(result) if result.refused.is_empty() => Ok(result),
-            Ok(_) | Err(_) => self.attempt(kernel, catalog, unmarked).await,
+            Ok(_) | Err(_) => self.attempt(kernel, catalog).await,
         }
     }
 
-    async fn attempt(
-        &self,
-        kernel: &Kernel,
-        catalog: &Catalog,
-        unmarked: Unmarked,
-    ) -> Result<PassResult, KernelError> {
+    async fn attempt(&self, kernel: &Kernel, catalog: &Catalog) -> Result<PassResult, KernelError> {
         let LocalNode { overlay, pods, .. } = self.me;
         let links = kernel.links().await?;
         let mut desired = desired(catalog, &self.me, &links);
@@ -139,11 +123,7 @@ impl RouteSyncer {
         if let Some(owner) = tunnel_owner(catalog, &self.me, |name| devices.contains(name)) {
             return Ok(beside(owner, &desired));
         }
-        let claim = Claim {
-            overlay,
-            pods,
-            unmarked,
-        };
+        let claim = Claim { overlay, pods };
         let observed = kernel.observe(&claim).await?;
         let mut refused = Vec::new();
         let uses_vxlan = desired
@@ -209,11 +189,7 @@ fn beside(owner: &str, desired: &DesiredRoutes) -> PassResult {
 /// The [`KernelError`] of the first step that fails.
 pub async fn remove(pods: Cidr, overlay: Overlay) -> Result<(), KernelError> {
     let kernel = Kernel::open()?;
-    let claim = Claim {
-        overlay,
-        pods,
-        unmarked: Unmarked::ToPods,
-    };
+    let claim = Claim { overlay, pods };
     let observed = kernel.observe(&claim).await?;
     for change in diff(&DesiredRoutes::default(), &observed) {
         kernel.change(&change, overlay).await?;

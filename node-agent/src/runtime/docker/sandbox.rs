@@ -80,13 +80,7 @@ impl DockerRuntime {
         let found = list::inspect(&self.docker, &id.0).await?;
         let deferral = found.as_ref().and_then(deferral);
         match (found, &deferral) {
-            (Some(found), None) => {
-                // The sandboxes of older agents do not share their IPC namespace, and their pods must keep working.
-                let ipc = found.host_config.and_then(|host| host.ipc_mode);
-                if !matches!(ipc.as_deref(), Some("shareable" | "host")) {
-                    body.host_config.get_or_insert_default().ipc_mode = None;
-                }
-            }
+            (Some(_), None) => {}
             (Some(found), Some(deferral)) if deferral.container == name => {
                 let ready = self
                     .prerequisites

@@ -107,20 +107,14 @@ async fn a_list_is_learned_and_kept() {
             .split_whitespace()
             .map(|n| serde_json::json!({"address": n}));
         let named: Vec<_> = named.collect();
-        let list = serde_json::json!({"servers": named, "leader": 1});
+        let list = serde_json::json!({"servers": named, "leader": 1, "authorities": []});
         (200, list.to_string())
     };
     let steps = [
         // Columns: case name, server response, whether discovery succeeds, servers known afterwards.
-        ("an old server", (404, not_found()), true, ""),
         ("a first list", list("a:1 b:1"), true, "a b"),
         ("no list", (200, "{}".to_owned()), false, "a b"),
-        (
-            "a server of an older version is no news",
-            (404, not_found()),
-            true,
-            "a b",
-        ),
+        ("a refusal is no news", (404, not_found()), false, "a b"),
         ("a server has left", list("b:1"), true, "b"),
     ];
     for (name, said, succeeds, expected) in steps {

@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::k8s_openapi::api::core::v1::Namespace;
 use skiff_api::{Key, Kind, Millis};
 use skiff_client::DeleteOptions;
 use skiff_engine::policy::backup::catalog::{Backup, Coverage};
 use skiff_engine::policy::backup::clones::DRILL_OF;
 use skiff_engine::policy::network::{CONFIG_NAME, CONFIG_NAMESPACE, Settings};
-use skiff_objects::ConfigMap;
+use skiff_objects::{ConfigMap, Namespace};
 use tokio::time::Instant;
 
 use super::confine::Confinement;
@@ -132,12 +131,11 @@ impl Request {
     /// If a request fails.
     pub async fn remove(&self, session: &Session) -> Result<Option<Key>, Error> {
         let key = Key::cluster(Kind::Namespace, &self.new);
-        let found: Option<Namespace> = session.client.get_opt(&key).await?;
-        let metadata = found.unwrap_or_default().metadata;
-        if metadata.labels.unwrap_or_default().get(DRILL_OF) != Some(&self.original) {
+        let namespace: Namespace = session.client.get_opt(&key).await?.unwrap_or_default();
+        if namespace.metadata().labels().get(DRILL_OF) != Some(&self.original) {
             return Ok(None);
         }
-        if metadata.deletion_timestamp.is_none() {
+        if !namespace.metadata().has_deletion_timestamp() {
             session
                 .client
                 .delete(&key, &DeleteOptions::default())

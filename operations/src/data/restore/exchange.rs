@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use skiff_api::k8s_openapi::api::core::v1::Pod;
 use skiff_api::volume::health::awaits_restore;
 use skiff_api::{Key, Kind, json, volume};
 use skiff_client::ListOptions;
 use skiff_engine::controllers::storage::copies::exchange::Exchange;
 use skiff_engine::policy::backup::release_points::Held;
+use skiff_objects::Pod;
 
 use super::plan::{Plan, label};
 use super::{Filled, Nodes, Restore, Scope};
@@ -34,24 +34,29 @@ pub(in crate::data) async fn check_users(
     let namespace = Some(&*claim.namespace);
     let pods = session
         .client
-        .list::<Value>(Kind::Pod, namespace, &all)
+        .list::<Pod>(Kind::Pod, namespace, &all)
         .await?;
     let nodes = Nodes::read(&session.client, &[]).await?;
     let bound = Claim::at(session, claim.clone()).await?.volume;
-    for value in &pods.items {
-        let mut volumes = skiff_objects::Pod::of(value).spec().volumes().iter();
-        let mounts =
-            volumes.any(|one| volume::claim_name(value, one).as_deref() == Some(&claim.name));
-        let pod: Pod = skiff_api::typed(value).unwrap_or_default();
-        let node = pod.spec.and_then(|spec| spec.node_name).unwrap_or_default();
-        let phase = pod.status.and_then(|status| status.phase);
-        let has_ended = matches!(phase.as_deref(), Some("Succeeded" | "Failed"));
-        if !mounts || has_ended || !nodes.ready.contains(&node) || awaits_restore(value, &bound) {
+    for pod in &pods.items {
+        let mounts = pod
+            .spec()
+            .volumes()
+            .iter()
+            .any(|volume| volume::claim_name(pod, volume).as_deref() == Some(&claim.name));
+        let is_on_ready_node = nodes
+            .ready
+            .iter()
+            .any(|node| node == pod.spec().node_name());
+        if !mounts || pod.has_ended() || !is_on_ready_node || awaits_restore(pod, &bound) {
             continue;
         }
-        let key = json::key(Kind::Pod, value);
-        let mut owners = pod.metadata.owner_references.iter().flatten();
-        let has_controller = owners.any(|owner| owner.controller == Some(true));
+        let key = json::key(Kind::Pod, pod);
+        let has_controller = pod
+            .metadata()
+            .owner_references()
+            .iter()
+            .any(|owner| owner.controller());
         if !restarts_pods {
             return Err(Failure::InUse(label(claim), key.name.to_string()).into());
         } else if !has_controller && !planned.contains(&&key) {

@@ -3,8 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use serde::Deserialize;
-use skiff_api::k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec};
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::backup::catalog::{Backup, Coverage};
 use skiff_engine::policy::backup::clones::shared;
@@ -42,28 +40,18 @@ enum Role {
     Stopped(String),
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Spec {
-    replicas: Option<u16>,
-    volume_claim_templates: Vec<PersistentVolumeClaim>,
-}
-
 impl<'a> Workload<'a> {
     fn of(item: &'a Item<'_>) -> Option<Self> {
         let key = &item.key;
         let pod = item.original.pod(key.kind)?;
-        let volumes = PodSpec::deserialize(&pod.spec().0)
-            .unwrap_or_default()
-            .volumes;
-        let mounted = volumes.into_iter().flatten();
-        let mounted = mounted.filter_map(|one| Some(one.persistent_volume_claim?.claim_name));
-        let mut claims = BTreeSet::from_iter(mounted);
-        let spec = Spec::deserialize(&skiff_objects::Workload::of(item.original).spec().0)
-            .unwrap_or_default();
-        let replicas = spec.replicas.unwrap_or(1);
-        for template in &spec.volume_claim_templates {
-            let name = template.metadata.name.as_deref().unwrap_or_default();
+        let mut claims: BTreeSet<_> = pod.spec().claim_names().map(str::to_owned).collect();
+        let spec = skiff_objects::Workload::of(item.original).spec();
+        let replicas = spec
+            .replicas_opt()
+            .and_then(|count| u16::try_from(count).ok())
+            .unwrap_or(1);
+        for template in spec.volume_claim_templates() {
+            let name = template.metadata().name();
             claims.extend((0..replicas).map(|number| format!("{name}-{}-{number}", key.name)));
         }
         let role = match shared(pod.spec()) {

@@ -8,7 +8,6 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use skiff_api::image::ImageName;
 use skiff_api::image::record::{Catalog, Record};
-use skiff_api::k8s_openapi::api::core::v1::PodSpec;
 use skiff_api::{json, protocol};
 use skiff_client::{ClientError, Request};
 use skiff_engine::policy::backup::unsaved::{self, Unsaved, What};
@@ -24,14 +23,10 @@ use crate::data::Failure;
 /// The images of a workload that no node pulls.
 fn never_pulled(item: &Item<'_>) -> Vec<String> {
     let pod = item.original.pod(item.key.kind);
-    let pod = pod.and_then(|pod| PodSpec::deserialize(&pod.spec().0).ok());
-    let pod = pod.unwrap_or_default();
-    let mut containers = pod.containers;
-    containers.extend(pod.init_containers.into_iter().flatten());
-    containers.retain(|one| one.image_pull_policy.as_deref() == Some("Never"));
-    let images = containers.into_iter().filter_map(|one| one.image);
-    images
-        .map(|name| ImageName::parse(&name).canonical())
+    pod.into_iter()
+        .flat_map(|pod| pod.spec().all_containers())
+        .filter(|container| container.image_pull_policy() == "Never")
+        .map(|container| ImageName::parse(container.image()).canonical())
         .collect()
 }
 
@@ -77,10 +72,7 @@ impl Restore<'_> {
         source: &Source,
         plan: &Plan<'_>,
     ) -> Result<(), Error> {
-        let catalog = match self.image_catalog().await {
-            Err(error) if error.is_not_found() => Vec::new(),
-            catalog => catalog?.items,
-        };
+        let catalog = self.image_catalog().await?.items;
         let held = catalog.iter().filter(|entry| !entry.nodes.is_empty());
         let loaded = BTreeSet::from_iter(held.map(|entry| entry.record.canonical()));
         let unsaved = unsaved_of(source, plan, &loaded);

@@ -2,7 +2,6 @@
 //! has today, and a drill none for anyone outside it.
 
 use serde_json::Value;
-use skiff_api::k8s_openapi::api::rbac::v1::Subject;
 use skiff_api::{Key, Kind, json};
 use skiff_client::ListOptions;
 use skiff_objects::RoleBinding;
@@ -47,10 +46,6 @@ fn key(object: &Value) -> Option<Key> {
     Some(json::key(kind, object))
 }
 
-fn subjects(binding: &RoleBinding) -> Vec<Subject> {
-    skiff_api::typed(binding.subjects_json()).unwrap_or_default()
-}
-
 /// Replaces a namespace's roles and bindings with those of `today`. A binding that exists only in the backup keeps the
 /// namespace's own ServiceAccounts, which the programs of that time may need.
 fn replace(objects: &mut Vec<Value>, namespace: &str, today: Vec<Value>) {
@@ -69,14 +64,11 @@ fn replace(objects: &mut Vec<Value>, namespace: &str, today: Vec<Value>) {
 
 /// Removes the other subjects, and returns whether any is left.
 fn keep_own_accounts(binding: &mut RoleBinding, namespace: &str) -> bool {
-    let mut own = subjects(binding);
-    own.retain(|one| {
-        one.kind == "ServiceAccount" && one.namespace.as_deref().unwrap_or(namespace) == namespace
+    binding.retain_subjects(|subject| {
+        subject.kind() == "ServiceAccount"
+            && subject.namespace_opt().unwrap_or(namespace) == namespace
     });
-    if let RoleBinding(Value::Object(fields)) = binding {
-        fields.insert("subjects".into(), serde_json::json!(own));
-    }
-    !own.is_empty()
+    !binding.subjects().is_empty()
 }
 
 /// The warning for a binding that a restore creates again, if it names people.
@@ -84,10 +76,13 @@ pub(super) fn warning(key: &Key, binding: &RoleBinding) -> Option<String> {
     if !matches!(key.kind, Kind::RoleBinding | Kind::ClusterRoleBinding) {
         return None;
     }
-    let people = subjects(binding)
-        .into_iter()
-        .filter(|one| one.kind != "ServiceAccount");
-    let names = Vec::from_iter(people.map(|one| one.name)).join(", ");
+    let people: Vec<_> = binding
+        .subjects()
+        .iter()
+        .filter(|subject| subject.kind() != "ServiceAccount")
+        .map(|subject| subject.name())
+        .collect();
+    let names = people.join(", ");
     let warning = format!(
         "{} gives {names} the rights that they had at the time of the backup",
         plan::label(key)

@@ -1,7 +1,7 @@
 //! How the version that a release replaces has done: before the release, and after its failure.
 
 use skiff_api::finding::Cause;
-use skiff_node_contract::answer::{Answer, Grade};
+use skiff_node_contract::answer::Grade;
 
 use super::Switch;
 use crate::release::target::{Role, Service};
@@ -17,7 +17,10 @@ impl<'a> Switch<'a> {
     }
 
     fn recorded_answer(&self, service: &Service) -> Option<Grade> {
-        let answers = self.observed.all_pods(&service.name).filter_map(Answer::of);
+        let answers = self
+            .observed
+            .all_pods(&service.name)
+            .filter_map(crate::release::view::answer);
         let grades = answers.filter(|one| one.has_passed).map(|one| one.grade);
         grades.filter(|grade| *grade != Grade::HealthCheck).max()
     }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::Kind;
 use skiff_api::json::annotation;
-use skiff_api::k8s_openapi::api::core::v1::Pod;
 use skiff_diagnosis::Problem;
 use skiff_engine::policy::release::Step;
 use skiff_node_contract::answer::Grade;
+use skiff_objects::Pod;
 use tokio::time::Instant;
 
 use super::{Running, Switch};
@@ -19,7 +19,7 @@ use crate::objects::write::Desired;
 use crate::release::attempt::Attempt;
 use crate::release::judge::Verdict;
 use crate::release::target::Service;
-use crate::release::view::{Any, Template};
+use crate::release::view::{self, Template};
 use crate::{Error, Fault, Progress};
 
 /// How long a route must fail. The gateways report every two seconds, so a shorter failure may be the old version's.
@@ -133,10 +133,7 @@ impl Switch<'_> {
         let pod = self.observed.worst_pod(&service.name);
         // An old pod can delay a release, but is never why the new version exits.
         let own = self.observed.pods(&service.name);
-        let is_own = |name: &String| {
-            own.iter()
-                .any(|pod| pod.metadata.name.as_ref() == Some(name))
-        };
+        let is_own = |name: &String| own.iter().any(|pod| pod.metadata().name() == name);
         let is_relevant = |problem: &Problem| {
             let mut pods = problem.chain.iter().filter(|one| one.kind == "Pod");
             fault != Fault::KeepsExiting || pods.all(|pod| is_own(&pod.name))
@@ -177,7 +174,7 @@ impl Switch<'_> {
                     cause: None,
                 });
             }
-            let is_stopped = Any::of(live).spec.replicas == Some(0);
+            let is_stopped = view::replicas(live) == Some(0);
             if wanted.key.kind == Kind::Deployment && !is_stopped {
                 self.report_answer(service);
             }
@@ -193,7 +190,7 @@ impl Switch<'_> {
     fn report_answer(&self, service: &Service) {
         let name = &service.name;
         let pods = self.observed.pods(name);
-        let is_new = |pod: &&Pod| !self.former_pods.contains(&pod.metadata.uid);
+        let is_new = |pod: &&Pod| !self.former_pods.contains(pod.metadata().uid());
         if !self.checks.contains_key(name.as_str()) || !pods.iter().any(is_new) {
             return;
         }
@@ -204,7 +201,7 @@ impl Switch<'_> {
                 message: answer.message,
             }),
             None => self.project.tell(Progress::Unchecked(format!(
-                "the first answer of {name} was not checked, because its node or the leader has an older version of Skiff"
+                "the first answer of {name} was not checked: its node has not reported it"
             ))),
         }
     }
@@ -217,10 +214,8 @@ fn is_replaced(wanted: &Desired, live: &Value) -> bool {
     };
     let own = Template::of(&wanted.value);
     // A webhook may rewrite the name of an image that is pulled.
-    let policy = own
-        .container()
-        .and_then(|one| one.image_pull_policy.as_deref());
+    let policy = own.container().image_pull_policy();
     let has_other_image = own.image().name != Template::of(live).image().name;
-    policy == Some("Never") && has_other_image
+    policy == "Never" && has_other_image
         || spec(annotation(live, LAST_APPLIED)) != spec(&wanted.last_applied())
 }

@@ -22,7 +22,7 @@ fn seen(word: &str) -> Seen {
         },
         has_started: true,
         is_serving: is_ready,
-        restarts: i32::from(word == "restarted"),
+        restarts: i64::from(word == "restarted"),
         keeps_exiting: word == "crashing",
         answer: match word {
             "500" => Some(answer(Grade::ServerError)),

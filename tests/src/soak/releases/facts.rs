@@ -115,17 +115,18 @@ impl Report {
 }
 
 /// The output of `skiff releases -o json`.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct Record {
     pub current: Option<u32>,
     pub state: State,
     pub items: Vec<Entry>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(super) enum State {
     Current,
     Changed,
+    #[default]
     Down,
 }
 
@@ -205,7 +206,7 @@ pub(super) struct Observation {
     /// The workloads, claims and routes in the namespace `default`.
     pub strays: Vec<String>,
     /// `None` with a Skiff that has no releases.
-    pub record: Option<Record>,
+    pub record: Record,
     pub status: Status,
 }
 

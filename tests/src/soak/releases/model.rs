@@ -255,7 +255,7 @@ impl Model {
         report: &Report,
         seen: &Observation,
     ) -> Result<Self, Violation> {
-        let mut next = self.after(intent, report, seen.record.as_ref());
+        let mut next = self.after(intent, report, &seen.record);
         let case = invariants::Case {
             before: self,
             after: &next,
@@ -274,12 +274,12 @@ impl Model {
     }
 
     /// The entries that commands have added since the previous step.
-    fn new_entries<'a>(&self, record: Option<&'a Record>) -> impl Iterator<Item = &'a Entry> {
-        let all = record.into_iter().flat_map(|record| &record.items);
+    fn new_entries<'a>(&self, record: &'a Record) -> impl Iterator<Item = &'a Entry> {
+        let all = record.items.iter();
         all.filter(|one| one.number > self.last_number && one.action != Action::Adopted)
     }
 
-    fn has_taken_effect(&self, ending: Ending, record: Option<&Record>) -> bool {
+    fn has_taken_effect(&self, ending: Ending, record: &Record) -> bool {
         let mut entries = self.new_entries(record);
         let has_succeeded = entries.any(|one| one.outcome == Outcome::Succeeded);
         ending.is_success()
@@ -287,7 +287,7 @@ impl Model {
             || (ending == Ending::Killed && has_succeeded)
     }
 
-    fn after(&self, intent: &Intent, report: &Report, record: Option<&Record>) -> Self {
+    fn after(&self, intent: &Intent, report: &Report, record: &Record) -> Self {
         let mut next = self.clone();
         match intent.step {
             Step::DryRun => return next,
@@ -325,18 +325,13 @@ impl Model {
         }
         let mut endings = report.endings.iter();
         if !endings.all(|ending| self.has_taken_effect(*ending, record)) {
-            next.fail(intent, report, record.map(|record| record.state));
+            next.fail(intent, report, record.state);
         }
         next
     }
 
     /// The programs that have become releases, in that order.
-    fn released_by(
-        &self,
-        intent: &Intent,
-        report: &Report,
-        record: Option<&Record>,
-    ) -> Vec<Program> {
+    fn released_by(&self, intent: &Intent, report: &Report, record: &Record) -> Vec<Program> {
         let commands = intent.programs.iter().zip(&report.endings);
         let effective = commands.filter(|(_, ending)| self.has_taken_effect(**ending, record));
         let mut programs = Vec::from_iter(effective.map(|(program, _)| *program));
@@ -429,7 +424,7 @@ impl Model {
     }
 
     /// The effect of a command that has failed or was killed.
-    fn fail(&mut self, intent: &Intent, report: &Report, state: Option<State>) {
+    fn fail(&mut self, intent: &Intent, report: &Report, state: State) {
         let step = intent.step;
         let was_down = self.standing == Standing::Down;
         let has_said = |ending| report.endings.contains(&ending);
@@ -446,7 +441,7 @@ impl Model {
             self.leftovers
                 .extend(returns.chain(intent.programs.clone()));
         }
-        if state == Some(State::Current) {
+        if state == State::Current {
             self.leftovers.clear();
         }
         self.standing = match self.leftovers.is_empty() {
@@ -469,7 +464,7 @@ impl Model {
 
     /// Notes what a step that has passed has used up.
     fn account(&mut self, report: &Report, seen: &Observation) {
-        let entries = seen.record.iter().flat_map(|record| &record.items);
+        let entries = seen.record.items.iter();
         self.last_number = entries.map(|one| one.number).max().unwrap_or_default();
         for process in seen.starts.iter().filter(|one| one.role == Role::Migrate) {
             let key = (process.namespace, process.program.version);

@@ -133,22 +133,6 @@ impl Step {
         }
         Good
     }
-
-    /// Whether it needs commands or promises that Skiff 0.2.0 lacks.
-    pub(super) const fn needs_releases(self) -> bool {
-        matches!(
-            self,
-            Release(Dies)
-                | Killed(..)
-                | Self::Verbs(_)
-                | Self::UpWith(_)
-                | Self::DataBack(_)
-                | Self::Rehearsed(..)
-                | Self::Rollback
-                | Self::OtherRepository
-                | Self::TwoAtOnce
-        )
-    }
 }
 
 impl fmt::Display for Step {

@@ -38,8 +38,6 @@ pub(super) struct Workstation {
     namespace: PathBuf,
     /// The version of each commit.
     commits: BTreeMap<String, Version>,
-    /// Whether this Skiff has `releases`, `rollback` and `pre_start`, which 0.2.0 lacks.
-    pub has_releases: bool,
     /// Each step's commands with their output.
     pub transcript: String,
 }
@@ -48,12 +46,11 @@ impl Workstation {
     /// Sets it up, and loads the images of the database and the queue into the cluster.
     pub(super) fn start(lab: &Lab) -> Self {
         let hosts = lab.hosts();
-        let mut station = Self {
+        let station = Self {
             dockerd: Dockerd::on(hosts, OUTSIDE, Forwarding::Off, dockerd::Version::Newest),
             home: tempfile::tempdir().expect("a temporary directory"),
             namespace: hosts.namespace_file(OUTSIDE),
             commits: BTreeMap::new(),
-            has_releases: false,
             transcript: String::new(),
         };
         stand_ins::import(&station.dockerd.docker());
@@ -65,7 +62,6 @@ impl Workstation {
             "sed -E 's#(server\"?: \"?https://)[^:]*#\\1{address}#' /etc/skiff/admin.kubeconfig"
         );
         station.write("kubeconfig", &lab.shell(0, &script).ok());
-        station.has_releases = station.shell("", "skiff releases --help").code == 0;
         station.check_out(FIRST);
         station.check_out(SECOND);
         let load = format!("skiff image load {}", stand_ins::SERVERS);
@@ -85,14 +81,10 @@ impl Workstation {
 
     fn check_out(&self, checkout: &str) {
         stand_ins::copy_example(&self.home.path().join(checkout));
-        let additions = match self.has_releases {
-            true => "keys",
-            false => "without-pre-start",
-        };
         let script = format!(
             r#"cp "$ADDITIONS/campaign.py" .
             cat "$ADDITIONS/settings.py" >>store/settings.py
-            cp "$ADDITIONS/{additions}.yaml" compose.override.yaml
+            cp "$ADDITIONS/keys.yaml" compose.override.yaml
             git init -q
             git config user.name Developer
             git config user.email developer@example.com
@@ -136,16 +128,13 @@ impl Workstation {
             .map_err(|error| format!("`skiff {line}`: {error}: {}", said.err.trim()))
     }
 
-    /// Production's releases, if this Skiff has any.
-    pub(super) fn record(&self) -> Result<Option<Record>, String> {
-        if !self.has_releases {
-            return Ok(None);
-        }
+    /// Production's releases.
+    pub(super) fn record(&self) -> Result<Record, String> {
         let mut record: Record = self.query("releases -p store -n production")?;
         for entry in &mut record.items {
             entry.source.version = self.commits.get(&entry.source.commit).copied();
         }
-        Ok(Some(record))
+        Ok(record)
     }
 
     /// Edits the checkouts for a step. Returns its commands, each with its checkout.
@@ -183,10 +172,9 @@ impl Workstation {
             Step::Undo => "skiff undo -n production --yes".into(),
             Step::Rollback => "skiff rollback -n production".into(),
             Step::Down => "skiff compose down -n production".into(),
-            Step::ForgottenNamespace if self.has_releases => {
+            Step::ForgottenNamespace => {
                 "skiff compose up --build || { skiff undo --yes; exit 1; }".into()
             }
-            Step::ForgottenNamespace => "skiff compose up --build".into(),
             Step::IntoClone => "skiff compose up -n staging --build".into(),
         }
     }

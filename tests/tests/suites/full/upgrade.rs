@@ -1,14 +1,12 @@
-//! Upgrades a live cluster of three servers and three nodes from a released version, one process at a time, during
+//! Upgrades a live cluster of three servers and three nodes from the previous release, one process at a time, during
 //! continuous writes. No acknowledged write may be lost, no container may restart, and the old CLI must keep working.
 
-mod mounts;
 mod rollback;
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::json;
-use skiff_tests::api::Call;
 use skiff_tests::clients::installed;
 use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX, text};
 use skiff_tests::dockerd::Version;
@@ -26,31 +24,9 @@ const COUNTER: &str = "n=$(busybox wc -l </data/log || echo 0); \
     while :; do n=$((n+1)); echo $n >>/data/log && busybox sync /data/log /data || exit 1; echo $n; busybox usleep 20000; done";
 
 #[test]
-fn a_live_cluster_is_upgraded_from_format_8() {
-    let previous = installed("release-8/skiff");
-    // That release's pod network does not work on Docker 28.
-    let mut world = with_binary(&previous, || old_cluster(Version::V26));
-    upgrade(&mut world, &previous, |_| {});
-}
-
-#[test]
-fn a_live_cluster_is_upgraded_from_format_11_while_a_replicated_volume_takes_writes() {
-    upgrade_while_a_replicated_volume_takes_writes("release-11/skiff");
-}
-
-#[test]
-fn a_live_cluster_is_upgraded_from_format_12_while_a_replicated_volume_takes_writes() {
-    upgrade_while_a_replicated_volume_takes_writes("release-12/skiff");
-}
-
-#[test]
 fn a_live_cluster_is_upgraded_from_version_0_3_while_a_replicated_volume_takes_writes() {
-    upgrade_while_a_replicated_volume_takes_writes("release-0.3.0/skiff");
-}
-
-fn upgrade_while_a_replicated_volume_takes_writes(release: &str) {
-    let previous = installed(release);
-    let mut world = with_binary(&previous, || old_cluster(Version::from_env()));
+    let previous = installed("release-0.3.0/skiff");
+    let mut world = with_binary(&previous, old_cluster);
     world.cluster.docker.busybox_image(given::BUSYBOX);
     let load = format!("image load {}", given::BUSYBOX);
     with_binary(&previous, || world.cluster.skiff(&load).ok());
@@ -140,51 +116,11 @@ fn upgrade(world: &mut World, previous: &Path, check: impl Fn(&Cluster)) {
     assert_eq!(pod.shell("cat /data/word").expect("a read").trim(), "kept");
 }
 
-#[test]
-fn format_8_opens_the_data_until_the_upgrade_is_confirmed() {
-    let previous = installed("release-8/skiff");
-    let mut cluster = with_binary(&previous, Cluster::server);
-    // The record that `skiff upgrade` writes before it restarts a server.
-    let record = json!({"metadata": {"name": "skiff-upgrade"}, "data": {"pending": r#"{"build":"new","format":8}"#}});
-    cluster
-        .api()
-        .create("/api/v1/namespaces/kube-system/configmaps", &record);
-    let class = json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "a"}, "handler": "a"});
-    let create = Call::post("/apis/node.k8s.io/v1/runtimeclasses", &class);
-    for (binary, status, words) in [
-        (skiff_tests::skiff::binary(), 503, "skiff upgrade --confirm"),
-        (previous, 404, "could not find"),
-        (skiff_tests::skiff::binary(), 503, "skiff upgrade --confirm"),
-    ] {
-        assert!(cluster.server.terminate(UP_MAX).success());
-        with_binary(&binary, || cluster.restart_server());
-        wait::until("kube-dns exists", UP_MAX, || {
-            cluster
-                .skiff("get service kube-dns -n kube-system")
-                .result()
-        });
-        let answer = cluster.api().send(&create);
-        assert!(
-            answer.status == status && answer.text().contains(words),
-            "{answer:?}"
-        );
-    }
-    cluster
-        .skiff("delete configmap skiff-upgrade -n kube-system")
-        .ok();
-    wait::until("the new format is written", UP_MAX, || {
-        let answer = cluster.api().send(&create);
-        (answer.status == 201)
-            .then_some(())
-            .ok_or(format!("{answer:?}"))
-    });
-}
-
 /// Starts a cluster on a released version, with a Deployment and one pod per node behind the Service `echo`. The first
 /// pod has data on a PersistentVolumeClaim.
-fn old_cluster(docker: Version) -> World {
+fn old_cluster() -> World {
     let cluster = Cluster::servers_on(Hosts::new(HOSTS));
-    let mut world = World::with_daemons(cluster, &[docker; HOSTS]);
+    let mut world = World::with_daemons(cluster, &[Version::from_env(); HOSTS]);
     (0..HOSTS).for_each(|node| world.start_agent(node, &[]));
     world.cluster.wait_for_nodes(HOSTS);
     let (api, core) = (world.cluster.api(), "/api/v1/namespaces/default");

@@ -2,12 +2,9 @@
 
 use std::path::Path;
 
-use skiff_tests::clients::installed;
 use skiff_tests::cluster::Cluster;
 use skiff_tests::hosts::Hosts;
 use skiff_tests::process::Process;
-use skiff_tests::skiff::with_binary;
-use skiff_tests::ufw::Ufw;
 use skiff_tests::wait;
 use skiff_tests::world::World;
 
@@ -136,44 +133,4 @@ fn partial_filters_cause_a_fallback_that_ends_with_them() {
     RouteLog::start(&world).assert_quiet("the filter may come back");
     wait_for_all(DIRECT);
     wait_until_all_pass(&world, "over a direct route");
-}
-
-#[test]
-fn direct_routes_survive_an_upgrade_from_format_12_and_a_rollback_where_ufw_blocks_vxlan() {
-    let previous = installed("release-12/skiff");
-    let hosts = Hosts::new(3);
-    let firewalls = [0, 1, 2].map(|number| Ufw::enable(&hosts, number, &["6443/tcp"]));
-    let mut world = with_binary(&previous, || World::new(hosts, 3, &[]));
-    let pods = world.pods();
-    wait_until_all_meet(&world, &pods);
-    let log = RouteLog::start(&world);
-    let restart = |world: &mut World, number: usize| {
-        world.cluster.agent(&format!("n{number}")).terminate(SOON);
-        world.start_agent(number, &[]);
-    };
-    // The server stays old. `n1` decides the route to a node of each version.
-    restart(&mut world, 1);
-    log.assert_quiet("one agent is new");
-    restart(&mut world, 0);
-    restart(&mut world, 2);
-    wait_until_all_pass(&world, "over a direct route");
-    with_binary(&previous, || restart(&mut world, 2));
-    log.assert_quiet("one agent is rolled back");
-    wait_until_all_meet(&world, &pods);
-    restart(&mut world, 2);
-    wait_until_all_pass(&world, "over a direct route");
-
-    world.hosts().check_addresses(1);
-    wait::until("the status names both paths", 2 * SOON, || {
-        let status = world.cluster.skiff("status").out;
-        let is_named = status.contains("over the direct route or through VXLAN");
-        is_named.then_some(()).ok_or(status)
-    });
-    log.assert_quiet("VXLAN does not work either");
-    for firewall in &firewalls {
-        firewall.run("allow 8472/udp");
-    }
-    wait_for_route(&world, &pods, [0, 1], VXLAN);
-    wait_for_route(&world, &pods, [1, 2], VXLAN);
-    wait_until_all_meet(&world, &pods);
 }

@@ -41,7 +41,7 @@ pub(super) fn by_sockets(objects: &Objects) -> BTreeMap<Port, String> {
 }
 
 fn host_ports(pod: &Pod) -> Vec<Exposed> {
-    if matches!(pod.status().phase(), "Succeeded" | "Failed") || pod.status().pod_ip().is_empty() {
+    if pod.has_ended() || pod.status().pod_ip().is_empty() {
         return Vec::new();
     }
     let containers = pod

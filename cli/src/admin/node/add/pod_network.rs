@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{Node, NodeCondition};
 use skiff_api::{BACK_WITHIN, Key, Kind};
 use skiff_client::{Client, ListOptions};
 use skiff_network::catalog::ADDRESS_TYPE;
 use skiff_network::check::REACHED;
+use skiff_objects::{AnyObject as _, Node};
 use skiff_util::layout::Role;
 use tokio::time::{Instant, sleep};
 
@@ -43,7 +43,7 @@ pub(super) async fn test(client: &Client, args: &AddNodeArgs) -> Result<(), CliE
         return Ok(());
     };
     let peers = others(client, &name).await?;
-    if !peers.iter().any(is_ready) {
+    if !peers.iter().any(|peer| peer.is("Ready")) {
         print::note("The pod network was not tested, because no other node is ready");
         return Ok(());
     }
@@ -54,10 +54,7 @@ pub(super) async fn test(client: &Client, args: &AddNodeArgs) -> Result<(), CliE
             print::line(&routes)?;
             let mut peers = others(client, &name).await?;
             peers.retain(|peer| !has_probe(peer));
-            let names: Vec<_> = peers
-                .into_iter()
-                .filter_map(|peer| peer.metadata.name)
-                .collect();
+            let names: Vec<_> = peers.iter().map(|peer| peer.metadata().name()).collect();
             if names.is_empty() {
                 return Ok(());
             }
@@ -107,7 +104,7 @@ fn node_name(line: &str) -> Option<String> {
 async fn others(client: &Client, name: &str) -> Result<Vec<Node>, CliError> {
     let options = ListOptions::default();
     let mut nodes = client.list::<Node>(Kind::Node, None, &options).await?.items;
-    nodes.retain(|node| node.metadata.name.as_deref() != Some(name));
+    nodes.retain(|node| node.metadata().name() != name);
     Ok(nodes)
 }
 
@@ -138,8 +135,10 @@ fn seen(node: &Node) -> Seen {
     if !is_running(node) {
         return Seen::Nothing;
     }
-    let message = |type_, status| {
-        condition(node, type_, status).map(|found| found.message.clone().unwrap_or_default())
+    let message = |type_, status: &str| {
+        node.condition(type_)
+            .filter(|found| found.status() == status)
+            .map(|found| found.message().to_owned())
     };
     let broken = |type_| message(type_, "True").map(Seen::Broken);
     broken("NetworkUnavailable")
@@ -150,27 +149,18 @@ fn seen(node: &Node) -> Seen {
         .unwrap_or(Seen::Nothing)
 }
 
-fn condition<'a>(node: &'a Node, type_: &str, status: &str) -> Option<&'a NodeCondition> {
-    let mut all = node.status.as_ref()?.conditions.iter().flatten();
-    all.find(|found| found.type_ == type_ && found.status == status)
-}
-
-fn is_ready(node: &Node) -> bool {
-    condition(node, "Ready", "True").is_some()
-}
-
 fn is_running(node: &Node) -> bool {
-    let annotations = node.metadata.annotations.as_ref();
-    is_ready(node) && annotations.is_none_or(|all| !all.contains_key(BACK_WITHIN))
+    node.is("Ready") && !node.metadata().annotations().has(BACK_WITHIN)
 }
 
 /// Whether other nodes check this one.
 fn has_probe(node: &Node) -> bool {
-    let mut addresses = node
-        .status
-        .iter()
-        .flat_map(|status| status.addresses.iter().flatten());
-    is_running(node) && addresses.any(|address| address.type_ == ADDRESS_TYPE)
+    is_running(node)
+        && node
+            .status()
+            .addresses()
+            .iter()
+            .any(|address| address.type_() == ADDRESS_TYPE)
 }
 
 #[cfg(test)]

@@ -57,10 +57,6 @@ pub(super) enum Refusal {
     #[error("node/{0} was not found; see `skiff get nodes`")]
     Unknown(String),
     #[error(
-        "cannot reboot node/{0}: its agent or the server is too old for this command; run: skiff upgrade FILE"
-    )]
-    TooOld(String),
-    #[error(
         "cannot reboot node/{0}: its agent is not the systemd service that `skiff install` sets up"
     )]
     NotInstalled(String),
@@ -165,7 +161,6 @@ impl Snapshot {
     fn check_agent(&self, node: &str) -> Result<(), Obstacle> {
         match &self.agent(node)?.report {
             None => Err(Obstacle::Unreachable(node.into())),
-            Some(one) if !one.supports_reboot => Err(Refusal::TooOld(node.into()).into()),
             Some(one) if one.refusal.is_some() => Err(Refusal::NotInstalled(node.into()).into()),
             Some(_) => Ok(()),
         }
@@ -246,10 +241,9 @@ impl Snapshot {
     }
 
     fn active_pods(&self) -> impl Iterator<Item = &Pod> {
-        self.pods.iter().filter(|pod| {
-            !pod.metadata().has_deletion_timestamp()
-                && !matches!(pod.status().phase(), "Succeeded" | "Failed")
-        })
+        self.pods
+            .iter()
+            .filter(|pod| !pod.metadata().has_deletion_timestamp() && !pod.has_ended())
     }
 }
 

@@ -31,9 +31,6 @@ pub(crate) fn is_fenced(pod: &Object) -> bool {
 #[derive(Debug, Default)]
 pub struct LeaseGrantor {
     leases: BTreeMap<Uid, Lease>,
-    /// Whether leases may be longer than [`LEASE`]. That is safe only if every server would wait for them as the leader.
-    /// This leader waits in either case, because an earlier one may have granted them.
-    pub grants_long_leases: bool,
 }
 
 #[derive(Debug)]
@@ -106,8 +103,7 @@ impl LeaseGrantor {
                 (lease.answered, lease.renewed) = (Some(*sent), now);
                 let grant = fencing.grants.entry(Arc::clone(name)).or_default();
                 grant.sent = *sent;
-                let length = self.grants_long_leases.then_some(lease.length);
-                grant.add(uid, length.unwrap_or(LEASE));
+                grant.add(uid, lease.length);
             } else if (!node.ready || is_stranded)
                 && now >= lease.stopped_by()
                 && has_ready_node(state)

@@ -42,8 +42,6 @@ pub struct Observations {
     pub nodes: BTreeMap<String, NodeReport>,
     /// For how long this leader has asked the nodes.
     pub age: Duration,
-    /// Whether a server that cannot manage replicated volumes may still become the leader.
-    pub is_upgrading: bool,
 }
 
 /// A node's latest answer.
@@ -167,7 +165,7 @@ impl<'a> Volume<'a> {
         self.follow_wanted_copies();
         if self.record.is_unconfirmed {
             self.confirm();
-        } else if !self.awaits_upgrade() && self.placement().version == committed {
+        } else if self.placement().version == committed {
             let reserve_bytes = self.reserve_bytes(nodes);
             self.assign(reserve_bytes, nodes, plan);
             self.depose_former_writers(plan);
@@ -220,11 +218,6 @@ impl<'a> Volume<'a> {
     fn promotable(&self, node: &str) -> Option<&'a Report> {
         self.serving(node)
             .filter(|_| self.newer_copy(node).is_none())
-    }
-
-    /// Whether the volume must stay empty, because a future leader might not manage it.
-    const fn awaits_upgrade(&self) -> bool {
-        self.seen.is_upgrading && self.placement().is_new()
     }
 
     fn is_served(&self) -> bool {

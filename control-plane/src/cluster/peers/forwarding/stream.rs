@@ -45,8 +45,6 @@ struct State {
 enum End {
     /// The member processed none of the requests.
     NotProcessed(String),
-    /// The member does not support the forwarding stream.
-    Unsupported,
     /// The stream broke. Requests already handed to the connection may have taken effect.
     Broken(String),
 }
@@ -72,9 +70,6 @@ impl Stream {
             let answers = running.0.read_responses(sender, request);
             let end = link.stop.run_until_cancelled(answers).await;
             let end = end.unwrap_or_else(|| End::Broken("the connection was closed".into()));
-            if matches!(end, End::Unsupported) {
-                link.forwarding.mark_unsupported();
-            }
             running.0.close(&end);
         });
         Ok(opened)
@@ -173,7 +168,6 @@ impl Stream {
         };
         match response.status() {
             StatusCode::OK => self.dispatch(response.into_body()).await,
-            StatusCode::NOT_FOUND => End::Unsupported,
             code => {
                 let why = text_of(response.into_body()).await;
                 End::NotProcessed(format!("the server returned {code}: {why}"))
@@ -244,8 +238,6 @@ impl Stream {
                     why: why.clone(),
                 },
                 End::Broken(why) | End::NotProcessed(why) => self.unreachable(why.clone()),
-                End::Unsupported => self
-                    .unreachable("the server is too old to support the forwarding stream".into()),
             };
             drop(answer.send(Err(outcome)));
         }

@@ -1,14 +1,8 @@
 //! Tests of forwarding small writes to the leader. Each write gets a response, or is known to have had no effect, or is
 //! reported as having an unknown outcome.
 
-use std::convert::Infallible;
-
 use futures_util::future::join_all;
 use http::{Method, StatusCode};
-use hyper::body::Incoming;
-use hyper::server::conn::http2;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
 
 use super::*;
 
@@ -224,52 +218,4 @@ async fn a_write_whose_handler_failed_is_never_reported_as_having_no_effect() {
     assert!(is_lost, "{lost:?}");
     one.end().await;
     two.end().await;
-}
-
-/// Starts a server that acts like an older version: it handles individually forwarded requests but not the forwarding
-/// stream.
-async fn old_server(pki: &Pki) -> SocketAddr {
-    let tls = listener::tls_config(pki).unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let acceptor = tls.acceptor();
-    let answer = |request: Request<Incoming>| async move {
-        let old = request.headers().contains_key("skiff-forwarded");
-        let status = if old {
-            StatusCode::CREATED
-        } else {
-            StatusCode::NOT_FOUND
-        };
-        let answer = Response::builder().status(status).body(Body::from("old"));
-        Ok::<_, Infallible>(answer.unwrap())
-    };
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let acceptor = acceptor.clone();
-            tokio::spawn(async move {
-                let stream = TokioIo::new(acceptor.accept(stream).await.unwrap());
-                let server = http2::Builder::new(TokioExecutor::new());
-                // Serves until the client disconnects. The result is ignored.
-                drop(server.serve_connection(stream, service_fn(answer)).await);
-            });
-        }
-    });
-    address
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_server_without_the_shared_stream_gets_separate_requests() {
-    let pki = pki();
-    let one = Half::start(1, &pki, Router::new()).await;
-    let old = old_server(&pki).await;
-    let members: Members = [member(1, one.gate.address), member(2, old)].into();
-    one.listed.send_replace(Arc::new(members));
-    until("a link", || !lock(&one.peers.0.links).is_empty()).await;
-    let first = one.peers.forward(2, write(WRITE, "body")).await;
-    let unreachable = matches!(first, Err(ForwardError::Unreachable { member: 2, .. }));
-    assert!(unreachable, "it had no effect: {first:?}");
-    let second = one.peers.forward(2, write(WRITE, "body")).await.unwrap();
-    assert_eq!(text_of(second).await, "old");
-    assert!(!has_stream(&one));
-    one.end().await;
 }

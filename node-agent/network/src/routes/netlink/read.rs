@@ -25,7 +25,7 @@ use rtnetlink::packet_route::route::{
 use super::mark;
 use crate::catalog::Cidr;
 use crate::routes::desired::{Device, Hop};
-use crate::routes::{Claim, FLOATING_LABEL, Link, Mac, PROTOCOL, Unmarked, VXLAN_PORT};
+use crate::routes::{Claim, FLOATING_LABEL, Link, Mac, PROTOCOL, VXLAN_PORT};
 
 /// The first value that `extract` finds in a list of netlink attributes.
 fn find<'a, A, T>(attributes: &'a [A], extract: impl Fn(&'a A) -> Option<T>) -> Option<T> {
@@ -164,7 +164,7 @@ pub(super) fn route(
     };
     let is_ours = match realm {
         Some(realm) => realm == mark(claim.overlay),
-        None => claim.unmarked == Unmarked::All || claim.pods.covers(&range),
+        None => claim.pods.covers(&range),
     };
     is_ours.then_some((range, hop))
 }

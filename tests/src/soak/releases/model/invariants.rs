@@ -31,10 +31,7 @@ impl Case<'_> {
         Invariant::Safe.check(self.no_order_is_lost())?;
         Invariant::Serves.check(self.commands_end_as_they_must())?;
         Invariant::Serves.check(self.the_right_version_serves())?;
-        // Skiff 0.2.0 has no record, and stops a site with uploads in each update.
-        let Some(record) = &self.seen.record else {
-            return Ok(());
-        };
+        let record = &self.seen.record;
         Invariant::Available.check(self.no_request_fails())?;
         Invariant::Recorded.check(self.the_record_has_each_command(record))?;
         Invariant::Recorded.check(self.the_record_says_what_runs(record))?;
@@ -182,10 +179,10 @@ impl Case<'_> {
     fn the_record_has_each_command(&self, record: &Record) -> Check {
         let step = self.intent.step;
         let endings = &self.report.endings;
-        let entries = self.before.new_entries(Some(record));
+        let entries = self.before.new_entries(record);
         let outcomes = Vec::from_iter(entries.map(|one| one.outcome));
         let count = |outcome| outcomes.iter().filter(|one| **one == outcome).count();
-        let has_effect = |one: &&Ending| self.before.has_taken_effect(**one, Some(record));
+        let has_effect = |one: &&Ending| self.before.has_taken_effect(**one, record);
         let effective = endings.iter().filter(has_effect).count();
         let is_complete = outcomes.len() == endings.len()
             && (endings == &[Ending::Killed]

@@ -43,7 +43,7 @@ fn finding(cause: &str) -> Finding {
 }
 
 fn unfinished(seen: &mut Observation) {
-    seen.record.as_mut().unwrap().state = State::Changed;
+    seen.record.state = State::Changed;
     seen.status.findings.push(finding("ReleaseUnfinished"));
 }
 
@@ -74,7 +74,7 @@ impl Script {
             worker: Some(web.program),
             has_receipt: true,
             lost_orders: Some(BTreeSet::new()),
-            record: Some(self.record(intent.step, ending, version)),
+            record: self.record(intent.step, ending, version),
             ..Observation::default()
         };
         if intent.step == Step::HandEdit {
@@ -174,12 +174,12 @@ fn each_wrong_observation_violates_its_invariant() {
         ("the clone answers", good, |seen| seen.visits.push(Ok(Process { namespace: Namespace::Staging, ..process(Role::Web, 1, 0) })), Owned),
         ("a refusal leaves a database", ("forgotten-namespace", Failed, 1, 0), |seen| seen.strays.push("db".into()), Owned),
         ("an order is lost", good, |seen| seen.lost_orders = Some(["bread-1".into()].into()), Safe),
-        ("the record lacks the release", good, |seen| drop(seen.record.as_mut().unwrap().items.pop()), Recorded),
-        ("the record has another commit", good, |seen| seen.record.as_mut().unwrap().items[2].source.version = None, Recorded),
-        ("the record says changed", good, |seen| seen.record.as_mut().unwrap().state = State::Changed, Recorded),
+        ("the record lacks the release", good, |seen| drop(seen.record.items.pop()), Recorded),
+        ("the record has another commit", good, |seen| seen.record.items[2].source.version = None, Recorded),
+        ("the record says changed", good, |seen| seen.record.state = State::Changed, Recorded),
         ("status has a problem", good, |seen| seen.status.findings.push(finding("CrashLoop")), Honest),
         ("status says unfinished", good, |seen| seen.status.findings.push(finding("ReleaseUnfinished")), Honest),
-        ("status hides a killed command", ("killed-in-switch", Killed, 1, 0), |seen| seen.record.as_mut().unwrap().state = State::Changed, Honest),
+        ("status hides a killed command", ("killed-in-switch", Killed, 1, 0), |seen| seen.record.state = State::Changed, Honest),
         ("a killed command's version serves unrecorded", ("killed-in-switch", Killed, 3, 0), |_| {}, Serves),
     ];
     for (name, row, bug, invariant) in cases {

@@ -46,9 +46,3 @@ pub(crate) fn assert_serves(guest: &Guest, volumes: &str, when: &str) {
     let words = guest.eventually(&read);
     assert_eq!(words.replace('\n', " ").trim(), volumes, "{when}");
 }
-
-/// Kills the site's container, and waits for the next one, which mounts the volumes again.
-pub(crate) fn restart_container(guest: &Guest) {
-    let old = guest.root(&format!("docker kill $({CONTAINER})")).ok();
-    guest.eventually(&format!("{CONTAINER} | grep -v {}", old.trim()));
-}

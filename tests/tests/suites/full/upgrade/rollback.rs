@@ -1,5 +1,5 @@
-//! Runs `skiff upgrade` and its rollback on an installed cluster of a release, while PostgreSQL takes writes on
-//! a replicated volume. From format 12 on, a Compose project serves beside it.
+//! Runs `skiff upgrade` and its rollback on an installed cluster of the previous release, while PostgreSQL takes writes on
+//! a replicated volume. A Compose project serves beside it.
 
 use std::thread;
 use std::time::Instant;
@@ -24,13 +24,8 @@ const DISK_MB: u64 = 4096;
 const PROJECT_HOST: &str = "project.test";
 
 #[test]
-fn format_11_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write() {
-    upgrade_and_roll_back("release-11/skiff", Site::traffic);
-}
-
-#[test]
-fn format_12_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write() {
-    let site = upgrade_and_roll_back("release-12/skiff", traffic_with_a_project);
+fn version_0_3_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write() {
+    let site = upgrade_and_roll_back();
     // The earlier version still manages its project.
     site.shell(0, "WORD=again skiff compose up");
     let ask = format!("curl -fsS -H 'Host: {PROJECT_HOST}' localhost");
@@ -58,17 +53,19 @@ fn traffic_with_a_project(site: &Site) -> Traffic {
     })
 }
 
-fn upgrade_and_roll_back(release: &str, start_traffic: fn(&Site) -> Traffic) -> Site {
+fn upgrade_and_roll_back() -> Site {
     // Only machines with their own disks have the devices that replicated volumes need.
     let disks = Vec::from_iter((0..3).map(|_| Disk::new(DISK_MB)));
     let machines = Machines::boot_first(Hosts::new(3), 3, disks);
-    let site = with_binary(&installed(release), || Site::install_on(machines));
+    let site = with_binary(&installed("release-0.3.0/skiff"), || {
+        Site::install_on(machines)
+    });
     let old = build_id(&site, "skiff");
     site.machines.download_skiff(0);
     let new = build_id(&site, "skiff");
     let database = start_database(&site);
     let load = Load::light(std::slice::from_ref(&database));
-    let traffic = start_traffic(&site);
+    let traffic = traffic_with_a_project(&site);
     let before = containers(&site);
 
     for (command, build) in [

@@ -26,7 +26,6 @@ fn cluster(facts: &str) -> Snapshot {
         leader: id == "server/a",
         ready: !has("down", &id) && !has("unready", &id),
         report: (!has("down", &id)).then(|| Report {
-            supports_reboot: !has("old", &id),
             refusal: has("manual", &id).then(String::new),
             switching: has("switching", &id),
             ..Report::default()
@@ -109,7 +108,6 @@ fn a_machine_reboots_only_when_the_cluster_can_spare_it() {
         ("a surplus pod", "added:x on-b:x unready:c", "b", None, Err(budget())),
         ("too many pods on a later node", "on-b:c", "c b", None, never(crowded)),
         ("one node", "absent:b absent:c rebuilding:a", "a", None, never(Refusal::OnlyCopy("a".into()))),
-        ("an old agent", "old:agent/a", "a b", None, never(Refusal::TooOld("a".into()))),
         ("started by hand", "manual:agent/b", "b", None, never(Refusal::NotInstalled("b".into()))),
         ("no such node", "", "z", None, never(Refusal::Unknown("z".into()))),
     ];

@@ -96,17 +96,12 @@ fn a_longer_lease_is_granted_only_if_all_servers_support_it() {
     world.run_agent();
     let sent = BTreeMap::from([("n1".to_owned(), Duration::ZERO)]);
     let mut stamper = world.stamper();
-    for (grants_long_leases, seconds) in [(false, 6), (true, 30)] {
-        let mut grantor = LeaseGrantor {
-            grants_long_leases,
-            ..LeaseGrantor::default()
-        };
-        let pass = grantor.reconcile(&world.state, &sent, Duration::ZERO, &mut stamper);
-        let lengths = pass.grants["n1"]
-            .leases()
-            .map(|(_, length)| length.as_secs());
-        assert_eq!(lengths.max(), Some(seconds));
-    }
+    let pass = LeaseGrantor::default().reconcile(&world.state, &sent, Duration::ZERO, &mut stamper);
+    let longest = pass.grants["n1"]
+        .leases()
+        .map(|(_, length)| length.as_secs())
+        .max();
+    assert_eq!(longest, Some(30));
 }
 
 #[test]

@@ -157,7 +157,7 @@ impl<'a> Volume<'a> {
 
     /// Sets the health and the problem.
     pub(super) fn summarize(&mut self) {
-        let is_held = self.record.is_unconfirmed || self.awaits_upgrade() || self.awaits_choice();
+        let is_held = self.record.is_unconfirmed || self.awaits_choice();
         let record = &mut self.record;
         let is_building = |node| {
             matches!(
@@ -183,10 +183,6 @@ impl<'a> Volume<'a> {
     }
 
     fn diagnosis(&self) -> Vec<String> {
-        if self.awaits_upgrade() {
-            let why = "Replicated volumes wait until all servers are upgraded; then run `skiff upgrade --confirm`.";
-            return vec![why.into()];
-        }
         let record = &self.record;
         let troubled = record
             .copies

@@ -231,17 +231,13 @@ fn the_volumes_of_one_pod_meet_on_one_node() {
 }
 
 #[test]
-fn a_new_volume_waits_for_the_upgrade_and_avoids_incapable_nodes() {
+fn a_new_volume_avoids_incapable_nodes() {
     let mut site = Site::new();
-    site.seen.is_upgrading = true;
     site.patch_node(
         "n1",
         json!({"metadata": {"annotations": {PORT_ANNOTATION: null}}}),
     );
     site.start(Kind::Deployment, &[("c", "replicated")], json!({}));
-    site.assert_says("skiff upgrade --confirm");
-    assert_eq!(site.node("n2").images.len(), 0);
-    site.seen.is_upgrading = false;
     site.run(10);
     assert_eq!(site.show("c"), "in sync: n2 n3");
 }

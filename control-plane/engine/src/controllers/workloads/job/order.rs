@@ -87,6 +87,11 @@ pub(super) fn is_enabled(state: &State, namespace: &str) -> bool {
     quotas.any(|quota| settings::QUEUE.stored(quota) == Some(true))
 }
 
+/// Rules out, without parsing, a Job that has never waited.
+fn may_be_queued(job: &Object) -> bool {
+    may_contain(job, QUEUED)
+}
+
 /// Whether a Job's rank may depend on more than its age.
 fn may_overtake(job: &Object) -> bool {
     may_contain(job, "priorityClassName") || may_contain(job, Wait::Reserved.reason())
@@ -94,7 +99,7 @@ fn may_overtake(job: &Object) -> bool {
 
 /// The rank of a Job that is in its namespace's queue.
 fn rank_in_queue<'a>(state: &'a State, job: &'a Object) -> Option<Rank<'a>> {
-    if is_deleted(job) || (!may_contain(job, QUEUED) && queue::has_started(job)) {
+    if is_deleted(job) || (!may_be_queued(job) && queue::has_started(job)) {
         return None;
     }
     let value = job.parse::<Workload>();
@@ -108,7 +113,7 @@ fn rank_in_queue<'a>(state: &'a State, job: &'a Object) -> Option<Rank<'a>> {
 fn front<'a>(state: &'a State, namespace: &str, most: usize) -> Vec<(Rank<'a>, &'a Key)> {
     let jobs = state.list(Kind::Job, Some(namespace));
     let (overtaking, mut others): (Vec<_>, Vec<_>) = jobs
-        .filter(|job| may_contain(job, QUEUED))
+        .filter(|job| may_be_queued(job))
         .partition(|job| may_overtake(job));
     others.sort_by_key(|job| job.meta().created);
     let ranked = |job: &'a Object| Some((rank_in_queue(state, job)?, job.key()));
@@ -125,7 +130,7 @@ fn having(state: &State, namespace: Option<&str>, wait: Wait) -> Vec<Key> {
 }
 
 fn waiting_members(state: &State, group: &Key) -> Vec<Key> {
-    keys_of(gang::jobs_naming(state, group).filter(|job| may_contain(job, QUEUED)))
+    keys_of(gang::jobs_naming(state, group).filter(|job| may_be_queued(job)))
 }
 
 fn first(state: &State, namespace: &str) -> Option<Key> {
@@ -141,7 +146,7 @@ pub(super) fn wakes(state: &State, change: &Change) -> Vec<Key> {
         Kind::PodGroup => waiting_members(state, key),
         Kind::ResourceQuota if !is_enabled(state, namespace) => {
             let jobs = state.list(Kind::Job, Some(namespace));
-            keys_of(jobs.filter(|job| may_contain(job, QUEUED)))
+            keys_of(jobs.filter(|job| may_be_queued(job)))
         }
         Kind::ResourceQuota => {
             let mut keys = having(state, Some(namespace), Wait::GangExceedsQuota);

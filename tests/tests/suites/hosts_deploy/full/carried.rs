@@ -1,0 +1,35 @@
+//! A project whose anonymous volumes are not claims yet. `compose convert` writes it as version 0.2.0 deployed it.
+
+use skiff_tests::developer::Developer;
+
+#[test]
+fn anonymous_volumes_of_earlier_pods_are_carried_over_or_kept() {
+    let mut developer = Developer::start(&[], 1);
+    developer.join(0..2);
+    developer.ok(
+        r#"echo 'VOLUME /data' >>Dockerfile
+        docker buildx build -qt app:1 .; skiff image load app:1
+        cat >compose.yaml <<END
+x-base: &base {image: 'app:1', pull_policy: never, environment: [WORD]}
+services:
+  web: {<<: *base, x-skiff: {host: app.test, port: 3000}}
+  db: {<<: *base, volumes: [/scratch]}
+  pair: {<<: *base, deploy: {replicas: 2}}
+END
+        skiff cordon n0; skiff compose convert | skiff apply -f -
+        for service in web db pair; do skiff rollout status deploy/$service --timeout 2m; done
+        skiff uncordon n0
+        for pod in $(skiff get pods -o name); do skiff exec $pod -- /busybox cp /index.html /data/page; done
+        skiff exec deploy/db -- /busybox cp /index.html /scratch/page"#,
+    );
+    let has_files = "for service in web db; do says v1 skiff compose exec $service /busybox cat /data/page; done
+        says v1 skiff compose exec db /busybox cat /scratch/page";
+    developer.ok(&format!(
+        "says 'The files of db in /scratch are carried over' env WORD=-b skiff compose up
+        grep 'of pod pair-.* in /data cannot be carried over' ~/output
+        {has_files}
+        echo after a rollback; skiff rollback --yes; {has_files}
+        echo after the next release; skiff compose up; {has_files}"
+    ));
+    developer.eventually("says anonymous-data skiff volume ls -A");
+}
