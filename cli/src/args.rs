@@ -1,100 +1,27 @@
-//! Command-line definitions: one struct per command, parsing only. Every connection flag and every flag of a
-//! long-running command can also be set with a `SKIFF_*` environment variable.
+//! The whole command line: the commands of `skiff_commands`, and those that set up this machine or run a part of Skiff
+//! on it. Every flag of a long-running command can also be set with a `SKIFF_*` environment variable.
 
-pub(crate) mod absent;
-#[cfg(feature = "node")]
 mod access;
-mod alert;
-mod backups;
-mod clone;
-mod cluster;
-mod compose;
-#[cfg(feature = "node")]
 pub(crate) mod config;
-mod create;
-mod diagnose;
-#[cfg(feature = "node")]
 mod gateway;
-mod gateways;
-#[cfg(feature = "node")]
 mod grants;
-pub(crate) mod help;
-mod image;
-#[cfg(feature = "node")]
 mod install;
-#[cfg(feature = "node")]
 mod log;
-mod node;
-#[cfg(feature = "node")]
 mod process;
-mod read;
-#[cfg(feature = "node")]
-mod recovery;
-mod servers;
-mod session;
-#[cfg(feature = "node")]
 mod sim;
-mod token;
-mod upgrade;
-mod usage;
-mod user;
-mod volume;
-mod write;
 
-use std::path::PathBuf;
-use std::time::Duration;
+use clap::{Parser, Subcommand};
 
-use clap::{Args, Parser, Subcommand};
-use skiff_client::Server;
-
-pub(crate) use alert::{AddAlertArgs, AlertCommand, AlertFormat, FindingsArgs};
-pub(crate) use backups::{
-    BackupCommand, BackupRestoreArgs, BackupsArgs, KeyArgs, ScheduleArgs, SourceArgs,
-};
-pub(crate) use clone::{CloneArgs, DrillArgs};
-pub(crate) use cluster::{BackupArgs, ClusterCommand};
-pub(crate) use compose::{
-    BuildArgs, ComposeCommand, ComposeCopyArgs, ComposeExecArgs, ComposeLogsArgs, ComposeRunArgs,
-    ConfigArgs, ConvertArgs, DeployArgs, DownArgs, GraceArgs, ImportArgs, ListingFormat, LsArgs,
-    ProjectArgs, PsArgs, PullArgs, PullPolicy, ReleaseArgs, ReleasesArgs, RestartArgs,
-    RollbackArgs, ServiceCommand, StartArgs, StopArgs, TargetArgs, UpArgs, docker::reorder,
-};
-pub(crate) use create::{BindingArgs, CreateKind, DataArgs, NewObject, SecretKind};
-pub(crate) use diagnose::{HistoryArgs, Moment, PlanArgs, UiArgs, UndoCommandArgs, WhyArgs};
-pub(crate) use gateways::{GatewayCommand, GatewayShowArgs, HostArgs, ShareArgs};
-pub(crate) use image::{ImageCommand, LoadArgs, docker_host};
-pub(crate) use node::{NodeCommand, RebootArgs, RemoveNodeArgs};
-pub(crate) use read::{
-    DescribeArgs, EventsArgs, ExplainArgs, GetArgs, LogsArgs, OutputFormat, VersionArgs,
-    VersionFormat, WaitArgs,
-};
-pub(crate) use servers::{AddArgs, ClusterStatusArgs, MemberArgs, RotateArgs, TransferArgs};
-pub(crate) use session::{
-    AttachArgs, CopyArgs, DebugArgs, ExecArgs, ForwardArgs, PodArgs, Profile, StdioArgs,
-};
-pub(crate) use token::{CreateTokenArgs, RevokeTokenArgs, TokenCommand};
-pub(crate) use upgrade::UpgradeArgs;
-pub(crate) use usage::{AutoscaleArgs, SortBy, TopArgs};
-pub(crate) use user::{AddUserArgs, UserCommand};
-pub(crate) use volume::VolumeCommand;
-pub(crate) use write::{
-    ApplyArgs, Cascade, ChangeArgs, CordonArgs, CreateArgs, DeleteArgs, DrainArgs, DryRun,
-    EditArgs, ExposeArgs, PatchArgs, PatchType, Pruning, ReplaceArgs, Rollout, ScaleArgs,
-    SetCommand, StatusArgs, UndoArgs,
-};
-
-#[cfg(feature = "node")]
-pub(crate) use {
-    access::AccessArgs,
-    gateway::GatewayArgs,
-    grants::GrantArgs,
-    install::{DaemonFlags, DoctorArgs, DoctorRole, InstallCommand, UninstallArgs},
-    log::LogArgs,
-    node::{AddNodeArgs, CleanArgs},
-    process::{AgentArgs, DevArgs, DnsArgs, ServerArgs},
-    recovery::{RecoverArgs, RestoreArgs},
-    sim::SimArgs,
-    upgrade::UpgradeStep,
+pub(crate) use access::AccessArgs;
+pub(crate) use gateway::GatewayArgs;
+pub(crate) use grants::GrantArgs;
+pub(crate) use install::{DaemonFlags, DoctorArgs, DoctorRole, InstallCommand, UninstallArgs};
+pub(crate) use log::LogArgs;
+pub(crate) use process::{AgentArgs, DevArgs, DnsArgs, ServerArgs};
+pub(crate) use sim::SimArgs;
+pub(crate) use skiff_commands::args::{
+    AddNodeArgs, CleanArgs, Connection, DryRun, GatewayShowArgs, RecoverArgs, RestoreArgs,
+    docker_host, help, parse_duration,
 };
 
 /// Runs Kubernetes manifests on plain Docker hosts.
@@ -114,114 +41,16 @@ pub(crate) struct Cli {
     pub command: Command,
 }
 
-/// Flags for connecting to the cluster.
-#[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Connection")]
-pub(crate) struct Connection {
-    /// Path to the kubeconfig [default: $KUBECONFIG, ~/.kube/config, that of `skiff dev`, or that of the
-    /// installed server]
-    #[arg(long, global = true, value_name = "FILE", env = "SKIFF_KUBECONFIG")]
-    pub kubeconfig: Option<PathBuf>,
-    /// Kubeconfig context to use [default: the current context]
-    #[arg(long, global = true, value_name = "NAME", env = "SKIFF_CONTEXT")]
-    pub context: Option<String>,
-    /// Namespace to use [default: the context's namespace]
-    #[arg(
-        short,
-        long,
-        global = true,
-        value_name = "NAME",
-        env = "SKIFF_NAMESPACE"
-    )]
-    pub namespace: Option<String>,
-    /// Server URLs, https://HOST:PORT[,…] [default: the servers in the kubeconfig]
-    #[arg(
-        short,
-        long,
-        global = true,
-        value_name = "URL",
-        value_delimiter = ',',
-        env = "SKIFF_SERVER"
-    )]
-    pub server: Vec<Server>,
-    /// The command's name, for the journal.
-    #[arg(skip)]
-    pub command_name: Option<String>,
-}
-
 /// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    #[cfg(feature = "node")]
     #[command(flatten)]
     Machine(Box<MachineCommand>),
-    /// Build a directory's Dockerfile, run it on the cluster, and print its URL
-    Deploy(DeployArgs),
-    /// List the releases of a project, with their commits and outcomes
-    Releases(ReleasesArgs),
-    /// Return a project to the code and settings of an earlier release
-    Rollback(RollbackArgs),
-    /// Run a Compose file, with the commands and flags of `docker compose`
-    #[command(subcommand)]
-    Compose(ComposeCommand),
-    /// Manage the control plane: servers, leader, CA and backups
-    #[command(subcommand)]
-    Cluster(ClusterCommand),
-    /// Upgrade all servers and agents, one at a time
-    Upgrade(UpgradeArgs),
-    /// Perform one machine's part of an upgrade (started by the server or the agent)
-    #[command(hide = true, subcommand)]
-    #[cfg(feature = "node")]
-    UpgradeStep(UpgradeStep),
-    /// Show whether all is well, or what is wrong and how to fix it
-    Status(FindingsArgs),
-    /// Send problems and their recovery to webhooks
-    #[command(subcommand)]
-    Alert(AlertCommand),
-    /// Back up and restore objects and volumes
-    Backup(BackupsArgs),
-    /// Copy a namespace with its data into an isolated, temporary one
-    Clone(CloneArgs),
-    /// Show gateways and their routes, and manage host names
-    #[command(subcommand)]
-    Gateway(GatewayCommand),
-    /// Load images onto nodes
-    #[command(subcommand)]
-    Image(ImageCommand),
-    /// List, back up, restore and move persistent volumes
-    #[command(subcommand)]
-    Volume(VolumeCommand),
-    /// Add, reboot or remove a node, or clean up this machine
-    #[command(subcommand)]
-    Node(NodeCommand),
-    /// Create, list and revoke join tokens
-    #[command(subcommand)]
-    Token(TokenCommand),
-    /// Add, list and revoke users
-    #[command(subcommand)]
-    User(UserCommand),
     #[command(flatten)]
-    Ask(ApiCommand),
-    /// Show the client and server versions
-    Version(VersionArgs),
-    /// Simulate clusters with injected faults and check their invariants
-    #[cfg(feature = "node")]
-    Sim(SimArgs),
-    /// Print a shell completion script
-    Completion {
-        /// Shell to generate the script for
-        shell: clap_complete::Shell,
-    },
-    /// Write the man pages (used by `cargo xtask dist`)
-    #[command(hide = true)]
-    ManPages {
-        /// Directory to write them to
-        directory: PathBuf,
-    },
+    Client(Box<skiff_commands::args::Command>),
 }
 
 /// The commands that set up this machine, or run a part of Skiff on it.
-#[cfg(feature = "node")]
 #[derive(Debug, Subcommand)]
 pub(crate) enum MachineCommand {
     /// Run a local cluster (server and agents) in one process, for development
@@ -240,6 +69,11 @@ pub(crate) enum MachineCommand {
     Server(ServerArgs),
     /// Run a node agent
     Agent(AgentArgs),
+    /// Simulate clusters with injected faults and check their invariants
+    Sim(SimArgs),
+    /// Perform one machine's part of an upgrade (started by the server or the agent)
+    #[command(hide = true, subcommand)]
+    UpgradeStep(UpgradeStep),
     /// Perform one operation on a backup repository (started by the server)
     #[command(hide = true)]
     BackupWorker,
@@ -270,103 +104,22 @@ pub(crate) enum MachineCommand {
     },
 }
 
-/// The kubectl-style commands, all of which need a connection to a server.
-#[derive(Debug, Subcommand)]
-pub(crate) enum ApiCommand {
-    /// Create or update objects from manifests
-    Apply(ApplyArgs),
-    /// Create objects from manifests, or a namespace, ConfigMap, Secret or Deployment
-    Create(CreateArgs),
-    /// Replace objects from manifests
-    Replace(ReplaceArgs),
-    /// List or show objects
-    Get(GetArgs),
-    /// Show details and events of objects
-    Describe(DescribeArgs),
-    /// Show the fields of a resource type
-    Explain(ExplainArgs),
-    /// Print container logs
-    Logs(LogsArgs),
-    /// Run a command in a container
-    Exec(ExecArgs),
-    /// Attach to the main process of a container
-    Attach(AttachArgs),
-    /// Copy files to and from a container
-    Cp(CopyArgs),
-    /// Forward local ports to a pod
-    PortForward(ForwardArgs),
-    /// Start a debug container in a pod, in a copy of a pod, or on a node (node/NAME)
-    Debug(DebugArgs),
-    /// Set the replica count of a workload
-    Scale(ScaleArgs),
-    /// Scale a workload automatically based on its load
-    Autoscale(AutoscaleArgs),
-    /// Show CPU and memory usage of pods or nodes
-    Top(TopArgs),
-    /// Create a Service for a workload or pod
-    Expose(ExposeArgs),
-    /// Update a specific field of a workload
-    #[command(subcommand)]
-    Set(SetCommand),
-    /// Manage the rollout of a Deployment, StatefulSet or DaemonSet
-    #[command(subcommand)]
-    Rollout(Rollout),
-    /// Delete objects
-    Delete(DeleteArgs),
-    /// Mark a node as unschedulable
-    Cordon(CordonArgs),
-    /// Mark a node as schedulable
-    Uncordon(CordonArgs),
-    /// Cordon a node and evict its pods
-    Drain(DrainArgs),
-    /// List events, oldest first
-    Events(EventsArgs),
-    /// Explain why an object does not work, and how to fix it
-    Why(WhyArgs),
-    /// Show what a change would do, without making it
-    Plan(PlanArgs),
-    /// List recent commands, or the changes to one object
-    History(HistoryArgs),
-    /// Take back your last command or a chosen one, or return an object to a past time
-    Undo(UndoCommandArgs),
-    /// Serve the web UI on this machine
-    Ui(UiArgs),
-    /// Wait until objects meet a condition
-    Wait(WaitArgs),
-    /// Set or remove labels
-    Label(ChangeArgs),
-    /// Set or remove annotations
-    Annotate(ChangeArgs),
-    /// Edit objects with $KUBE_EDITOR, $EDITOR or $VISUAL
-    Edit(EditArgs),
-    /// Update objects with a patch
-    Patch(PatchArgs),
+/// Subcommands of `skiff upgrade-step`.
+#[derive(Clone, Debug, clap::Subcommand)]
+pub(crate) enum UpgradeStep {
+    /// Print this binary's version and storage formats as JSON
+    Describe,
+    /// Restart the installed server with another binary, and go back if that fails
+    Server {
+        /// Build id of the binary
+        build: String,
+    },
+    /// Restart the installed agent with another binary, and go back if that fails
+    Agent {
+        /// Build id of the binary
+        build: String,
+    },
 }
 
-/// The `-f` flag, which selects manifests.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct Files {
-    /// Manifest file, directory of *.yaml, *.yml and *.json files, or - for standard input; may be repeated
-    #[arg(short = 'f', long = "filename", value_name = "FILE", required = true)]
-    pub files: Vec<PathBuf>,
-}
-
-/// The value of a flag is no duration.
-#[derive(Debug, thiserror::Error)]
-#[error("{0:?} is not a duration; write 30s, 5m, 1h30m or 7d")]
-pub(crate) struct NoDuration(String);
-
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, NoDuration> {
-    skiff_api::duration::read(text).ok_or_else(|| NoDuration(text.to_owned()))
-}
-
-/// Like [`parse_duration`]. A negative timeout means a week, as in kubectl.
-pub(crate) fn parse_timeout(text: &str) -> Result<Duration, NoDuration> {
-    const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
-    let negated = text.strip_prefix('-').and_then(skiff_api::duration::read);
-    negated.map_or_else(|| parse_duration(text), |_| Ok(WEEK))
-}
-
-#[cfg(feature = "node")]
 #[cfg(test)]
 mod tests;

@@ -9,9 +9,10 @@ pub(crate) mod ranges;
 pub(crate) mod server;
 pub(crate) mod sim;
 
+use skiff_commands::output::error::CliError;
+
 use crate::admin;
 use crate::args::MachineCommand;
-use crate::output::error::CliError;
 
 /// Runs a command that sets up this machine, or runs a part of Skiff on it.
 pub(crate) async fn run(command: MachineCommand) -> Result<(), CliError> {
@@ -23,6 +24,8 @@ pub(crate) async fn run(command: MachineCommand) -> Result<(), CliError> {
         MachineCommand::Uninstall(args) => Box::pin(admin::install::uninstall::run(&args)).await,
         MachineCommand::Server(args) => Box::pin(server::run(args)).await,
         MachineCommand::Agent(args) => Box::pin(agent::run(args)).await,
+        MachineCommand::Sim(args) => sim::run(args).await,
+        MachineCommand::UpgradeStep(step) => admin::upgrade_step::run(step).await,
         MachineCommand::Dns(args) => dns::run(args).await,
         MachineCommand::Watchdog => helpers::watchdog().await,
         MachineCommand::HaltPods => Box::pin(admin::install::uninstall::halt_pods()).await,

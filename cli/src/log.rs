@@ -26,7 +26,7 @@ pub(crate) fn start(args: &LogArgs, default: &str) {
     };
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_ansi(crate::output::print::stderr_is_terminal())
+        .with_ansi(skiff_commands::output::print::stderr_is_terminal())
         // Reporting a failed write would panic, and helper processes may outlive the reader of their log.
         .log_internal_errors(false)
         .with_writer(writer);

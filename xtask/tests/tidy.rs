@@ -165,6 +165,10 @@ const ALLOWED: &[(&str, &str)] = &[
         "ui",
         "api backup client diagnosis engine node-contract objects operations streams util",
     ),
+    (
+        "commands",
+        "api backup client diagnosis engine image node-contract objects operations streams ui upgrade util",
+    ),
     ("store", "api engine objects util"),
     ("repository", "api util"),
     ("image", "api util"),
@@ -228,10 +232,11 @@ fn the_shared_crates_use_no_crate_outside_lib() {
 }
 
 /// The directories directly in each crate's `src/`, lowest layer first.
-const LAYERS: [(&str, &str); 15] = [
+const LAYERS: [(&str, &str); 16] = [
     ("operations", "objects data release"),
     ("cli/ui", "widgets dialogs pages"),
-    ("cli", "args output client verbs admin compose daemon"),
+    ("cli/commands", "args output client verbs admin compose"),
+    ("cli", "args admin daemon"),
     (
         "control-plane",
         "http identity cluster nodes api leader findings backup server",

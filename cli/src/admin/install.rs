@@ -20,6 +20,8 @@ pub(crate) mod units;
 use std::io::Read;
 use std::path::Path;
 
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
 use skiff_node_agent::identity::token::JoinToken;
 use skiff_upgrade::switch::supervisor_unit;
 use skiff_util::layout::Role;
@@ -29,8 +31,6 @@ pub(crate) use doctor::doctor;
 use self::plan::{Machine, Request, Service};
 use crate::args::config::{self, CONFIG, Settings};
 use crate::args::{DaemonFlags, InstallCommand};
-use crate::output::error::CliError;
-use crate::output::print;
 
 /// Maximum size of a token file. A token has about 100 characters.
 const TOKEN_MAX: u64 = 4096;
@@ -210,7 +210,7 @@ fn summary(services: &[Service]) -> String {
         lines.push(format!(
             "\nAs root on this machine:\n  skiff get nodes\n  skiff node add USER@HOST --server-role    # add a \
              machine\n  export KUBECONFIG={}    # for kubectl and Helm",
-            crate::client::connect::INSTALLED_KUBECONFIG
+            skiff_commands::client::connect::INSTALLED_KUBECONFIG
         ));
     }
     lines.join("\n") + "\n"

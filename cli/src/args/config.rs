@@ -16,6 +16,12 @@ pub(crate) use file::{ConfigFileError, read, read_text, rewrite};
 use super::help::without_env;
 use super::{AgentArgs, Cli, ServerArgs};
 
+impl From<ConfigFileError> for skiff_commands::output::error::CliError {
+    fn from(error: ConfigFileError) -> Self {
+        Self::ConfigFile(Box::new(error))
+    }
+}
+
 /// The flag that names the file. It cannot be a key.
 pub(crate) const CONFIG: &str = "config";
 /// The value of a flag that is given without a value.

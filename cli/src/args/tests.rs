@@ -7,11 +7,18 @@ mod shell;
 
 use std::time::Duration;
 
+use clap::CommandFactory as _;
+use skiff_commands::args::parse_timeout;
+
 use super::*;
+
+fn definition() -> clap::Command {
+    crate::args::help::definition(Cli::command())
+}
 
 #[test]
 fn the_cli_definition_is_valid() {
-    crate::args::help::definition().debug_assert();
+    definition().debug_assert();
 }
 
 #[test]

@@ -5,6 +5,8 @@ mod data_dir;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_commands::output::error::CliError;
+use skiff_commands::process;
 use skiff_node_agent::config::Thresholds;
 use skiff_node_agent::host::AgentId;
 use skiff_node_agent::host::record::{self, AgentRecord};
@@ -15,8 +17,7 @@ use skiff_util::systemd;
 use tokio_util::sync::CancellationToken;
 
 use crate::args::AgentArgs;
-use crate::output::error::CliError;
-use crate::{log, process};
+use crate::log;
 
 /// Interval between checks for a Docker socket that does not exist yet.
 const DOCKER_RETRY_INTERVAL: Duration = Duration::from_secs(1);

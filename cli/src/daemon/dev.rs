@@ -9,6 +9,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use skiff_api::{Kind, MACHINE_LABEL};
+use skiff_commands::client::{connect, input};
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
+use skiff_commands::process;
+use skiff_commands::verbs::apply;
 use skiff_control_plane::server::{Server, ServerConfig, ServerError};
 use skiff_node_agent::AgentConfig;
 use skiff_node_agent::config::Thresholds;
@@ -18,13 +23,9 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::args::{Connection, DevArgs, DryRun};
-use crate::client::{connect, input};
 use crate::daemon::{agent, gateway, ranges};
-use crate::json as read;
-use crate::output::error::CliError;
-use crate::output::print;
-use crate::verbs::apply;
-use crate::{log, process};
+use crate::log;
+use skiff_api::json as read;
 
 /// Default log level. It is quiet because users of `skiff dev` care about their pods, not Skiff's internals.
 const LOG: &str = "warn";

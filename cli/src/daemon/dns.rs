@@ -1,10 +1,11 @@
 //! `skiff dns`: runs a node's DNS server as a separate process. The agent starts it.
 
+use skiff_commands::output::error::CliError;
+use skiff_commands::process;
 use skiff_network::dns::process::{ProcessConfig, run as answer};
 
 use crate::args::DnsArgs;
-use crate::output::error::CliError;
-use crate::{log, process};
+use crate::log;
 
 /// The process name.
 const NAME: &str = "skiff-dns";

@@ -7,15 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_client::{Client, ClientConfig, Kubeconfig};
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
 use skiff_control_plane::server::Server;
 use skiff_gateway::{Config, Gateway, Listen};
 use skiff_network::Catalog;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
-
-use crate::output::error::CliError;
-use crate::output::print;
 
 /// Interval between checks for a new admin kubeconfig. The server renews that kubeconfig long before its certificate
 /// expires.

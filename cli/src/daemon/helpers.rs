@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use skiff_commands::output::error::CliError;
+use skiff_commands::process::until_stopped;
+
 use crate::args::LogArgs;
 use crate::log;
-use crate::output::error::CliError;
-use crate::process::until_stopped;
 
 /// Detaches a helper process from the agent that started it, and sets its process name.
 pub(super) fn detach(name: &str) {

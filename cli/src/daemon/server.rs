@@ -2,6 +2,10 @@
 
 use std::path::Path;
 
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
+use skiff_commands::output::print::quote;
+use skiff_commands::process;
 use skiff_control_plane::cluster::joining::JoinOptions;
 use skiff_control_plane::server::{Server, ServerConfig};
 use skiff_node_agent::AgentConfig;
@@ -9,10 +13,7 @@ use skiff_util::systemd;
 
 use crate::args::ServerArgs;
 use crate::daemon::{gateway, ranges};
-use crate::output::error::CliError;
-use crate::output::print;
-use crate::output::print::quote;
-use crate::{log, process};
+use crate::log;
 
 /// Runs the server until a stop signal arrives.
 pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {

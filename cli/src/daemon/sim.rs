@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
 use skiff_sim::{Options, Report, Workload, simulate};
 
 use crate::args::SimArgs;
-use crate::output::error::CliError;
-use crate::output::print;
 
 /// Runs the simulation and prints the result. Exits with 2 if an invariant is violated.
 pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {

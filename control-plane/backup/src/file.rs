@@ -108,6 +108,11 @@ pub enum BackupError {
     Unencrypted,
 }
 
+/// Default amount by which a recovery or restore advances the revision. It is meant to exceed the number of writes that
+/// were lost, either with missing members or since a recent backup. Even a busy cluster needs several minutes for this
+/// many writes. Revisions are `u64` and will not run out.
+pub const REVISION_MARGIN: u64 = 1_000_000;
+
 /// Turns the frames of a backup into a state. After an error, it is unusable.
 pub trait Decoder: Sized {
     /// The decoded state.

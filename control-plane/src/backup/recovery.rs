@@ -42,11 +42,6 @@ pub use rebuild::{Rebuilt, rebuild};
 pub use report::{ExaminedStore, Survivor, examine};
 pub use restore::{Restored, restore};
 
-/// Default amount by which a recovery or restore advances the revision. It is meant to exceed the number of writes that
-/// were lost, either with missing members or since a recent backup. Even a busy cluster needs several minutes for this
-/// many writes. Revisions are `u64` and will not run out.
-pub const REVISION_MARGIN: u64 = 1_000_000;
-
 /// Why a recovery or restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {

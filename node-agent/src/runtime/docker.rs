@@ -61,7 +61,6 @@ use super::{
     NodeNetwork, Observed, Process, Progress, Resources, Runtime, RuntimeError, RuntimeFuture,
     RuntimeInfo, RuntimeStream, SandboxId, SandboxSpec, Step, Wake,
 };
-pub use archive::save;
 pub use config::DockerConfig;
 use error::{Subject, classify, within};
 pub(crate) use freezer::Pause;

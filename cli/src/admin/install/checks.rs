@@ -6,6 +6,8 @@ use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
 use skiff_network::catalog::Cidr;
 use skiff_network::{floating, routes};
 use skiff_node_agent::runtime::Runtime as _;
@@ -21,8 +23,6 @@ use super::plan::{Machine, Service};
 use super::systemd::output;
 use super::{ports, selinux};
 use crate::args::AgentArgs;
-use crate::output::error::CliError;
-use crate::output::print;
 
 /// The oldest supported Docker.
 const DOCKER_MIN: (u32, u32) = (20, 10);

@@ -3,6 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
+use skiff_commands::output::table::Table;
 use skiff_upgrade::build;
 use skiff_util::layout::Role;
 
@@ -11,9 +14,6 @@ use super::checks::{Check, services, system};
 use super::exposure;
 use super::plan::{self, Machine, Request, Service};
 use crate::args::{DoctorArgs, DoctorRole};
-use crate::output::error::CliError;
-use crate::output::print;
-use crate::output::table::Table;
 
 /// Runs `skiff doctor`.
 pub(crate) async fn doctor(args: &DoctorArgs) -> Result<(), CliError> {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::{Key, Kind};
 use skiff_client::{Client, ClientError, ListOptions};
+use skiff_commands::output::table::Table;
 use skiff_network::catalog::Cidr;
 use skiff_network::{floating, routes};
 use skiff_node_agent::AgentConfig;
@@ -20,7 +21,6 @@ use tokio::time::timeout;
 use super::plan::Machine;
 use super::ready::{cause, node_client};
 use crate::args::{AgentArgs, ServerArgs};
-use crate::output::table::Table;
 
 const API_TIMEOUT: Duration = Duration::from_secs(15);
 

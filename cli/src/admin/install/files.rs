@@ -6,14 +6,14 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use ring::digest::{Context, SHA256};
+use skiff_commands::client::connect::{ADMIN, INSTALLED_KUBECONFIG};
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
 use skiff_util::layout::{self, Role};
 
 use super::plan::{Existing, Service};
 use super::systemd;
 use crate::args::config;
-use crate::client::connect::{ADMIN, INSTALLED_KUBECONFIG};
-use crate::output::error::CliError;
-use crate::output::print;
 
 /// The running binary. This path works even if its file has been replaced.
 const OWN_BINARY: &str = "/proc/self/exe";

@@ -11,6 +11,7 @@ mod tests;
 use std::fs;
 use std::net::{IpAddr, Ipv6Addr};
 
+use skiff_commands::output::error::CliError;
 use skiff_network::floating;
 use skiff_util::Chain;
 
@@ -19,7 +20,6 @@ use super::checks::Check;
 use super::checks::Outcome::{Passed, Unknown, Warning};
 use super::files::find_program;
 use super::systemd::output;
-use crate::output::error::CliError;
 
 const NAME: &str = "firewall";
 

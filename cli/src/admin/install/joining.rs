@@ -6,6 +6,8 @@ use std::time::Duration;
 use skiff_api::protocol;
 use skiff_api::routing::JoinNetwork;
 use skiff_client::Server;
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
 use skiff_network::catalog::Cidr;
 use skiff_node_agent::agent::cleanup::ranges;
 use skiff_node_agent::identity::join::{self, JoinError};
@@ -15,8 +17,6 @@ use tokio::time::{sleep, timeout};
 
 use super::plan::{Request, Service};
 use crate::args::config;
-use crate::output::error::CliError;
-use crate::output::print;
 
 /// How long the servers may take to respond. They may be starting at the same time.
 const REACH_MAX: Duration = Duration::from_secs(30);

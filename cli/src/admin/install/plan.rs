@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use skiff_api::routing::JoinNetwork;
+use skiff_commands::output::error::CliError;
 use skiff_util::layout::Role;
 use skiff_util::route::{self, Route};
 
@@ -13,7 +14,6 @@ use super::systemd::Unit;
 use super::{addresses, files};
 use crate::args::config::{self, OFF, ON, Settings, find, flags_of};
 use crate::args::{AgentArgs, ServerArgs};
-use crate::output::error::CliError;
 
 /// The key of the data directory.
 pub(super) const DATA_DIR: &str = "data-dir";

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 
+use skiff_commands::output::error::CliError;
 use skiff_util::layout::Role;
 
 use super::checks::Check;
@@ -12,7 +13,6 @@ use super::checks::Outcome::{Failed, Passed, Unknown};
 use super::firewall::Port;
 use super::plan::{Machine, Service};
 use crate::args::{AgentArgs, ServerArgs};
-use crate::output::error::CliError;
 
 const NAME: &str = "port";
 const GATEWAY_FLAGS: &str = "--gateway=IP:PORT,IP:PORT or `install server --no-gateway`";

@@ -5,6 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, gateway, protocol};
 use skiff_client::{Client, ClientConfig, Identity, Patch, Request, Trust, WriteOptions};
+use skiff_commands::client::connect::{self, ADMIN};
+use skiff_commands::output::error::CliError;
 use skiff_node_agent::AgentConfig;
 use skiff_node_agent::identity::IdentityStore;
 use skiff_objects::{AnyObject as _, Condition};
@@ -16,9 +18,7 @@ use super::files;
 use super::plan::Service;
 use super::systemd::{self, Unit};
 use crate::args::{AgentArgs, Connection};
-use crate::client::connect::{self, ADMIN};
-use crate::json as read;
-use crate::output::error::CliError;
+use skiff_api::json as read;
 
 /// Time for a server to copy the cluster's state, or for a node to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(180);

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use clap::{Arg, Command};
 use rustix::process::{Pid, Signal, kill_process};
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
 use skiff_util::layout::Role;
 use tokio::time::{Instant, sleep};
 
 use super::systemd::{self, Unit};
 use crate::args::config::{self, CONFIG, Settings};
-use crate::output::error::CliError;
-use crate::output::print;
 
 /// Time for a process to exit after SIGTERM. A gateway finishes its requests first.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);

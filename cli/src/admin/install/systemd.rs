@@ -3,12 +3,12 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use skiff_commands::output::error::{CliError, EXIT_REFUSED};
 use skiff_util::layout::Role;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::files;
-use crate::output::error::{CliError, EXIT_REFUSED};
 
 /// The first line of a unit file that `skiff install` wrote.
 pub(super) const HEADER: &str = "# Written by `skiff install`.";

@@ -5,6 +5,8 @@ use std::fs;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
 use skiff_node_agent::agent::cleanup::{self, AgentResources, AgentStatus};
 use skiff_node_agent::host::record;
 use skiff_node_agent::runtime::Runtime as _;
@@ -17,10 +19,8 @@ use skiff_util::layout::{self, Role};
 use super::plan::{Machine, Service};
 use super::systemd::systemctl;
 use super::{checks, files};
-use crate::admin::node::incomplete;
+use crate::admin::clean::incomplete;
 use crate::args::UninstallArgs;
-use crate::output::error::CliError;
-use crate::output::print;
 
 /// Directories that agents share with each other or with other programs. They are removed if they are empty.
 const SHARED: [&str; 5] = [

@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use skiff_commands::output::error::CliError;
 use skiff_node_agent::agent::cleanup::SHUTDOWN_MAX;
 use skiff_util::Chain;
 use skiff_util::layout::Role;
 
 use super::files;
 use super::systemd::{self, HEADER, Unit, systemctl};
-use crate::output::error::CliError;
 
 /// Stops after the agent, and before Docker and the network, also if the agent was not running.
 pub(super) const PODS_UNIT: &str = "skiff-pods.service";

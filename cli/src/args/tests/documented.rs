@@ -11,9 +11,9 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, Command};
 use skiff_api::jsonpath::Template;
 
+use super::definition;
 use super::shell;
 use crate::args::config::summary;
-use crate::args::help::definition;
 
 /// How much of a command line a text must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,7 +158,7 @@ fn fault(root: &Command, mut form: Form, written: &[String]) -> Option<String> {
         }
     }
     let words = crate::args::help::expand(words.into_iter().map(Into::into).collect());
-    let words = match crate::args::reorder(root, words) {
+    let words = match skiff_commands::args::reorder(root, words) {
         Ok(words) => words,
         Err(error) => return Some(summary(&error)),
     };

@@ -3,8 +3,9 @@
 use clap::Command;
 use clap::error::ErrorKind;
 
+use super::definition;
 use super::shell;
-use crate::args::help::{EXAMPLES, GROUPS, definition, expand};
+use crate::args::help::{EXAMPLES, GROUPS, expand};
 
 /// The width at which clap would wrap an example, less its indent.
 const EXAMPLE_MAX: usize = 98;

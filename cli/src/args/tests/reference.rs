@@ -2,8 +2,9 @@
 
 use clap::{Arg, Command, CommandFactory};
 
+use super::definition;
 use crate::args::Cli;
-use crate::args::help::{GROUPS, definition};
+use crate::args::help::GROUPS;
 
 const HEAD: &str = "\
 # CLI reference
@@ -16,7 +17,7 @@ Every command and flag of `skiff`. `skiff help COMMAND` prints the same informat
 - `<TIME>` is a duration, such as `30s`, `5m` or `1h30m`.
 - [Troubleshooting](troubleshooting.md#exit-codes) lists the exit codes.
 
-A test generates this page from `cli/src/args.rs` and `cli/src/args/`.
+A test generates this page from `cli/commands/src/args/` and `cli/src/args/`.
 ";
 
 /// `SNAPSHOTS=overwrite cargo test -p skiff --bin skiff reference` regenerates the page.

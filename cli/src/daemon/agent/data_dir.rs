@@ -6,10 +6,9 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use skiff_commands::output::error::CliError;
 use skiff_node_agent::identity::IdentityStore;
 use tokio::time::{Instant, sleep};
-
-use crate::output::error::CliError;
 
 /// Name of the lock file, which contains the agent's process ID.
 const LOCK: &str = "agent.lock";

@@ -3,11 +3,10 @@
 
 use std::path::{Path, PathBuf, absolute};
 
+use skiff_commands::output::error::CliError;
+use skiff_commands::output::print;
 use skiff_node_agent::agent::cleanup::{self, AgentResources, AgentStatus};
 use skiff_node_agent::host::record;
-
-use crate::output::error::CliError;
-use crate::output::print;
 
 /// Removes the leftovers of killed `skiff dev` processes. Containers that were created from `data_dir` for the same
 /// cluster are kept, so that this run can adopt them.

@@ -9,7 +9,6 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 
 use super::error::{Subject, classify, within};
 use super::image::{self, INSPECT_TIMEOUT};
-use super::open;
 use crate::runtime::{Archive, ImageInfo, LOADED, RuntimeError, Step};
 
 /// The line prefixes in the output of `docker load`. The first precedes an image's name, the second the ID of an
@@ -76,20 +75,6 @@ fn names(output: &str) -> Vec<String> {
         prefixes.find_map(|prefix| Some(line.strip_prefix(prefix)?.trim().to_owned()))
     };
     output.lines().filter_map(name).collect()
-}
-
-/// Exports an image from the Docker daemon at `host`, like `docker save`.
-///
-/// # Errors
-/// [`RuntimeError::Unreachable`] if Docker is unreachable, [`RuntimeError::ImageMissing`] if the image does not exist,
-/// [`RuntimeError::ImageName`] if the name is invalid.
-pub async fn save(host: &str, name: &str) -> Result<Archive, RuntimeError> {
-    let docker = open(host)?;
-    if image::inspect(&docker, name).await?.is_none() {
-        let image = name.to_owned();
-        return Err(RuntimeError::ImageMissing { image });
-    }
-    Ok(export(&docker, name))
 }
 
 pub(super) fn export(docker: &Docker, name: &str) -> Archive {

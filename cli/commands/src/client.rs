@@ -1,0 +1,7 @@
+//! What the commands share: connecting, discovery, resource names and manifests.
+
+pub mod connect;
+pub(crate) mod discover;
+pub(crate) mod images;
+pub mod input;
+pub(crate) mod resource;
