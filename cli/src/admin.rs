@@ -18,10 +18,7 @@ use skiff_control_plane::backup::StateDecoder;
 use crate::args::{Cli, Connection};
 
 /// Runs those commands, and passes the others on to `skiff_commands`.
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "a new command needs nothing of this crate"
-)]
+#[expect(clippy::wildcard_enum_match_arm, reason = "a new command needs nothing of this crate")]
 pub(crate) async fn run(connection: &Connection, command: Command) -> Result<(), CliError> {
     match command {
         Command::Node(NodeCommand::Add(args)) => {

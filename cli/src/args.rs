@@ -26,12 +26,7 @@ pub(crate) use skiff_commands::args::{
 
 /// Runs Kubernetes manifests on plain Docker hosts.
 #[derive(Debug, Parser)]
-#[command(
-    name = "skiff",
-    version,
-    max_term_width = 100,
-    disable_help_subcommand = true
-)]
+#[command(name = "skiff", version, max_term_width = 100, disable_help_subcommand = true)]
 pub(crate) struct Cli {
     /// Flags for connecting to the cluster.
     #[command(flatten)]

@@ -30,11 +30,9 @@ pub(crate) async fn run(command: MachineCommand) -> Result<(), CliError> {
         MachineCommand::Watchdog => helpers::watchdog().await,
         MachineCommand::HaltPods => Box::pin(admin::install::uninstall::halt_pods()).await,
         MachineCommand::VolumeProcess { dir } => helpers::volume(&dir),
-        MachineCommand::ResumeContainers {
-            docker,
-            millis,
-            ids,
-        } => helpers::resume(&docker, millis, ids).await,
+        MachineCommand::ResumeContainers { docker, millis, ids } => {
+            helpers::resume(&docker, millis, ids).await
+        }
     }
 }
 

@@ -31,11 +31,7 @@ pub(crate) fn start(args: &LogArgs, default: &str) {
         .log_internal_errors(false)
         .with_writer(writer);
     // If logging is already set up in this process, the first setup stays.
-    let started = if args.log_json {
-        log.json().try_init()
-    } else {
-        log.compact().try_init()
-    };
+    let started = if args.log_json { log.json().try_init() } else { log.compact().try_init() };
     started.ok();
 }
 
@@ -65,21 +61,14 @@ impl Log {
         let shared = Arc::clone(&backlog);
         let thread = std::thread::Builder::new().name("log".into());
         thread.spawn(move || write_lines(&queue, &shared, out))?;
-        Ok(Self {
-            lines,
-            backlog,
-            timeout,
-        })
+        Ok(Self { lines, backlog, timeout })
     }
 }
 
 impl Write for &Log {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         let (written, confirmation) = sync_channel(1);
-        let line = Line {
-            text: text.to_vec(),
-            written,
-        };
+        let line = Line { text: text.to_vec(), written };
         if self.lines.try_send(line).is_err() {
             self.backlog.dropped_lines.fetch_add(1, Relaxed);
         } else if !self.backlog.is_blocked.load(Relaxed)

@@ -87,9 +87,7 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
     let line = reorder(&definition, help::expand(line))?;
     let matches = definition.try_get_matches_from(line)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
-    cli.connection.command_name = matches
-        .subcommand_name()
-        .map(|name| format!("skiff {name}"));
+    cli.connection.command_name = matches.subcommand_name().map(|name| format!("skiff {name}"));
     Ok(cli)
 }
 

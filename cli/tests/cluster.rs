@@ -27,10 +27,7 @@ fn a_cluster_is_backed_up_restored_and_goes_on() {
     good(&ask(&old, &["apply", "-f", &manifest]));
     let told = good(&ask(&old, &["cluster", "backup", &file, "--with-keys"]));
     assert!(told.starts_with("Backed up revision "), "{told}");
-    assert!(
-        told.contains("anyone with this file has full admin access"),
-        "{told}"
-    );
+    assert!(told.contains("anyone with this file has full admin access"), "{told}");
     let mode = fs::metadata(&file).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let without = ask(&old, &["cluster", "backup", "-"]);
@@ -43,15 +40,7 @@ fn a_cluster_is_backed_up_restored_and_goes_on() {
     assert!(!new.exists());
     // A backup without keys can be restored if `--pki` names a backup that has them.
     let to = path("new");
-    let with = [
-        "cluster",
-        "restore",
-        &bare,
-        "--data-dir",
-        &to,
-        "--pki",
-        &file,
-    ];
+    let with = ["cluster", "restore", &bare, "--data-dir", &to, "--pki", &file];
     let told = good(&run(&with));
     assert!(told.contains("The CA is unchanged"), "{told}");
     assert!(bad(&restore(&file)).contains("is not empty"));
@@ -60,10 +49,7 @@ fn a_cluster_is_backed_up_restored_and_goes_on() {
     let found = good(&ask(&new, &["get", "configmap", "kept", "-o", "name"]));
     assert_eq!(found.trim(), "configmap/kept");
     let told = good(&ask(&new, &["cluster", "status"]));
-    assert!(
-        told.contains("leader"),
-        "the new server lists itself: {told}"
-    );
+    assert!(told.contains("leader"), "the new server lists itself: {told}");
     good(&ask(&new, &["label", "configmap", "kept", "a=b"]));
     drop(server);
     let ca = |dir: &Path| fs::read(dir.join("pki/ca.crt")).unwrap();
@@ -79,10 +65,7 @@ fn a_server_is_examined_only_when_it_is_stopped() {
     assert!(bad(&recover(&dir, &[])).contains("stop it first"));
     drop(server);
     let told = good(&recover(&dir, &["--yes"]));
-    assert!(
-        told.contains("is already the only member of its cluster"),
-        "{told}"
-    );
+    assert!(told.contains("is already the only member of its cluster"), "{told}");
     let report = good(&recover(&dir, &["--report"]));
     assert!(report.contains("\"voters\": [\n    1\n  ]"), "{report}");
     let file = all.path().join("report");
@@ -130,13 +113,7 @@ fn a_download_that_breaks_leaves_nothing_under_the_name_of_the_file() {
     assert_eq!(fs::read(&file).unwrap(), bytes);
     let restored = all.path().join("new");
     fs::write(&file, &damaged).unwrap();
-    let args = [
-        "cluster",
-        "restore",
-        file.to_str().unwrap(),
-        "--new-ca",
-        "--data-dir",
-    ];
+    let args = ["cluster", "restore", file.to_str().unwrap(), "--new-ca", "--data-dir"];
     let refused = skiff(&args).arg(&restored).output().unwrap();
     assert!(bad(&refused).contains("damaged"), "{refused:?}");
     assert!(!restored.exists());

@@ -50,10 +50,7 @@ fn a_selector_is_followed_through_a_rollout_and_a_restart() {
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
     // The tail limit applies only to the pod that existed when the command started.
-    assert_eq!(
-        lines,
-        ["[pod/new/c] false", "[pod/new/c] false", "[pod/old/c] true"]
-    );
+    assert_eq!(lines, ["[pod/new/c] false", "[pod/new/c] false", "[pod/old/c] true"]);
 }
 
 #[test]

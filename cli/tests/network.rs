@@ -84,10 +84,7 @@ fn answer(ask: &Asked) -> (u16, Value) {
                 {"name": "c", "ports": [{"containerPort": 8080, "protocol": "TCP"}, {"containerPort": 53, "protocol": "UDP"}]}]}}}}),
         ),
         "cart" => (200, cart()),
-        _ => (
-            200,
-            json!({"metadata": {"name": "bare", "namespace": "default"}}),
-        ),
+        _ => (200, json!({"metadata": {"name": "bare", "namespace": "default"}})),
     }
 }
 
@@ -232,13 +229,7 @@ fn pods_are_exposed_by_a_service() {
             "--type=NodePort",
         ],
         &["expose", "deploy/cart"],
-        &[
-            "expose",
-            "service",
-            "cart",
-            "--name=again",
-            "--dry-run=client",
-        ],
+        &["expose", "service", "cart", "--name=again", "--dry-run=client"],
         &["expose", "pod", "bare", "--port=80"],
         &["expose", "configmap", "x", "--port=80"],
     ];
@@ -263,11 +254,7 @@ $ expose configmap x --port=80
     );
     let place = "POST /api/v1/namespaces/default/services?fieldManager=kubectl-expose";
     let lines = fake.lines();
-    assert_eq!(
-        lines.iter().filter(|line| line.starts_with(place)).count(),
-        2,
-        "{lines:?}"
-    );
+    assert_eq!(lines.iter().filter(|line| line.starts_with(place)).count(), 2, "{lines:?}");
     let asked = fake.asked();
     let made: Vec<String> = asked
         .iter()

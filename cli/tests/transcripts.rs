@@ -69,17 +69,11 @@ fn completion_scripts_are_what_their_shells_read() {
     std::fs::write(&file, script("bash")).unwrap();
     for (what, args) in [
         ("it is read", vec!["-n"]),
-        (
-            "it completes `skiff`",
-            vec!["-c", ". \"$0\" && complete -p skiff"],
-        ),
+        ("it completes `skiff`", vec!["-c", ". \"$0\" && complete -p skiff"]),
     ] {
         let output = Command::new("bash").args(args).arg(&file).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            output.status.success() && error.is_empty(),
-            "{what}: {error}"
-        );
+        assert!(output.status.success() && error.is_empty(), "{what}: {error}");
     }
 }
 
@@ -114,11 +108,7 @@ deployment.apps/web unchanged
     );
     assert_eq!(fake.lines(), [format!("GET {WEB}")], "no change, no write");
 
-    let output = skiff_with(
-        &fake,
-        &["apply", "-f", "-"],
-        &DEPLOYMENT.replace("web:1", "web:2"),
-    );
+    let output = skiff_with(&fake, &["apply", "-f", "-"], &DEPLOYMENT.replace("web:1", "web:2"));
     assert_data_eq!(
         shown(&output),
         str![[r#"
@@ -167,20 +157,14 @@ fn apply_waits_and_names_the_blocking_pod() {
             }
             (
                 200,
-                deployment(
-                    json!({"observedGeneration": 1, "replicas": 2, "updatedReplicas": 2,
-                "conditions": [{"type": "Progressing", "reason": reason}]}),
-                ),
+                deployment(json!({"observedGeneration": 1, "replicas": 2, "updatedReplicas": 2,
+                "conditions": [{"type": "Progressing", "reason": reason}]})),
             )
         }
     };
     let args = ["apply", "-f", "-", "--wait", "--timeout", "0s"];
     let slow = skiff_with(&Fake::start(answer("")), &args, DEPLOYMENT);
-    let failed = skiff_with(
-        &Fake::start(answer("ProgressDeadlineExceeded")),
-        &args,
-        DEPLOYMENT,
-    );
+    let failed = skiff_with(&Fake::start(answer("ProgressDeadlineExceeded")), &args, DEPLOYMENT);
     assert_data_eq!(
         shown(&slow) + &shown(&failed),
         str![[r#"
@@ -370,10 +354,7 @@ deployment.apps/web condition met
 "#]]
     );
     let lines = fake.lines();
-    assert!(
-        lines.contains(&format!("PATCH {WEB}/scale?fieldManager=kubectl")),
-        "{lines:?}"
-    );
+    assert!(lines.contains(&format!("PATCH {WEB}/scale?fieldManager=kubectl")), "{lines:?}");
 }
 
 #[test]
@@ -401,11 +382,7 @@ fn every_write_prints_server_warnings_once() {
         let output = skiff_with(&fake, args, DEPLOYMENT);
         let shown = shown(&output);
         let told = |text: &str| shown.matches(&format!("! Warning: {text}\n")).count();
-        assert_eq!(
-            (told("\"spec.a\" is old"), told("b")),
-            (1, 1),
-            "{args:?}: {shown}"
-        );
+        assert_eq!((told("\"spec.a\" is old"), told("b")), (1, 1), "{args:?}: {shown}");
     }
 }
 
@@ -468,17 +445,10 @@ fn a_closed_pipe_ends_the_command_quietly() {
 
 #[test]
 fn replace_names_no_version_but_that_of_its_file() {
-    let cases = [
-        ("name: web", Value::Null),
-        ("name: web, resourceVersion: '3'", json!("3")),
-    ];
+    let cases = [("name: web", Value::Null), ("name: web, resourceVersion: '3'", json!("3"))];
     for (metadata, expected) in cases {
         let fake = Fake::start(|_| (200, deployment(json!({}))));
-        skiff_with(
-            &fake,
-            &["replace", "-f", "-"],
-            &DEPLOYMENT.replace("name: web", metadata),
-        );
+        skiff_with(&fake, &["replace", "-f", "-"], &DEPLOYMENT.replace("name: web", metadata));
         let sent = fake.asked().pop().unwrap().json();
         assert_eq!(sent["metadata"]["resourceVersion"], expected);
     }

@@ -188,10 +188,7 @@ impl Api {
         let reads = matches!(parts.method, Method::GET | Method::HEAD)
             || is_pod_connection(parts.uri.path());
         if !reads {
-            self.store
-                .caught_up()
-                .await
-                .map_err(store::read_error_status)?;
+            self.store.caught_up().await.map_err(store::read_error_status)?;
         }
         let route = self.route(&parts, &who).await?;
         let Route::Objects(target) = route else {
@@ -202,9 +199,8 @@ impl Api {
             return Box::pin(self.about(&route, &who, &parts, body)).await;
         };
         let sessions = parts.extensions.remove();
-        let connects = target
-            .subresource
-            .is_some_and(|part| Subresource::CONNECTING.contains(&part));
+        let connects =
+            target.subresource.is_some_and(|part| Subresource::CONNECTING.contains(&part));
         let line = connects.then(|| (parts.method.clone(), parts.uri.clone()));
         let call = Call::begin(self, target, parts).await?;
         prometheus::requests::label_call(class, &call);
@@ -248,10 +244,8 @@ impl Api {
         // Do not reveal to unauthenticated clients which paths exist.
         who.identity.ok_or_else(auth::unauthorized)?;
         let state = Box::pin(self.served_kinds(parts, who.identity)).await?;
-        Route::parse(path, &|group, version, plural| {
-            state.resource(group, version, plural)
-        })
-        .ok_or_else(not_found)
+        Route::parse(path, &|group, version, plural| state.resource(group, version, plural))
+            .ok_or_else(not_found)
     }
 
     /// Runs CPU-heavy `work` without stalling the other requests on this runtime thread.
@@ -298,18 +292,11 @@ pub(crate) fn router(api: Arc<Api>) -> Router {
 /// Handles a request directly, without a router.
 pub(crate) async fn serve(api: Arc<Api>, request: Request) -> Response {
     let is_head = request.method() == Method::HEAD;
-    let (began, mut class) = (
-        Instant::now(),
-        prometheus::requests::of_method(request.method()),
-    );
+    let (began, mut class) = (Instant::now(), prometheus::requests::of_method(request.method()));
     let response = api.response(request, &mut class).await;
     let response = response.unwrap_or_else(|status| response::status(&status));
     crate::telemetry::record_request(class, response.status().as_u16(), began.elapsed());
-    if is_head {
-        response::without_body(response)
-    } else {
-        response
-    }
+    if is_head { response::without_body(response) } else { response }
 }
 
 /// Handles exec, attach, port-forward and proxy requests to a pod.
@@ -368,10 +355,7 @@ async fn dispatch(call: &Call, body: Body) -> Result<Response, Refused> {
 }
 
 fn not_found() -> Refused {
-    refuse(
-        Reason::NotFound,
-        "the server could not find the requested resource",
-    )
+    refuse(Reason::NotFound, "the server could not find the requested resource")
 }
 
 fn not_allowed() -> Refused {

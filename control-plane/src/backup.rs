@@ -54,9 +54,7 @@ struct Backups {
 pub fn router(store: Store, pki: Arc<Pki>) -> Router {
     let slots = Arc::new(Semaphore::new(STREAMS_MAX));
     let backups = Backups { store, pki, slots };
-    Router::new()
-        .route(protocol::CLUSTER_BACKUP, get(handle))
-        .with_state(Arc::new(backups))
+    Router::new().route(protocol::CLUSTER_BACKUP, get(handle)).with_state(Arc::new(backups))
 }
 
 async fn handle(
@@ -114,10 +112,7 @@ fn pieces(
         keys: with_keys,
         sealed: None,
     };
-    let keys = with_keys.then(|| Keys {
-        ca_cert: pki.ca_pem(),
-        ca_key: pki.ca_key_pem(),
-    });
+    let keys = with_keys.then(|| Keys { ca_cert: pki.ca_pem(), ca_key: pki.ca_key_pem() });
     sealed::pieces(header, keys.as_ref(), &secret, at)
 }
 

@@ -89,10 +89,7 @@ impl Cluster {
             .route(protocol::SERVER_TOKENS, post(join::tokens))
             .route(protocol::CLUSTER_STATUS, get(status::status))
             .route(protocol::SERVER_CA, get(ca_rotation::progress))
-            .route(
-                protocol::CLUSTER_CA,
-                get(ca_rotation::status).post(ca_rotation::change),
-            )
+            .route(protocol::CLUSTER_CA, get(ca_rotation::status).post(ca_rotation::change))
             .route(protocol::CLUSTER_TOKEN, post(join::create_token))
             .route(protocol::UPGRADE, post(upgrade::change))
             .route(protocol::USERS, post(users::add))
@@ -191,12 +188,7 @@ impl Cluster {
 
     /// Prepares a request to another server, authenticated with this server's certificate.
     pub(crate) fn server_request<'a>(&self, address: &'a str, path: &'a str) -> ServerRequest<'a> {
-        ServerRequest {
-            address,
-            tls: self.0.tls.clone(),
-            path,
-            token: None,
-        }
+        ServerRequest { address, tls: self.0.tls.clone(), path, token: None }
     }
 }
 

@@ -96,11 +96,7 @@ pub async fn run(
         tracing::info!("became leader; starting the control loops");
         let term = stop.child_token();
         let mut loops = Loops {
-            inputs: Inputs {
-                store: store.clone(),
-                hub: hub.clone(),
-                reports: reports.clone(),
-            },
+            inputs: Inputs { store: store.clone(), hub: hub.clone(), reports: reports.clone() },
             stop: term.clone(),
             tasks: JoinSet::new(),
         };
@@ -168,43 +164,26 @@ impl Loops {
         };
         let adapters = extensions.clone();
         let pki = Arc::clone(pki);
-        self.spawn("issuer", move |on| {
-            issuer::run(on.store, on.hub, pki.clone())
-        });
+        self.spawn("issuer", move |on| issuer::run(on.store, on.hub, pki.clone()));
         self.spawn(scheduling::NAME, |on| scheduling::run(on, driver::schedule));
-        self.spawn("usage_history", |on| {
-            usage_history::run(on.store, on.reports)
-        });
+        self.spawn("usage_history", |on| usage_history::run(on.store, on.reports));
         self.spawn("defects", |on| defects::run(on.store));
         self.spawn("fencing", |on| fencing::run(on.store, on.reports));
         self.spawn("node_health", |on| health::run(on.store, on.reports.nodes));
         self.spawn("restart_grace", |on| grace::run(on.store, on.reports.nodes));
         self.spawn("addresses", |on| {
-            addresses::run(
-                on.store,
-                on.hub,
-                on.reports.nodes,
-                on.reports.address_problems,
-            )
+            addresses::run(on.store, on.hub, on.reports.nodes, on.reports.address_problems)
         });
-        self.spawn("replication", |on| {
-            replication::run(on.store, on.hub, on.reports.nodes)
-        });
+        self.spawn("replication", |on| replication::run(on.store, on.hub, on.reports.nodes));
         self.spawn("canary", |on| canary::run(on.store, on.reports.canaries));
-        self.spawn("ingress_status", |on| {
-            ingresses::run(on.store, on.reports.gateways)
-        });
+        self.spawn("ingress_status", |on| ingresses::run(on.store, on.reports.gateways));
         self.spawn("extensions", move |on| extensions.clone().run(on.hub));
         self.spawn("autoscaling", move |on| {
             autoscaling::run(on.store, on.reports, adapters.clone())
         });
         self.spawn("acme", |on| acme::run(on.store, on.reports.gateways));
-        self.spawn("image_adoption", |on| {
-            image_adoption::run(on.store, on.reports.nodes)
-        });
-        self.spawn("volume_inventory", |on| {
-            volume_inventory::run(on.store, on.reports.nodes)
-        });
+        self.spawn("image_adoption", |on| image_adoption::run(on.store, on.reports.nodes));
+        self.spawn("volume_inventory", |on| volume_inventory::run(on.store, on.reports.nodes));
     }
 }
 

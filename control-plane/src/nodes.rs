@@ -292,10 +292,7 @@ impl Nodes {
 
     /// When each node sent its last heartbeat, on its own clock.
     pub(crate) fn sent(&self) -> BTreeMap<String, Duration> {
-        self.lock()
-            .iter()
-            .filter_map(|(node, agent)| Some((node.clone(), agent.sent?)))
-            .collect()
+        self.lock().iter().filter_map(|(node, agent)| Some((node.clone(), agent.sent?))).collect()
     }
 
     /// Sends a node the leases that allow its fenced pods to keep running, in reply to a heartbeat. If the message is

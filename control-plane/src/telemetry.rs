@@ -13,17 +13,13 @@ use crate::util::{lock, now};
 /// Maximum number of request classes, each of about 500 bytes. Custom kinds could otherwise add any number.
 const CLASSES_MAX: usize = 1024;
 /// Upper bounds of the duration histograms. Kubernetes' latency objectives use 1, 5 and 30 seconds.
-const BUCKETS_SECONDS: [f64; 12] = [
-    0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0,
-];
+const BUCKETS_SECONDS: [f64; 12] =
+    [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
 
 static REQUESTS: Mutex<Requests> = Mutex::new(Requests(BTreeMap::new()));
 static CONTROLLERS: Mutex<BTreeMap<&str, ControllerCounts>> = Mutex::new(BTreeMap::new());
-static BACKUPS: Mutex<BackupCounts> = Mutex::new(BackupCounts {
-    cluster_finished_at: None,
-    volumes_succeeded: 0,
-    volumes_failed: 0,
-});
+static BACKUPS: Mutex<BackupCounts> =
+    Mutex::new(BackupCounts { cluster_finished_at: None, volumes_succeeded: 0, volumes_failed: 0 });
 
 /// The labels under which an API request is counted. None of them is text that the client chose freely.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,11 +65,7 @@ struct Requests(BTreeMap<RequestClass, RequestCounts>);
 impl Requests {
     fn record(&mut self, mut class: RequestClass, code: u16, took: Duration) {
         if self.0.len() >= CLASSES_MAX && !self.0.contains_key(&class) {
-            class = RequestClass {
-                verb: class.verb,
-                resource: "other",
-                ..RequestClass::default()
-            };
+            class = RequestClass { verb: class.verb, resource: "other", ..RequestClass::default() };
         }
         let counts = self.0.entry(class).or_insert_with(|| RequestCounts {
             codes: BTreeMap::new(),
@@ -141,10 +133,8 @@ mod tests {
             requests.record(class, 200, Duration::ZERO);
         }
         assert_eq!(requests.0.len(), CLASSES_MAX + 1);
-        let repeated = requests
-            .0
-            .iter()
-            .map(|(class, counts)| (class.resource, counts.codes[&200]));
+        let repeated =
+            requests.0.iter().map(|(class, counts)| (class.resource, counts.codes[&200]));
         let repeated: Vec<_> = repeated.filter(|(_, count)| *count > 1).collect();
         assert_eq!(repeated, [("other", 10), ("widgets", 2)]);
     }

@@ -27,9 +27,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The base64-decoded value of a key in a Secret's data.
 pub(crate) fn secret_bytes(secret: &Value, key: &str) -> Option<Vec<u8>> {
-    STANDARD
-        .decode(secret.get("data")?.get(key)?.as_str()?)
-        .ok()
+    STANDARD.decode(secret.get("data")?.get(key)?.as_str()?).ok()
 }
 
 /// Like [`secret_bytes`], for a value that must be UTF-8.

@@ -18,9 +18,8 @@ type BuildResult<T = ()> = Result<T, Box<dyn Error>>;
 fn main() -> BuildResult {
     println!("cargo::rerun-if-changed=schema.txt");
     let table = fs::read_to_string("schema.txt")?;
-    let version = table
-        .strip_prefix("# Types of Kubernetes ")
-        .and_then(|rest| rest.split_once(':'));
+    let version =
+        table.strip_prefix("# Types of Kubernetes ").and_then(|rest| rest.split_once(':'));
     let (version, _) = version.ok_or("schema.txt does not begin with its version")?;
     println!("cargo::rustc-env=SKIFF_SCHEMA_VERSION={version}");
     let lines = table.lines().filter(|line| !line.starts_with('#'));
@@ -74,11 +73,7 @@ impl<'t> Nodes<'t> {
     /// Generates the code of a field from its line in `schema.txt`.
     fn field(&mut self, line: &'t str) -> BuildResult<String> {
         let mut words = line.split(' ');
-        let mut word = || {
-            words
-                .next()
-                .ok_or(format!("too few columns in schema.txt: {line}"))
-        };
+        let mut word = || words.next().ok_or(format!("too few columns in schema.txt: {line}"));
         let (name, kind, number) = (word()?, word()?, word()?);
         let (outer, number) = number.rsplit_once('.').unwrap_or(("0", number));
         let outer = pack(outer).ok_or(format!("unsupported field number in schema.txt: {line}"))?;
@@ -117,9 +112,7 @@ impl<'t> Nodes<'t> {
             let item = self.node(item, "")?;
             let keys = match list.split_once('=') {
                 Some((_, keys)) => {
-                    let keys = keys
-                        .split(',')
-                        .map(|key| format!("Name::Borrowed({key:?})"));
+                    let keys = keys.split(',').map(|key| format!("Name::Borrowed({key:?})"));
                     let keys: Vec<String> = keys.collect();
                     format!("ListKind::Map(List::Borrowed(&[{}]))", keys.join(", "))
                 }
@@ -129,10 +122,7 @@ impl<'t> Nodes<'t> {
             format!("Node::List(Id({item}), {keys})")
         } else if let Some(value) = inner(['{', '}']) {
             let value = self.node(value, "")?;
-            format!(
-                "Node::Map {{ value: Id({value}), is_atomic: {} }}",
-                list == "atomic"
-            )
+            format!("Node::Map {{ value: Id({value}), is_atomic: {} }}", list == "atomic")
         } else {
             let scalar = match kind {
                 "string" => "Text",

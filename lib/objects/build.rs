@@ -46,10 +46,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let schema = fs::read_to_string(SCHEMA)?;
     let mut code = String::new();
     for (name, fields) in types(&schema) {
-        writeln!(
-            code,
-            "typed!({name}, \"Kubernetes' `{name}`.\");\nimpl {name} {{"
-        )?;
+        writeln!(code, "typed!({name}, \"Kubernetes' `{name}`.\");\nimpl {name} {{")?;
         for (field, kind) in fields {
             accessors(field, kind, &mut code)?;
         }
@@ -69,9 +66,7 @@ fn types(schema: &str) -> BTreeMap<&str, Fields<'_>> {
             let is_wanted = !LEFT_OUT.iter().any(|group| first.starts_with(group));
             current = is_wanted.then(|| type_name(first));
             types.extend(
-                current
-                    .filter(|name| !types.contains_key(name))
-                    .map(|name| (name, Fields::new())),
+                current.filter(|name| !types.contains_key(name)).map(|name| (name, Fields::new())),
             );
         } else if let (Some(name), Some(kind)) = (current, words.next()) {
             types.entry(name).or_default().entry(first).or_insert(kind);

@@ -28,17 +28,12 @@ const INSTANCE: &str = "skiff-start-rate";
 #[expect(clippy::print_stdout, reason = "prints the benchmark results")]
 async fn main() -> Result<(), Failure> {
     let mut args = std::env::args().skip(1);
-    let image = args
-        .next()
-        .ok_or("usage: start_rate IMAGE [PODS] [ROUNDS]")?;
+    let image = args.next().ok_or("usage: start_rate IMAGE [PODS] [ROUNDS]")?;
     let pods = args.next().map_or(Ok(24), |text| text.parse())?;
     let rounds: u32 = args.next().map_or(Ok(3), |text| text.parse())?;
     let in_flight = 2 * std::thread::available_parallelism()?.get();
 
-    let config = DockerConfig {
-        instance: INSTANCE.to_owned(),
-        ..DockerConfig::new("bench")
-    };
+    let config = DockerConfig { instance: INSTANCE.to_owned(), ..DockerConfig::new("bench") };
     let runtime = DockerRuntime::connect(config)?;
     let network = runtime.prepare(&network_spec()?).await?.name;
     let docker = Docker::connect_with_unix_defaults()?;
@@ -63,10 +58,7 @@ async fn main() -> Result<(), Failure> {
 }
 
 fn network_spec() -> Result<NetworkSpec, Failure> {
-    Ok(NetworkSpec {
-        subnet: "10.250.0.0/22".parse()?,
-        mtu: 1500,
-    })
+    Ok(NetworkSpec { subnet: "10.250.0.0/22".parse()?, mtu: 1500 })
 }
 
 /// Starts the pods through the runtime and returns the elapsed time.
@@ -80,17 +72,10 @@ async fn skiff(
     stream::iter(0..pods)
         .map(|n| async move {
             let uid = format!("{n:08}-uid");
-            let pod = PodRef {
-                namespace: "b".into(),
-                name: format!("p{n}").into(),
-                uid: uid.into(),
-            };
+            let pod =
+                PodRef { namespace: "b".into(), name: format!("p{n}").into(), uid: uid.into() };
             let sandbox = runtime.run_sandbox(&SandboxSpec::new(pod.clone())).await?;
-            let container = Container {
-                pod,
-                name: "c".into(),
-                attempt: 0,
-            };
+            let container = Container { pod, name: "c".into(), attempt: 0 };
             let mut spec = ContainerSpec::new(container, sandbox, image);
             spec.entrypoint = Some(vec!["/bin/sleep".into(), "1000".into()]);
             let id = runtime.create_container(&spec).await?;
@@ -113,19 +98,11 @@ async fn raw(
     let begun = Instant::now();
     stream::iter(0..pods)
         .map(|n| async move {
-            let sandbox = start(
-                docker,
-                format!("{INSTANCE}-s{n}"),
-                "skiff/pause:1",
-                None,
-                network,
-            );
+            let sandbox = start(docker, format!("{INSTANCE}-s{n}"), "skiff/pause:1", None, network);
             let sandbox = sandbox.await?;
             let command = Some(vec!["/bin/sleep".to_owned(), "1000".to_owned()]);
             let join = format!("container:{sandbox}");
-            start(docker, format!("{INSTANCE}-c{n}"), image, command, &join)
-                .await
-                .map(drop)
+            start(docker, format!("{INSTANCE}-c{n}"), image, command, &join).await.map(drop)
         })
         .buffer_unordered(in_flight)
         .try_collect::<Vec<()>>()
@@ -141,42 +118,26 @@ async fn start(
     network: &str,
 ) -> Result<String, bollard::errors::Error> {
     let options = CreateContainerOptionsBuilder::default().name(&name).build();
-    let host = HostConfig {
-        network_mode: Some(network.to_owned()),
-        ..HostConfig::default()
-    };
+    let host = HostConfig { network_mode: Some(network.to_owned()), ..HostConfig::default() };
     let body = ContainerCreateBody {
         image: Some(image.to_owned()),
         entrypoint,
-        labels: Some(HashMap::from([(
-            "io.skiff.instance".to_owned(),
-            INSTANCE.to_owned(),
-        )])),
+        labels: Some(HashMap::from([("io.skiff.instance".to_owned(), INSTANCE.to_owned())])),
         host_config: Some(host),
         ..ContainerCreateBody::default()
     };
     let created = docker.create_container(Some(options), body).await?.id;
-    docker
-        .start_container(&created, None::<StartContainerOptions>)
-        .await?;
+    docker.start_container(&created, None::<StartContainerOptions>).await?;
     Ok(created)
 }
 
 /// Removes all containers of this benchmark.
 async fn clean(docker: &Docker) -> Result<(), Failure> {
     let filters = HashMap::from([("label", vec![format!("io.skiff.instance={INSTANCE}")])]);
-    let all = ListContainersOptionsBuilder::default()
-        .all(true)
-        .filters(&filters)
-        .build();
+    let all = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
     for container in docker.list_containers(Some(all)).await? {
-        let force = RemoveContainerOptionsBuilder::default()
-            .force(true)
-            .v(true)
-            .build();
-        docker
-            .remove_container(&container.id.unwrap_or_default(), Some(force))
-            .await?;
+        let force = RemoveContainerOptionsBuilder::default().force(true).v(true).build();
+        docker.remove_container(&container.id.unwrap_or_default(), Some(force)).await?;
     }
     Ok(())
 }

@@ -352,12 +352,8 @@ pub(crate) fn owner(data_dir: &Path) -> Result<Option<AgentId>, AgentError> {
 fn token(config: &AgentConfig) -> Result<JoinToken, JoinError> {
     let text = match (&config.token, &config.token_file) {
         (Some(text), _) => text.clone(),
-        (None, Some(path)) => {
-            std::fs::read_to_string(path).map_err(|source| JoinError::TokenFile {
-                path: path.clone(),
-                source,
-            })?
-        }
+        (None, Some(path)) => std::fs::read_to_string(path)
+            .map_err(|source| JoinError::TokenFile { path: path.clone(), source })?,
         (None, None) => return Err(JoinError::NoToken),
     };
     text.parse().map_err(JoinError::BadToken)

@@ -245,11 +245,7 @@ impl AgentConfig {
     #[must_use]
     pub fn name_of_host(host: &str) -> String {
         let host = host.to_lowercase();
-        if is_dns_name(&host) {
-            host
-        } else {
-            "node".to_owned()
-        }
+        if is_dns_name(&host) { host } else { "node".to_owned() }
     }
 
     /// Validates the configuration.
@@ -261,19 +257,13 @@ impl AgentConfig {
             return Err(ConfigError::NoServer);
         }
         if let Some(plain) = self.servers.iter().find(|server| !server.tls()) {
-            return Err(ConfigError::Plain {
-                server: plain.to_string(),
-            });
+            return Err(ConfigError::Plain { server: plain.to_string() });
         }
         if !is_dns_name(&self.name) {
-            return Err(ConfigError::Name {
-                name: self.name.clone(),
-            });
+            return Err(ConfigError::Name { name: self.name.clone() });
         }
         if self.heartbeat < Duration::from_millis(100) {
-            return Err(ConfigError::Heartbeat {
-                millis: self.heartbeat.as_millis(),
-            });
+            return Err(ConfigError::Heartbeat { millis: self.heartbeat.as_millis() });
         }
         let Thresholds { low, high, .. } = self.disk;
         if low >= high && high < 100 {
@@ -283,14 +273,10 @@ impl AgentConfig {
             && let Some((total, _)) = crate::host::counters::memory()
             && reserved.unsigned_abs() >= total
         {
-            return Err(ConfigError::ReservedMemory {
-                total_mib: total >> 20,
-            });
+            return Err(ConfigError::ReservedMemory { total_mib: total >> 20 });
         }
         if self.restart_grace > RESTART_GRACE_MAX {
-            return Err(ConfigError::RestartGrace {
-                seconds: self.restart_grace.as_secs(),
-            });
+            return Err(ConfigError::RestartGrace { seconds: self.restart_grace.as_secs() });
         }
         Ok(())
     }
@@ -320,11 +306,7 @@ pub struct Thresholds {
 /// with less free space for years.
 impl Default for Thresholds {
     fn default() -> Self {
-        Self {
-            high: 85,
-            low: 80,
-            free_min: 5,
-        }
+        Self { high: 85, low: 80, free_min: 5 }
     }
 }
 
@@ -347,11 +329,7 @@ mod tests {
             let config = AgentConfig::new(vec![server], "/x".into(), name.into());
             assert_eq!(config.check().is_ok(), ok, "{case}");
         }
-        assert!(
-            AgentConfig::new(vec![], "/x".into(), "n".into())
-                .check()
-                .is_err()
-        );
+        assert!(AgentConfig::new(vec![], "/x".into(), "n".into()).check().is_err());
     }
 
     #[test]

@@ -37,10 +37,8 @@ impl AgentId {
         let rest = name.strip_prefix("skiff-")?;
         let (digits, node) = rest.split_once('-')?;
         let is_hash = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_hexdigit());
-        (is_hash && !node.is_empty()).then(|| Self {
-            instance: format!("skiff-{digits}"),
-            node: node.to_owned(),
-        })
+        (is_hash && !node.is_empty())
+            .then(|| Self { instance: format!("skiff-{digits}"), node: node.to_owned() })
     }
 }
 

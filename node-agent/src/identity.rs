@@ -163,11 +163,7 @@ impl Validity {
     pub fn renew_in(self, now: Millis) -> Duration {
         const DAY: Duration = Duration::from_secs(24 * 3600);
         let renew_at = self.from.after(self.until.since(self.from) * 2 / 3);
-        if now < self.from || self.until < now {
-            DAY
-        } else {
-            renew_at.since(now)
-        }
+        if now < self.from || self.until < now { DAY } else { renew_at.since(now) }
     }
 }
 
@@ -183,10 +179,7 @@ impl IdentityStore {
     /// # Errors
     /// [`IdentityError::Directory`].
     pub fn open(dir: &Path) -> Result<Self, IdentityError> {
-        let failed = |source| IdentityError::Directory {
-            path: dir.to_owned(),
-            source,
-        };
+        let failed = |source| IdentityError::Directory { path: dir.to_owned(), source };
         fs::create_dir_all(dir).map_err(failed)?;
         fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(failed)?;
         Ok(Self::at(dir))
@@ -273,11 +266,7 @@ impl IdentityStore {
         let expected = format!("{USER}{node}");
         if found != expected {
             let path = self.dir.clone();
-            return Err(IdentityError::OtherNode {
-                path,
-                found,
-                expected,
-            });
+            return Err(IdentityError::OtherNode { path, found, expected });
         }
         Ok(Some(identity))
     }
@@ -373,9 +362,7 @@ pub fn request(node: &str, key: String) -> Result<KeyAndRequest, IdentityError> 
     name.push(DnType::OrganizationName, "system:nodes");
     name.push(DnType::CommonName, format!("system:node:{node}"));
     params.distinguished_name = name;
-    let csr = params
-        .serialize_request(&pair)
-        .map_err(IdentityError::Make)?;
+    let csr = params.serialize_request(&pair).map_err(IdentityError::Make)?;
     let csr = csr.pem().map_err(IdentityError::Make)?;
     Ok(KeyAndRequest { key, csr })
 }

@@ -106,11 +106,9 @@ impl Network {
             tokio::join!(routes, rules, forward, following, checks);
         };
         let bridge = Box::pin(wireguard::guard_and_bridge(&self));
-        let links = self
-            .floating
-            .check_links(self.address, self.external, |silent| {
-                state::set_silent(&self.state, silent)
-            });
+        let links = self.floating.check_links(self.address, self.external, |silent| {
+            state::set_silent(&self.state, silent)
+        });
         tokio::join!(bridge, firewall::watch(&self), Box::pin(links), rest);
     }
 
@@ -138,10 +136,8 @@ impl Network {
             state::set_error(&self.state, NetworkComponent::Routes, Some(why.to_owned()));
             return;
         };
-        let syncer = routes::RouteSyncer {
-            me: self.me(address, settings),
-            key: self.wireguard_key.clone(),
-        };
+        let syncer =
+            routes::RouteSyncer { me: self.me(address, settings), key: self.wireguard_key.clone() };
         let mut seen = sender.subscribe();
         let report = async {
             while seen.changed().await.is_ok() {
@@ -159,11 +155,8 @@ fn route_error(seen: &routes::RouteStatus) -> Option<String> {
     if let Some(error) = &seen.error {
         return Some(error.clone());
     }
-    let all: Vec<String> = seen
-        .unreachable
-        .iter()
-        .map(|(node, why)| format!("{node}: {why}"))
-        .collect();
+    let all: Vec<String> =
+        seen.unreachable.iter().map(|(node, why)| format!("{node}: {why}")).collect();
     (!all.is_empty()).then(|| format!("no route to the pods of {}", all.join("; ")))
 }
 
@@ -184,9 +177,6 @@ pub fn annotations(mode: Mode, address: Option<IpAddr>) -> BTreeMap<String, Opti
 
 /// The Node annotation with the public half of `key`. `None` means that the annotation must be removed.
 pub(crate) fn key_annotation(key: Option<&PrivateKey>) -> (String, Option<String>) {
-    let name = format!(
-        "{}{KEY_ANNOTATION}",
-        skiff_network::catalog::ANNOTATION_PREFIX
-    );
+    let name = format!("{}{KEY_ANNOTATION}", skiff_network::catalog::ANNOTATION_PREFIX);
     (name, key.map(|key| key.public().to_string()))
 }

@@ -110,9 +110,7 @@ impl NodeSyncer {
             object::replication(&self.facts, &found),
         ];
         for patch in patches.into_iter().flatten().map(Patch::Merge) {
-            self.client
-                .patch::<Value>(&key, None, &patch, &options)
-                .await?;
+            self.client.patch::<Value>(&key, None, &patch, &options).await?;
         }
         let health = NodeHealth {
             skipped: skipped::summary(&skipped::watch().borrow()),
@@ -122,9 +120,7 @@ impl NodeSyncer {
         };
         if let Some(patch) = status(&self.facts, &health, &found, wall_clock()) {
             let (patch, status) = (Patch::Merge(patch), Some(Subresource::Status));
-            self.client
-                .patch::<Value>(&key, status, &patch, &options)
-                .await?;
+            self.client.patch::<Value>(&key, status, &patch, &options).await?;
             self.report_network_check(&health, &found).await;
         }
         self.report_images(&key, &found).await?;
@@ -138,10 +134,7 @@ impl NodeSyncer {
         };
         let patch = Patch::Merge(serde_json::json!({"status": {"images": images}}));
         let options = WriteOptions::by(MANAGER);
-        self.client
-            .patch::<Value>(key, Some(Subresource::Status), &patch, &options)
-            .await
-            .map(drop)
+        self.client.patch::<Value>(key, Some(Subresource::Status), &patch, &options).await.map(drop)
     }
 
     /// Creates an Event if the result of the network checks has changed. A failed request is not retried, because the

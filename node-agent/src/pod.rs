@@ -124,9 +124,7 @@ impl DesiredPod {
             name: meta.name.as_deref()?.into(),
             uid: meta.uid.as_deref()?.into(),
         };
-        let grace = spec
-            .termination_grace_period_seconds
-            .map_or(GRACE_DEFAULT, seconds);
+        let grace = spec.termination_grace_period_seconds.map_or(GRACE_DEFAULT, seconds);
         let deletion = meta
             .deletion_timestamp
             .as_ref()
@@ -138,9 +136,8 @@ impl DesiredPod {
         );
         let mut parts = parts(spec, &ephemeral, status);
         if let Some(first) = parts.iter_mut().find(|part| part.role == Role::Main) {
-            first.has_readiness |= skiff_node_contract::compose::Options::of(&wire)
-                .image_health
-                .is_some();
+            first.has_readiness |=
+                skiff_node_contract::compose::Options::of(&wire).image_health.is_some();
             first.has_readiness |= skiff_node_contract::answer::Check::of(&wire).is_some();
         }
         Some(Self {

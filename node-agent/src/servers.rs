@@ -143,9 +143,8 @@ impl Servers for Client {
             let mut all = BTreeSet::new();
             for some in names.chunks(NAMES_MAX) {
                 let request = Request::get(protocol::IMAGES_NEEDED);
-                let request = some
-                    .iter()
-                    .fold(request, |request, name| request.query("name", name));
+                let request =
+                    some.iter().fold(request, |request, name| request.query("name", name));
                 let Needed { needed } = self.json(request).await?;
                 all.extend(needed);
             }

@@ -128,10 +128,7 @@ enum TunnelError {
         #[source]
         source: DialError,
     },
-    #[error(
-        "{server} does not speak {}: is it a Skiff server?",
-        String::from_utf8_lossy(ALPN)
-    )]
+    #[error("{server} does not speak {}: is it a Skiff server?", String::from_utf8_lossy(ALPN))]
     NotSkiff { server: String },
     #[error("lost the connection to {server}")]
     Broken {
@@ -155,12 +152,7 @@ struct Redial {
 
 impl Redial {
     fn new() -> Self {
-        Self {
-            wait: WAIT_FIRST,
-            failing: false,
-            was_accepted: false,
-            taken: None,
-        }
+        Self { wait: WAIT_FIRST, failing: false, was_accepted: false, taken: None }
     }
 
     /// The next reconnect delay. `jitter`, in `0.0..1.0`, scales it to between half and all of the current back-off.
@@ -186,8 +178,7 @@ impl<'a> ConnectedGuard<'a> {
 
 impl Drop for ConnectedGuard<'_> {
     fn drop(&mut self) {
-        self.connected
-            .send_modify(|all| _ = all.remove(self.server));
+        self.connected.send_modify(|all| _ = all.remove(self.server));
     }
 }
 
@@ -202,9 +193,7 @@ impl Tunnel {
             let ended = ended.await;
             // Ignore a rejection of a certificate that has since been replaced.
             let current = Arc::ptr_eq(&identity, &self.identity.borrow());
-            let refused = redial
-                .record_outcome(&admission, Instant::now())
-                .filter(|_| current);
+            let refused = redial.record_outcome(&admission, Instant::now()).filter(|_| current);
             logged_ca_mismatch &= !admission.was_accepted();
             match ended {
                 Err(TunnelError::Dial { source, .. }) if source.is_ca_mismatch() && current => {
@@ -247,10 +236,7 @@ impl Tunnel {
             if source.is_ca_mismatch() {
                 admission.refuse(Refusal::OtherCa);
             }
-            TunnelError::Dial {
-                server: name(),
-                source,
-            }
+            TunnelError::Dial { server: name(), source }
         };
         let dialled = https::connect(Arc::new(config), server).await;
         let mut stream = dialled.map_err(failed)?;
@@ -263,17 +249,12 @@ impl Tunnel {
         if stream.get_ref().1.alpn_protocol() != Some(ALPN) {
             return Err(TunnelError::NotSkiff { server: name() });
         }
-        https::await_first_bytes(&mut stream, server)
-            .await
-            .map_err(failed)?;
+        https::await_first_bytes(&mut stream, server).await.map_err(failed)?;
         let _link = ConnectedGuard::new(&self.connected, server);
         Arc::clone(&self)
             .serve(stream, Arc::clone(admission))
             .await
-            .map_err(|source| TunnelError::Broken {
-                server: name(),
-                source,
-            })
+            .map_err(|source| TunnelError::Broken { server: name(), source })
     }
 
     /// Serves requests on an open connection until it closes.

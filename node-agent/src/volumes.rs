@@ -245,10 +245,7 @@ impl Volumes {
             return Ok(());
         }
         let content = content::of(volume, pod, inputs.refs, inputs.node)
-            .map_err(|source| VolumeError::Content {
-                volume: name(),
-                source,
-            })?
+            .map_err(|source| VolumeError::Content { volume: name(), source })?
             .ok_or_else(|| VolumeError::Unsupported { volume: name() })?;
         let written = atomic::write(&dir, &content, group, options.owner);
         written.map_err(disk_error(&volume.name, "write files below", &dir))
@@ -274,10 +271,8 @@ impl Volumes {
         pod: &DesiredPod,
         space: &MountNamespace,
     ) -> Result<(), VolumeError> {
-        for path in self
-            .empty_dirs_on_disk(pod)
-            .into_iter()
-            .chain([mount_points::of_pod(&pod.pod.uid)])
+        for path in
+            self.empty_dirs_on_disk(pod).into_iter().chain([mount_points::of_pod(&pod.pod.uid)])
         {
             remove_all(&path, space).map_err(disk_error("(all)", "remove", &path))?;
         }
@@ -285,24 +280,18 @@ impl Volumes {
     }
 
     pub(crate) fn empty_dirs_on_disk(&self, pod: &DesiredPod) -> Vec<PathBuf> {
-        let on_disk = pod.volumes().filter(|volume| {
-            volume
-                .empty_dir
-                .as_ref()
-                .is_some_and(|source| !is_memory(source))
-        });
+        let on_disk = pod
+            .volumes()
+            .filter(|volume| volume.empty_dir.as_ref().is_some_and(|source| !is_memory(source)));
         on_disk.map(|volume| self.dir(pod, volume)).collect()
     }
 
     /// The local claims that a pod writes to: the directory and the name of each.
     pub(crate) fn local_claims(&self, pod: &DesiredPod) -> Vec<(PathBuf, String)> {
-        let named = self
-            .writable(&pod.pod.uid)
-            .into_iter()
-            .filter_map(|(directory, names)| {
-                let volume = pod.volumes().find(|volume| names.contains(&volume.name))?;
-                Some((self.managed.dir(&directory), claim_name(pod, volume)?))
-            });
+        let named = self.writable(&pod.pod.uid).into_iter().filter_map(|(directory, names)| {
+            let volume = pod.volumes().find(|volume| names.contains(&volume.name))?;
+            Some((self.managed.dir(&directory), claim_name(pod, volume)?))
+        });
         named.collect()
     }
 

@@ -122,10 +122,7 @@ impl Agent {
 
     /// The pods on the node, as observed by the runtime.
     pub(crate) fn observed_pods(&self) -> ObservedPods {
-        now(self.runtime.list())
-            .and_then(Result::ok)
-            .map(group_by_pod)
-            .unwrap_or_default()
+        now(self.runtime.list()).and_then(Result::ok).map(group_by_pod).unwrap_or_default()
     }
 
     /// Whether the node has a pod of this workload; `None` while its agent does not know.
@@ -255,11 +252,7 @@ struct AgentStep<'a> {
 
 impl AgentStep<'_> {
     fn event(&self, task: Task) -> Event {
-        Event::Agent {
-            agent: self.index,
-            incarnation: self.incarnation,
-            task,
-        }
+        Event::Agent { agent: self.index, incarnation: self.incarnation, task }
     }
 
     fn wall(context: &Context) -> Millis {
@@ -381,10 +374,7 @@ impl AgentStep<'_> {
                 let now = change.now.as_ref().and_then(|pod| self.own_pod(pod));
                 match now {
                     Some((uid, pod)) => self.process.pods.insert(uid, pod),
-                    None => self
-                        .process
-                        .pods
-                        .remove(change.object().meta().uid.as_str()),
+                    None => self.process.pods.remove(change.object().meta().uid.as_str()),
                 };
             }
             Some(WatchUpdate::Lost) => {

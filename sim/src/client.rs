@@ -137,10 +137,7 @@ impl Client {
     }
 
     const fn event(&self, turn: ClientTask) -> Event {
-        Event::Client {
-            client: self.index,
-            task: turn,
-        }
+        Event::Client { client: self.index, task: turn }
     }
 
     fn next(&mut self, context: &mut Context) {
@@ -214,11 +211,7 @@ impl Client {
         again: Option<Call>,
     ) {
         let id = context.request(Peer::Client(self.index), self.server, call);
-        self.waiting = Some(Waiting {
-            id,
-            operation,
-            again,
-        });
+        self.waiting = Some(Waiting { id, operation, again });
         context.after(millis(TIMEOUT_MILLIS), self.event(ClientTask::TimeOut(id)));
     }
 
@@ -274,12 +267,7 @@ impl Client {
                 self.known.remove(&operation.key);
             }
         }
-        let Operation {
-            key, act, outcome, ..
-        } = operation.clone();
-        context.log(format_args!(
-            "c{} {act:?} {key} -> {outcome:?}",
-            self.index + 1
-        ));
+        let Operation { key, act, outcome, .. } = operation.clone();
+        context.log(format_args!("c{} {act:?} {key} -> {outcome:?}", self.index + 1));
     }
 }

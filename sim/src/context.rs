@@ -87,9 +87,7 @@ impl Context {
             return;
         }
         match self.network.send(self.now, from, to, &message) {
-            Fate::Arrives(at) => self
-                .events
-                .schedule(at, Event::Deliver { from, to, message }),
+            Fate::Arrives(at) => self.events.schedule(at, Event::Deliver { from, to, message }),
             Fate::Lost(noticed) => self.lost(noticed, (from, to), &message),
         }
     }
@@ -100,10 +98,8 @@ impl Context {
             && !matches!(message, Replication::Remove)
             && self.rng.per_mille(300)
         {
-            let (delay, message) = (
-                self.some_millis(1, 5000),
-                Message::Replication(message.clone()),
-            );
+            let (delay, message) =
+                (self.some_millis(1, 5000), Message::Replication(message.clone()));
             self.after(delay, Event::Deliver { from, to, message });
         }
         self.send(from, to, Message::Replication(message));
@@ -144,10 +140,7 @@ impl Context {
 
     /// Tells the sender that its snapshot failed. Raft needs an outcome for every snapshot.
     fn fail_snapshot(&mut self, noticed: Time, (from, to): (Peer, Peer), member: u64) {
-        let message = Message::SnapshotDone {
-            member,
-            arrived: false,
-        };
+        let message = Message::SnapshotDone { member, arrived: false };
         let event = Event::Deliver { from, to, message };
         self.events.schedule(noticed, event);
     }
@@ -163,11 +156,7 @@ impl Context {
     /// Sends a request to a server and returns its id.
     pub(crate) fn request(&mut self, from: Peer, server: usize, call: Call) -> u64 {
         self.last_id += 1;
-        let request = Request {
-            id: self.last_id,
-            forwarded: false,
-            call,
-        };
+        let request = Request { id: self.last_id, forwarded: false, call };
         let message = Message::Request(Box::new(request));
         self.send(from, Peer::Server(server), message);
         self.last_id

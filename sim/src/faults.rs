@@ -99,10 +99,7 @@ pub fn schedule(options: &Options, rng: &mut Rng) -> Vec<ScheduledFault> {
     let stays = options.has(Fault::Crash) && options.nodes > 2;
     let stays = stays && rng.per_mille(DEAD_FOR_EVER_PER_MILLE);
     let dead = stays.then(|| rng.index(options.nodes));
-    faults.push(ScheduledFault {
-        at: end,
-        act: FaultAction::Calm(dead),
-    });
+    faults.push(ScheduledFault { at: end, act: FaultAction::Calm(dead) });
     faults
 }
 
@@ -114,10 +111,7 @@ fn draw(
 ) -> Option<(FaultAction, Option<FaultAction>)> {
     let server = rng.index(options.servers);
     let until = |start, end| (start, Some(end));
-    let server_crash = until(
-        FaultAction::KillServer(server),
-        FaultAction::StartServer(server),
-    );
+    let server_crash = until(FaultAction::KillServer(server), FaultAction::StartServer(server));
     let on_node = |stop: fn(usize) -> FaultAction, rng: &mut Rng| {
         let node = rng.index(options.nodes);
         until(stop(node), FaultAction::StartAgent(node))
@@ -133,10 +127,7 @@ fn draw(
             let links = partition(options, rng);
             until(FaultAction::Cut(links.clone()), FaultAction::Mend(links))
         }
-        Fault::Loss => until(
-            FaultAction::Lose(rng.between(10, 300)),
-            FaultAction::Lose(0),
-        ),
+        Fault::Loss => until(FaultAction::Lose(rng.between(10, 300)), FaultAction::Lose(0)),
         Fault::Reorder => until(FaultAction::Reorder(true), FaultAction::Reorder(false)),
         Fault::SlowDisk => {
             let low = rng.between(50, 400);
@@ -175,9 +166,8 @@ pub(crate) fn outage(
     }
     let agents = (0..options.nodes * rng.index(2)).map(Peer::Agent);
     let others = (0..options.servers).map(Peer::Server).chain(agents);
-    let links: Vec<_> = others
-        .flat_map(|other| [(Peer::Agent(node), other), (other, Peer::Agent(node))])
-        .collect();
+    let links: Vec<_> =
+        others.flat_map(|other| [(Peer::Agent(node), other), (other, Peer::Agent(node))]).collect();
     options
         .has(Fault::Partition)
         .then(|| (FaultAction::Cut(links.clone()), FaultAction::Mend(links)))

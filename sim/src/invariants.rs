@@ -53,8 +53,7 @@ impl Log {
     /// The change that produced a revision.
     #[must_use]
     pub fn at(&self, revision: Revision) -> Option<&Change> {
-        self.0
-            .get(usize::try_from(revision.0.checked_sub(1)?).ok()?)
+        self.0.get(usize::try_from(revision.0.checked_sub(1)?).ok()?)
     }
 
     /// The changes whose revision is greater than `behind` and at most `to`.
@@ -153,10 +152,7 @@ impl InvariantChecker {
         let objects = &self.objects;
         let judgements = [
             (placement::SENTENCE, self.placement.bound(change)),
-            (
-                heartbeat_gaps::SENTENCE,
-                self.silence.changed(state, change, now),
-            ),
+            (heartbeat_gaps::SENTENCE, self.silence.changed(state, change, now)),
             (budget::SENTENCE, self.budget.changed(objects, change)),
             (allocations::SENTENCE, allocations::check(objects, change)),
             (claims::SENTENCE, self.claims.changed(objects, change)),

@@ -104,14 +104,7 @@ fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
 /// One summary line on success. On a violation: the end of the trace, the details and the replay command.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            options,
-            hash,
-            events,
-            changes,
-            operations,
-            ..
-        } = self;
+        let Self { options, hash, events, changes, operations, .. } = self;
         let Some(Violation { sentence, details }) = &self.violation else {
             let healed = self.healed_after.unwrap_or_default().as_secs_f64();
             let seed = options.seed;

@@ -202,9 +202,7 @@ impl Search {
         if self.is_complete() {
             return Verdict::Linearizable;
         }
-        Verdict::Broken {
-            stuck: self.furthest.1,
-        }
+        Verdict::Broken { stuck: self.furthest.1 }
     }
 
     fn set(&mut self, step: usize, done: bool) {
@@ -256,9 +254,8 @@ impl Search {
     /// The candidates for the next step: operations invoked before any remaining operation returned.
     fn choice(&self, value: Option<u64>) -> Choice {
         let ends = self.open().filter_map(|(_, step)| step.returned).min();
-        let candidates = self
-            .open()
-            .take_while(|(_, step)| ends.is_none_or(|ends| step.invoked <= ends));
+        let candidates =
+            self.open().take_while(|(_, step)| ends.is_none_or(|ends| step.invoked <= ends));
         let fitting = candidates.filter(|(_, step)| apply(value, step).is_some());
         let (interchangeable, others): (Vec<_>, Vec<_>) =
             fitting.partition(|(_, step)| step.is_interchangeable);

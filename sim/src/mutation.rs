@@ -120,13 +120,8 @@ impl Mutation {
     pub(crate) fn distort(self, state: &State) -> State {
         let objects = state.objects().map(|object| {
             let mut value = object.to_value();
-            let changed = self
-                .misread(&mut value)
-                .and_then(|()| Object::from_value(value).ok());
-            changed.map_or_else(
-                || object.clone(),
-                |new| new.with_revision(object.revision()),
-            )
+            let changed = self.misread(&mut value).and_then(|()| Object::from_value(value).ok());
+            changed.map_or_else(|| object.clone(), |new| new.with_revision(object.revision()))
         });
         State::restore(state.revision(), objects)
     }
@@ -137,15 +132,11 @@ impl Mutation {
         reason = "the other mutations are injected elsewhere"
     )]
     fn misread(self, object: &mut Value) -> Option<()> {
-        let is_rival = object
-            .pointer("/metadata/labels/app")
-            .is_some_and(|app| app == RIVAL);
+        let is_rival = object.pointer("/metadata/labels/app").is_some_and(|app| app == RIVAL);
         let (pointer, wrong) = match self {
             Self::ForgetTolerations => {
                 let tolerations = object.pointer_mut("/spec/tolerations")?.as_array_mut()?;
-                tolerations
-                    .iter_mut()
-                    .for_each(|one| one["tolerationSeconds"] = 0.into());
+                tolerations.iter_mut().for_each(|one| one["tolerationSeconds"] = 0.into());
                 return Some(());
             }
             Self::ForgetIndexes => ("/status/completedIndexes", Value::Null),

@@ -71,11 +71,7 @@ impl Network {
     /// Decides whether and when a message sent at `now` arrives.
     pub(crate) fn send(&mut self, now: Time, from: Peer, to: Peer, message: &Message) -> Fate {
         let between_servers = matches!((from, to), (Peer::Server(_), Peer::Server(_)));
-        let lost = if between_servers {
-            self.lost_per_mille
-        } else {
-            self.lost_per_mille / 10
-        };
+        let lost = if between_servers { self.lost_per_mille } else { self.lost_per_mille / 10 };
         if self.is_cut(from, to) || self.rng.per_mille(lost) {
             // A broken connection is only noticed seconds later, by a timeout.
             return Fate::Lost(now + millis(self.rng.between(500, 5000)));

@@ -40,15 +40,8 @@ impl Operator {
             return;
         }
         let (lost, new) = server.replace_machine(context);
-        context.log(format_args!(
-            "member {lost} is lost and will be replaced by {new}"
-        ));
-        self.0 = Some(Replacement {
-            server: index,
-            lost,
-            new,
-            pending: None,
-        });
+        context.log(format_args!("member {lost} is lost and will be replaced by {new}"));
+        self.0 = Some(Replacement { server: index, lost, new, pending: None });
         self.schedule_check(context);
     }
 
@@ -85,10 +78,7 @@ impl Replacement {
             return false;
         };
         let group = member.state_at().mark.conf_state;
-        let (votes, learns) = (
-            |id| group.voters.contains(&id),
-            |id| group.learners.contains(&id),
-        );
+        let (votes, learns) = (|id| group.voters.contains(&id), |id| group.learners.contains(&id));
         // Wait for joint consensus to end: until then, the group still needs the outgoing voters.
         if !group.voters_outgoing.is_empty() {
             return false;
@@ -115,9 +105,7 @@ impl Replacement {
         change: MemberChange,
     ) {
         if let Some((server, incarnation, ticket)) = &mut self.pending {
-            let same = servers
-                .get(*server)
-                .is_some_and(|one| one.is_incarnation(*incarnation));
+            let same = servers.get(*server).is_some_and(|one| one.is_incarnation(*incarnation));
             if same && *server == leader && ticket.poll().is_none() {
                 return;
             }

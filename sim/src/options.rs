@@ -117,9 +117,8 @@ impl FromStr for Workload {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let known = [Self::Shop, Self::Stack, Self::Volume]
-            .into_iter()
-            .find(|one| one.to_string() == text);
+        let known =
+            [Self::Shop, Self::Stack, Self::Volume].into_iter().find(|one| one.to_string() == text);
         known.ok_or_else(|| format!("unknown workload {text:?}; expected shop, stack or volume"))
     }
 }
@@ -171,13 +170,7 @@ impl Options {
 /// Formats the `skiff sim` arguments that replay this run.
 impl fmt::Display for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            seed,
-            servers,
-            nodes,
-            workload,
-            ..
-        } = self;
+        let Self { seed, servers, nodes, workload, .. } = self;
         let seconds = self.length.as_secs();
         let faults: Vec<&str> = self.faults.iter().map(|fault| fault.name()).collect();
         write!(

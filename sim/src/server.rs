@@ -85,9 +85,7 @@ pub(crate) struct ServerProcess {
 
 impl std::fmt::Debug for ServerProcess {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Running")
-            .field("status", &self.member.status())
-            .finish_non_exhaustive()
+        f.debug_struct("Running").field("status", &self.member.status()).finish_non_exhaustive()
     }
 }
 
@@ -319,10 +317,7 @@ impl ServerStep<'_> {
         let leads = self.running.member.is_leader();
         if leads && self.running.loops.is_none() {
             let term = self.running.member.status().term;
-            context.log(format_args!(
-                "s{} is the leader in term {term}",
-                self.index + 1
-            ));
+            context.log(format_args!("s{} is the leader in term {term}", self.index + 1));
             let since = self.heartbeats(context).listening;
             self.running.loops = Some(Loops::start(context, since));
             self.schedule(context, ServerThread::Loops);
@@ -417,11 +412,7 @@ impl ServerStep<'_> {
     }
 
     fn event(&self, part: ServerThread) -> Event {
-        Event::Server {
-            server: self.index,
-            incarnation: self.incarnation,
-            part,
-        }
+        Event::Server { server: self.index, incarnation: self.incarnation, part }
     }
 
     /// Schedules a step of a thread after a random, realistic delay.

@@ -21,12 +21,7 @@ impl Trace {
     /// Creates an empty trace. If `whole` is set, all lines are kept.
     #[must_use]
     pub fn new(whole: bool) -> Self {
-        Self {
-            lines: VecDeque::new(),
-            hash: FNV_START,
-
-            all: whole.then(String::new),
-        }
+        Self { lines: VecDeque::new(), hash: FNV_START, all: whole.then(String::new) }
     }
 
     /// Adds a line.

@@ -41,13 +41,7 @@ pub enum WatchUpdate {
 impl Watcher {
     /// Creates an idle watcher that will first connect to `server`.
     pub(crate) const fn new(me: Peer, interest: Interest, server: usize) -> Self {
-        Self {
-            me,
-            interest,
-            server,
-            phase: Phase::Idle,
-            last: None,
-        }
+        Self { me, interest, server, phase: Phase::Idle, last: None }
     }
 
     /// Starts the list or resumes the watch, if idle.

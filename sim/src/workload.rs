@@ -38,10 +38,8 @@ fn register(name: &str, value: u64, at: Option<u64>) -> Value {
     let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": name, "namespace": NAMESPACE},
         "data": {"value": value.to_string()}});
-    if let (Some(at), Some(meta)) = (
-        at,
-        object.get_mut("metadata").and_then(Value::as_object_mut),
-    ) {
+    if let (Some(at), Some(meta)) = (at, object.get_mut("metadata").and_then(Value::as_object_mut))
+    {
         meta.insert("resourceVersion".into(), at.to_string().into());
     }
     object
@@ -107,20 +105,10 @@ fn deployment(index: usize, replicas: u64) -> Value {
 pub(crate) fn some_deployment(rng: &mut Rng) -> Call {
     let index = rng.index(DEPLOYMENTS);
     let key = Key::new(Kind::Deployment, NAMESPACE, &format!("shop-{index}"));
-    let patch = |patch| Call::Patch {
-        key: key.clone(),
-        patch,
-        status: false,
-    };
+    let patch = |patch| Call::Patch { key: key.clone(), patch, status: false };
     match rng.below(10) {
-        0 => Call::Delete {
-            key: key.clone(),
-            at_once: None,
-        },
-        1 | 2 => Call::Create(
-            Kind::Deployment,
-            deployment(index, rng.below(REPLICAS_MAX + 1)),
-        ),
+        0 => Call::Delete { key: key.clone(), at_once: None },
+        1 | 2 => Call::Create(Kind::Deployment, deployment(index, rng.below(REPLICAS_MAX + 1))),
         3 => {
             let image = format!("shop:v{}", rng.between(1, 3));
             let containers = json!([{"name": "main", "image": image,

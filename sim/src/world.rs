@@ -123,15 +123,9 @@ impl World {
     }
 
     fn handle(&mut self, event: Event) {
-        let concerned = if let Event::Deliver {
-            to: Peer::Server(index),
-            ..
-        }
+        let concerned = if let Event::Deliver { to: Peer::Server(index), .. }
         | Event::Server { server: index, .. }
-        | Event::Broken {
-            peer: Peer::Server(index),
-            ..
-        } = &event
+        | Event::Broken { peer: Peer::Server(index), .. } = &event
         {
             Some(*index)
         } else {
@@ -147,21 +141,15 @@ impl World {
         };
         match event {
             Event::Deliver { from, to, message } => self.deliver(from, to, message),
-            Event::Server {
-                server,
-                incarnation,
-                part,
-            } => self.on_server(server, |server, context| {
-                if server.is_incarnation(incarnation) {
-                    server.step(context, part);
-                }
-            }),
+            Event::Server { server, incarnation, part } => {
+                self.on_server(server, |server, context| {
+                    if server.is_incarnation(incarnation) {
+                        server.step(context, part);
+                    }
+                })
+            }
             Event::StartServer(index) => self.on_server(index, Server::start),
-            Event::Agent {
-                agent,
-                incarnation,
-                task,
-            } => self.run_agent(agent, incarnation, task),
+            Event::Agent { agent, incarnation, task } => self.run_agent(agent, incarnation, task),
             Event::StartAgent(index) => self.on_agent(index, Agent::start),
             Event::Watchdog(index) => self.on_agent(index, Agent::watch),
             Event::Client { client, task } => {
@@ -184,9 +172,7 @@ impl World {
             let until = context.now + context.some_millis(2000, 15_000);
             for (at, act) in [(context.now, begins), (until, ends)] {
                 if at < Time::default() + context.options.length {
-                    context
-                        .events
-                        .schedule(at, Event::Fault(self.fault_schedule.len()));
+                    context.events.schedule(at, Event::Fault(self.fault_schedule.len()));
                     self.fault_schedule.push(ScheduledFault { at, act });
                 }
             }

@@ -61,13 +61,9 @@ impl Identity {
                 .expect("a client key");
             (certificates(&user["client-certificate-data"]), key)
         });
-        let server: Uri = cluster["server"]
-            .as_str()
-            .and_then(|url| url.parse().ok())
-            .expect("a server's URL");
-        let address = server
-            .authority()
-            .expect("the server's URL has an authority");
+        let server: Uri =
+            cluster["server"].as_str().and_then(|url| url.parse().ok()).expect("a server's URL");
+        let address = server.authority().expect("the server's URL has an authority");
         let roots = certificates(&cluster["certificate-authority-data"]);
         Self::with(address.as_str(), roots, known)
     }
@@ -158,11 +154,8 @@ impl Identity {
 }
 
 async fn dial(address: &str) -> Result<TcpStream, String> {
-    let tcp = TcpStream::connect(address)
-        .await
-        .map_err(|err| format!("connect: {err}"))?;
-    tcp.set_nodelay(true)
-        .map_err(|err| format!("set TCP_NODELAY: {err}"))?;
+    let tcp = TcpStream::connect(address).await.map_err(|err| format!("connect: {err}"))?;
+    tcp.set_nodelay(true).map_err(|err| format!("set TCP_NODELAY: {err}"))?;
     Ok(tcp)
 }
 
@@ -189,17 +182,12 @@ impl Connection {
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let (sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|err| format!("HTTP: {err}"))?;
+        let (sender, connection) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(|err| format!("HTTP: {err}"))?;
         // Connection errors are reported through `sender`.
         tokio::spawn(connection);
         let host = host.to_owned();
-        Ok(Self {
-            sender,
-            host,
-            accept: "application/json",
-        })
+        Ok(Self { sender, host, accept: "application/json" })
     }
 
     /// Sets the `Host` header of all requests.
@@ -235,18 +223,12 @@ impl Connection {
         if !call.content_type.is_empty() {
             request = request.header("content-type", call.content_type);
         }
-        let request = request
-            .body(Full::new(call.body.clone()))
-            .expect("a well-formed request");
+        let request = request.body(Full::new(call.body.clone())).expect("a well-formed request");
         self.sender.ready().await?;
         let response = self.sender.send_request(request).await?;
         let (head, body) = response.into_parts();
         let body = body.collect().await?.to_bytes();
-        Ok(ApiResponse {
-            status: head.status.as_u16(),
-            headers: head.headers,
-            body,
-        })
+        Ok(ApiResponse { status: head.status.as_u16(), headers: head.headers, body })
     }
 }
 
@@ -291,12 +273,7 @@ impl Call {
     /// A merge patch.
     #[must_use]
     pub fn merge(path: &str, patch: &Value) -> Self {
-        Self::with(
-            Method::PATCH,
-            path,
-            "application/merge-patch+json",
-            patch.to_string(),
-        )
+        Self::with(Method::PATCH, path, "application/merge-patch+json", patch.to_string())
     }
 
     /// Any request with a body.
@@ -307,12 +284,7 @@ impl Call {
         content_type: &'static str,
         body: impl Into<Bytes>,
     ) -> Self {
-        Self {
-            method,
-            path: path.to_owned(),
-            content_type,
-            body: body.into(),
-        }
+        Self { method, path: path.to_owned(), content_type, body: body.into() }
     }
 
     fn bare(method: Method, path: &str) -> Self {
@@ -347,10 +319,7 @@ impl ApiResponse {
     /// The `message` field of a `Status` response.
     #[must_use]
     pub fn message(&self) -> String {
-        self.json()["message"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned()
+        self.json()["message"].as_str().unwrap_or_default().to_owned()
     }
 }
 
@@ -368,10 +337,8 @@ impl Api {
     /// If the Tokio runtime cannot be created.
     #[must_use]
     pub fn new(identity: Identity) -> Self {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         Self { identity, runtime }
     }
 
@@ -380,8 +347,7 @@ impl Api {
     /// # Errors
     /// If the server is unreachable or does not respond.
     pub fn try_send(&self, call: &Call) -> Result<ApiResponse, String> {
-        self.runtime
-            .block_on(async { self.identity.connect().await?.send(call).await })
+        self.runtime.block_on(async { self.identity.connect().await?.send(call).await })
     }
 
     /// Sends one request.
@@ -390,8 +356,7 @@ impl Api {
     /// If the server is unreachable or does not respond.
     #[must_use]
     pub fn send(&self, call: &Call) -> ApiResponse {
-        self.try_send(call)
-            .unwrap_or_else(|why| panic!("{} {}: {why}", call.method, call.path))
+        self.try_send(call).unwrap_or_else(|why| panic!("{} {}: {why}", call.method, call.path))
     }
 
     /// Gets an object or a list.
@@ -418,13 +383,9 @@ impl Api {
 
 fn certificates(data: &Value) -> Vec<CertificateDer<'static>> {
     let pem = decoded(data);
-    CertificateDer::pem_slice_iter(&pem)
-        .map(|der| der.expect("a certificate"))
-        .collect()
+    CertificateDer::pem_slice_iter(&pem).map(|der| der.expect("a certificate")).collect()
 }
 
 fn decoded(data: &Value) -> Vec<u8> {
-    STANDARD
-        .decode(data.as_str().expect("base64 text in the kubeconfig"))
-        .expect("base64")
+    STANDARD.decode(data.as_str().expect("base64 text in the kubeconfig")).expect("base64")
 }

@@ -64,20 +64,11 @@ impl Backend {
             .expect("a runtime");
         let listener = TcpListener::bind((own_address(), 0)).expect("a free port");
         let address = listener.local_addr().expect("the port's address");
-        listener
-            .set_nonblocking(true)
-            .expect("a listener for tokio");
+        listener.set_nonblocking(true).expect("a listener for tokio");
         let (events, told) = mpsc::channel(1);
-        let source = Arc::new(BackendState {
-            name,
-            events: Mutex::new(Some(told)),
-        });
+        let source = Arc::new(BackendState { name, events: Mutex::new(Some(told)) });
         runtime.spawn(accept(listener, source));
-        Self {
-            address,
-            events,
-            _runtime: runtime,
-        }
+        Self { address, events, _runtime: runtime }
     }
 
     /// Sends one server-sent event to the client of `/events`.
@@ -86,9 +77,7 @@ impl Backend {
     /// If that client has disconnected.
     pub fn send_event(&self, text: &str) {
         let frame = Frame::data(format!("data: {text}\n\n").into());
-        self.events
-            .blocking_send(frame)
-            .expect("the event stream is open");
+        self.events.blocking_send(frame).expect("the event stream is open");
     }
 }
 
@@ -177,9 +166,7 @@ async fn read_client_frame(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> 
     let mut text = vec![0; length.into()];
     stream.read_exact(&mut text).await.ok()?;
     let masks = mask.iter().cycle();
-    text.iter_mut()
-        .zip(masks)
-        .for_each(|(byte, mask)| *byte ^= mask);
+    text.iter_mut().zip(masks).for_each(|(byte, mask)| *byte ^= mask);
     Some(text)
 }
 
@@ -198,19 +185,12 @@ pub fn masked(text: &[u8]) -> Vec<u8> {
     frame[1] |= 0x80;
     let (head, text) = frame.split_at(2);
     let masks = MASK.iter().cycle();
-    let text: Vec<u8> = text
-        .iter()
-        .zip(masks)
-        .map(|(byte, mask)| byte ^ mask)
-        .collect();
+    let text: Vec<u8> = text.iter().zip(masks).map(|(byte, mask)| byte ^ mask).collect();
     [head, &MASK, &text].concat()
 }
 
 async fn health(request: Request<Incoming>) -> Response<FrameBody> {
-    let told = request
-        .headers()
-        .get(header::TE)
-        .is_some_and(|te| te == "trailers");
+    let told = request.headers().get(header::TE).is_some_and(|te| te == "trailers");
     let body = request.into_body().collect().await;
     let asked = body.is_ok_and(|body| body.to_bytes() == HEALTH_REQUEST);
     if !told || !asked {
@@ -218,10 +198,7 @@ async fn health(request: Request<Incoming>) -> Response<FrameBody> {
     }
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", HeaderValue::from_static("0"));
-    let frames = [
-        Frame::data(Bytes::from_static(HEALTH_SERVING)),
-        Frame::trailers(trailers),
-    ];
+    let frames = [Frame::data(Bytes::from_static(HEALTH_SERVING)), Frame::trailers(trailers)];
     let mut response = Response::new(FrameBody::of(frames));
     let kind = HeaderValue::from_static("application/grpc");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);

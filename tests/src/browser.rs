@@ -35,15 +35,10 @@ impl Browser {
     pub fn start(folder: &Path) -> Self {
         let (address, mut command) = (free_address(), Command::new("chromedriver"));
         command
-            .arg(format!(
-                "--port={}",
-                address.rsplit(':').next().expect("a port")
-            ))
+            .arg(format!("--port={}", address.rsplit(':').next().expect("a port")))
             .envs([("HOME", folder), ("TMPDIR", folder)]);
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let mut browser = Self {
             address,
             session: "/session".into(),
@@ -60,17 +55,13 @@ impl Browser {
             "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
         ];
         let wanted = json!({"capabilities": {"alwaysMatch": {"goog:chromeOptions": {"args": args}, "goog:loggingPrefs": {"browser": "SEVERE"}}}});
-        let session = wait::until("the browser has started", LIMIT, || {
-            browser.post("", &wanted)
-        });
+        let session = wait::until("the browser has started", LIMIT, || browser.post("", &wanted));
         browser.session = format!("/session/{}", text(&session["sessionId"]));
         browser.resize(1360, 900);
         // The UI does not update a hidden page.
         let focus =
             json!({"cmd": "Emulation.setFocusEmulationEnabled", "params": {"enabled": true}});
-        browser
-            .post("/goog/cdp/execute", &focus)
-            .expect("keep the page visible");
+        browser.post("/goog/cdp/execute", &focus).expect("keep the page visible");
         browser
     }
 
@@ -79,11 +70,7 @@ impl Browser {
             .runtime
             .block_on(async { Connection::plain(&self.address).await?.send(call).await })?;
         let value = response.json()["value"].take();
-        if response.status == 200 {
-            Ok(value)
-        } else {
-            Err(text(&value["message"]))
-        }
+        if response.status == 200 { Ok(value) } else { Err(text(&value["message"])) }
     }
 
     fn post(&self, path: &str, body: &Value) -> Result<Value, String> {
@@ -117,11 +104,8 @@ impl Browser {
 
     /// The value of a JavaScript expression.
     pub fn evaluate(&self, expression: &str) -> Value {
-        self.post(
-            "/execute/sync",
-            &json!({"script": format!("return {expression}"), "args": []}),
-        )
-        .expect(expression)
+        self.post("/execute/sync", &json!({"script": format!("return {expression}"), "args": []}))
+            .expect(expression)
     }
 
     /// Waits until an element that matches a CSS selector shows these words.
@@ -147,10 +131,8 @@ impl Browser {
             let found = self
                 .post("/element", &json!({"using": "xpath", "value": path}))
                 .map_err(|_| text(&self.evaluate("document.body.innerText")))?;
-            let id = found
-                .as_object()
-                .and_then(|fields| fields.values().next())
-                .ok_or("no element")?;
+            let id =
+                found.as_object().and_then(|fields| fields.values().next()).ok_or("no element")?;
             self.post(&format!("/element/{}/click", text(id)), &json!({}))
         });
     }
@@ -166,9 +148,7 @@ impl Browser {
     /// The script errors and policy violations since the last call.
     #[must_use]
     pub fn errors(&self) -> Vec<Value> {
-        let log = self
-            .post("/se/log", &json!({"type": "browser"}))
-            .expect("the browser's log");
+        let log = self.post("/se/log", &json!({"type": "browser"})).expect("the browser's log");
         log.as_array()
             .into_iter()
             .flatten()
@@ -185,9 +165,7 @@ impl Browser {
                     .send(&Call::get(&format!("{}/screenshot", self.session)))
                     .expect("a screenshot"),
             );
-            let png = base64::engine::general_purpose::STANDARD
-                .decode(encoded)
-                .expect("base64");
+            let png = base64::engine::general_purpose::STANDARD.decode(encoded).expect("base64");
             std::fs::write(format!("{folder}/{name}.png"), png).expect("save a screenshot");
         }
     }
@@ -203,9 +181,7 @@ impl Drop for Browser {
 #[must_use]
 pub fn start_ui(kubeconfig: &Path, folder: &Path) -> (Process, String, String) {
     let mut command = Command::new(crate::skiff::binary());
-    command
-        .args(["ui", "--port", "0", "--kubeconfig"])
-        .arg(kubeconfig);
+    command.args(["ui", "--port", "0", "--kubeconfig"]).arg(kubeconfig);
     let process = Process::start(
         &format!("ui-{}", kubeconfig.file_name().expect("a file").display()),
         &mut command,
@@ -213,11 +189,8 @@ pub fn start_ui(kubeconfig: &Path, folder: &Path) -> (Process, String, String) {
     );
     let (origin, code) = wait::until("the UI prints its link", LIMIT, || {
         let log = process.log();
-        let link = log
-            .split_once('\n')
-            .and_then(|(line, _)| line.split_once("/#login="));
-        link.map(|(origin, code)| (origin.to_owned(), code.to_owned()))
-            .ok_or(log)
+        let link = log.split_once('\n').and_then(|(line, _)| line.split_once("/#login="));
+        link.map(|(origin, code)| (origin.to_owned(), code.to_owned())).ok_or(log)
     });
     (process, origin, code)
 }

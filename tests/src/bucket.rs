@@ -31,10 +31,8 @@ impl Minio {
     /// If it does not start.
     #[must_use]
     pub fn start() -> Self {
-        let (temp_dir, address) = (
-            tempfile::tempdir().expect("a temporary directory"),
-            free_address(),
-        );
+        let (temp_dir, address) =
+            (tempfile::tempdir().expect("a temporary directory"), free_address());
         let mut command = Command::new(installed("minio/bin/minio"));
         command.args(["server", "--quiet", "--address", &address]);
         command.arg(temp_dir.path().join("data"));
@@ -53,10 +51,7 @@ impl Minio {
         };
         wait::until("MinIO is up", PODS_MAX, || minio.curl("s3", "/", &[]));
         minio.request("/plain", &["-XPUT"]);
-        minio.request(
-            "/locked",
-            &["-XPUT", "-Hx-amz-bucket-object-lock-enabled: true"],
-        );
+        minio.request("/locked", &["-XPUT", "-Hx-amz-bucket-object-lock-enabled: true"]);
         let retention = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>\
             <DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
         minio.request("/locked?object-lock=", &["-XPUT", "-d", retention]);
@@ -91,22 +86,14 @@ impl Minio {
     /// If the request fails.
     pub fn request(&self, target: &str, args: &[&str]) -> String {
         let args = [&["-Hx-amz-content-sha256: UNSIGNED-PAYLOAD"], args].concat();
-        self.curl("s3", target, &args)
-            .unwrap_or_else(|why| panic!("{why}"))
+        self.curl("s3", target, &args).unwrap_or_else(|why| panic!("{why}"))
     }
 
     fn curl(&self, service: &str, target: &str, args: &[&str]) -> Result<String, String> {
         let mut curl = Command::new("curl");
-        curl.args([
-            "--silent",
-            "--show-error",
-            "--fail-with-body",
-            "--noproxy",
-            "*",
-        ]);
+        curl.args(["--silent", "--show-error", "--fail-with-body", "--noproxy", "*"]);
         curl.args(["--aws-sigv4", &format!("aws:amz:us-east-1:{service}")]);
-        curl.args(["--user", &format!("{KEY_ID}:{SECRET_KEY}")])
-            .args(args);
+        curl.args(["--user", &format!("{KEY_ID}:{SECRET_KEY}")]).args(args);
         curl.arg(format!("http://{}{target}", self.address));
         let output = run(curl.current_dir(&self.temp_dir));
         let body = output.out.clone();

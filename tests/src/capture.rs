@@ -29,14 +29,7 @@ impl Capture {
     #[must_use]
     pub fn start(hosts: &Hosts) -> Self {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        let open = || {
-            socket_with(
-                AddressFamily::PACKET,
-                SocketType::DGRAM,
-                flags,
-                Some(eth::ALL),
-            )
-        };
+        let open = || socket_with(AddressFamily::PACKET, SocketType::DGRAM, flags, Some(eth::ALL));
         let socket = netns::inside(&hosts.switch_file(), open).expect("a packet socket");
         sockopt::set_socket_recv_buffer_size_force(&socket, BUFFER_BYTES).expect("a large buffer");
         Self(socket)
@@ -52,9 +45,7 @@ impl Capture {
         let links = || nix::ifaddrs::getifaddrs().map(Vec::from_iter);
         let links = netns::inside(&hosts.switch_file(), links).expect("list the ports");
         let mut named = links.into_iter().filter(|link| link.interface_name == name);
-        let link = named
-            .find_map(|link| link.address?.as_link_addr().copied())
-            .expect("the port");
+        let link = named.find_map(|link| link.address?.as_link_addr().copied()).expect("the port");
         nix::sys::socket::bind(capture.0.as_raw_fd(), &link).expect("bind to the port");
         capture
     }

@@ -22,10 +22,7 @@ const COMMAND_TIMEOUT: &str = "150s";
 #[must_use]
 pub fn installed(name: &str) -> PathBuf {
     let path = target_dir().join("clients").join(name);
-    assert!(
-        path.exists(),
-        "{name} is not installed: run `cargo xtask test`"
-    );
+    assert!(path.exists(), "{name} is not installed: run `cargo xtask test`");
     path
 }
 
@@ -48,10 +45,7 @@ pub fn shell(cluster: &Cluster, client: &str, line: &str) -> CommandOutput {
         .map(|name| format!("{}/bin:", installed(name).display()));
     let output = run(Command::new("timeout")
         .args([COMMAND_TIMEOUT, "bash", "-o", "pipefail", "-c", line])
-        .env(
-            "PATH",
-            ours.concat() + &std::env::var("PATH").unwrap_or_default(),
-        )
+        .env("PATH", ours.concat() + &std::env::var("PATH").unwrap_or_default())
         .env("KUBECONFIG", cluster.kubeconfig())
         .env("IMAGE", BUSYBOX)
         .env("SKIFF_BIN", crate::skiff::binary())
@@ -70,10 +64,7 @@ pub fn shell(cluster: &Cluster, client: &str, line: &str) -> CommandOutput {
 pub fn run_table(cluster: &Cluster, client: &str, table: &str) -> Vec<String> {
     let table = fs::read_to_string(fixture(table)).expect("read the table");
     let mut rows = Vec::new();
-    for row in table
-        .lines()
-        .filter(|row| !row.is_empty() && !row.starts_with('#'))
-    {
+    for row in table.lines().filter(|row| !row.is_empty() && !row.starts_with('#')) {
         let (line, words) = row.split_once(" => ").unwrap_or((row, ""));
         let attempt = |line| verdict(&shell(cluster, client, line), words);
         if let Some(line) = line.strip_prefix("> ") {
@@ -93,13 +84,6 @@ fn verdict(output: &CommandOutput, words: &str) -> Result<(), String> {
     if output.code == 0 && squeezed.contains(words) {
         return Ok(());
     }
-    let how = if output.code == 0 {
-        "differs"
-    } else {
-        "refused"
-    };
-    Err(format!(
-        "{how}: {}",
-        all.trim().lines().last().unwrap_or_default()
-    ))
+    let how = if output.code == 0 { "differs" } else { "refused" };
+    Err(format!("{how}: {}", all.trim().lines().last().unwrap_or_default()))
 }

@@ -112,11 +112,7 @@ impl Cluster {
         environment: ServerEnvironment,
     ) -> Self {
         let address = environment.address(0);
-        let mut args = vec![
-            verb.to_owned(),
-            "--data-dir".to_owned(),
-            data.display().to_string(),
-        ];
+        let mut args = vec![verb.to_owned(), "--data-dir".to_owned(), data.display().to_string()];
         args.extend(["--listen".to_owned(), address.clone()]);
         let pods = network::free_range();
         if !more.contains(&"--pod-cidr") {
@@ -169,11 +165,8 @@ impl Cluster {
         self.server.kill();
         let mut command = self.environment.command(0);
         command.envs(variables.iter().copied());
-        self.server = Process::start(
-            "server",
-            command.args(&self.server_args),
-            self.temp_dir.path(),
-        );
+        self.server =
+            Process::start("server", command.args(&self.server_args), self.temp_dir.path());
     }
 
     /// Waits until `/readyz` succeeds.
@@ -217,19 +210,9 @@ impl Cluster {
         let token = fs::read_to_string(token).expect("read agent.token");
         let data = self.temp_dir.path().join(name).display().to_string();
         let server = format!("https://{}", self.address_of(kept));
-        [
-            "agent",
-            "--server",
-            &server,
-            "--token",
-            token.trim(),
-            "--data-dir",
-            &data,
-            "--name",
-            name,
-        ]
-        .map(str::to_owned)
-        .to_vec()
+        ["agent", "--server", &server, "--token", token.trim(), "--data-dir", &data, "--name", name]
+            .map(str::to_owned)
+            .to_vec()
     }
 
     /// An agent's process.
@@ -238,9 +221,7 @@ impl Cluster {
     /// If no agent has that name.
     pub fn agent(&mut self, name: &str) -> &mut Process {
         let found = self.agents.iter_mut().find(|(known, _)| known == name);
-        found
-            .map(|(_, process)| process)
-            .unwrap_or_else(|| panic!("no agent is named {name}"))
+        found.map(|(_, process)| process).unwrap_or_else(|| panic!("no agent is named {name}"))
     }
 
     pub(crate) fn kill_agents(&mut self) {
@@ -257,11 +238,7 @@ impl Cluster {
             let ready = items(&nodes)
                 .filter(|node| condition(node, "Ready") == "True" && !has_not_ready_taint(node))
                 .count();
-            if ready == count {
-                Ok(())
-            } else {
-                Err(format!("{ready} are Ready"))
-            }
+            if ready == count { Ok(()) } else { Err(format!("{ready} are Ready")) }
         });
     }
 
@@ -314,25 +291,16 @@ impl Cluster {
 
     /// Waits until exactly `count` pods match the selector, all Ready and none terminating, and returns them.
     pub fn wait_for_pods(&self, namespace: &str, selector: &str, count: usize) -> Vec<Value> {
-        wait::until(
-            &format!("{count} pods {selector} are Ready"),
-            PODS_MAX,
-            || {
-                let pods = self.pods(namespace, selector);
-                let ready = pods
-                    .iter()
-                    .filter(|pod| condition(pod, "Ready") == "True")
-                    .count();
-                let leaving = pods
-                    .iter()
-                    .any(|pod| !pod["metadata"]["deletionTimestamp"].is_null());
-                if ready == count && pods.len() == count && !leaving {
-                    return Ok(pods);
-                }
-                let seen: Vec<String> = pods.iter().map(summary).collect();
-                Err(seen.join("; "))
-            },
-        )
+        wait::until(&format!("{count} pods {selector} are Ready"), PODS_MAX, || {
+            let pods = self.pods(namespace, selector);
+            let ready = pods.iter().filter(|pod| condition(pod, "Ready") == "True").count();
+            let leaving = pods.iter().any(|pod| !pod["metadata"]["deletionTimestamp"].is_null());
+            if ready == count && pods.len() == count && !leaving {
+                return Ok(pods);
+            }
+            let seen: Vec<String> = pods.iter().map(summary).collect();
+            Err(seen.join("; "))
+        })
     }
 
     /// The instance label on all of this cluster's containers and networks. Node names are not unique enough: every
@@ -347,9 +315,7 @@ impl Cluster {
     #[must_use]
     pub fn containers_on(&self, node: &str, also_stopped: bool) -> Vec<String> {
         let node = format!("{NODE_LABEL}={node}");
-        let mut found = self
-            .docker
-            .containers(&[&self.instance(), &node], also_stopped);
+        let mut found = self.docker.containers(&[&self.instance(), &node], also_stopped);
         found.sort();
         found
     }
@@ -360,9 +326,7 @@ impl Cluster {
         let uid = format!("io.skiff.uid={}", text(&pod["metadata"]["uid"]));
         let all = self.docker.containers(&[&uid], false);
         let of_pod = |id: &String| {
-            let name = self
-                .docker
-                .inspect(id, "{{index .Config.Labels \"io.skiff.container\"}}");
+            let name = self.docker.inspect(id, "{{index .Config.Labels \"io.skiff.container\"}}");
             !name.is_empty()
         };
         all.into_iter().filter(of_pod).collect()
@@ -399,10 +363,7 @@ pub fn clean_up(docker: &DockerCli, instance: &str, data: &Path, pods: &str) {
 pub fn instance_label(data: &Path) -> String {
     let token = fs::read_to_string(data.join("agent.token")).expect("read agent.token");
     let hash = token.trim().rsplit('.').next().unwrap_or_default();
-    format!(
-        "{INSTANCE_LABEL}=skiff-{}",
-        hash.get(..6).unwrap_or_default()
-    )
+    format!("{INSTANCE_LABEL}=skiff-{}", hash.get(..6).unwrap_or_default())
 }
 
 /// The items of a list response.
@@ -419,15 +380,9 @@ pub fn text(value: &Value) -> String {
 /// The status of an object's condition; empty if the condition is missing.
 #[must_use]
 pub fn condition(object: &Value, kind: &str) -> String {
-    let conditions = object["status"]["conditions"]
-        .as_array()
-        .into_iter()
-        .flatten();
+    let conditions = object["status"]["conditions"].as_array().into_iter().flatten();
     let mut wanted = conditions.filter(|condition| condition["type"] == kind);
-    wanted
-        .next()
-        .map(|condition| text(&condition["status"]))
-        .unwrap_or_default()
+    wanted.next().map(|condition| text(&condition["status"])).unwrap_or_default()
 }
 
 /// A one-line summary of a pod, for failure messages.
@@ -435,28 +390,20 @@ pub fn condition(object: &Value, kind: &str) -> String {
 pub fn summary(pod: &Value) -> String {
     let status = &pod["status"];
     let containers = status["containerStatuses"].as_array().into_iter().flatten();
-    let states: Vec<String> = containers
-        .map(|container| container["state"].to_string())
-        .collect();
+    let states: Vec<String> = containers.map(|container| container["state"].to_string()).collect();
     format!(
         "{} on {} is {} {}{}",
         text(&pod["metadata"]["name"]),
         text(&pod["spec"]["nodeName"]),
         text(&status["phase"]),
         states.join(" "),
-        if pod["metadata"]["deletionTimestamp"].is_null() {
-            ""
-        } else {
-            " (leaving)"
-        },
+        if pod["metadata"]["deletionTimestamp"].is_null() { "" } else { " (leaving)" },
     )
 }
 
 /// A unique name prefix, from the pid and the current time.
 fn unique_prefix() -> String {
-    let now = SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default();
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     format!("t{}-{:x}", std::process::id(), now.subsec_nanos() >> 8)
 }
 

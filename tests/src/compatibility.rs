@@ -74,9 +74,8 @@ fn assert_between(start: &str, end: &str, seen: &str) {
     let lock = File::open(&path).expect("open the page");
     lock.lock().expect("lock the page");
     let page = fs::read_to_string(&path).expect("read the page");
-    let parts = page
-        .split_once(start)
-        .and_then(|(before, rest)| Some((before, rest.split_once(end)?)));
+    let parts =
+        page.split_once(start).and_then(|(before, rest)| Some((before, rest.split_once(end)?)));
     let Some((before, (written, after))) = parts else {
         panic!("{path:?} lacks this; add it where it belongs:{start}{seen}{end}");
     };

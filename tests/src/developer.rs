@@ -63,9 +63,7 @@ impl Developer {
         shell
             .env("BASH_ENV", fixture("developer.sh"))
             .env("HOME", cluster.temp_dir().join("developer"));
-        shell
-            .env("KUBECONFIG", cluster.kubeconfig())
-            .env("SKIFF_BIN", binary());
+        shell.env("KUBECONFIG", cluster.kubeconfig()).env("SKIFF_BIN", binary());
         shell
             .env("BUILDX", installed("docker-buildx/docker-buildx"))
             .env("GATEWAY", cluster.hosts().address(0));
@@ -89,9 +87,6 @@ impl Developer {
     /// If its link has no counter.
     #[must_use]
     pub fn sent_bytes(&self) -> u64 {
-        self.ok("awk '/eth0:/ { print $10 }' /proc/net/dev")
-            .trim()
-            .parse()
-            .expect("a number")
+        self.ok("awk '/eth0:/ { print $10 }' /proc/net/dev").trim().parse().expect("a number")
     }
 }

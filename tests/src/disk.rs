@@ -28,12 +28,9 @@ impl Disk {
         let temp_dir = tempfile::tempdir().expect("a temporary directory");
         let image = temp_dir.path().join("disk.img");
         let file = fs::File::create(&image).expect("create the disk image");
-        file.set_len(size_mb * 1024 * 1024)
-            .expect("set the disk image's size");
+        file.set_len(size_mb * 1024 * 1024).expect("set the disk image's size");
         // Reserve no blocks, so that the disk is full for root when it is full for other users.
-        let made = run(Command::new("mkfs.ext4")
-            .args(["-q", "-F", "-m", "0"])
-            .arg(&image));
+        let made = run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(&image));
         assert_eq!(made.code, 0, "mkfs.ext4: {}", made.err);
         Self::mounted(image, temp_dir)
     }
@@ -47,21 +44,14 @@ impl Disk {
     pub fn after_power_cut(&self) -> Self {
         let temp_dir = tempfile::tempdir().expect("a temporary directory");
         let image = temp_dir.path().join("disk.img");
-        let copied = run(Command::new("cp")
-            .arg("--sparse=always")
-            .arg(&self.image)
-            .arg(&image));
+        let copied = run(Command::new("cp").arg("--sparse=always").arg(&self.image).arg(&image));
         assert_eq!(copied.code, 0, "cp: {}", copied.err);
         Self::mounted(image, temp_dir)
     }
 
     fn mounted(image: PathBuf, temp_dir: tempfile::TempDir) -> Self {
         let mount = temp_dir.path().join("mount");
-        let disk = Self {
-            image,
-            mount,
-            temp_dir,
-        };
+        let disk = Self { image, mount, temp_dir };
         disk.mount();
         disk
     }
@@ -69,13 +59,8 @@ impl Disk {
     /// Simulates a power cut in place: from now on, nothing that is only in memory reaches the disk.
     pub fn power_off(&self) {
         // This fails if the file system has shut down before.
-        run(Command::new("xfs_io")
-            .args(["-x", "-c", "shutdown"])
-            .arg(&self.mount));
-        assert!(
-            fs::write(self.mount.join("probe"), "").is_err(),
-            "the file system has shut down"
-        );
+        run(Command::new("xfs_io").args(["-x", "-c", "shutdown"]).arg(&self.mount));
+        assert!(fs::write(self.mount.join("probe"), "").is_err(), "the file system has shut down");
     }
 
     /// Copies the disk's blocks at one instant, as a provider does.
@@ -107,10 +92,7 @@ impl Disk {
     pub fn abort(&self) {
         let options = ["-o", "remount,errors=remount-ro,abort"];
         run(Command::new("mount").args(options).arg(&self.mount));
-        assert!(
-            fs::write(self.mount.join("probe"), "").is_err(),
-            "the file system is read-only"
-        );
+        assert!(fs::write(self.mount.join("probe"), "").is_err(), "the file system is read-only");
     }
 
     /// Mounts the disk again after [`Self::power_off`]. The processes that used it must have been killed.
@@ -128,10 +110,8 @@ impl Disk {
     fn mount(&self) {
         fs::create_dir(&self.mount).expect("create the mount point");
         let options = format!("loop,commit={COMMIT_SECONDS}");
-        let done = run(Command::new("mount")
-            .args(["-o", &options])
-            .arg(&self.image)
-            .arg(&self.mount));
+        let done =
+            run(Command::new("mount").args(["-o", &options]).arg(&self.image).arg(&self.mount));
         assert_eq!(done.code, 0, "mount: {}", done.err);
     }
 

@@ -13,9 +13,8 @@ pub const INSTANCE_LABEL: &str = "io.skiff.instance";
 pub const NODE_LABEL: &str = "io.skiff.node";
 
 /// The busybox applets that are linked into test images.
-const APPLETS: [&str; 12] = [
-    "sh", "sleep", "cat", "echo", "true", "false", "mkdir", "rm", "wget", "nc", "httpd", "id",
-];
+const APPLETS: [&str; 12] =
+    ["sh", "sleep", "cat", "echo", "true", "false", "mkdir", "rm", "wget", "nc", "httpd", "id"];
 
 /// The time limit for removing a test's containers and networks.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,10 +55,7 @@ impl DockerCli {
     /// If there is no such container.
     #[must_use]
     pub fn inspect(&self, container: &str, template: &str) -> String {
-        self.invoke(&["inspect", "--format", template, container])
-            .ok()
-            .trim()
-            .to_owned()
+        self.invoke(&["inspect", "--format", template, container]).ok().trim().to_owned()
     }
 
     /// Kills containers, simulating a crash.
@@ -82,14 +78,8 @@ impl DockerCli {
         let label = format!("label={label}");
         let began = Instant::now();
         for (list, remove) in [
-            (
-                ["ps", "--all", "--quiet"].as_slice(),
-                ["rm", "--force", "--volumes"].as_slice(),
-            ),
-            (
-                ["network", "ls", "--quiet"].as_slice(),
-                ["network", "rm"].as_slice(),
-            ),
+            (["ps", "--all", "--quiet"].as_slice(), ["rm", "--force", "--volumes"].as_slice()),
+            (["network", "ls", "--quiet"].as_slice(), ["network", "rm"].as_slice()),
         ] {
             loop {
                 let found = run(self.command().args(list).args(["--filter", &label])).out;
@@ -118,35 +108,17 @@ impl DockerCli {
         for applet in APPLETS {
             std::os::unix::fs::symlink("busybox", bin.join(applet)).expect("link an applet");
         }
-        let tar = Command::new("tar")
-            .args(["-C"])
-            .arg(folder.path())
-            .args(["-c", "."])
-            .output();
+        let tar = Command::new("tar").args(["-C"]).arg(folder.path()).args(["-c", "."]).output();
         let tar = tar.expect("tar runs").stdout;
         let mut import = self.command();
-        import.args([
-            "import",
-            "--change",
-            "CMD [\"/bin/sleep\", \"86400\"]",
-            "-",
-            tag,
-        ]);
+        import.args(["import", "--change", "CMD [\"/bin/sleep\", \"86400\"]", "-", tag]);
         let mut child = import
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .spawn()
             .expect("docker import starts");
-        child
-            .stdin
-            .take()
-            .expect("stdin is piped")
-            .write_all(&tar)
-            .expect("send the image");
-        assert!(
-            child.wait().expect("docker import exits").success(),
-            "docker import {tag}"
-        );
+        child.stdin.take().expect("stdin is piped").write_all(&tar).expect("send the image");
+        assert!(child.wait().expect("docker import exits").success(), "docker import {tag}");
     }
 
     fn command(&self) -> Command {
@@ -167,8 +139,6 @@ pub fn busybox() -> PathBuf {
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     let unpacked = root().join(target).join("clients/busybox/bin/busybox");
     let is_static = |path: &PathBuf| path.is_file() && run(Command::new("ldd").arg(path)).code != 0;
-    let found = [unpacked, "/bin/busybox".into()]
-        .into_iter()
-        .find(is_static);
+    let found = [unpacked, "/bin/busybox".into()].into_iter().find(is_static);
     found.expect("no static busybox is installed: run `cargo xtask test`")
 }

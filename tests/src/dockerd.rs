@@ -108,12 +108,7 @@ impl Dockerd {
             run(Command::new("ip").args(["addr", "add", &address, "dev", &bridge])).ok();
         }
         let process = launch(&temp_dir, namespace.as_deref(), version);
-        let dockerd = Self {
-            process,
-            temp_dir,
-            namespace,
-            version,
-        };
+        let dockerd = Self { process, temp_dir, namespace, version };
         dockerd.wait();
         dockerd
     }
@@ -121,18 +116,13 @@ impl Dockerd {
     /// A handle for running `docker` commands against this daemon.
     #[must_use]
     pub fn docker(&self) -> DockerCli {
-        DockerCli {
-            host: Some(self.url()),
-        }
+        DockerCli { host: Some(self.url()) }
     }
 
     /// The URL of the daemon's socket.
     #[must_use]
     pub fn url(&self) -> String {
-        format!(
-            "unix://{}",
-            self.temp_dir.path().join("docker.sock").display()
-        )
+        format!("unix://{}", self.temp_dir.path().join("docker.sock").display())
     }
 
     /// Stops the daemon gracefully. It stops its containers first.
@@ -179,10 +169,7 @@ impl Dockerd {
     pub fn wait(&self) {
         let docker = self.docker();
         wait::until("the test's Docker daemon responds", UP_MAX, || {
-            docker
-                .invoke(&["version", "--format", "{{.Server.Version}}"])
-                .result()
-                .map(drop)
+            docker.invoke(&["version", "--format", "{{.Server.Version}}"]).result().map(drop)
         });
     }
 }
@@ -236,9 +223,7 @@ fn launch(
         }
     };
     command.env("PATH", version.path());
-    command
-        .arg("--host")
-        .arg(format!("unix://{}", path("docker.sock").display()));
+    command.arg("--host").arg(format!("unix://{}", path("docker.sock").display()));
     command.arg("--config-file").arg(config);
     command.arg("--data-root").arg(path("data"));
     command.arg("--exec-root").arg(path("exec"));

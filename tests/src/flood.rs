@@ -63,26 +63,18 @@ impl Flood {
     /// If the server cannot be reached.
     #[must_use]
     pub fn start(who: &Identity, kind: Kind) -> Self {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-            .expect("a runtime");
+        let runtime =
+            Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
         let connect = async || {
             let stream = TokioIo::new(who.dial(&["h2"]).await.expect("a connection"));
-            let (sender, connection) = http2::handshake(TokioExecutor::new(), stream)
-                .await
-                .expect("HTTP/2");
+            let (sender, connection) =
+                http2::handshake(TokioExecutor::new(), stream).await.expect("HTTP/2");
             tokio::spawn(connection);
             sender
         };
         let senders = [(); CONNECTIONS].map(|()| runtime.block_on(connect()));
         let counts = Arc::new(Counts::default());
-        for number in 0..if matches!(kind, Kind::Watches) {
-            2400
-        } else {
-            256
-        } {
+        for number in 0..if matches!(kind, Kind::Watches) { 2400 } else { 256 } {
             let (mut sender, counts) = (senders[number % CONNECTIONS].clone(), Arc::clone(&counts));
             runtime.spawn(async move {
                 let next = || request(kind, number, counts.served.load(Ordering::Relaxed));
@@ -98,10 +90,7 @@ impl Flood {
                 counts.failed.fetch_add(1, Ordering::Relaxed);
             });
         }
-        Self {
-            counts,
-            _runtime: runtime,
-        }
+        Self { counts, _runtime: runtime }
     }
 }
 
@@ -114,11 +103,6 @@ fn request(kind: Kind, number: usize, serial: u64) -> Request<Full<bytes::Bytes>
             &json!({"data": {"serial": serial.to_string()}}),
         ),
     };
-    let request = Request::builder()
-        .method(call.method)
-        .uri(format!("https://skiff{}", call.path));
-    request
-        .header("content-type", call.content_type)
-        .body(Full::new(call.body))
-        .expect("a request")
+    let request = Request::builder().method(call.method).uri(format!("https://skiff{}", call.path));
+    request.header("content-type", call.content_type).body(Full::new(call.body)).expect("a request")
 }

@@ -37,10 +37,7 @@ impl ForwardProxy {
                 thread::spawn(move || tunnel(client, &record));
             }
         });
-        Self {
-            url: format!("http://{address}"),
-            targets,
-        }
+        Self { url: format!("http://{address}"), targets }
     }
 
     /// The `HOST:PORT` of each request since the last call.

@@ -65,10 +65,8 @@ impl Guest {
         let mut boot = hosts.command(number, Path::new("sh"));
         boot.arg("-e").arg(fixture("guest/boot.sh"));
         boot.arg(files).args([image, &name]).arg(installed("qemu"));
-        let guest = Self {
-            emulator: Process::start(&name, &mut boot, directory.path()),
-            directory,
-        };
+        let guest =
+            Self { emulator: Process::start(&name, &mut boot, directory.path()), directory };
         guest.wait_for_boot();
         guest
     }

@@ -54,26 +54,15 @@ impl Hosts {
         for (bridge, net) in [("br0", 98), ("br1", 97)] {
             ip(&format!("-n {switch} link add {bridge} type bridge"));
             ip(&format!("-n {switch} link set {bridge} up"));
-            ip(&format!(
-                "-n {switch} addr add 10.{net}.{subnet}.254/24 dev {bridge}"
-            ));
+            ip(&format!("-n {switch} addr add 10.{net}.{subnet}.254/24 dev {bridge}"));
         }
-        let forward = [
-            "netns",
-            "exec",
-            &switch,
-            "sysctl",
-            "-qw",
-            "net.ipv4.ip_forward=1",
-        ];
+        let forward = ["netns", "exec", &switch, "sysctl", "-qw", "net.ipv4.ip_forward=1"];
         run(Command::new("ip").args(forward)).ok();
         for number in 0..self.count {
             let (host, port) = (self.namespace(number), port(number));
             ip(&format!("netns add {host}"));
             ip(&format!("-n {host} link set lo up"));
-            ip(&format!(
-                "link add eth0 netns {host} type veth peer name {port} netns {switch}"
-            ));
+            ip(&format!("link add eth0 netns {host} type veth peer name {port} netns {switch}"));
             let bridge = if number < self.far { "br0" } else { "br1" };
             ip(&format!("-n {switch} link set {port} master {bridge} up"));
             let address = self.address(number);
@@ -83,9 +72,7 @@ impl Hosts {
             ip(&format!("-n {host} route add default via {router}"));
         }
         let own = self.own_link();
-        ip(&format!(
-            "link add {own} type veth peer name test netns {switch}"
-        ));
+        ip(&format!("link add {own} type veth peer name test netns {switch}"));
         ip(&format!("-n {switch} link set test master br0 up"));
         ip(&format!("addr add {}/24 dev {own}", self.own_address()));
         ip(&format!("link set {own} up"));
@@ -99,9 +86,7 @@ impl Hosts {
         ip(&format!(
             "link add eth1 netns {host} type veth peer name public{number} netns {switch}"
         ));
-        ip(&format!(
-            "-n {switch} link set public{number} master br1 up"
-        ));
+        ip(&format!("-n {switch} link set public{number} master br1 up"));
         ip(&format!("-n {host} addr add {address}/24 dev eth1"));
         ip(&format!("-n {host} link set eth1 up"));
     }
@@ -114,23 +99,13 @@ impl Hosts {
 
     /// Like [`Hosts::plug`], for the link of [`Hosts::add_public_link`].
     pub fn plug_public(&self, number: usize, state: &str) {
-        ip(&format!(
-            "-n {} link set public{number} {state}",
-            self.switch()
-        ));
+        ip(&format!("-n {} link set public{number} {state}", self.switch()));
     }
 
     /// Connects a host's public link to its switch, or disconnects it and leaves its carrier up.
     pub fn switch_public(&self, number: usize, is_connected: bool) {
-        let master = if is_connected {
-            "master br1"
-        } else {
-            "nomaster"
-        };
-        ip(&format!(
-            "-n {} link set public{number} {master}",
-            self.switch()
-        ));
+        let master = if is_connected { "master br1" } else { "nomaster" };
+        ip(&format!("-n {} link set public{number} {master}", self.switch()));
     }
 
     /// Gives a host the address [`Hosts::address_v6`] on a link.
@@ -152,18 +127,13 @@ impl Hosts {
     pub fn set_loss(&self, number: usize, inbound_percent: u8, outbound_percent: u8) {
         let table = format!("bridge loss{number}");
         let rule = |side: &str, percent: u8| {
-            format!(
-                "{side} \"{}\" numgen random mod 100 offset 1 <= {percent} drop;",
-                port(number)
-            )
+            format!("{side} \"{}\" numgen random mod 100 offset 1 <= {percent} drop;", port(number))
         };
         let sides = [("oifname", inbound_percent), ("iifname", outbound_percent)];
         let lossy = sides.into_iter().filter(|(_, percent)| *percent > 0);
         let rules: String = lossy.map(|(side, percent)| rule(side, percent)).collect();
         let chain = format!("chain c {{ type filter hook forward priority 0; {rules} }}");
-        self.nft(&format!(
-            "table {table}; delete table {table}; table {table} {{ {chain}; }}"
-        ));
+        self.nft(&format!("table {table}; delete table {table}; table {table} {{ {chain}; }}"));
     }
 
     /// Makes the switch drop the IPv4 packets that match an nftables expression. `FOREIGN` in it stands for the addresses
@@ -234,11 +204,7 @@ impl Hosts {
 
     /// Sets a host's link `up` or `down`, as if its cable were plugged in or pulled.
     pub fn plug(&self, number: usize, state: &str) {
-        ip(&format!(
-            "-n {} link set {} {state}",
-            self.switch(),
-            port(number)
-        ));
+        ip(&format!("-n {} link set {} {state}", self.switch(), port(number)));
     }
 
     /// Replaces a host's address, as a new DHCP lease would, and returns the new one. Connections on the old address
@@ -259,9 +225,7 @@ impl Hosts {
     #[must_use]
     pub fn command(&self, number: usize, program: &std::path::Path) -> Command {
         let mut command = Command::new("nsenter");
-        command
-            .arg(format!("--net=/var/run/netns/{}", self.namespace(number)))
-            .arg(program);
+        command.arg(format!("--net=/var/run/netns/{}", self.namespace(number))).arg(program);
         command
     }
 

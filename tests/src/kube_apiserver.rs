@@ -83,10 +83,7 @@ impl KubeApiserver {
             Process::start(name, &mut command, dir)
         };
         let only = "--controllers=deployment,replicaset,serviceaccount,root-ca-cert-publisher";
-        let started = [
-            start("kube-scheduler", &[]),
-            start("kube-controller-manager", &[only]),
-        ];
+        let started = [start("kube-scheduler", &[]), start("kube-controller-manager", &[only])];
         let api = self.api();
         for object in ["serviceaccounts/default", "configmaps/kube-root-ca.crt"] {
             let path = format!("/api/v1/namespaces/default/{object}");
@@ -110,9 +107,7 @@ impl KubeApiserver {
 
 fn serves(api: &Api, path: &str) -> Result<(), String> {
     let response = api.try_send(&Call::get(path))?;
-    (response.status == 200)
-        .then_some(())
-        .ok_or_else(|| response.text())
+    (response.status == 200).then_some(()).ok_or_else(|| response.text())
 }
 
 fn start_etcd(dir: &Path, url: &str) -> Process {

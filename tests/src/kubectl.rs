@@ -9,11 +9,7 @@ use serde_json::Value;
 use crate::skiff::{CommandOutput, run};
 
 /// The directories searched for `kubectl` binaries.
-const SEARCH_DIRS: [&str; 3] = [
-    "/usr/bin",
-    "/usr/local/bin",
-    "/usr/lib/google-cloud-sdk/bin",
-];
+const SEARCH_DIRS: [&str; 3] = ["/usr/bin", "/usr/local/bin", "/usr/lib/google-cloud-sdk/bin"];
 
 /// From this minor version on, kubectl sends the bodies of its `create TYPE` commands as protobuf.
 pub const PROTOBUF_BODIES_SINCE: u32 = 32;
@@ -51,10 +47,7 @@ impl Kubectl {
             .collect();
         found.sort_by_key(|kubectl| kubectl.minor);
         found.dedup_by_key(|kubectl| kubectl.minor);
-        assert!(
-            !found.is_empty(),
-            "kubectl not found: run the suites with `cargo xtask test`"
-        );
+        assert!(!found.is_empty(), "kubectl not found: run the suites with `cargo xtask test`");
         found
     }
 
@@ -69,11 +62,7 @@ impl Kubectl {
         let mut wanted = vec![minors().max()];
         if std::env::var_os("SKIFF_TEST_OLD_KUBECTL").is_some() {
             wanted.push(minors().min());
-            wanted.push(
-                minors()
-                    .filter(|minor| *minor < PROTOBUF_BODIES_SINCE)
-                    .max(),
-            );
+            wanted.push(minors().filter(|minor| *minor < PROTOBUF_BODIES_SINCE).max());
         }
         all.retain(|one| wanted.contains(&Some(one.minor)));
         all
@@ -96,15 +85,10 @@ impl Kubectl {
     pub fn piped(&self, line: &str, input: &str) -> CommandOutput {
         let mut command = self.command();
         command.args(line.split_whitespace());
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("kubectl starts");
         let mut stdin = child.stdin.take().expect("stdin is piped");
-        stdin
-            .write_all(input.as_bytes())
-            .expect("kubectl reads its input");
+        stdin.write_all(input.as_bytes()).expect("kubectl reads its input");
         drop(stdin);
         let output = child.wait_with_output().expect("kubectl exits");
         CommandOutput::new(&command, &output)
@@ -114,10 +98,7 @@ impl Kubectl {
     #[must_use]
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.binary);
-        command
-            .arg("--kubeconfig")
-            .arg(&self.kubeconfig)
-            .env("HOME", self.home.path());
+        command.arg("--kubeconfig").arg(&self.kubeconfig).env("HOME", self.home.path());
         command.env_remove("KUBECONFIG");
         command
     }
@@ -127,17 +108,10 @@ fn candidates() -> Vec<PathBuf> {
     if let Some(named) = std::env::var_os("SKIFF_KUBECTL") {
         return vec![PathBuf::from(named)];
     }
-    let entries = SEARCH_DIRS
-        .iter()
-        .filter_map(|folder| std::fs::read_dir(folder).ok())
-        .flatten();
+    let entries = SEARCH_DIRS.iter().filter_map(|folder| std::fs::read_dir(folder).ok()).flatten();
     let files = entries.filter_map(|entry| Some(entry.ok()?.path()));
     let is_kubectl = |path: &PathBuf| {
-        let name = path
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         name == "kubectl" || name.starts_with("kubectl.1.")
     };
     files.filter(is_kubectl).collect()
@@ -147,10 +121,7 @@ fn minor(binary: &Path) -> Option<u32> {
     let output = run(Command::new(binary).args(["version", "--client", "--output", "json"]));
     let version: Value = serde_json::from_str(&output.out).ok()?;
     // Skip gcloud's dispatcher, which only runs another version chosen to match the server.
-    if version["clientVersion"]["gitVersion"]
-        .as_str()?
-        .contains("dispatcher")
-    {
+    if version["clientVersion"]["gitVersion"].as_str()?.contains("dispatcher") {
         return None;
     }
     let minor = version["clientVersion"]["minor"].as_str()?;

@@ -72,8 +72,7 @@ impl Drop for Kubelet {
         // A cgroup is busy until its last process has exited.
         wait::until("the node's cgroups are removed", WAIT_MAX, || {
             let mut left = self.cgroups.iter().filter(|dir| dir.exists());
-            left.try_for_each(|dir| remove_cgroup(dir))
-                .map_err(|why| why.to_string())
+            left.try_for_each(|dir| remove_cgroup(dir)).map_err(|why| why.to_string())
         });
     }
 }

@@ -110,9 +110,7 @@ impl Machines {
             return Duration::from_nanos(nanos.trim().parse().expect("a number"));
         }
         let counters = read("cpu.stat").expect("the machine's cgroup");
-        let micros = counters
-            .lines()
-            .find_map(|line| line.strip_prefix("usage_usec "));
+        let micros = counters.lines().find_map(|line| line.strip_prefix("usage_usec "));
         Duration::from_micros(micros.and_then(|text| text.parse().ok()).expect("a number"))
     }
 
@@ -160,9 +158,7 @@ impl Machines {
     #[must_use]
     pub fn docker(&self, number: usize) -> DockerCli {
         let socket = self.path(number, "/run/docker.sock");
-        DockerCli {
-            host: Some(format!("unix://{}", socket.display())),
-        }
+        DockerCli { host: Some(format!("unix://{}", socket.display())) }
     }
 
     /// Cuts a machine's power: its links go down and its processes are killed. Without a disk of its own, written files
@@ -197,14 +193,7 @@ impl Machines {
         self.running[number] = Some(self.launch(number));
         self.plug(number, "up");
         // Docker does not start on a disk that a test has filled.
-        self.wait_for_boot(
-            number,
-            if self.disks.is_empty() {
-                "docker"
-            } else {
-                "basic.target"
-            },
-        );
+        self.wait_for_boot(number, if self.disks.is_empty() { "docker" } else { "basic.target" });
     }
 
     /// Erases the disk of a machine that is off.
@@ -216,10 +205,7 @@ impl Machines {
         fs::remove_dir_all(self.disk(number)).expect("erase the disk");
         if let Some(disk) = self.disks.get(number) {
             disk.power_on();
-            run(Command::new("find")
-                .arg(disk.path())
-                .args(["-mindepth", "1", "-delete"]))
-            .ok();
+            run(Command::new("find").arg(disk.path()).args(["-mindepth", "1", "-delete"])).ok();
             run(Command::new("sync").arg("-f").arg(disk.path())).ok();
             disk.power_off();
         }

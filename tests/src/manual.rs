@@ -83,10 +83,7 @@ pub fn steps(page: &str) -> Vec<Step> {
 }
 
 fn command(script: &str) -> Step {
-    Step::Run {
-        script: script.to_owned(),
-        shown: String::new(),
-    }
+    Step::Run { script: script.to_owned(), shown: String::new() }
 }
 
 /// Adds to the output of the last command.
@@ -123,9 +120,7 @@ pub fn compare(shown: &str, output: &str) -> Result<(), String> {
     if expected.is_empty() || matches(&expected, &actual) {
         Ok(())
     } else {
-        Err(format!(
-            "the page shows\n{shown}but the output is\n{output}"
-        ))
+        Err(format!("the page shows\n{shown}but the output is\n{output}"))
     }
 }
 

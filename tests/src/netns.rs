@@ -67,9 +67,7 @@ impl UdpClient {
     pub fn new(namespace: &Path, server: SocketAddr) -> Self {
         let socket = udp(namespace, "0.0.0.0:0");
         socket.connect(server).expect("there is a route");
-        socket
-            .set_read_timeout(Some(RESPONSE_TIMEOUT))
-            .expect("the timeout is not zero");
+        socket.set_read_timeout(Some(RESPONSE_TIMEOUT)).expect("the timeout is not zero");
         Self(socket)
     }
 
@@ -80,10 +78,7 @@ impl UdpClient {
     pub fn request(&self) -> Result<String, String> {
         let mut packet = [0; 512];
         self.0.send(b"?").map_err(|err| format!("send: {err}"))?;
-        let count = self
-            .0
-            .recv(&mut packet)
-            .map_err(|err| format!("receive: {err}"))?;
+        let count = self.0.recv(&mut packet).map_err(|err| format!("receive: {err}"))?;
         Ok(String::from_utf8_lossy(&packet[..count]).into_owned())
     }
 }

@@ -69,15 +69,13 @@ impl Pebble {
             fs::write(temp_dir.path().join(name), text).expect("write Pebble's files");
         }
         let mut resolver = Command::new(installed("pebble/bin/pebble-challtestsrv"));
-        resolver
-            .args(["-dnsserver", &dns, "-management", &dns_management])
-            .args([
-                "-defaultIPv6=",
-                "-doh=",
-                "-http01=",
-                "-https01=",
-                "-tlsalpn01=",
-            ]);
+        resolver.args(["-dnsserver", &dns, "-management", &dns_management]).args([
+            "-defaultIPv6=",
+            "-doh=",
+            "-http01=",
+            "-https01=",
+            "-tlsalpn01=",
+        ]);
         let mut pebble = Command::new(installed("pebble/bin/pebble"));
         pebble
             .args(["-strict", "-config", "pebble.json", "-dnsserver", &dns])
@@ -115,10 +113,7 @@ impl Pebble {
     /// The root certificate of the chains that Pebble issues, as PEM.
     #[must_use]
     pub fn root(&self) -> String {
-        run(self
-            .curl()
-            .arg(format!("https://{}/roots/0", self.management)))
-        .ok()
+        run(self.curl().arg(format!("https://{}/roots/0", self.management))).ok()
     }
 
     /// Makes Pebble's DNS server resolve a host, or respond with SERVFAIL.
@@ -132,10 +127,7 @@ impl Pebble {
     pub fn suggest_renewal(&self, certificate: &str, start: &str, end: &str) {
         let info = json!({"suggestedWindow": {"start": start, "end": end}}).to_string();
         let url = format!("https://{}/set-renewal-info/", self.management);
-        self.post(
-            &url,
-            &json!({"certificate": certificate, "ariResponse": info}),
-        );
+        self.post(&url, &json!({"certificate": certificate, "ariResponse": info}));
     }
 
     fn post(&self, url: &str, body: &Value) {

@@ -47,27 +47,17 @@ pub fn import_image(docker: &DockerCli) {
     run(Command::new("cp").arg("-a").args([&unpacked, &root])).ok();
     fs::create_dir_all(root.join("bin")).expect("create bin/");
     fs::copy(busybox(), root.join("bin/busybox")).expect("copy busybox");
-    fs::write(
-        root.join("etc/passwd"),
-        "postgres:x:999:999::/data:/bin/sh\n",
-    )
-    .expect("write passwd");
+    fs::write(root.join("etc/passwd"), "postgres:x:999:999::/data:/bin/sh\n")
+        .expect("write passwd");
     for applet in ["sh", "rm", "cat", "sleep"] {
         symlink("busybox", root.join("bin").join(applet)).expect("link an applet");
     }
     let tar = folder.path().join("image.tar").display().to_string();
-    run(Command::new("tar")
-        .args(["-cf", &tar, "."])
-        .current_dir(root))
-    .ok();
+    run(Command::new("tar").args(["-cf", &tar, "."]).current_dir(root)).ok();
     let env = "ENV PATH=/usr/lib/postgresql/15/bin:/bin PGHOST=127.0.0.1 TZ=UTC";
     let import = ["import", "-c", env, "-c", "USER 999:999", &tar, IMAGE];
     // Docker 20.10 cannot import a stop signal. There PostgreSQL waits for its clients before it stops.
-    if docker
-        .invoke(&[&import[..], &["-c", "STOPSIGNAL SIGINT"]].concat())
-        .code
-        != 0
-    {
+    if docker.invoke(&[&import[..], &["-c", "STOPSIGNAL SIGINT"]].concat()).code != 0 {
         docker.invoke(&import).ok();
     }
 }
@@ -98,17 +88,8 @@ impl Client {
     pub fn in_pod(cluster: &Cluster, namespace: &str, pod: &str) -> Self {
         let [binary, kubeconfig] =
             [skiff::binary(), cluster.kubeconfig()].map(|path| path.display().to_string());
-        let prefix = [
-            &binary,
-            "--kubeconfig",
-            &kubeconfig,
-            "exec",
-            "-i",
-            "-n",
-            namespace,
-            pod,
-            "--",
-        ];
+        let prefix =
+            [&binary, "--kubeconfig", &kubeconfig, "exec", "-i", "-n", namespace, pod, "--"];
         Self {
             prefix: prefix.map(str::to_owned).into(),
             programs: PathBuf::new(),
@@ -123,11 +104,7 @@ impl Client {
             "host={host} port={port} user=postgres dbname=postgres sslmode=disable gssencmode=disable connect_timeout=2 \
              tcp_user_timeout=3000 keepalives_idle=1 keepalives_interval=1"
         );
-        Self {
-            prefix: Vec::new(),
-            programs: clients::installed("postgres/bin"),
-            connection,
-        }
+        Self { prefix: Vec::new(), programs: clients::installed("postgres/bin"), connection }
     }
 
     /// Leaves it to the server's side to end a dead connection, as most pools do.
@@ -147,10 +124,7 @@ impl Client {
     fn command(&self, limit: Duration, program: &str, args: &[&str]) -> Command {
         let mut command = Command::new("timeout");
         command.arg(limit.as_secs().to_string()).args(&self.prefix);
-        command
-            .arg(self.programs.join(program))
-            .args(args)
-            .arg(&self.connection);
+        command.arg(self.programs.join(program)).args(args).arg(&self.connection);
         command
     }
 
@@ -194,15 +168,9 @@ impl Client {
     pub fn check(&self, acknowledged: &[String]) -> Result<u64, String> {
         let ledger = self.sql("select id from ledger")?;
         let ledger = BTreeSet::from_iter(ledger.lines());
-        let lost = acknowledged
-            .iter()
-            .filter(|id| !ledger.contains(id.as_str()))
-            .count();
+        let lost = acknowledged.iter().filter(|id| !ledger.contains(id.as_str())).count();
         if lost > 0 {
-            return Err(format!(
-                "{lost} of {} acknowledged commits are lost",
-                acknowledged.len()
-            ));
+            return Err(format!("{lost} of {} acknowledged commits are lost", acknowledged.len()));
         }
         run(&mut self.command(UP_MAX, "pg_amcheck", &["--heapallindexed"])).result()?;
         let row = self.sql(SUMS)?;
@@ -217,14 +185,8 @@ impl Client {
     /// Commits rows to the ledger until the connection breaks or the load stops.
     fn write_ledger(&self, shared: &Shared) {
         let mut command = self.command(Duration::from_secs(30), "psql", &["-XAtq"]);
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null());
-        let mut psql = command
-            .arg("--set=ON_ERROR_STOP=1")
-            .spawn()
-            .expect("psql starts");
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut psql = command.arg("--set=ON_ERROR_STOP=1").spawn().expect("psql starts");
         let mut input = psql.stdin.take().expect("stdin is piped");
         let mut rows = BufReader::new(psql.stdout.take().expect("stdout is piped")).lines();
         while !shared.is_stopped.load(Ordering::Relaxed) {
@@ -234,11 +196,7 @@ impl Client {
             let Some(Ok(id)) = asked.ok().and_then(|()| rows.next()) else {
                 break;
             };
-            shared
-                .commits
-                .lock()
-                .expect("no panic")
-                .push((id, sent, Instant::now()));
+            shared.commits.lock().expect("no panic").push((id, sent, Instant::now()));
             wait::pause(shared.pause);
         }
         drop(input);
@@ -284,14 +242,10 @@ impl Load {
     }
 
     fn of(clients: &[Client], kinds: &[fn(&Client, &Shared)], pause: Duration) -> Self {
-        let shared = Arc::new(Shared {
-            pause,
-            ..Shared::default()
-        });
+        let shared = Arc::new(Shared { pause, ..Shared::default() });
         let mut threads = Vec::new();
-        for (client, work) in clients
-            .iter()
-            .flat_map(|client| kinds.iter().map(|work| (client.clone(), *work)))
+        for (client, work) in
+            clients.iter().flat_map(|client| kinds.iter().map(|work| (client.clone(), *work)))
         {
             let shared = Arc::clone(&shared);
             threads.push(thread::spawn(move || {
@@ -316,9 +270,7 @@ impl Load {
         wait::until("PostgreSQL commits", UP_MAX, || {
             let commits = self.shared.commits.lock().expect("no panic");
             let first = commits.iter().find(|(_, sent, _)| *sent > since);
-            first
-                .map(|(.., done)| *done - since)
-                .ok_or_else(|| "no commit".to_owned())
+            first.map(|(.., done)| *done - since).ok_or_else(|| "no commit".to_owned())
         })
     }
 }
@@ -326,8 +278,6 @@ impl Load {
 impl Drop for Load {
     fn drop(&mut self) {
         self.shared.is_stopped.store(true, Ordering::Relaxed);
-        self.threads
-            .drain(..)
-            .for_each(|thread| drop(thread.join()));
+        self.threads.drain(..).for_each(|thread| drop(thread.join()));
     }
 }

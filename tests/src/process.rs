@@ -33,11 +33,7 @@ impl Process {
     #[must_use]
     pub fn start(name: &str, command: &mut Command, folder: &Path) -> Self {
         let log = folder.join(format!("{name}.log"));
-        let out = File::options()
-            .create(true)
-            .append(true)
-            .open(&log)
-            .expect("open the log");
+        let out = File::options().create(true).append(true).open(&log).expect("open the log");
         let err = out.try_clone().expect("share the log");
         // Agents must not link log files in this machine's /var/log. Unlike the flag, older versions ignore the variable.
         let child = command
@@ -47,11 +43,7 @@ impl Process {
             .stderr(err)
             .spawn()
             .unwrap_or_else(|why| panic!("start {command:?}: {why}"));
-        Self {
-            child,
-            log,
-            name: name.to_owned(),
-        }
+        Self { child, log, name: name.to_owned() }
     }
 
     /// Sends a signal.
@@ -85,9 +77,7 @@ impl Process {
         let threads = fs::read_dir(folder).into_iter().flatten().flatten();
         let stats =
             threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
-        stats
-            .filter_map(|stat| stat.rsplit_once(") ")?.1.chars().next())
-            .collect()
+        stats.filter_map(|stat| stat.rsplit_once(") ")?.1.chars().next()).collect()
     }
 
     /// Kills the process with SIGKILL and waits for it to exit.
@@ -128,10 +118,7 @@ impl Process {
     /// # Panics
     /// If its status cannot be queried.
     pub fn runs(&mut self) -> bool {
-        self.child
-            .try_wait()
-            .expect("check the child's status")
-            .is_none()
+        self.child.try_wait().expect("check the child's status").is_none()
     }
 
     /// The process id.
@@ -158,9 +145,7 @@ impl Drop for Process {
         if std::thread::panicking() {
             let log = self.log();
             let lines: Vec<&str> = log.lines().collect();
-            let tail = lines
-                .get(lines.len().saturating_sub(TAIL_LINES)..)
-                .unwrap_or_default();
+            let tail = lines.get(lines.len().saturating_sub(TAIL_LINES)..).unwrap_or_default();
             eprintln!("--- last lines of {}:\n{}\n---", self.name, tail.join("\n"));
         }
     }
@@ -172,12 +157,6 @@ impl Drop for Process {
 /// If it was not built.
 pub(crate) fn sibling(name: &str) -> PathBuf {
     let own = std::env::current_exe().expect("the path of this executable");
-    let mut paths = own
-        .ancestors()
-        .skip(1)
-        .take(2)
-        .map(|folder| folder.join(name));
-    paths
-        .find(|path| path.is_file())
-        .unwrap_or_else(|| panic!("the program `{name}` is not built"))
+    let mut paths = own.ancestors().skip(1).take(2).map(|folder| folder.join(name));
+    paths.find(|path| path.is_file()).unwrap_or_else(|| panic!("the program `{name}` is not built"))
 }

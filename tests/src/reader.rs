@@ -45,11 +45,7 @@ impl Reader {
         let minio = Minio::start();
         let address = machines.hosts().own_address();
         let bucket = Proxy::start(&address, &minio.address, |_| (Fault::None, None));
-        let reader = Self {
-            machines,
-            bucket,
-            minio,
-        };
+        let reader = Self { machines, bucket, minio };
         reader.resolve_names_to(&reader.machines.hosts().address(0));
         reader
     }
@@ -123,10 +119,7 @@ fn install_programs(machines: &Machines, number: usize) {
     // The machines have Docker's daemon, but not its command.
     let docker = machines.path(number, "/usr/local/bin/docker");
     fs::copy("/usr/bin/docker", docker).expect("copy docker");
-    for plugin in [
-        "docker-buildx/docker-buildx",
-        "docker-compose/bin/docker-compose",
-    ] {
+    for plugin in ["docker-buildx/docker-buildx", "docker-compose/bin/docker-compose"] {
         let name = Path::new(plugin).file_name().expect("a file");
         let target = machines.path(number, plugins).join(name);
         fs::copy(installed(plugin), target).expect("copy the plugin");

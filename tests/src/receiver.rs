@@ -40,14 +40,9 @@ impl Received {
         let mut headers = BTreeMap::<String, String>::new();
         for (name, value) in rest.iter().filter_map(|line| line.split_once(':')) {
             let entry = headers.entry(name.to_ascii_lowercase());
-            entry
-                .and_modify(|known| known.push(','))
-                .or_default()
-                .push_str(value.trim());
+            entry.and_modify(|known| known.push(',')).or_default().push_str(value.trim());
         }
-        let length = headers
-            .get("content-length")
-            .and_then(|text| text.parse().ok());
+        let length = headers.get("content-length").and_then(|text| text.parse().ok());
         let mut body = String::new();
         reader.take(length.unwrap_or(0)).read_to_string(&mut body)?;
         let mut words = first.split(' ').map(str::to_owned);
@@ -107,10 +102,7 @@ impl Receiver {
             .with_no_client_auth()
             .with_single_cert(vec![made.cert.der().clone()], key)
             .expect("a TLS configuration");
-        Self {
-            certificate: Some(made.cert.pem()),
-            ..Self::start(ip, Some(Arc::new(config)))
-        }
+        Self { certificate: Some(made.cert.pem()), ..Self::start(ip, Some(Arc::new(config))) }
     }
 
     fn start(ip: &str, tls: Option<Arc<ServerConfig>>) -> Self {
@@ -171,9 +163,6 @@ fn serve(stream: impl Read + Write, shared: &Shared) -> io::Result<()> {
         }
     };
     let stream = reader.get_mut();
-    write!(
-        stream,
-        "HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-    )?;
+    write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")?;
     stream.flush()
 }

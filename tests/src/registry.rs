@@ -64,11 +64,7 @@ impl Registry {
             let log = process.log();
             log.contains("listening on").then_some(()).ok_or(log)
         });
-        Self {
-            address,
-            process,
-            temp_dir,
-        }
+        Self { address, process, temp_dir }
     }
 
     /// Pushes a local image as `name` and returns its full reference. The pushed tag is removed locally, so that it

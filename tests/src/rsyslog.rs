@@ -33,9 +33,7 @@ ruleset(name="pods") {{ action(type="omfile" file={output:?} template="line") }}
         );
         fs::write(dir.join("rsyslog.conf"), config).expect("write rsyslog's configuration");
         let mut command = Command::new(installed("rsyslog/bin/rsyslogd"));
-        command
-            .args(["-n", "-iNONE", "-f"])
-            .arg(dir.join("rsyslog.conf"));
+        command.args(["-n", "-iNONE", "-f"]).arg(dir.join("rsyslog.conf"));
         command.arg("-M").arg(libraries.join("rsyslog"));
         command.env("LD_LIBRARY_PATH", libraries);
         let process = Process::start("rsyslog", &mut command, dir);

@@ -29,10 +29,7 @@ impl SimulatedCluster {
     #[must_use]
     pub fn start() -> Self {
         let cluster = Cluster::server_with(&["--pod-cidr", POD_CIDR]);
-        Self {
-            agents: Vec::new(),
-            cluster,
-        }
+        Self { agents: Vec::new(), cluster }
     }
 
     /// Adds a server, and waits until it has the state and votes.
@@ -43,9 +40,7 @@ impl SimulatedCluster {
             let found = members(&status)
                 .filter(|one| one["role"] == "leader" || one["role"] == "voter")
                 .count();
-            (found == voters && status["changing"] == false)
-                .then_some(())
-                .ok_or(status.to_string())
+            (found == voters && status["changing"] == false).then_some(()).ok_or(status.to_string())
         });
     }
 
@@ -56,37 +51,22 @@ impl SimulatedCluster {
     pub fn add_nodes(&mut self, count: u32) {
         let (cluster, api) = (&self.cluster, self.cluster.api());
         let directory = cluster.temp_dir();
-        std::fs::write(
-            directory.join("ca.crt"),
-            api.send(&Call::get("/skiff/v1/ca")).body,
-        )
-        .expect("write the CA");
-        std::fs::copy(
-            cluster.data().join("agent.token"),
-            directory.join("agent.token"),
-        )
-        .expect("copy the token");
+        std::fs::write(directory.join("ca.crt"), api.send(&Call::get("/skiff/v1/ca")).body)
+            .expect("write the CA");
+        std::fs::copy(cluster.data().join("agent.token"), directory.join("agent.token"))
+            .expect("copy the token");
         for first in (0..count).step_by(AGENTS_PER_PROCESS as usize) {
             let mut command = Command::new(sibling("agents"));
             command.arg(directory).args(
                 [first, AGENTS_PER_PROCESS.min(count - first)].map(|number| number.to_string()),
             );
             // Huge pages make the agents cheaper, which leaves more of the machine to the servers.
-            command
-                .arg(&cluster.address)
-                .env("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1");
-            self.agents.push(Process::start(
-                &format!("agents-{first}"),
-                &mut command,
-                directory,
-            ));
+            command.arg(&cluster.address).env("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1");
+            self.agents.push(Process::start(&format!("agents-{first}"), &mut command, directory));
         }
         self.wait("all nodes have joined", count, || {
             let first = api.get("/api/v1/nodes?limit=1");
-            first["metadata"]["remainingItemCount"]
-                .as_u64()
-                .unwrap_or(0)
-                + 1
+            first["metadata"]["remainingItemCount"].as_u64().unwrap_or(0) + 1
         });
         self.wait("all nodes are ready", count, || {
             let is_ready = |node: &&Value| {
@@ -98,15 +78,9 @@ impl SimulatedCluster {
 
     /// Creates a namespace with the Deployments `web-0`, `web-1` and so on, and waits until all pods are ready.
     pub fn add_pods(&mut self, namespace: &str, deployments: u32, replicas: u32) {
-        let (api, path) = (
-            self.cluster.api(),
-            format!("/apis/apps/v1/namespaces/{namespace}/deployments"),
-        );
-        create(
-            &api,
-            "/api/v1/namespaces",
-            &json!({"metadata": {"name": namespace}}),
-        );
+        let (api, path) =
+            (self.cluster.api(), format!("/apis/apps/v1/namespaces/{namespace}/deployments"));
+        create(&api, "/api/v1/namespaces", &json!({"metadata": {"name": namespace}}));
         for number in 0..deployments {
             let mut deployment =
                 given::deployment(&format!("web-{number}"), replicas, given::FOREVER);
@@ -127,9 +101,7 @@ impl SimulatedCluster {
                 assert!(process.runs(), "the agents exited:\n{}", process.log());
             }
             let count = count();
-            (count >= wanted.into())
-                .then_some(())
-                .ok_or(format!("{count} of {wanted}"))
+            (count >= wanted.into()).then_some(()).ok_or(format!("{count} of {wanted}"))
         });
     }
 }
@@ -138,16 +110,12 @@ impl SimulatedCluster {
 fn create(api: &Api, path: &str, object: &Value) {
     wait::until("an object is created", Duration::from_secs(60), || {
         let response = api.try_send(&Call::post(path, object))?;
-        matches!(response.status, 201 | 409)
-            .then_some(())
-            .ok_or_else(|| response.text())
+        matches!(response.status, 201 | 409).then_some(()).ok_or_else(|| response.text())
     });
 }
 
 fn revision_of(object: &Value) -> u64 {
-    text(&object["metadata"]["resourceVersion"])
-        .parse()
-        .expect("a revision")
+    text(&object["metadata"]["resourceVersion"]).parse().expect("a revision")
 }
 
 /// The cluster's latest revision.
@@ -159,7 +127,5 @@ pub fn revision(api: &Api) -> u64 {
 /// The number of Nodes written after a revision. A ready Node is written only if it is considered unreachable.
 #[must_use]
 pub fn nodes_changed(api: &Api, since: u64) -> usize {
-    items(&api.get("/api/v1/nodes"))
-        .filter(|node| revision_of(node) > since)
-        .count()
+    items(&api.get("/api/v1/nodes")).filter(|node| revision_of(node) > since).count()
 }

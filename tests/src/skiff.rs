@@ -41,9 +41,7 @@ pub fn binary() -> PathBuf {
 /// Never: this package's directory always has a parent.
 #[must_use]
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("tests/ is in the repository")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ is in the repository")
 }
 
 /// Cargo's build directory.
@@ -69,15 +67,10 @@ impl CommandOutput {
     /// Captures the result of a finished command.
     #[must_use]
     pub fn new(command: &Command, output: &Output) -> Self {
-        let args = command
-            .get_args()
-            .map(|arg| arg.to_string_lossy().into_owned());
-        let program = Path::new(command.get_program())
-            .file_name()
-            .unwrap_or_default();
-        let line: Vec<String> = std::iter::once(program.to_string_lossy().into_owned())
-            .chain(args)
-            .collect();
+        let args = command.get_args().map(|arg| arg.to_string_lossy().into_owned());
+        let program = Path::new(command.get_program()).file_name().unwrap_or_default();
+        let line: Vec<String> =
+            std::iter::once(program.to_string_lossy().into_owned()).chain(args).collect();
         Self {
             code: output.status.code().unwrap_or(-1),
             out: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -91,16 +84,8 @@ impl CommandOutput {
     /// # Panics
     /// If it failed.
     pub fn ok(self) -> String {
-        let Self {
-            code,
-            out,
-            err,
-            line,
-        } = self;
-        assert!(
-            code == 0,
-            "`{line}` exited with {code}\nstdout: {out}\nstderr: {err}"
-        );
+        let Self { code, out, err, line } = self;
+        assert!(code == 0, "`{line}` exited with {code}\nstdout: {out}\nstderr: {err}");
         out
     }
 
@@ -109,11 +94,7 @@ impl CommandOutput {
     /// # Errors
     /// The command line and stderr if it failed.
     pub fn result(self) -> Result<String, String> {
-        if self.code == 0 {
-            Ok(self.out)
-        } else {
-            Err(format!("`{}`: {}", self.line, self.err))
-        }
+        if self.code == 0 { Ok(self.out) } else { Err(format!("`{}`: {}", self.line, self.err)) }
     }
 
     /// Asserts that the command failed, and returns its stderr.
@@ -121,12 +102,7 @@ impl CommandOutput {
     /// # Panics
     /// If it succeeded.
     pub fn refused(self) -> String {
-        let Self {
-            code,
-            out,
-            err,
-            line,
-        } = self;
+        let Self { code, out, err, line } = self;
         assert!(code != 0, "`{line}` should have failed\nstdout: {out}");
         err
     }
@@ -137,9 +113,7 @@ impl CommandOutput {
 /// # Panics
 /// If it cannot be started.
 pub fn run(command: &mut Command) -> CommandOutput {
-    let output = command
-        .output()
-        .unwrap_or_else(|why| panic!("start {command:?}: {why}"));
+    let output = command.output().unwrap_or_else(|why| panic!("start {command:?}: {why}"));
     CommandOutput::new(command, &output)
 }
 
@@ -149,9 +123,6 @@ pub fn run(command: &mut Command) -> CommandOutput {
 /// If it cannot be started.
 pub fn skiff(kubeconfig: &Path, line: &str) -> CommandOutput {
     let mut command = Command::new(binary());
-    command
-        .arg("--kubeconfig")
-        .arg(kubeconfig)
-        .args(line.split_whitespace());
+    command.arg("--kubeconfig").arg(kubeconfig).args(line.split_whitespace());
     run(command.current_dir(root()).env_remove("KUBECONFIG"))
 }

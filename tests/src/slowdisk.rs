@@ -47,10 +47,7 @@ impl SlowDisk {
             .arg("-o")
             .args([&library, &source]));
         assert_eq!(built.code, 0, "cc: {}", built.err);
-        Self {
-            library,
-            _folder: folder,
-        }
+        Self { library, _folder: folder }
     }
 
     /// The environment variables that make a process load the library.
@@ -74,13 +71,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let target = format!("of={}", folder.path().join("file").display());
         let mut dd = Command::new("dd");
-        dd.args([
-            "if=/dev/zero",
-            &target,
-            "bs=1k",
-            "count=1",
-            "conv=fdatasync",
-        ]);
+        dd.args(["if=/dev/zero", &target, "bs=1k", "count=1", "conv=fdatasync"]);
         let began = Instant::now();
         let said = run(dd.envs(disk.env()));
         assert_eq!(said.code, 0, "dd: {}", said.err);

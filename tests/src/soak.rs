@@ -91,18 +91,12 @@ pub struct Violation {
 
 impl Invariant {
     fn check(self, outcome: Result<(), String>) -> Result<(), Violation> {
-        outcome.map_err(|evidence| Violation {
-            invariant: self,
-            evidence,
-        })
+        outcome.map_err(|evidence| Violation { invariant: self, evidence })
     }
 
     /// Whether the release campaign waits for it to hold. The others are about what has already happened.
     const fn can_recover(self) -> bool {
-        matches!(
-            self,
-            Self::Honest | Self::Heals | Self::Serves | Self::Recorded
-        )
+        matches!(self, Self::Honest | Self::Heals | Self::Serves | Self::Recorded)
     }
 }
 
@@ -121,9 +115,7 @@ impl FromStr for Invariant {
             "once" => Ok(Self::Once),
             "owned" => Ok(Self::Owned),
             "recorded" => Ok(Self::Recorded),
-            _ => Err(format!(
-                "there is no invariant `{name}`; CONTRIBUTING.md lists all"
-            )),
+            _ => Err(format!("there is no invariant `{name}`; CONTRIBUTING.md lists all")),
         }
     }
 }
@@ -150,15 +142,8 @@ impl Options {
         let mut flags = Vec::new();
         while let Some(flag) = args.next() {
             let is_switch = matches!(flag.as_str(), "--releases" | "--no-faults");
-            let value = (!is_switch)
-                .then(|| args.next())
-                .flatten()
-                .unwrap_or_default();
-            let number = || {
-                value
-                    .parse::<u64>()
-                    .map_err(|_| format!("{flag} needs a number"))
-            };
+            let value = (!is_switch).then(|| args.next()).flatten().unwrap_or_default();
+            let number = || value.parse::<u64>().map_err(|_| format!("{flag} needs a number"));
             match flag.as_str() {
                 "--seed" => options.seed = number()?,
                 "--minutes" => options.duration = Duration::from_secs(number()?.saturating_mul(60)),
@@ -183,10 +168,7 @@ impl Options {
 
     fn check(&self, flags: &[String]) -> Result<(), String> {
         let (foreign, reason) = match self.is_of_releases {
-            true => (
-                &["--minutes", "--fault", "--faults", "--machines"][..],
-                "does not work with",
-            ),
+            true => (&["--minutes", "--fault", "--faults", "--machines"][..], "does not work with"),
             false => (&["--steps", "--step", "--no-faults"][..], "needs"),
         };
         if let Some(flag) = flags.iter().find(|flag| foreign.contains(&flag.as_str())) {

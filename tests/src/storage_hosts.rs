@@ -88,8 +88,7 @@ impl StorageHosts {
     /// A host's image of a volume.
     #[must_use]
     pub fn image(&self, host: usize, volume: &Copies) -> PathBuf {
-        self.data_dir(host)
-            .join(format!("replicated/{}/image", volume.name))
+        self.data_dir(host).join(format!("replicated/{}/image", volume.name))
     }
 
     /// Where the primary has mounted a volume.
@@ -111,27 +110,18 @@ impl StorageHosts {
     /// Starts a host's agent.
     pub fn start_agent(&mut self, host: usize) {
         self.set_init_state(host, "running");
-        let (name, path) = (
-            format!("n{host}"),
-            std::env::var("PATH").unwrap_or_default(),
-        );
+        let (name, path) = (format!("n{host}"), std::env::var("PATH").unwrap_or_default());
         let mut command = self.world.hosts().command(host, &skiff::binary());
         command.args(self.world.cluster.agent_args(&name));
         command.args(["--docker-host", &self.world.dockerd(host).url()]);
         command.env("SKIFF_IMAGE_GC_HIGH_THRESHOLD", "100");
-        command.env(
-            "PATH",
-            format!("{}/bin:{path}", self.data_dir(host).display()),
-        );
+        command.env("PATH", format!("{}/bin:{path}", self.data_dir(host).display()));
         self.world.cluster.start_agent(&name, &mut command);
     }
 
     /// Stops a host's agent with SIGTERM.
     pub fn stop_agent(&mut self, host: usize) {
-        self.world
-            .cluster
-            .agent(&format!("n{host}"))
-            .terminate(RECOVERY_MAX);
+        self.world.cluster.agent(&format!("n{host}")).terminate(RECOVERY_MAX);
     }
 
     /// Cuts the power of some hosts at once. Their containers are removed later, which nothing outside can notice.
@@ -149,10 +139,7 @@ impl StorageHosts {
         for &host in hosts {
             copies::signal(&self.data_dir(host), Signal::KILL);
         }
-        hosts
-            .iter()
-            .filter_map(|host| self.disks.get(*host))
-            .for_each(Disk::power_off);
+        hosts.iter().filter_map(|host| self.disks.get(*host)).for_each(Disk::power_off);
     }
 
     /// Boots a host after [`Self::power_off`].
@@ -213,10 +200,7 @@ impl StorageHosts {
         assert_eq!(self.mount_point(&volume), None);
         let images = [volume.primary, volume.secondaries[0]].map(|host| self.image(host, &volume));
         run(Command::new("cmp").args(images)).ok();
-        run(Command::new("e2fsck")
-            .arg("-fn")
-            .arg(self.image(volume.primary, &volume)))
-        .ok();
+        run(Command::new("e2fsck").arg("-fn").arg(self.image(volume.primary, &volume))).ok();
     }
 
     /// Starts and initializes PostgreSQL on the claim `data-NAME-0`. Returns a client for each host's node port.
@@ -232,14 +216,10 @@ impl StorageHosts {
             json!({"type": "NodePort", "selector": {"app": name}, "ports": [{"port": 5432}]});
         let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});
         let service = api.create("/api/v1/namespaces/default/services", &service);
-        let port = service["spec"]["ports"][0]["nodePort"]
-            .to_string()
-            .parse()
-            .expect("a node port");
+        let port =
+            service["spec"]["ports"][0]["nodePort"].to_string().parse().expect("a node port");
         Client::in_pod(&self.world.cluster, "default", &format!("{name}-0")).initialize(scale);
-        (0..HOSTS)
-            .map(|host| Client::at(&self.world.hosts().address(host), port))
-            .collect()
+        (0..HOSTS).map(|host| Client::at(&self.world.hosts().address(host), port)).collect()
     }
 }
 
@@ -251,17 +231,7 @@ impl Copies {
         let image = |host: &usize| placement["copies"].get(format!("{prefix}{host}"));
         let others = (0..HOSTS).filter(|host| *host != primary && image(host).is_some());
         let (stale, secondaries) = others.partition(|host| image(host).is_some_and(Value::is_null));
-        let (is_open, version) = (
-            !placement["writer"].is_null(),
-            placement["version"].as_u64()?,
-        );
-        Some(Self {
-            name,
-            primary,
-            secondaries,
-            stale,
-            is_open,
-            version,
-        })
+        let (is_open, version) = (!placement["writer"].is_null(), placement["version"].as_u64()?);
+        Some(Self { name, primary, secondaries, stale, is_open, version })
     }
 }

@@ -58,10 +58,7 @@ impl Traffic {
     /// a connection for each request, and the other uses keep-alive.
     #[must_use]
     pub fn gateway(self, address: &str, host: &str) -> Self {
-        let target = Target::Gateway {
-            address: address.to_owned(),
-            host: host.to_owned(),
-        };
+        let target = Target::Gateway { address: address.to_owned(), host: host.to_owned() };
         self.add(&format!("gateway {address}"), &target)
     }
 
@@ -212,9 +209,7 @@ fn summary(reports: &[ClientReport]) -> String {
     for report in reports {
         let (name, sent, slowest) = (&report.name, report.sent, report.slowest);
         let failed = report.failures.len();
-        lines.push(format!(
-            "{name}: {failed} of {sent} failed; the slowest took {slowest:.1?}"
-        ));
+        lines.push(format!("{name}: {failed} of {sent} failed; the slowest took {slowest:.1?}"));
         let shown = report.failures.iter().take(SHOWN_MAX);
         lines.extend(shown.map(|failure| format!("  {failure}")));
     }

@@ -28,10 +28,7 @@ impl Ufw {
         shell.args(["-ec", install]).arg(installed("ufw/root"));
         run(shell.current_dir(temp_dir.path())).ok();
         let namespace = hosts.namespace_file(number);
-        let ufw = Self {
-            namespace,
-            temp_dir,
-        };
+        let ufw = Self { namespace, temp_dir };
         ufw.set("IPV6", "no");
         for rule in allowed {
             ufw.run(&format!("allow {rule}"));
@@ -59,9 +56,7 @@ impl Ufw {
         let flag = |name: &str, path: &Path| format!("--{name}={}", path.display());
         let mut command = Command::new("nsenter");
         command.arg(flag("net", &self.namespace));
-        command
-            .args(["python3", "-B"])
-            .arg(root.join("usr/sbin/ufw"));
+        command.args(["python3", "-B"]).arg(root.join("usr/sbin/ufw"));
         command.args([flag("rootdir", data), flag("datadir", data)]);
         command.env("PYTHONPATH", root.join("usr/lib/python3/dist-packages"));
         run(command.args(line.split(' '))).ok();

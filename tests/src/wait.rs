@@ -53,10 +53,7 @@ fn poll<T>(
             Ok(found) => return found,
             Err(seen) => seen,
         };
-        assert!(
-            began.elapsed() < limit,
-            "{fact}: timed out after {limit:?}; last seen: {seen}"
-        );
+        assert!(began.elapsed() < limit, "{fact}: timed out after {limit:?}; last seen: {seen}");
         pause(rest(checked_at.elapsed()) * slowdown());
     }
 }
@@ -73,20 +70,14 @@ pub fn throughout(fact: &str, time: Duration, mut check: impl FnMut() -> Result<
     let began = Instant::now();
     while began.elapsed() < time {
         if let Err(seen) = check() {
-            panic!(
-                "{fact}: stopped holding after {:?}: {seen}",
-                began.elapsed()
-            );
+            panic!("{fact}: stopped holding after {:?}: {seen}", began.elapsed());
         }
         pause(PAUSE);
     }
 }
 
 /// Sleeps for a fixed time, for example to inject a fault in the middle of another process's work.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "tests cannot control the clocks of other processes"
-)]
+#[expect(clippy::disallowed_methods, reason = "tests cannot control the clocks of other processes")]
 pub fn pause(time: Duration) {
     std::thread::sleep(time);
 }

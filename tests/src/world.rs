@@ -121,17 +121,13 @@ impl World {
     #[must_use]
     pub fn with_daemons(cluster: Cluster, versions: &[Version]) -> Self {
         let dockerds = daemons(cluster.hosts(), versions);
-        Self {
-            daemons: dockerds,
-            cluster,
-        }
+        Self { daemons: dockerds, cluster }
     }
 
     /// Starts or restarts the agent of a node.
     pub fn start_agent(&mut self, node: usize, flags: &[&str]) {
         let docker = self.docker(node);
-        self.cluster
-            .add_agent_on(node, &format!("n{node}"), &docker, flags);
+        self.cluster.add_agent_on(node, &format!("n{node}"), &docker, flags);
     }
 
     /// Creates a pod on a node.
@@ -169,9 +165,7 @@ impl World {
     /// Waits until the initial echo pods are ready, and returns them in node order.
     #[must_use]
     pub fn pods(&self) -> Vec<Pod> {
-        (0..self.nodes())
-            .map(|number| self.pod("default", &format!("p{number}")))
-            .collect()
+        (0..self.nodes()).map(|number| self.pod("default", &format!("p{number}"))).collect()
     }
 
     /// Waits until the pod with the label `app=NAME` is ready, and returns it.
@@ -261,13 +255,10 @@ fn daemons(hosts: &Hosts, versions: &[Version]) -> Vec<Dockerd> {
         dockerd
     };
     thread::scope(|scope| {
-        let starting: Vec<_> = (0..versions.len())
-            .map(|number| scope.spawn(move || start(number)))
-            .collect();
+        let starting: Vec<_> =
+            (0..versions.len()).map(|number| scope.spawn(move || start(number))).collect();
         let started = starting.into_iter();
-        started
-            .map(|one| one.join().expect("a Docker daemon starts"))
-            .collect()
+        started.map(|one| one.join().expect("a Docker daemon starts")).collect()
     })
 }
 
@@ -339,11 +330,7 @@ impl CurlOutcome {
     /// # Errors
     /// A message with both outcomes, if they differ.
     pub fn expect(self, expected: &Self) -> Result<(), String> {
-        if self == *expected {
-            Ok(())
-        } else {
-            Err(format!("{self:?} instead of {expected:?}"))
-        }
+        if self == *expected { Ok(()) } else { Err(format!("{self:?} instead of {expected:?}")) }
     }
 
     /// The body of a successful response.

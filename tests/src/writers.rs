@@ -66,18 +66,13 @@ impl Writers {
             .map(|_| {
                 let write = write(run.clone());
                 std::thread::spawn(move || {
-                    let runtime = tokio::runtime::Builder::new_current_thread()
-                        .enable_all()
-                        .build();
+                    let runtime =
+                        tokio::runtime::Builder::new_current_thread().enable_all().build();
                     runtime.expect("a runtime").block_on(write);
                 })
             })
             .collect();
-        Self {
-            threads,
-            stop,
-            acknowledged,
-        }
+        Self { threads, stop, acknowledged }
     }
 
     /// The number of writes acknowledged so far.
@@ -116,11 +111,7 @@ struct Run {
 
 impl Run {
     fn next(&self) -> String {
-        format!(
-            "{}-{}",
-            self.round,
-            self.number.fetch_add(1, Ordering::Relaxed)
-        )
+        format!("{}-{}", self.round, self.number.fetch_add(1, Ordering::Relaxed))
     }
 
     fn is_over(&self) -> bool {
@@ -191,15 +182,9 @@ fn object(name: &str, round: &str) -> Value {
 
 /// The expected value of the object with this name. Both its length and its text are derived from the name.
 fn value(name: &str) -> String {
-    let number = name
-        .rsplit('-')
-        .next()
-        .and_then(|digits| digits.parse::<u64>().ok());
+    let number = name.rsplit('-').next().and_then(|digits| digits.parse::<u64>().ok());
     let length = number.unwrap_or_default().wrapping_mul(0x9E37_79B9) % VALUE_BYTES_MAX;
-    name.chars()
-        .cycle()
-        .take(usize::try_from(length).unwrap_or_default())
-        .collect()
+    name.chars().cycle().take(usize::try_from(length).unwrap_or_default()).collect()
 }
 
 /// Checks that a list contains every acknowledged write, and that all written objects are intact.
@@ -209,9 +194,7 @@ fn value(name: &str) -> String {
 pub fn check(list: &Value, acknowledged: &BTreeSet<String>) -> Result<(), String> {
     let ours = || items(list).filter(|map| map["metadata"]["labels"]["round"].is_string());
     let found: BTreeSet<String> = ours().map(|map| text(&map["metadata"]["name"])).collect();
-    let lost = acknowledged
-        .difference(&found)
-        .map(|name| format!("{name} is lost"));
+    let lost = acknowledged.difference(&found).map(|name| format!("{name} is lost"));
     let torn = ours()
         .filter(|map| text(&map["data"]["value"]) != value(&text(&map["metadata"]["name"])))
         .map(|map| format!("{} is corrupt", map["metadata"]["name"]));
@@ -221,10 +204,7 @@ pub fn check(list: &Value, acknowledged: &BTreeSet<String>) -> Result<(), String
     }
     let first: Vec<&str> = wrong.iter().take(5).map(String::as_str).collect();
     let (all, many) = (acknowledged.len(), wrong.len());
-    Err(format!(
-        "{many} problems among {all} acknowledged writes: {}",
-        first.join(", ")
-    ))
+    Err(format!("{many} problems among {all} acknowledged writes: {}", first.join(", ")))
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -70,9 +70,7 @@ pub(crate) fn is_installed(package: &str) -> bool {
 /// A field of `/etc/os-release`, such as `ID`.
 pub(crate) fn system(field: &str) -> String {
     let text = fs::read_to_string("/etc/os-release").unwrap_or_default();
-    let mut values = text
-        .lines()
-        .filter_map(|line| line.strip_prefix(field)?.strip_prefix('='));
+    let mut values = text.lines().filter_map(|line| line.strip_prefix(field)?.strip_prefix('='));
     values.next().unwrap_or_default().replace('"', "")
 }
 

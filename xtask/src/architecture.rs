@@ -28,9 +28,7 @@ impl Architecture {
         };
         let found = [Self::Amd64, Self::Arm64].into_iter().find(is_named);
         found.ok_or_else(|| {
-            Failure::Usage(format!(
-                "Skiff is packaged for x86-64 and arm64, not for `{name}`"
-            ))
+            Failure::Usage(format!("Skiff is packaged for x86-64 and arm64, not for `{name}`"))
         })
     }
 

@@ -47,9 +47,7 @@ pub(crate) fn bench(args: &[String]) -> Done {
         shell::target_dir().join("release/skiff")
     };
     // Build all binaries: the load generator is separate from the benchmark runner.
-    run(&mut cargo(
-        "build --quiet --release --package skiff-bench --package skiff-tests --bins",
-    ))?;
+    run(&mut cargo("build --quiet --release --package skiff-bench --package skiff-tests --bins"))?;
     // The scheduler benchmark is an example program of the `engine` crate.
     let mut build = cargo("build --quiet --release --package skiff-engine");
     run(build.args(["--example", "placements"]))?;
@@ -77,9 +75,8 @@ fn needs(args: &[String]) -> Vec<Need> {
         }
     }
     let all = names.is_empty();
-    let (versus, names): (Vec<_>, Vec<_>) = names
-        .into_iter()
-        .partition(|name| name.starts_with("versus"));
+    let (versus, names): (Vec<_>, Vec<_>) =
+        names.into_iter().partition(|name| name.starts_with("versus"));
     let mut needs = Vec::new();
     if all || names.iter().any(|name| !WITHOUT_DOCKER.contains(name)) {
         needs.extend([Need::Docker, Need::Busybox, Need::Shop]);
@@ -133,12 +130,7 @@ mod tests {
             &[Need::Nginx, Need::Caddy, Need::Traefik, Need::H2load],
             &[Need::Machines, Need::Nomad, Need::Traefik],
             &[Need::Nodes, Need::WireguardGo],
-            &[
-                Need::Nodes,
-                Need::Buildx,
-                Need::DockerCompose,
-                Need::Clients,
-            ],
+            &[Need::Nodes, Need::Buildx, Need::DockerCompose, Need::Clients],
             &[Need::Nodes, Need::Mounts, Need::Postgres],
             &[Need::Nodes, Need::Curl, Need::S3, Need::Restic],
             &versus,

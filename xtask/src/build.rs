@@ -77,10 +77,7 @@ pub(crate) fn host_triple() -> Done<String> {
 /// What a user without root or Docker can do.
 pub(crate) fn without_docker() -> String {
     let skiff = binary();
-    let skiff = skiff
-        .strip_prefix(shell::root())
-        .unwrap_or(&skiff)
-        .display();
+    let skiff = skiff.strip_prefix(shell::root()).unwrap_or(&skiff).display();
     format!(
         "Without root or Docker, you can still run the unit tests, a server and the simulator:
   cargo xtask test --unit

@@ -34,9 +34,7 @@ pub(crate) fn check() -> Done {
     workflows()?;
     dependencies()?;
     notices::verify()?;
-    run(&mut cargo(
-        "clippy --quiet --workspace --all-targets -- --deny warnings",
-    ))?;
+    run(&mut cargo("clippy --quiet --workspace --all-targets -- --deny warnings"))?;
     run(cargo("test --quiet --test tidy").args(build::PACKAGES))
 }
 
@@ -87,13 +85,9 @@ fn python() -> Done {
         let program = counterparts::programs("python-checks").join(name);
         command(&program.to_string_lossy(), [])
     };
-    run(tool("ruff")
-        .args(["check", "--quiet", "--no-cache"])
-        .args(PYTHON))?;
+    run(tool("ruff").args(["check", "--quiet", "--no-cache"]).args(PYTHON))?;
     let rules = ["--disallow-untyped-defs", "--ignore-missing-imports"];
-    run(tool("mypy")
-        .args(rules)
-        .args(["--cache-dir=/dev/null", EXAMPLE]))
+    run(tool("mypy").args(rules).args(["--cache-dir=/dev/null", EXAMPLE]))
 }
 
 fn python_tools() -> Done {
@@ -114,9 +108,7 @@ fn shellcheck() -> Done {
         let pattern = format!("*.{dialect}");
         let search = ["tests", "xtask", "manifests", "-name", &pattern];
         let found = shell::read(&mut command("find", search))?;
-        let scripts = found
-            .lines()
-            .filter(|name| !UNCHECKED_SCRIPTS.contains(name));
+        let scripts = found.lines().filter(|name| !UNCHECKED_SCRIPTS.contains(name));
         run(command("shellcheck", ["--shell", dialect]).args(scripts))?;
     }
     Ok(())
@@ -127,9 +119,7 @@ fn shellcheck() -> Done {
 /// # Errors
 /// The failure of the first tool that fails.
 pub(crate) fn fix() -> Done {
-    run(&mut cargo(
-        "clippy --quiet --fix --allow-dirty --allow-staged --workspace --all-targets",
-    ))?;
+    run(&mut cargo("clippy --quiet --fix --allow-dirty --allow-staged --workspace --all-targets"))?;
     run(&mut cargo("fmt --all"))?;
     run(&mut command("git", ["diff", "--stat"]))
 }

@@ -167,11 +167,7 @@ fn install_with(name: &str, script: &str, needs_root: bool) -> Done {
     let outcome = shell::read(&mut if needs_root { sudo::as_root(&sh) } else { sh });
     fs::remove_file(&file).map_err(Failure::file(&file))?;
     let printed = outcome.map_err(|failure| {
-        let why = if let Failure::Exit { said, .. } = failure {
-            said
-        } else {
-            failure.to_string()
-        };
+        let why = if let Failure::Exit { said, .. } = failure { said } else { failure.to_string() };
         Failure::Missing(format!("{name} could not be installed: {why}"))
     })?;
     printed.lines().for_each(shell::say);

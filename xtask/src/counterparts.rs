@@ -11,12 +11,8 @@ use crate::{apt, sudo, tools};
 /// Shell code that defines `unpack SUITE PACKAGE…` and related functions. It has the keys with which Debian 12 and 13
 /// sign the archive, from the package `debian-archive-keyring`, because Ubuntu lacks them. Their fingerprints are
 /// `B8B80B5B623EAB6AD8775C45B7C5D7D6350947F8` and `04B54C3CDCA79751B16BC6B5225629DF75B188BD`.
-pub(crate) const UNPACK: &str = concat!(
-    "DEBIAN_KEYS='",
-    include_str!("debian-keys.asc"),
-    "'\n",
-    include_str!("unpack.sh")
-);
+pub(crate) const UNPACK: &str =
+    concat!("DEBIAN_KEYS='", include_str!("debian-keys.asc"), "'\n", include_str!("unpack.sh"));
 
 /// The newest major version of Docker that the suites have passed on. Raise it after trying the next one.
 const DOCKER_MAJOR_MAX: u32 = 28;
@@ -100,20 +96,14 @@ pub(crate) fn stand_ins() -> Done {
 pub(crate) fn real_programs() -> Done {
     let source = include_str!("../../tests/clients/programs/orders.go");
     let script = include_str!("../../tests/clients/programs/install.sh");
-    install(
-        "programs",
-        &format!("{UNPACK}cat >orders.go <<'END'\n{source}END\n{script}"),
-    )
+    install("programs", &format!("{UNPACK}cat >orders.go <<'END'\n{source}END\n{script}"))
 }
 
 /// Installs `image-NAME`, from which the Compose campaign imports an image.
 pub(crate) fn image(name: &str) -> Done {
     busybox()?;
     let script = include_str!("../../tests/clients/soak/compose/install.sh");
-    install(
-        &format!("image-{name}"),
-        &format!("{UNPACK}{script}make_image {name}"),
-    )
+    install(&format!("image-{name}"), &format!("{UNPACK}{script}make_image {name}"))
 }
 
 /// Unpacks Python's gRPC and WebSocket libraries into `python-servers/root`, as a layer for the stand-in of `python`.
@@ -242,10 +232,7 @@ pub(crate) fn controllers() -> Done {
 
 /// Unpacks the CNI plugins into `cni/root/usr/lib/cni`.
 pub(crate) fn cni() -> Done {
-    install(
-        "cni",
-        &format!("{UNPACK} unpack bookworm containernetworking-plugins"),
-    )
+    install("cni", &format!("{UNPACK} unpack bookworm containernetworking-plugins"))
 }
 
 /// Installs `opentofu/bin/tofu`, with the Kubernetes provider in `opentofu/env/plugins`.

@@ -65,10 +65,7 @@ pub(crate) fn demo(args: &[String]) -> Done {
 
 /// Runs one tour on `skiff`, and cleans up.
 pub(crate) fn passes(tour: Tour, skiff: Installation) -> Done {
-    let options = Options {
-        tour,
-        ..Options::default()
-    };
+    let options = Options { tour, ..Options::default() };
     plan::announced(|| install(&options))?;
     run_as_root(skiff, &[tour.name().to_owned()])
 }
@@ -84,13 +81,10 @@ fn stop() -> Done {
 /// Installs what a tour needs, and builds its images.
 fn install(options: &Options) -> Done {
     let machine = [Need::Network, Need::Docker];
-    machine
-        .into_iter()
-        .try_for_each(tools::provide)
-        .map_err(|why| {
-            let instead = build::without_docker();
-            Failure::Missing(format!("the demo cannot run: {why}.\n{instead}"))
-        })?;
+    machine.into_iter().try_for_each(tools::provide).map_err(|why| {
+        let instead = build::without_docker();
+        Failure::Missing(format!("the demo cannot run: {why}.\n{instead}"))
+    })?;
     if options.servers > 1 || options.tour == Tour::Spark {
         tools::provide(Need::Kubectl)?;
     }
@@ -225,9 +219,7 @@ fn show(cluster: &mut Cluster) -> Done {
 
 fn under_load(cluster: &mut Cluster, load: &Load) -> Done {
     let wanted = USER_PODS * 2;
-    title(&format!(
-        "Scaling one service: user from {USER_PODS} to {wanted} replicas"
-    ));
+    title(&format!("Scaling one service: user from {USER_PODS} to {wanted} replicas"));
     let replicas = format!("--replicas={wanted}");
     cluster.show(&["scale", "deployment/user", "-n", SHOP, &replicas])?;
     wait_for_shop(cluster, PODS + USER_PODS)?;
@@ -265,18 +257,13 @@ fn killed_container(cluster: &mut Cluster) -> Done {
                 && pods.column("READY") == ["1/1"]
         },
     )?;
-    say(&format!(
-        "the pod is Ready again after {} ms",
-        began.elapsed().as_millis()
-    ));
+    say(&format!("the pod is Ready again after {} ms", began.elapsed().as_millis()));
     cluster.show(&["get", "pods", "-n", SHOP, "-l", "app=cart"])
 }
 
 fn lost_node(cluster: &mut Cluster) -> Done {
     let lost = &*database::node(cluster)?;
-    title(&format!(
-        "Node failure: {lost}, which runs the database, is killed while orders arrive"
-    ));
+    title(&format!("Node failure: {lost}, which runs the database, is killed while orders arrive"));
     database::show_copies(cluster)?;
     let confirmed = database::lose_during_orders(cluster, lost)?;
     let began = Instant::now();
@@ -296,10 +283,7 @@ fn lost_node(cluster: &mut Cluster) -> Done {
                 == PODS
         },
     )?;
-    say(&format!(
-        "{PODS} pods run on two nodes after {} ms",
-        began.elapsed().as_millis()
-    ));
+    say(&format!("{PODS} pods run on two nodes after {} ms", began.elapsed().as_millis()));
     cluster.show(&["get", "nodes"])?;
 
     database::survives(cluster, lost, confirmed)?;
@@ -321,18 +305,10 @@ fn all_nodes_ready(cluster: &mut Cluster) -> Done {
 
 /// Waits until the shop has exactly `pods` pods and all of them are ready.
 fn wait_for_shop(cluster: &mut Cluster, pods: usize) -> Done {
-    cluster.until(
-        "the whole shop is ready",
-        &["get", "pods", "-n", SHOP],
-        |table| {
-            let ready = table
-                .column("READY")
-                .iter()
-                .filter(|cell| **cell == "1/1")
-                .count();
-            table.len() == pods && ready == pods
-        },
-    )
+    cluster.until("the whole shop is ready", &["get", "pods", "-n", SHOP], |table| {
+        let ready = table.column("READY").iter().filter(|cell| **cell == "1/1").count();
+        table.len() == pods && ready == pods
+    })
 }
 
 fn title(text: &str) {

@@ -92,10 +92,9 @@ fn needed_glibc(binary: &Path) -> Done<Glibc> {
 fn parse(args: &[String]) -> Done<Request<'_>> {
     match args {
         [] => Ok(Request::Build(vec![Architecture::native()?])),
-        [binary, out] if !args.iter().any(|arg| arg.starts_with('-')) => Ok(Request::Pack {
-            binary: Path::new(binary),
-            out: Path::new(out),
-        }),
+        [binary, out] if !args.iter().any(|arg| arg.starts_with('-')) => {
+            Ok(Request::Pack { binary: Path::new(binary), out: Path::new(out) })
+        }
         _ => {
             let words = Vec::from_iter(args.iter().flat_map(|arg| arg.splitn(2, '=')));
             let targets = words.chunks(2).map(|pair| match pair {
@@ -164,19 +163,14 @@ pub(crate) fn package(binary: &Path, out: &Path) -> Done {
     let removed = fs::remove_dir_all(&stage).map_err(failed(&stage));
     packed.and(removed)?;
     write_checksums(out)?;
-    shell::say(&format!(
-        "The packages need glibc {glibc}. {}",
-        runs_on(needed)
-    ));
+    shell::say(&format!("The packages need glibc {glibc}. {}", runs_on(needed)));
     Ok(())
 }
 
 /// Says on which systems a binary runs that needs this glibc.
 fn runs_on(needed: Glibc) -> String {
     let names = |has_it: bool| {
-        let systems = SYSTEMS
-            .iter()
-            .filter(|(_, glibc)| (*glibc >= needed) == has_it);
+        let systems = SYSTEMS.iter().filter(|(_, glibc)| (*glibc >= needed) == has_it);
         Vec::from_iter(systems.map(|(name, _)| *name)).join(", ")
     };
     let mut sentences = Vec::new();
@@ -250,24 +244,13 @@ fn fill(prefix: &Path, architecture: Architecture) -> Done {
     let copyright = read(&mut shell::command("cat", ["LICENSE", notices::FILE]))?;
     write(&doc.join("copyright"), &format!("{copyright}\n"))?;
     // The modes must not depend on the builder's umask.
-    read(
-        Command::new("chmod")
-            .args(["-R", "u=rwX,go=rX"])
-            .arg(prefix),
-    )
-    .map(drop)
+    read(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(prefix)).map(drop)
 }
 
 /// Writes the tarball and the Debian package to `out`.
 fn pack(stage: &Path, out: &Path, architecture: Architecture, glibc: &str) -> Done {
     let mut tar = Command::new("tar");
-    tar.args([
-        "--create",
-        "--gzip",
-        "--sort=name",
-        "--owner=0",
-        "--group=0",
-    ]);
+    tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0"]);
     tar.arg(format!("--transform=s,^usr,{},", stem(architecture)));
     tar.arg("--file").arg(out.join(tarball(architecture)));
     read(tar.arg("--directory").arg(stage).arg("usr"))?;
@@ -302,24 +285,14 @@ fn describe(stage: &Path, control: &str) -> Done {
     write(&metadata.join("control"), control)?;
     let scripts = ["postinst", "prerm"].map(|name| metadata.join(name));
     scripts.iter().try_for_each(|path| write(path, SCRIPT))?;
-    let sum = read(
-        Command::new("sha256sum")
-            .arg("usr/bin/skiff")
-            .current_dir(stage),
-    )?;
+    let sum = read(Command::new("sha256sum").arg("usr/bin/skiff").current_dir(stage))?;
     let hash = sum.split(' ').next().unwrap_or_default();
     let shared = stage.join("usr/share/skiff");
     let hash_file = shared.join("sha256");
     write(&hash_file, &format!("{hash}\n"))?;
     read(Command::new("chmod").arg("644").arg(hash_file))?;
     let mut chmod = Command::new("chmod");
-    read(
-        chmod
-            .arg("755")
-            .args([stage, &metadata, &shared])
-            .args(scripts),
-    )
-    .map(drop)
+    read(chmod.arg("755").args([stage, &metadata, &shared]).args(scripts)).map(drop)
 }
 
 /// The package's control file. Only a node needs Docker and the firewall tools, so they are not dependencies.
@@ -365,10 +338,7 @@ mod tests {
     fn the_arguments_name_targets_or_a_binary() {
         use Architecture::{Amd64, Arm64};
         let build = |targets: &[Architecture]| Some(Request::Build(targets.to_vec()));
-        let existing = Request::Pack {
-            binary: Path::new("skiff"),
-            out: Path::new("out"),
-        };
+        let existing = Request::Pack { binary: Path::new("skiff"), out: Path::new("out") };
         let cases = [
             ("", build(&[Architecture::native().unwrap()])),
             ("--target arm64", build(&[Arm64])),
@@ -424,10 +394,7 @@ mod tests {
         ];
         for (machine, action, expected) in cases {
             let script = format!("{prepare}\n{machine}\nsh -c \"$0\" script {action} 2>&1");
-            let output = Command::new("sh")
-                .args(["-ec", &script, SCRIPT])
-                .output()
-                .unwrap();
+            let output = Command::new("sh").args(["-ec", &script, SCRIPT]).output().unwrap();
             let said = String::from_utf8_lossy(&output.stdout);
             assert!(output.status.success(), "{machine}, {action}: {said}");
             assert!(said.contains(expected), "{machine}, {action}: {said}");

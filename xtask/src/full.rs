@@ -21,10 +21,7 @@ pub(crate) fn run(names: &[String]) -> Done {
             let record = Record::read();
             chosen.retain(|(name, _)| !record.has_passed(name, commit));
             let passed = PARTS.len() - chosen.len();
-            say(&format!(
-                "{passed} of {} parts have passed on this commit",
-                PARTS.len()
-            ));
+            say(&format!("{passed} of {} parts have passed on this commit", PARTS.len()));
         }
         Ok(_) => {}
         Err(why) => say(&format!("WARNING: this run is not recorded, because {why}")),
@@ -167,10 +164,7 @@ mod tests {
     fn the_last_line_names_what_has_not_passed() {
         let unchecked = conclude(3, &[], &["advisories"]).unwrap();
         assert!(unchecked.starts_with("2 of the 3"), "{unchecked}");
-        assert!(
-            unchecked.ends_with("NOT CHECKED: advisories"),
-            "{unchecked}"
-        );
+        assert!(unchecked.ends_with("NOT CHECKED: advisories"), "{unchecked}");
         let failed = conclude(3, &["why", "edge"], &[]).unwrap_err().to_string();
         assert!(failed.ends_with("--part why --part edge"), "{failed}");
     }

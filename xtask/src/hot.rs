@@ -16,8 +16,5 @@ pub(crate) fn hot() -> Done {
     let mut trace = command("python3", ["xtask/src/hot/list.py"]);
     let list = shell::read(&mut sudo::as_root(trace.arg(skiff)))?;
     shell::write("cli/hot.txt", &format!("{list}\n"))?;
-    shell::run(&mut command(
-        "gzip",
-        ["--best", "--no-name", "--force", "cli/hot.txt"],
-    ))
+    shell::run(&mut command("gzip", ["--best", "--no-name", "--force", "cli/hot.txt"]))
 }

@@ -86,11 +86,7 @@ fn import(binary: &Path, tag: &str, version: &str, digest: &str) -> Done {
     for (name, status) in [("tar", packed), ("docker import", imported)] {
         if !status.success() {
             let command = format!("{name} {tag}");
-            return Err(Failure::Exit {
-                command,
-                status,
-                said: String::new(),
-            });
+            return Err(Failure::Exit { command, status, said: String::new() });
         }
     }
     Ok(())

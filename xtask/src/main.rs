@@ -136,8 +136,6 @@ fn run(args: &[String]) -> Done {
             shell::say(USAGE);
             Ok(())
         }
-        other => Err(Failure::Usage(format!(
-            "unknown command `{other}`\n{USAGE}"
-        ))),
+        other => Err(Failure::Usage(format!("unknown command `{other}`\n{USAGE}"))),
     }
 }

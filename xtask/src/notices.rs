@@ -38,18 +38,13 @@ pub(crate) fn verify() -> Done {
     if lacking.is_empty() {
         return Ok(());
     }
-    Err(Failure::Broken(format!(
-        "{FILE} lacks {}: run `cargo xtask notices`",
-        lacking.join(", ")
-    )))
+    Err(Failure::Broken(format!("{FILE} lacks {}: run `cargo xtask notices`", lacking.join(", "))))
 }
 
 /// The third-party crates in the output of `cargo tree` that have no notice.
 fn lacking(tree: &str, notices: &str) -> Vec<String> {
     // Skiff's own crates have their path in brackets, and repeated ones an asterisk.
-    let foreign = tree
-        .lines()
-        .filter(|line| line.contains(" v") && !line.contains('('));
+    let foreign = tree.lines().filter(|line| line.contains(" v") && !line.contains('('));
     let mut crates: Vec<String> = foreign.map(|line| line.replacen(" v", " ", 1)).collect();
     crates.retain(|name| !notices.contains(&format!("\n- {name},")));
     crates.sort();

@@ -85,9 +85,7 @@ pub(crate) fn tests(work: Work) -> Option<Selection> {
     match work {
         Gate => {}
         OnDocker(version) => {
-            let on_hosts = SUITES
-                .iter()
-                .filter(|(_, needs)| needs.contains(&Need::Nodes));
+            let on_hosts = SUITES.iter().filter(|(_, needs)| needs.contains(&Need::Nodes));
             let rows: Vec<String> = on_hosts.map(|(row, _)| selection::of_row(row)).collect();
             selection.scope = Scope::Suites;
             // The `full` tests choose their own Docker version or do not depend on one.

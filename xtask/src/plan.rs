@@ -103,10 +103,7 @@ mod tests {
         });
         let lines: Vec<String> = plan.text().lines().map(str::to_owned).collect();
         assert!(lines[1].ends_with(": absent-package"), "{lines:?}");
-        assert!(
-            lines[2].ends_with(": absent-client absent-machine"),
-            "{lines:?}"
-        );
+        assert!(lines[2].ends_with(": absent-client absent-machine"), "{lines:?}");
         assert!(!shell::target_dir().join("clients/absent-client").exists());
         assert!(!is_dry_run());
     }

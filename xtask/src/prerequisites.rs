@@ -27,9 +27,7 @@ impl Prerequisites {
         let all = SUITES.iter().copied().chain(BINARIES);
         let selected = all.filter(|(name, _)| is_selected(name));
         Self {
-            suites: selected
-                .map(|(name, needs)| (name, needs.to_vec()))
-                .collect(),
+            suites: selected.map(|(name, needs)| (name, needs.to_vec())).collect(),
             verdicts: BTreeMap::new(),
         }
     }
@@ -108,9 +106,7 @@ fn of_machine(needs: &[Need]) -> Vec<Need> {
         (Need::Docker, &[Need::Nodes, Need::Machines, Need::Shop]),
     ];
     let is_needed = |(basic, parts): &(Need, &[Need])| {
-        needs
-            .iter()
-            .any(|need| need == basic || parts.contains(need))
+        needs.iter().any(|need| need == basic || parts.contains(need))
     };
     let needed = includes.into_iter().filter(is_needed);
     needed.map(|(basic, _)| basic).collect()

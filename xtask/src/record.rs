@@ -48,8 +48,7 @@ pub(crate) fn add(part: &str, entry: &Entry<'_>) -> Done {
     let result = result.unwrap_or_else(|| "failed".to_owned());
     let line = format!("{} {part} {result}\n", entry.commit);
     let file = File::options().create(true).append(true).open(&path);
-    file.and_then(|mut file| file.write_all(line.as_bytes()))
-        .map_err(Failure::file(&path))
+    file.and_then(|mut file| file.write_all(line.as_bytes())).map_err(Failure::file(&path))
 }
 
 /// The commit that a run would test now.

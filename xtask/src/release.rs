@@ -35,13 +35,7 @@ pub(crate) const STEPS: [Step; 10] = [
 ];
 
 /// The steps that run no demo.
-const WITHOUT_ROOT: [&str; 5] = [
-    "advisories",
-    "doctests",
-    "interfaces",
-    "macos",
-    "minimum-rust",
-];
+const WITHOUT_ROOT: [&str; 5] = ["advisories", "doctests", "interfaces", "macos", "minimum-rust"];
 
 /// The result of a step that did not fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,9 +104,7 @@ fn advisories() -> Done<Outcome> {
     let deny = CargoDeny::provide()?;
     if let Err(failure) = read(&mut deny.command("fetch db")) {
         shell::say(&failure.to_string());
-        return Ok(Outcome::Unchecked(
-            "the advisory database cannot be fetched",
-        ));
+        return Ok(Outcome::Unchecked("the advisory database cannot be fetched"));
     }
     run(&mut deny.command("check advisories"))?;
     Ok(Outcome::Passed)
@@ -197,10 +189,7 @@ fn cargo_install(scratch: &Path) -> Done<Outcome> {
     clean_own_crates(&build)?;
     run(install.arg("--target-dir").arg(build).current_dir(scratch))?;
     read(command("cp", ["-r", "manifests"]).arg(&root))?;
-    demo::passes(
-        Tour::Shop,
-        Installation::new(&root.join("bin/skiff"), root)?,
-    )?;
+    demo::passes(Tour::Shop, Installation::new(&root.join("bin/skiff"), root)?)?;
     Ok(Outcome::Passed)
 }
 
@@ -225,11 +214,7 @@ fn packages(scratch: &Path, architecture: Architecture) -> Done<PathBuf> {
         dist::package(&binary(architecture)?, &directory)?;
     }
     let mut verify = Command::new("sha256sum");
-    read(
-        verify
-            .args(["--check", "SHA256SUMS"])
-            .current_dir(&directory),
-    )?;
+    read(verify.args(["--check", "SHA256SUMS"]).current_dir(&directory))?;
     Ok(directory)
 }
 

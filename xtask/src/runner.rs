@@ -11,12 +11,7 @@ use crate::shell::{self, Done, Failure};
 use crate::{counterparts, sudo, times};
 
 /// The options of `nextest run` without a value that `nextest list` refuses.
-const ONLY_FOR_RUN: [&str; 4] = [
-    "--no-capture",
-    "--nocapture",
-    "--fail-fast",
-    "--no-fail-fast",
-];
+const ONLY_FOR_RUN: [&str; 4] = ["--no-capture", "--nocapture", "--fail-fast", "--no-fail-fast"];
 
 /// nextest, with a description of the test binaries.
 pub(crate) struct Runner {
@@ -28,9 +23,7 @@ impl Runner {
     /// Describes the tests of `scope`, which are already built.
     pub(crate) fn new(scope: &Scope) -> Done<Self> {
         let name = format!("target/nextest/build-{}", std::process::id());
-        let runner = Self {
-            directory: shell::root().join(name),
-        };
+        let runner = Self { directory: shell::root().join(name) };
         fs::create_dir_all(&runner.directory).map_err(Failure::file(&runner.directory))?;
         let mut binaries = nextest("list --list-type binaries-only --message-format json");
         binaries.args(scope.targets());
@@ -61,11 +54,7 @@ impl Runner {
             let mut nextest = self.run_command(selection, filter);
             // The path is set in `.config/nextest.toml`. A report of an earlier run must not be taken for this one's.
             fs::remove_file(&report).unwrap_or_default();
-            let outcome = if as_root {
-                sudo::run(&nextest)
-            } else {
-                shell::run(&mut nextest)
-            };
+            let outcome = if as_root { sudo::run(&nextest) } else { shell::run(&mut nextest) };
             times::print_slowest(&report);
             outcome
         };
@@ -168,10 +157,9 @@ mod tests {
 
     #[test]
     fn a_skipped_suite_widens_no_choice_of_tests() {
-        for (line, expected) in [
-            ("name", "-E F name"),
-            ("-E binary(b) name", "-E (binary(b)) and (F) name"),
-        ] {
+        for (line, expected) in
+            [("name", "-E F name"), ("-E binary(b) name", "-E (binary(b)) and (F) name")]
+        {
             let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
             assert_eq!(with_filter("F", &args).join(" "), expected);
         }
@@ -183,10 +171,7 @@ mod tests {
                        skiff-tests::suites:\n    clients::full::old\n    full::go::runs\n    undo_more::x";
         let listing = Listing(listing.to_owned());
         let cases = [
-            (
-                "rules skiff_repository clients clients::full full::go",
-                true,
-            ),
+            ("rules skiff_repository clients clients::full full::go", true),
             ("dns undo full::upgrade docker_runtime", false),
         ];
         for (suites, expected) in cases {

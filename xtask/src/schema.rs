@@ -7,12 +7,7 @@ use crate::shell::{self, Done, Failure, command};
 const VERSION: &str = "1.37";
 
 /// The Kubernetes Go modules that define the types.
-const MODULES: [&str; 4] = [
-    "api",
-    "apimachinery",
-    "apiextensions-apiserver",
-    "kube-aggregator",
-];
+const MODULES: [&str; 4] = ["api", "apimachinery", "apiextensions-apiserver", "kube-aggregator"];
 
 /// Regenerates the table, for the Kubernetes version in `args` if one is given.
 ///
@@ -38,8 +33,5 @@ pub(crate) fn schema(args: &[String]) -> Done {
     let mut print = command("python3", ["xtask/src/schema.py", version]);
     let table = shell::read(print.arg(dir))?;
     shell::write("lib/api/schema.txt", &table)?;
-    shell::run(&mut command(
-        "python3",
-        ["xtask/src/descriptions.py", version],
-    ))
+    shell::run(&mut command("python3", ["xtask/src/descriptions.py", version]))
 }

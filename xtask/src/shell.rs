@@ -20,42 +20,26 @@ pub(crate) enum Failure {
     /// The arguments are invalid.
     Usage(String),
     /// A program could not be started.
-    Start {
-        command: String,
-        source: std::io::Error,
-    },
+    Start { command: String, source: std::io::Error },
     /// A program exited with a failure status.
-    Exit {
-        command: String,
-        status: std::process::ExitStatus,
-        said: String,
-    },
+    Exit { command: String, status: std::process::ExitStatus, said: String },
     /// A prerequisite is missing, and the user must provide it.
     Missing(String),
     /// A demo step did not have the expected result.
     Broken(String),
     /// A file could not be read or written.
-    File {
-        path: PathBuf,
-        source: std::io::Error,
-    },
+    File { path: PathBuf, source: std::io::Error },
 }
 
 impl Failure {
     /// A function for `map_err` that turns an I/O error on `path` into a [`Failure::File`].
     pub(crate) fn file(path: &Path) -> impl Fn(std::io::Error) -> Self + Copy {
-        move |source| Self::File {
-            path: path.to_owned(),
-            source,
-        }
+        move |source| Self::File { path: path.to_owned(), source }
     }
 
     /// A function for `map_err` that turns an error from starting `command` into a [`Failure::Start`].
     pub(crate) fn start(command: &str) -> impl Fn(std::io::Error) -> Self {
-        move |source| Self::Start {
-            command: command.to_owned(),
-            source,
-        }
+        move |source| Self::Start { command: command.to_owned(), source }
     }
 }
 
@@ -64,11 +48,7 @@ impl fmt::Display for Failure {
         match self {
             Self::Usage(text) | Self::Missing(text) | Self::Broken(text) => f.write_str(text),
             Self::Start { command, source } => write!(f, "cannot start `{command}`: {source}"),
-            Self::Exit {
-                command,
-                status,
-                said,
-            } => match said.as_str() {
+            Self::Exit { command, status, said } => match said.as_str() {
                 "" => write!(f, "`{command}` failed with {status}"),
                 said => write!(f, "`{command}` failed with {status}: {said}"),
             },
@@ -78,10 +58,7 @@ impl fmt::Display for Failure {
 }
 
 /// Prints a line to standard output.
-#[expect(
-    clippy::print_stdout,
-    reason = "the only place where xtask writes to stdout"
-)]
+#[expect(clippy::print_stdout, reason = "the only place where xtask writes to stdout")]
 pub(crate) fn say(line: &str) {
     println!("{line}");
 }
@@ -131,11 +108,7 @@ impl Running {
         if status.success() {
             return Ok(());
         }
-        Err(Failure::Exit {
-            command: self.line.clone(),
-            status,
-            said: String::new(),
-        })
+        Err(Failure::Exit { command: self.line.clone(), status, said: String::new() })
     }
 }
 
@@ -156,11 +129,7 @@ pub(crate) fn read(command: &mut Command) -> Done<String> {
     let output = output.map_err(Failure::start(&shown(command)))?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        return Err(Failure::Exit {
-            command: shown(command),
-            status: output.status,
-            said,
-        });
+        return Err(Failure::Exit { command: shown(command), status: output.status, said });
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -269,22 +238,13 @@ pub(crate) fn on_ci() -> bool {
 
 fn shown(command: &Command) -> String {
     let program = Path::new(command.get_program());
-    let name = program
-        .file_name()
-        .unwrap_or(program.as_os_str())
-        .to_string_lossy();
+    let name = program.file_name().unwrap_or(program.as_os_str()).to_string_lossy();
     let args = command.get_args().map(|arg| arg.to_string_lossy());
-    std::iter::once(name)
-        .chain(args)
-        .collect::<Vec<_>>()
-        .join(" ")
+    std::iter::once(name).chain(args).collect::<Vec<_>>().join(" ")
 }
 
 /// Sleeps between two polls of another process.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "another program's progress can only be polled"
-)]
+#[expect(clippy::disallowed_methods, reason = "another program's progress can only be polled")]
 pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }

@@ -33,20 +33,15 @@ pub(crate) fn sim(args: &[String]) -> Done {
     let end = from.saturating_add(seeds);
     let binary = shell::target_dir().join("release/skiff");
     let simulate = |range: std::ops::Range<u64>| {
-        command(
-            &binary.to_string_lossy(),
-            ["sim", "--seeds", &format!("{range:?}")],
-        )
+        command(&binary.to_string_lossy(), ["sim", "--seeds", &format!("{range:?}")])
     };
     if !others.is_empty() {
         return run(simulate(from..end).args(others));
     }
     let [first, second] = [1, 2].map(|thirds| from + (end - from) / 3 * thirds);
-    for (range, workload) in [
-        (from..first, "shop"),
-        (first..second, "stack"),
-        (second..end, "volume"),
-    ] {
+    for (range, workload) in
+        [(from..first, "shop"), (first..second, "stack"), (second..end, "volume")]
+    {
         if !range.is_empty() {
             run(simulate(range).args(SIZE).args(["--workload", workload]))?;
         }

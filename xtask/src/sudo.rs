@@ -165,10 +165,7 @@ mod tests {
     fn root_gets_the_settings_of_the_tests_but_not_the_users_directories() {
         let cases = [
             ("HOME CARGO_HOME RUSTUP_HOME DOCKER_HOST", "env A=b c"),
-            (
-                "SKIFF_BIN HOME CI https_proxy",
-                "--preserve-env=SKIFF_BIN,CI,https_proxy env A=b c",
-            ),
+            ("SKIFF_BIN HOME CI https_proxy", "--preserve-env=SKIFF_BIN,CI,https_proxy env A=b c"),
         ];
         for (inherited, expected) in cases {
             let names = inherited.split(' ').map(str::to_owned);

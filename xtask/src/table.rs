@@ -10,10 +10,7 @@ impl<'a> Table<'a> {
     /// Parses a table whose first line is the headings.
     pub(crate) fn parse(text: &'a str) -> Self {
         let mut lines = text.lines();
-        Self {
-            header: lines.next().unwrap_or_default(),
-            rows: lines.collect(),
-        }
+        Self { header: lines.next().unwrap_or_default(), rows: lines.collect() }
     }
 
     /// The number of rows, excluding the headings.
@@ -26,11 +23,7 @@ impl<'a> Table<'a> {
         let Some((start, end)) = self.bounds(heading) else {
             return Vec::new();
         };
-        let cell = |row: &&'a str| {
-            row.get(start..end.min(row.len()))
-                .unwrap_or_default()
-                .trim()
-        };
+        let cell = |row: &&'a str| row.get(start..end.min(row.len())).unwrap_or_default().trim();
         self.rows.iter().map(cell).collect()
     }
 

@@ -38,11 +38,8 @@ pub(crate) fn install(names: &[String]) -> Done {
         return Err(Failure::Usage(text));
     }
     // The row `SUITE::full` has only what it adds to `SUITE`.
-    let is_named = |row: &str| {
-        names
-            .iter()
-            .any(|name| name == row || *name == format!("{row}::full"))
-    };
+    let is_named =
+        |row: &str| names.iter().any(|name| name == row || *name == format!("{row}::full"));
     let mut prerequisites = Prerequisites::new(|row| names.is_empty() || is_named(row));
     prerequisites.plan(names.is_empty()).announce();
     if names.is_empty() {
@@ -156,9 +153,9 @@ fn conclude(outcome: Done, skipped: usize, suites: usize) -> Done<String> {
     match outcome {
         Ok(()) if suites == 0 => Ok("PASSED".to_owned()),
         Ok(()) if skipped == 0 => Ok(format!("PASSED: {count}")),
-        Ok(()) => Err(Failure::Missing(format!(
-            "INCOMPLETE: the tests that ran passed, but {count}"
-        ))),
+        Ok(()) => {
+            Err(Failure::Missing(format!("INCOMPLETE: the tests that ran passed, but {count}")))
+        }
         Err(failure) => {
             shell::say(&failure.to_string());
             Err(Failure::Broken(format!("FAILED: see above; {count}")))

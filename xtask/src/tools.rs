@@ -220,9 +220,7 @@ fn mounts() -> Done {
     if plan::is_dry_run() || shell::works(&mut sudo::as_root(&command("losetup", ["--find"]))) {
         return Ok(());
     }
-    Err(Failure::Missing(
-        "this machine has no loop devices (`losetup --find` fails)".to_owned(),
-    ))
+    Err(Failure::Missing("this machine has no loop devices (`losetup --find` fails)".to_owned()))
 }
 
 fn hosts() -> Done {
@@ -233,9 +231,7 @@ fn hosts() -> Done {
 }
 
 fn nodes() -> Done {
-    [Need::Hosts, Need::Docker, Need::Busybox, Need::Curl]
-        .into_iter()
-        .try_for_each(provide)?;
+    [Need::Hosts, Need::Docker, Need::Busybox, Need::Curl].into_iter().try_for_each(provide)?;
     match docker_of_hosts().as_str() {
         "system" => Ok(()),
         "26" => provide(Need::Docker26),

@@ -1,10 +1,6 @@
 //! Checks of project rules that no lint enforces. The limits here may be lowered but never raised.
 
-#![expect(
-    clippy::expect_used,
-    clippy::panic,
-    reason = "the helpers of a test fail it"
-)]
+#![expect(clippy::expect_used, clippy::panic, reason = "the helpers of a test fail it")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -65,49 +61,29 @@ fn no_file_has_too_many_imports() {
 fn tests_wait_for_facts_and_never_sleep() {
     let files = sources();
     let paused = |name: &str| {
-        files
-            .iter()
-            .any(|file| file.name == name && file.text.contains("start_paused"))
+        files.iter().any(|file| file.name == name && file.text.contains("start_paused"))
     };
     let asleep = files.iter().filter(|file| {
         let tests = file.tests();
         // Sleeping is allowed under a paused Tokio clock, where it takes no real time. A file in `x/tests/` counts as
         // paused if `x/tests.rs` is.
-        let above = file
-            .name
-            .rsplit_once('/')
-            .map(|(folder, _)| format!("{folder}.rs"));
+        let above = file.name.rsplit_once('/').map(|(folder, _)| format!("{folder}.rs"));
         let on_time = paused(&file.name) || above.is_some_and(|above| paused(&above));
         let timed = tests.contains("time::sleep(") && !on_time;
         let blocked = file.text.contains("thread::sleep(");
         (timed || blocked) && !SLEEPERS.contains(&&*file.name)
     });
     // Exclude this file, which contains the patterns that it searches for.
-    assert_none(
-        asleep
-            .map(|file| file.name.clone())
-            .filter(|name| name != "xtask/tests/tidy.rs"),
-    );
+    assert_none(asleep.map(|file| file.name.clone()).filter(|name| name != "xtask/tests/tidy.rs"));
 }
 
 #[test]
 fn the_deciding_core_has_no_runtime_and_no_io() {
     let banned = ["tokio", "mio", "hyper", "bollard", "rustls", "rand", "sled"];
-    let tree = cargo(&[
-        "tree",
-        "--package",
-        "skiff-diagnosis",
-        "--edges",
-        "normal",
-        "--prefix",
-        "none",
-    ]);
+    let tree =
+        cargo(&["tree", "--package", "skiff-diagnosis", "--edges", "normal", "--prefix", "none"]);
     let found = tree.lines().filter_map(|line| line.split(' ').next());
-    assert_none(
-        found
-            .filter(|name| banned.contains(name))
-            .map(str::to_owned),
-    );
+    assert_none(found.filter(|name| banned.contains(name)).map(str::to_owned));
 }
 
 #[test]
@@ -115,9 +91,7 @@ fn the_client_has_no_crate_of_the_server_or_of_a_node() {
     let banned = "control-plane store node-agent network gateway replication repository sim";
     let command = "tree --package skiff --no-default-features --edges normal --prefix none";
     let tree = cargo(&Vec::from_iter(command.split(' ')));
-    let ours = tree
-        .lines()
-        .filter_map(|line| line.split(' ').next()?.strip_prefix("skiff-"));
+    let ours = tree.lines().filter_map(|line| line.split(' ').next()?.strip_prefix("skiff-"));
     let found = ours.filter(|name| banned.split(' ').any(|one| one == *name));
     assert_none(found.map(str::to_owned));
 }
@@ -129,13 +103,9 @@ fn one_package_has_the_features_of_the_shared_build() {
         let tree = cargo(&command.split(' ').collect::<Vec<_>>());
         // Nothing can depend on a package without a library.
         let is_program = |line: &&str| {
-            ["skiff ", "skiff-shop ", "xtask "]
-                .iter()
-                .any(|name| line.starts_with(name))
+            ["skiff ", "skiff-shop ", "xtask "].iter().any(|name| line.starts_with(name))
         };
-        let libraries = tree
-            .lines()
-            .filter(|line| !line.is_empty() && !is_program(line));
+        let libraries = tree.lines().filter(|line| !line.is_empty() && !is_program(line));
         libraries.map(|line| line.replace(" (*)", "")).collect()
     };
     let shared = features("--workspace --exclude skiff-bench");
@@ -157,14 +127,8 @@ const ALLOWED: &[(&str, &str)] = &[
     ("diagnosis", "api engine objects"),
     ("backup", "api engine objects"),
     ("upgrade", "util"),
-    (
-        "operations",
-        "api backup client diagnosis engine node-contract objects streams util",
-    ),
-    (
-        "ui",
-        "api backup client diagnosis engine node-contract objects operations streams util",
-    ),
+    ("operations", "api backup client diagnosis engine node-contract objects streams util"),
+    ("ui", "api backup client diagnosis engine node-contract objects operations streams util"),
     (
         "commands",
         "api backup client diagnosis engine image node-contract objects operations streams ui upgrade util",
@@ -175,10 +139,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("node-contract", "api"),
     ("replication", "api conn-limit util"),
     ("network", "api client conn-limit node-contract util"),
-    (
-        "gateway",
-        "api client conn-limit network node-contract util",
-    ),
+    ("gateway", "api client conn-limit network node-contract util"),
     (
         "node-agent",
         "api client conn-limit gateway image network node-contract objects replication repository streams upgrade util",
@@ -194,22 +155,11 @@ fn dependencies_between_crates_only_go_down() {
     let up = ALLOWED.iter().flat_map(|(name, below)| {
         let package = &format!("skiff-{name}");
         let is_allowed = |other: &str| other == *name || below.split(' ').any(|one| one == other);
-        let tree = cargo(&[
-            "tree",
-            "--package",
-            package,
-            "--edges",
-            "normal",
-            "--prefix",
-            "none",
-        ]);
+        let tree = cargo(&["tree", "--package", package, "--edges", "normal", "--prefix", "none"]);
         let names: BTreeSet<String> = tree
             .lines()
             .filter_map(|line| line.split(' ').next())
-            .filter(|name| {
-                name.strip_prefix("skiff-")
-                    .is_some_and(|name| !is_allowed(name))
-            })
+            .filter(|name| name.strip_prefix("skiff-").is_some_and(|name| !is_allowed(name)))
             .map(|name| format!("{package} -> {name}"))
             .collect();
         names
@@ -237,32 +187,20 @@ const LAYERS: [(&str, &str); 16] = [
     ("cli/ui", "widgets dialogs pages"),
     ("cli/commands", "args output client verbs admin compose"),
     ("cli", "args admin daemon"),
-    (
-        "control-plane",
-        "http identity cluster nodes api leader findings backup server",
-    ),
+    ("control-plane", "http identity cluster nodes api leader findings backup server"),
     (
         "control-plane/engine",
         "state object cel policy kinds admit write schedule controllers journal",
     ),
-    (
-        "control-plane/diagnosis",
-        "last_error environment alerts rules plan applications risks",
-    ),
-    (
-        "control-plane/store",
-        "disk seal journal checkpoint log raft watch members store",
-    ),
+    ("control-plane/diagnosis", "last_error environment alerts rules plan applications risks"),
+    ("control-plane/store", "disk seal journal checkpoint log raft watch members store"),
     (
         "node-agent",
         "host identity runtime pod servers network volumes images sync node tunnel agent",
     ),
     ("node-agent/replication", "protocol process supervisor"),
     ("node-agent/gateway", "balance route login serve sync"),
-    (
-        "node-agent/network",
-        "catalog routes check host_ports dns floating rules",
-    ),
+    ("node-agent/network", "catalog routes check host_ports dns floating rules"),
     (
         "lib/api",
         "kind schema definition view object canary finding gateway image jsonpath manifest protobuf volume",
@@ -286,10 +224,7 @@ fn no_directory_imports_a_higher_layer() {
             if path.contains('/') && !layers.contains(&module) {
                 wrong.push(format!("{name}: {module} is not in LAYERS"));
             }
-            imports
-                .entry(module)
-                .or_default()
-                .extend(file.imported_modules());
+            imports.entry(module).or_default().extend(file.imported_modules());
         }
         for (level, layer) in layers.iter().enumerate() {
             // Follow imports transitively through single-file modules, which belong to no layer.
@@ -298,9 +233,7 @@ fn no_directory_imports_a_higher_layer() {
                 let found = imports.get(module).into_iter().flatten();
                 next.extend(found.filter(|one| reached.insert(**one) && !layers.contains(one)));
             }
-            let higher = layers[level + 1..]
-                .iter()
-                .filter(|one| reached.contains(*one));
+            let higher = layers[level + 1..].iter().filter(|one| reached.contains(*one));
             wrong.extend(higher.map(|higher| format!("{name}: {layer} imports {higher}")));
         }
     }
@@ -345,14 +278,8 @@ fn complaint(parsed: &Result<serde_json::Value, String>) -> Option<String> {
         Ok(object) => object,
         Err(why) => return Some(why.clone()),
     };
-    let missing = |pointer: &&str| {
-        object
-            .pointer(pointer)
-            .is_none_or(|value| !value.is_string())
-    };
-    let first = ["/apiVersion", "/kind", "/metadata/name"]
-        .into_iter()
-        .find(missing);
+    let missing = |pointer: &&str| object.pointer(pointer).is_none_or(|value| !value.is_string());
+    let first = ["/apiVersion", "/kind", "/metadata/name"].into_iter().find(missing);
     first.map(|pointer| format!("no {pointer}"))
 }
 
@@ -402,28 +329,21 @@ impl Source {
         if self.is_test() {
             return "";
         }
-        self.text
-            .split("#[cfg(test)]\nmod tests {")
-            .next()
-            .unwrap_or_default()
+        self.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default()
     }
 
     /// The first segment of each `crate::` path outside comments and tests.
     fn imported_modules(&self) -> impl Iterator<Item = &str> {
-        let code = self
-            .production()
-            .lines()
-            .filter(|line| !line.trim_start().starts_with("//"));
+        let code = self.production().lines().filter(|line| !line.trim_start().starts_with("//"));
         let paths = code.flat_map(|line| line.split("crate::").skip(1));
         paths.flat_map(|path| {
             let heads = match path.strip_prefix('{') {
                 Some(group) => group.split(", ").collect(),
                 None => vec![path],
             };
-            heads.into_iter().filter_map(|head| {
-                head.split(|c: char| !c.is_alphanumeric() && c != '_')
-                    .next()
-            })
+            heads
+                .into_iter()
+                .filter_map(|head| head.split(|c: char| !c.is_alphanumeric() && c != '_').next())
         })
     }
 
@@ -437,27 +357,15 @@ impl Source {
 }
 
 fn sources() -> Vec<Source> {
-    let files: Vec<Source> = [
-        "cli",
-        "control-plane",
-        "lib",
-        "node-agent",
-        "operations",
-        "sim",
-        "tests",
-        "xtask",
-    ]
-    .iter()
-    .flat_map(|folder| files_below(&root().join(folder), "rs"))
-    .map(|path| Source {
-        name: path
-            .strip_prefix(root())
-            .unwrap_or(&path)
-            .display()
-            .to_string(),
-        text: read(&path),
-    })
-    .collect();
+    let files: Vec<Source> =
+        ["cli", "control-plane", "lib", "node-agent", "operations", "sim", "tests", "xtask"]
+            .iter()
+            .flat_map(|folder| files_below(&root().join(folder), "rs"))
+            .map(|path| Source {
+                name: path.strip_prefix(root()).unwrap_or(&path).display().to_string(),
+                text: read(&path),
+            })
+            .collect();
     assert!(files.len() > 10, "no sources were found");
     files
 }
@@ -483,11 +391,7 @@ fn cargo(args: &[&str]) -> String {
         .current_dir(root())
         .output()
         .expect("cargo starts");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("cargo prints UTF-8")
 }
 
@@ -496,17 +400,10 @@ fn read(path: &Path) -> String {
 }
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("xtask/ is in the repository")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask/ is in the repository")
 }
 
 fn assert_none(found: impl IntoIterator<Item = String>) {
     let found: Vec<String> = found.into_iter().collect();
-    assert!(
-        found.is_empty(),
-        "{} found:\n  {}",
-        found.len(),
-        found.join("\n  ")
-    );
+    assert!(found.is_empty(), "{} found:\n  {}", found.len(), found.join("\n  "));
 }

@@ -71,12 +71,7 @@ pub use write::{
 
 /// Runs Kubernetes manifests on plain Docker hosts.
 #[derive(Debug, Parser)]
-#[command(
-    name = "skiff",
-    version,
-    max_term_width = 100,
-    disable_help_subcommand = true
-)]
+#[command(name = "skiff", version, max_term_width = 100, disable_help_subcommand = true)]
 pub struct Cli {
     /// Flags for connecting to the cluster.
     #[command(flatten)]
@@ -98,13 +93,7 @@ pub struct Connection {
     #[arg(long, global = true, value_name = "NAME", env = "SKIFF_CONTEXT")]
     pub context: Option<String>,
     /// Namespace to use [default: the context's namespace]
-    #[arg(
-        short,
-        long,
-        global = true,
-        value_name = "NAME",
-        env = "SKIFF_NAMESPACE"
-    )]
+    #[arg(short, long, global = true, value_name = "NAME", env = "SKIFF_NAMESPACE")]
     pub namespace: Option<String>,
     /// Server URLs, https://HOST:PORT[,…] [default: the servers in the kubeconfig]
     #[arg(

@@ -60,16 +60,8 @@ const NAMESPACE: &str = "default";
 const SHARED: &str = "00-shared";
 
 /// Fields that are printed first in the YAML output, in this order.
-const FIELD_ORDER: [&str; 8] = [
-    "apiVersion",
-    "kind",
-    "metadata",
-    "name",
-    "labels",
-    "image",
-    "command",
-    "args",
-];
+const FIELD_ORDER: [&str; 8] =
+    ["apiVersion", "kind", "metadata", "name", "labels", "image", "command", "args"];
 
 /// Runs a `skiff compose` subcommand.
 pub(crate) async fn run(connection: &Connection, command: &ComposeCommand) -> Result<(), CliError> {
@@ -100,11 +92,7 @@ pub(crate) async fn run(connection: &Connection, command: &ComposeCommand) -> Re
             Box::pin(control::run_start(&connect(&args.of.project)?, args)).await
         }
         ComposeCommand::Restart(args) => {
-            Box::pin(control::run_restart(
-                &connect(&args.stop.control.of.project)?,
-                args,
-            ))
-            .await
+            Box::pin(control::run_restart(&connect(&args.stop.control.of.project)?, args)).await
         }
         ComposeCommand::Pull(args) => {
             Box::pin(up::pull::run(&connect(&args.of.project)?, args)).await
@@ -163,9 +151,7 @@ fn show(connection: &Connection, args: &ConvertArgs) -> Result<(), CliError> {
 /// The YAML text of each output file, with its name: the shared objects, then one file per service.
 fn files_of(conversion: &Conversion) -> Vec<(&str, String)> {
     let text = |objects: &[Value]| {
-        let texts = objects
-            .iter()
-            .map(|object| manifest::to_yaml_with(object, &FIELD_ORDER));
+        let texts = objects.iter().map(|object| manifest::to_yaml_with(object, &FIELD_ORDER));
         texts.collect::<Vec<_>>().join("---\n")
     };
     let shared = (!conversion.shared.is_empty()).then(|| (SHARED, text(&conversion.shared)));

@@ -58,9 +58,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &AddNodeArgs) -> Result<(), Cli
         "description": format!("skiff node add {}", args.destination)});
     let invitation = post(cluster, protocol::CLUSTER_TOKEN, &wanted).await?;
     let token = json::text(&invitation, "/token");
-    let servers = json::texts(&invitation, "/servers")
-        .map(str::to_owned)
-        .collect();
+    let servers = json::texts(&invitation, "/servers").map(str::to_owned).collect();
     let mut client = cluster.client.clone();
     let installed = Box::pin(add(&mut client, role, args, &binary, servers, token)).await;
     let id = token.split('.').next().unwrap_or_default();
@@ -68,9 +66,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &AddNodeArgs) -> Result<(), Cli
     let secret = Key::new(Kind::Secret, token::NAMESPACE, &name);
     let revoked = client.delete(&secret, &DeleteOptions::default()).await;
     if revoked.is_err() {
-        print::warning(&format!(
-            "cannot revoke the join token; run `skiff token revoke {id}`"
-        ));
+        print::warning(&format!("cannot revoke the join token; run `skiff token revoke {id}`"));
     }
     installed?;
     print::line(&format!("{} has joined the cluster", args.destination))?;
@@ -91,10 +87,7 @@ async fn add(
             "the servers advertise only loopback addresses; run `skiff install server --advertise HOST:6443` first",
         ));
     }
-    let nodes = client
-        .list::<Value>(Kind::Node, None, &ListOptions::default())
-        .await?
-        .items;
+    let nodes = client.list::<Value>(Kind::Node, None, &ListOptions::default()).await?.items;
     if let ([url], [_]) = (servers.as_mut_slice(), nodes.as_slice())
         && let Some(moved) = link::share(args, url, &local_settings(token)).await?
     {
@@ -122,9 +115,7 @@ fn arguments(
     });
     if args.flags.iter().any(|flag| flag == "--no-agent") {
         let server = config::flags_of(Role::Server);
-        settings
-            .0
-            .retain(|key, _| config::find(&server, key).is_some());
+        settings.0.retain(|key, _| config::find(&server, key).is_some());
     }
     settings.set(key, servers.join(","));
     settings.0.retain(|key, _| {
@@ -247,10 +238,7 @@ async fn install(
     let finished = async {
         // If the other side stops reading, its exit code and its message give the cause.
         if let Some(mut input) = child.stdin.take()
-            && input
-                .write_all(format!("{token}\n").as_bytes())
-                .await
-                .is_ok()
+            && input.write_all(format!("{token}\n").as_bytes()).await.is_ok()
         {
             let mut pieces = skiff_image::chunks(Box::new(binary.into_std().await));
             let mut meter = Meter::new(Some(size));
@@ -303,11 +291,7 @@ mod tests {
         let cases = [
             ("admin@host", false, "`ssh -i key admin@host` works. Name"),
             ("admin@host:2222", false, "`ssh -p 2222 -i key admin@host`"),
-            (
-                "a@[2001:db8::1]:22",
-                false,
-                "`ssh -p 22 -i key a@2001:db8::1`",
-            ),
+            ("a@[2001:db8::1]:22", false, "`ssh -p 22 -i key a@2001:db8::1`"),
             ("a@2001:db8::1", false, "`ssh -i key a@2001:db8::1`"),
             ("ssh://a@host:22", false, "`ssh -i key ssh://a@host:22`"),
             ("host", true, "`sudo ssh -i key host` works. Under sudo"),

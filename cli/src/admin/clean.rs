@@ -23,10 +23,8 @@ pub(crate) async fn run(args: &CleanArgs) -> Result<(), CliError> {
     }
     // Scan again: an agent may have started while the prompt was open.
     let (still, others) = find_leftovers(args).await?;
-    let gone: Vec<AgentResources> = still
-        .into_iter()
-        .filter(|now| gone.iter().any(|shown| shown.agent == now.agent))
-        .collect();
+    let gone: Vec<AgentResources> =
+        still.into_iter().filter(|now| gone.iter().any(|shown| shown.agent == now.agent)).collect();
     cleanup::remove(&gone, &others).await.map_err(incomplete)?;
     print::line("Removed.")?;
     for resources in gone.iter().filter(|one| one.status == AgentStatus::Stopped) {
@@ -43,16 +41,11 @@ async fn find_leftovers(
     args: &CleanArgs,
 ) -> Result<(Vec<AgentResources>, Vec<AgentResources>), CliError> {
     let failed = |source| {
-        CliError::process(
-            "cannot scan this machine for the leftovers of stopped agents",
-            source,
-        )
+        CliError::process("cannot scan this machine for the leftovers of stopped agents", source)
     };
     cleanup::check_all_agents_recorded().map_err(failed)?;
     let all = scan(&args.docker_host).await.map_err(failed)?;
-    Ok(all
-        .into_iter()
-        .partition(|resources| is_wanted(resources, args)))
+    Ok(all.into_iter().partition(|resources| is_wanted(resources, args)))
 }
 
 fn is_wanted(resources: &AgentResources, args: &CleanArgs) -> bool {
@@ -96,10 +89,7 @@ fn kept(resources: &AgentResources) -> String {
 
 /// The error for leftovers that could not be removed.
 pub(crate) fn incomplete(left: Vec<String>) -> CliError {
-    CliError::Failed(format!(
-        "some leftovers could not be removed: {}",
-        left.join("; ")
-    ))
+    CliError::Failed(format!("some leftovers could not be removed: {}", left.join("; ")))
 }
 
 #[cfg(test)]

@@ -44,12 +44,7 @@ pub(crate) async fn run(command: InstallCommand) -> Result<(), CliError> {
 
 /// Changes settings of this machine's server and agent, as `skiff install server` with these flags does.
 pub(crate) async fn reconfigure(flags: Settings) -> Result<(), CliError> {
-    install(Request {
-        flags,
-        ..Request::new(Role::Server)
-    })
-    .await
-    .map(drop)
+    install(Request { flags, ..Request::new(Role::Server) }).await.map(drop)
 }
 
 async fn install(mut request: Request) -> Result<Vec<Service>, CliError> {
@@ -83,10 +78,7 @@ async fn install(mut request: Request) -> Result<Vec<Service>, CliError> {
 /// A restart would make the upgrade's supervisor take the new version for broken.
 async fn refuse_during_upgrade() -> Result<(), CliError> {
     for role in Role::ALL {
-        if !systemd::Unit::read(&supervisor_unit(role))
-            .await?
-            .is_stopped()
-        {
+        if !systemd::Unit::read(&supervisor_unit(role)).await?.is_stopped() {
             return Err(CliError::Usage(format!(
                 "the {role} is being upgraded; repeat this command when `skiff upgrade` has finished"
             )));
@@ -200,10 +192,7 @@ fn summary(services: &[Service]) -> String {
     let mut lines = Vec::new();
     for role in services.iter().map(|service| service.role) {
         let file = role.config();
-        lines.push(format!(
-            "The {role} is ready; its settings are in {}",
-            file.display()
-        ));
+        lines.push(format!("The {role} is ready; its settings are in {}", file.display()));
     }
     let creates = |service: &Service| service.role == Role::Server && !service.settings.has("join");
     if services.iter().any(creates) {

@@ -31,10 +31,7 @@ pub(crate) fn run(args: &RecoverArgs) -> Result<(), CliError> {
         survivors.push(read_report(file)?);
     }
     let verdict = recovery::judge(&survivors, 0).map_err(|source| {
-        CliError::process(
-            "cannot compare the Raft logs of the surviving servers",
-            source,
-        )
+        CliError::process("cannot compare the Raft logs of the surviving servers", source)
     })?;
     for line in recovery::explain(&survivors, &verdict) {
         print::line(&line)?;

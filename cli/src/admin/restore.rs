@@ -52,10 +52,7 @@ fn given(path: &Path) -> Result<Keys, CliError> {
         });
     }
     recovery::read_keys(path).map_err(|source| {
-        CliError::process(
-            "cannot read the CA certificate and key given with --pki",
-            source,
-        )
+        CliError::process("cannot read the CA certificate and key given with --pki", source)
     })
 }
 
@@ -81,11 +78,7 @@ fn keys(
 
 fn next_steps(args: &RestoreArgs, restored: &Restored, same_ca: bool) -> String {
     let dir = args.data_dir.display();
-    let Restored {
-        member,
-        revision,
-        objects,
-    } = restored;
+    let Restored { member, revision, objects } = restored;
     let ca = if same_ca {
         "The CA is unchanged: agents and kubeconfigs keep working if the server has an address that they \
              know. If the CA was rotated after the backup, agents need a new token and kubeconfigs must be \

@@ -44,10 +44,7 @@ async fn inputs(cluster: &Cluster, namespace: Option<&str>) -> Result<Inputs, Cl
         Some(_) => Owners::default(),
     };
     let (classes, shared_hosts) = match namespace {
-        None => (
-            cluster.list(Kind::IngressClass, None, &all).await?,
-            Vec::new(),
-        ),
+        None => (cluster.list(Kind::IngressClass, None, &all).await?, Vec::new()),
         Some(namespace) => {
             let request = Request::get(protocol::NETWORK_ROUTES).query("namespace", namespace);
             let outside: Value = cluster.client.json(request).await?;
@@ -71,13 +68,7 @@ async fn inputs(cluster: &Cluster, namespace: Option<&str>) -> Result<Inputs, Cl
         refused.extend(foreign.into_iter().map(|host| (ingress_ref.clone(), host)));
     }
     ingresses = route::permitted(ingresses, &classes, &owners);
-    Ok(Inputs {
-        ingresses,
-        classes,
-        refused,
-        catalog,
-        shared_hosts,
-    })
+    Ok(Inputs { ingresses, classes, refused, catalog, shared_hosts })
 }
 
 /// Runs `skiff gateway routes`. A user who cannot read all namespaces gets the routes of the current one.
@@ -94,9 +85,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
     let mut routes = Vec::from_iter(routes.map(|route| shown(route, &inputs.catalog)));
     if !routes.is_empty() && status::is_absent(cluster).await {
         print::warning(status::ABSENT);
-        let troubles = routes
-            .iter_mut()
-            .filter_map(|route| route.get_mut("trouble"));
+        let troubles = routes.iter_mut().filter_map(|route| route.get_mut("trouble"));
         for trouble in troubles.filter(|trouble| trouble.is_null()) {
             *trouble = "no gateway runs".into();
         }
@@ -107,25 +96,17 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
         None => print::text(&text(&routes))?,
     }
     for note in notes.iter().filter(|note| is_shown(&note.ingress)) {
-        print::warning(&format!(
-            "{}: {}: {}",
-            note.ingress, note.reason, note.message
-        ));
+        print::warning(&format!("{}: {}: {}", note.ingress, note.reason, note.message));
     }
     for (ingress, host) in inputs.refused.iter().filter(|(one, _)| is_shown(one)) {
-        print::warning(&format!(
-            "{ingress}: DuplicateRoute: {host} belongs to another namespace"
-        ));
+        print::warning(&format!("{ingress}: DuplicateRoute: {host} belongs to another namespace"));
     }
     for host in &inputs.shared_hosts {
         print::warning(&format!(
             "an Ingress in another namespace also uses the host {host}, and may take precedence; see `skiff describe ingress`"
         ));
     }
-    for ingress in ingresses
-        .iter()
-        .filter(|one| is_shown(&IngressRef::of(one)))
-    {
+    for ingress in ingresses.iter().filter(|one| is_shown(&IngressRef::of(one))) {
         if let Some(why) = route::elsewhere(ingress, classes) {
             print::warning(&format!("{}: NotServed: {why}", IngressRef::of(ingress)));
         }
@@ -177,16 +158,8 @@ fn format_canary(canary: &Canary) -> String {
 
 fn text(routes: &[Value]) -> String {
     // Each heading is the name of a field in the JSON output.
-    let headings = [
-        "HOST",
-        "PATH",
-        "MATCH",
-        "SERVICE",
-        "ENDPOINTS",
-        "CANARY",
-        "INGRESS",
-        "TROUBLE",
-    ];
+    let headings =
+        ["HOST", "PATH", "MATCH", "SERVICE", "ENDPOINTS", "CANARY", "INGRESS", "TROUBLE"];
     let mut table = Table::new(&headings);
     for route in routes {
         let word = |heading: &str| match route.get(heading.to_lowercase()) {
@@ -213,11 +186,8 @@ mod tests {
         let ingress = serde_json::from_value(ingress).unwrap();
         let (table, notes) = route::build(&[ingress], &[]);
         assert!(notes.is_empty());
-        let routes: Vec<_> = table
-            .routes
-            .iter()
-            .map(|route| shown(route, &Catalog::default()))
-            .collect();
+        let routes: Vec<_> =
+            table.routes.iter().map(|route| shown(route, &Catalog::default())).collect();
         assert_data_eq!(
             text(&routes),
             str![[r#"

@@ -12,28 +12,13 @@ use super::parse_duration;
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AccessArgs {
     /// Accept ID tokens from this OIDC issuer; use the same --oidc flags on all servers
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "SKIFF_OIDC_ISSUER_URL",
-        requires = "oidc_client_id"
-    )]
+    #[arg(long, value_name = "URL", env = "SKIFF_OIDC_ISSUER_URL", requires = "oidc_client_id")]
     oidc_issuer_url: Option<String>,
     /// Required audience of ID tokens
-    #[arg(
-        long,
-        value_name = "ID",
-        env = "SKIFF_OIDC_CLIENT_ID",
-        requires = "oidc_issuer_url"
-    )]
+    #[arg(long, value_name = "ID", env = "SKIFF_OIDC_CLIENT_ID", requires = "oidc_issuer_url")]
     oidc_client_id: Option<String>,
     /// CA that signed the issuer's certificate [default: the system's CAs]
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "SKIFF_OIDC_CA_FILE",
-        requires = "oidc_issuer_url"
-    )]
+    #[arg(long, value_name = "FILE", env = "SKIFF_OIDC_CA_FILE", requires = "oidc_issuer_url")]
     oidc_ca_file: Option<PathBuf>,
     /// Claim that holds the user name [default: sub]
     #[arg(
@@ -103,9 +88,7 @@ impl AccessArgs {
             issuer: flags.oidc_issuer_url?,
             client_id: flags.oidc_client_id?,
             ca_file: flags.oidc_ca_file,
-            username_claim: flags
-                .oidc_username_claim
-                .unwrap_or_else(|| "sub".to_owned()),
+            username_claim: flags.oidc_username_claim.unwrap_or_else(|| "sub".to_owned()),
             username_prefix: flags.oidc_username_prefix,
             groups_claim: flags.oidc_groups_claim,
             groups_prefix: flags.oidc_groups_prefix.unwrap_or_default(),
@@ -115,10 +98,7 @@ impl AccessArgs {
 
     /// The journal's limits.
     pub(crate) const fn journal(&self) -> JournalLimits {
-        JournalLimits {
-            bytes: self.journal_max_size << 20,
-            age: self.journal_max_age,
-        }
+        JournalLimits { bytes: self.journal_max_size << 20, age: self.journal_max_age }
     }
 
     /// The audit log settings.

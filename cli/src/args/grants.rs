@@ -17,12 +17,7 @@ pub(crate) struct GrantArgs {
     )]
     pub pod_pids_limit: PidsLimit,
     /// Unsafe sysctls that pods may set, such as net.core.somaxconn or net.*; may be repeated
-    #[arg(
-        long,
-        value_name = "NAME",
-        env = "SKIFF_ALLOWED_UNSAFE_SYSCTLS",
-        value_delimiter = ','
-    )]
+    #[arg(long, value_name = "NAME", env = "SKIFF_ALLOWED_UNSAFE_SYSCTLS", value_delimiter = ',')]
     pub allowed_unsafe_sysctls: Vec<String>,
     /// Offer a device to pods as a resource, such as example.com/camera=/dev/video0 or nvidia.com/gpu=gpu:0; may be
     /// repeated

@@ -19,10 +19,7 @@ impl LogArgs {
     /// Reads the filter from `SKIFF_LOG`, for commands that have no logging flags.
     pub(crate) fn from_env() -> Self {
         let wanted = std::env::var("SKIFF_LOG").ok();
-        Self {
-            log: wanted.filter(|text| filter(text).is_ok()),
-            log_json: false,
-        }
+        Self { log: wanted.filter(|text| filter(text).is_ok()), log_json: false }
     }
 }
 
@@ -35,16 +32,11 @@ fn filter(text: &str) -> Result<String, String> {
     let words = text.split(',').map(str::trim);
     let odd = words.filter(|word| !word.is_empty() && !word.contains(['=', '[']));
     let is_level = |word: &str| LEVELS.contains(&word.to_lowercase().as_str());
-    if let Some(word) = odd
-        .into_iter()
-        .find(|word| !is_level(word) && !word.starts_with("skiff"))
-    {
+    if let Some(word) = odd.into_iter().find(|word| !is_level(word) && !word.starts_with("skiff")) {
         return Err(format!("{word:?} is not one of {}", LEVELS.join(", ")));
     }
     let parsed = EnvFilter::try_new(text);
-    parsed
-        .map(|_| text.to_owned())
-        .map_err(|error| error.to_string())
+    parsed.map(|_| text.to_owned()).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -69,12 +69,7 @@ pub(crate) struct TokenArgs {
     #[arg(long, value_name = "FILE", env = "SKIFF_TOKEN_FILE")]
     pub token_file: Option<PathBuf>,
     /// Join token; prefer --token-file, because all users of this machine can read a command line
-    #[arg(
-        long,
-        value_name = "TOKEN",
-        env = "SKIFF_TOKEN",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "TOKEN", env = "SKIFF_TOKEN", hide_env_values = true)]
     pub token: Option<String>,
 }
 
@@ -95,12 +90,7 @@ pub(crate) struct ServerArgs {
     #[arg(long, value_name = "HOST:PORT", env = "SKIFF_ADVERTISE")]
     pub advertise: Option<String>,
     /// Additional host name or IP address for this server's certificate; may be repeated
-    #[arg(
-        long,
-        value_name = "NAME",
-        value_delimiter = ',',
-        env = "SKIFF_TLS_SAN"
-    )]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', env = "SKIFF_TLS_SAN")]
     pub tls_san: Vec<AlternativeName>,
     /// Unused address of the servers' subnet at which the API and the gateway answer; it moves to another machine when
     /// one fails, and applies to the whole cluster
@@ -149,15 +139,12 @@ impl ServerArgs {
 
     /// The API's address.
     pub(crate) fn listen(&self) -> SocketAddr {
-        self.listen
-            .unwrap_or((Ipv4Addr::UNSPECIFIED, Self::PORT).into())
+        self.listen.unwrap_or((Ipv4Addr::UNSPECIFIED, Self::PORT).into())
     }
 
     /// The API's second address, if the user has named none.
     pub(crate) fn listen_v6(&self) -> Option<SocketAddr> {
-        self.listen
-            .is_none()
-            .then_some((Ipv6Addr::UNSPECIFIED, Self::PORT).into())
+        self.listen.is_none().then_some((Ipv6Addr::UNSPECIFIED, Self::PORT).into())
     }
 }
 
@@ -168,13 +155,7 @@ pub(crate) struct AgentArgs {
     #[command(flatten)]
     pub file: ConfigArgs,
     /// Server URLs, https://HOST:PORT[,…]
-    #[arg(
-        long,
-        required = true,
-        value_name = "URL",
-        value_delimiter = ',',
-        env = "SKIFF_SERVER"
-    )]
+    #[arg(long, required = true, value_name = "URL", value_delimiter = ',', env = "SKIFF_SERVER")]
     pub server: Vec<Server>,
     /// Join token flags.
     #[command(flatten)]
@@ -192,12 +173,7 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "IP", env = "SKIFF_NODE_EXTERNAL_IP")]
     pub node_external_ip: Option<IpAddr>,
     /// Address ranges outside the cluster that may reach pod addresses and ClusterIPs, such as a VPN's
-    #[arg(
-        long,
-        value_name = "CIDR",
-        value_delimiter = ',',
-        env = "SKIFF_ALLOW_POD_ACCESS_FROM"
-    )]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', env = "SKIFF_ALLOW_POD_ACCESS_FROM")]
     pub allow_pod_access_from: Vec<skiff_network::catalog::Cidr>,
     /// Program that routes a floating address to this machine on a network without ARP; it gets the address and the
     /// node's name as arguments
@@ -294,8 +270,7 @@ pub(super) fn parse_label(text: &str) -> Result<(String, String), String> {
 
 /// Parses an amount of memory. A few bytes are a forgotten unit.
 fn parse_memory(text: &str) -> Result<i64, &'static str> {
-    let bytes = skiff_api::quantity::units(text)
-        .ok()
-        .filter(|bytes| *bytes == 0 || *bytes >= 1_000_000);
+    let bytes =
+        skiff_api::quantity::units(text).ok().filter(|bytes| *bytes == 0 || *bytes >= 1_000_000);
     bytes.ok_or("expected 0, or a size in Mi, Gi, M or G, such as 512Mi")
 }

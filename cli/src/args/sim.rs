@@ -49,11 +49,7 @@ fn parse_seeds(text: &str) -> Result<std::ops::Range<u64>, String> {
     let (from, to) = text.split_once("..").ok_or_else(wrong)?;
     let number = |text: &str| text.parse().map_err(|_| wrong());
     let (from, to): (u64, u64) = (number(from)?, number(to)?);
-    if from < to {
-        Ok(from..to)
-    } else {
-        Err(wrong())
-    }
+    if from < to { Ok(from..to) } else { Err(wrong()) }
 }
 
 #[cfg(test)]

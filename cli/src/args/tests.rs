@@ -41,11 +41,7 @@ fn durations_are_parsed() {
         ("1h2", None),
     ];
     for (text, expected) in cases {
-        assert_eq!(
-            parse_duration(text).ok(),
-            expected.map(Duration::from_secs),
-            "{text:?}"
-        );
+        assert_eq!(parse_duration(text).ok(), expected.map(Duration::from_secs), "{text:?}");
     }
     assert_eq!(parse_timeout("-1").ok(), parse_duration("7d").ok());
 }
@@ -66,12 +62,7 @@ fn server_subcommands_are_parsed() {
         let words = ["skiff"].into_iter().chain(words.split(' '));
         assert!(Cli::try_parse_from(words.clone()).is_ok(), "{words:?}");
     }
-    for words in [
-        "cluster",
-        "cluster remove",
-        "cluster promote",
-        "cluster add a b",
-    ] {
+    for words in ["cluster", "cluster remove", "cluster promote", "cluster add a b"] {
         let words = ["skiff"].into_iter().chain(words.split(' '));
         assert!(Cli::try_parse_from(words.clone()).is_err(), "{words:?}");
     }
@@ -96,20 +87,11 @@ fn cluster_subcommands_are_parsed() {
         ("cluster backup", "required"),
         ("cluster restore b.skiff", "--data-dir"),
         ("cluster restore --data-dir d", "FILE"),
-        (
-            "cluster restore b --data-dir d --bump-revision 0",
-            "--bump-revision",
-        ),
+        ("cluster restore b --data-dir d --bump-revision 0", "--bump-revision"),
         ("cluster recover", "--data-dir"),
         ("cluster recover --data-dir d --force", "--yes"),
-        (
-            "cluster recover --data-dir d --report --yes",
-            "cannot be used with",
-        ),
-        (
-            "cluster recover --data-dir d --report --survivor s",
-            "cannot be used with",
-        ),
+        ("cluster recover --data-dir d --report --yes", "cannot be used with"),
+        ("cluster recover --data-dir d --report --survivor s", "cannot be used with"),
     ];
     let parse = |words: &str| Cli::try_parse_from(["skiff"].into_iter().chain(words.split(' ')));
     for words in good {

@@ -29,9 +29,7 @@ const READY_WAIT: Duration = Duration::from_secs(10);
 /// Runs the agent until it fails or receives a stop signal.
 pub(crate) async fn run(args: AgentArgs) -> Result<(), CliError> {
     log::start(&args.log, "info");
-    tokio::spawn(crate::admin::install::units::refresh(
-        skiff_util::layout::Role::Agent,
-    ));
+    tokio::spawn(crate::admin::install::units::refresh(skiff_util::layout::Role::Agent));
     let name = args.name.unwrap_or_else(AgentConfig::default_name);
     let gateway = args.gateway.config(&name);
     let addresses = gateway.iter().flat_map(skiff_gateway::Config::addresses);
@@ -102,10 +100,7 @@ pub(crate) async fn run_node(
         named = instance(&config) => named.map_err(failed)?,
         () = stop.cancelled() => return Ok(()),
     };
-    let whose = AgentId {
-        instance: instance.clone(),
-        node: config.name.clone(),
-    };
+    let whose = AgentId { instance: instance.clone(), node: config.name.clone() };
     let mut note = AgentRecord::own(whose, &config.data_dir, docker_host);
     note.ends_with_process = cleanup == ExitCleanup::Remove;
     let link_dir = config.log_link_dir.take();
@@ -147,10 +142,7 @@ fn ended(doing: &str, source: AgentError) -> CliError {
     if !source.is_refusal() {
         return CliError::process(doing, source);
     }
-    CliError::Refused {
-        doing: doing.to_owned(),
-        source: Box::new(source),
-    }
+    CliError::Refused { doing: doing.to_owned(), source: Box::new(source) }
 }
 
 /// Waits until the Docker socket exists. The agent checks later whether Docker responds.

@@ -97,10 +97,8 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
 
 /// Prints the banner once the nodes are ready, and applies the files of `--apply`.
 async fn announce_and_apply(server: &Server, args: &DevArgs) -> Result<(), CliError> {
-    let connection = Connection {
-        kubeconfig: Some(server.kubeconfig.clone()),
-        ..Connection::default()
-    };
+    let connection =
+        Connection { kubeconfig: Some(server.kubeconfig.clone()), ..Connection::default() };
     let cluster = connect::connect_locally(&connection)?;
     let ready = timeout(READY_TIMEOUT, until_ready(&cluster, args.nodes)).await;
     if ready.is_err() {
@@ -229,10 +227,7 @@ fn print_banner(server: &Server, args: &DevArgs) -> Result<(), CliError> {
     };
     let moved = match args.listen {
         None if server.address.port() != LISTEN.port() => {
-            format!(
-                "Port {} is in use, so the next free port was chosen.\n",
-                LISTEN.port()
-            )
+            format!("Port {} is in use, so the next free port was chosen.\n", LISTEN.port())
         }
         None | Some(_) => String::new(),
     };
@@ -254,7 +249,5 @@ async fn apply_all(cluster: &connect::Cluster, files: &[PathBuf]) -> Result<(), 
     }
     let manifests = input::read(cluster, files).await?;
     manifests.iter().try_for_each(input::Manifest::named)?;
-    apply::all(cluster, &manifests, DryRun::None)
-        .await
-        .map(drop)
+    apply::all(cluster, &manifests, DryRun::None).await.map(drop)
 }

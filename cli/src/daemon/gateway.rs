@@ -76,11 +76,7 @@ pub(crate) async fn start(mut config: Config, server: &Server) -> Result<Gateway
         }
     });
     print::line(&format!("The gateway is at {listen}"))?;
-    Ok(GatewayHandle {
-        serving,
-        following,
-        stop,
-    })
+    Ok(GatewayHandle { serving, following, stop })
 }
 
 fn admin(kubeconfig: &Path) -> Result<ClientConfig, CliError> {
@@ -98,12 +94,7 @@ async fn follow_kubeconfig(client: Client, kubeconfig: PathBuf) {
         if now == known {
             continue;
         }
-        let Ok(ClientConfig {
-            identity: Some(identity),
-            trust,
-            ..
-        }) = admin(&kubeconfig)
-        else {
+        let Ok(ClientConfig { identity: Some(identity), trust, .. }) = admin(&kubeconfig) else {
             continue;
         };
         match client.set_identity(&identity, &trust).await {

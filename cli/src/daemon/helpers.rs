@@ -41,10 +41,7 @@ pub(super) fn volume(dir: &std::path::Path) -> Result<(), CliError> {
     let ended = std::thread::scope(|scope| scope.spawn(|| skiff_replication::run(dir)).join());
     let ended = ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     ended.map_err(|source| {
-        CliError::process(
-            format!("cannot serve the volume in {}", dir.display()),
-            source,
-        )
+        CliError::process(format!("cannot serve the volume in {}", dir.display()), source)
     })
 }
 
@@ -54,7 +51,5 @@ pub(super) async fn resume(docker: &str, millis: u64, ids: Vec<String>) -> Resul
     let limit = std::time::Duration::from_millis(millis);
     let resumed =
         skiff_node_agent::runtime::docker::resume_containers(docker, limit, ids, until_stopped());
-    resumed
-        .await
-        .map_err(|source| CliError::process("cannot resume containers", source))
+    resumed.await.map_err(|source| CliError::process("cannot resume containers", source))
 }

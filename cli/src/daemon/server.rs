@@ -18,9 +18,7 @@ use crate::log;
 /// Runs the server until a stop signal arrives.
 pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     log::start(&args.log, "info");
-    tokio::spawn(crate::admin::install::units::refresh(
-        skiff_util::layout::Role::Server,
-    ));
+    tokio::spawn(crate::admin::install::units::refresh(skiff_util::layout::Role::Server));
     let name = args.name.clone().unwrap_or_else(AgentConfig::default_name);
     let gateway = args.gateway.config(&name);
     keep_sockets(&args, gateway.as_ref());

@@ -96,8 +96,6 @@ fn keep_first(found: &Mutex<Option<Report>>, report: Report) {
 fn verdict(failed: Option<u64>) -> Result<(), CliError> {
     match failed {
         None => Ok(()),
-        Some(seed) => Err(CliError::Failed(format!(
-            "seed {seed} violates an invariant"
-        ))),
+        Some(seed) => Err(CliError::Failed(format!("seed {seed} violates an invariant"))),
     }
 }

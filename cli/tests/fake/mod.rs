@@ -56,10 +56,7 @@ impl Fake {
     }
 
     pub(crate) fn lines(&self) -> Vec<String> {
-        self.asked()
-            .iter()
-            .map(|asked| format!("{} {}", asked.method, asked.target))
-            .collect()
+        self.asked().iter().map(|asked| format!("{} {}", asked.method, asked.target)).collect()
     }
 }
 
@@ -69,9 +66,7 @@ fn read(stream: &TcpStream) -> Option<Asked> {
     reader.read_line(&mut line).ok()?;
     let mut words = line.split_whitespace();
     let method = words.next()?;
-    let method = ["GET", "POST", "PUT", "PATCH", "DELETE"]
-        .into_iter()
-        .find(|m| *m == method)?;
+    let method = ["GET", "POST", "PUT", "PATCH", "DELETE"].into_iter().find(|m| *m == method)?;
     let target = words.next()?.to_owned();
     let (mut length, mut content_type) = (0, String::new());
     loop {
@@ -88,20 +83,13 @@ fn read(stream: &TcpStream) -> Option<Asked> {
     }
     let mut body = vec![0; length];
     reader.read_exact(&mut body).ok()?;
-    Some(Asked {
-        method,
-        target,
-        content_type,
-        body,
-    })
+    Some(Asked { method, target, content_type, body })
 }
 
 /// Writes an HTTP response. Each entry of the body's `warnings` list is also sent as a `Warning` header.
 fn write(mut stream: &TcpStream, code: u16, body: &Value) {
     let texts = body["warnings"].as_array().into_iter().flatten();
-    let warnings: String = texts
-        .map(|text| format!("warning: 299 - {text}\r\n"))
-        .collect();
+    let warnings: String = texts.map(|text| format!("warning: 299 - {text}\r\n")).collect();
     let body = body.to_string();
     let head = format!(
         "HTTP/1.1 {code} X\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\

@@ -72,11 +72,7 @@ impl Drop for Server {
 /// Runs a CLI command with the admin kubeconfig of the data directory `dir`.
 pub(crate) fn ask(dir: &Path, args: &[&str]) -> Output {
     let config = dir.join("admin.kubeconfig");
-    skiff(args)
-        .arg("--kubeconfig")
-        .arg(config)
-        .output()
-        .unwrap()
+    skiff(args).arg("--kubeconfig").arg(config).output().unwrap()
 }
 
 /// Serves one HTTP response with the body `bytes` and a `Content-Length` of `declared`.
@@ -103,13 +99,7 @@ fn serve_once(bytes: Vec<u8>, declared: usize) -> (SocketAddr, std::thread::Join
 pub(crate) fn download(bytes: &[u8], declared: usize, file: &Path) -> Output {
     let (address, thread) = serve_once(bytes.to_vec(), declared);
     let url = format!("http://{address}");
-    let output = run(&[
-        "cluster",
-        "backup",
-        file.to_str().unwrap(),
-        "--server",
-        &url,
-    ]);
+    let output = run(&["cluster", "backup", file.to_str().unwrap(), "--server", &url]);
     thread.join().unwrap();
     output
 }

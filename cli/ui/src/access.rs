@@ -33,11 +33,8 @@ async fn review(api: &Api, path: &str, spec: Value) -> Fetched<Value> {
 async fn rules_in(api: &Api, namespace: &str) -> Fetched<(String, Vec<Rule>)> {
     let path = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews";
     let answer = review(api, path, json!({"namespace": namespace})).await?;
-    let rules = Vec::deserialize(
-        SelfSubjectRulesReview::of(&answer)
-            .status()
-            .resource_rules_json(),
-    );
+    let rules =
+        Vec::deserialize(SelfSubjectRulesReview::of(&answer).status().resource_rules_json());
     Ok((namespace.into(), rules.map_err(ClientError::Decode)?))
 }
 
@@ -49,24 +46,15 @@ impl Access {
         }
         let rules = Vec::from_iter(namespaces.into_iter().map(|name| rules_in(api, name)));
         let (who, rules, discovered) = tokio::try_join!(
-            review(
-                api,
-                "/apis/authentication.k8s.io/v1/selfsubjectreviews",
-                json!({})
-            ),
+            review(api, "/apis/authentication.k8s.io/v1/selfsubjectreviews", json!({})),
             try_join_all(rules),
             Box::pin(discovery::register_kinds(&api.client)),
         )?;
         let mut seen = BTreeSet::new();
-        let stored = discovered
-            .iter()
-            .filter(|one| one.is_stored)
-            .map(|one| one.kind);
+        let stored = discovered.iter().filter(|one| one.is_stored).map(|one| one.kind);
         Ok(Self {
             user: text(&who, "/status/userInfo/username").into(),
-            custom_kinds: stored
-                .filter(|kind| seen.insert(kind.info().qualified()))
-                .collect(),
+            custom_kinds: stored.filter(|kind| seen.insert(kind.info().qualified())).collect(),
             is_master: texts(&who, "/status/userInfo/groups").any(|group| group == MASTERS),
             rules: rules.into_iter().collect(),
         })
@@ -85,15 +73,8 @@ impl Access {
     pub(crate) fn may(&self, verb: &str, key: &Key, subresource: &str) -> bool {
         let info = key.kind.info();
         let name = Some(&*key.name).filter(|name| !name.is_empty());
-        let action = Action {
-            subresource,
-            ..Action::new(verb, info.group, info.plural, name)
-        };
-        let namespace = if key.kind == Kind::Namespace {
-            &key.name
-        } else {
-            &key.namespace
-        };
+        let action = Action { subresource, ..Action::new(verb, info.group, info.plural, name) };
+        let namespace = if key.kind == Kind::Namespace { &key.name } else { &key.namespace };
         self.allows(namespace, &action)
     }
 

@@ -80,25 +80,16 @@ impl Action {
     }
 
     pub(crate) fn path(self) -> &'static str {
-        NAMES
-            .iter()
-            .find(|row| row.0 == self)
-            .map_or("", |row| row.1)
+        NAMES.iter().find(|row| row.0 == self).map_or("", |row| row.1)
     }
 
     pub(crate) fn label(self) -> &'static str {
-        NAMES
-            .iter()
-            .find(|row| row.0 == self)
-            .map_or("", |row| row.2)
+        NAMES.iter().find(|row| row.0 == self).map_or("", |row| row.2)
     }
 
     /// Whether its purpose is to delete something.
     pub(crate) const fn deletes(self) -> bool {
-        matches!(
-            self,
-            Self::Write(Write::Delete) | Self::Command(Command::Purge)
-        )
+        matches!(self, Self::Write(Write::Delete) | Self::Command(Command::Purge))
     }
 
     /// Whether the user may do it to an object.
@@ -109,9 +100,7 @@ impl Action {
             Self::Command(_) => return access.is_admin(),
             Self::Rollback => {
                 let written = [Kind::ConfigMap, Kind::Secret, Kind::Deployment];
-                return written
-                    .into_iter()
-                    .all(|kind| access.may("patch", &any(kind), ""));
+                return written.into_iter().all(|kind| access.may("patch", &any(kind), ""));
             }
         };
         match write {

@@ -45,9 +45,7 @@ pub(crate) fn now() -> Millis {
 
 /// Whether the API has answered, and would answer the same again.
 pub(crate) fn is_refusal(error: &ClientError) -> bool {
-    error
-        .status()
-        .is_some_and(|status| status.code < 500 && status.code != 429)
+    error.status().is_some_and(|status| status.code < 500 && status.code != 429)
 }
 
 /// What selects the pods that belong to an object; `None` if it has none.
@@ -62,9 +60,7 @@ pub(crate) fn pods_of(key: &Key, object: &Workload) -> Option<ListOptions> {
         )
         .join(","),
         Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet | Kind::ReplicaSet | Kind::Job => {
-            LabelSelector::from_json(object.pointer("/spec/selector")?)
-                .ok()?
-                .to_string()
+            LabelSelector::from_json(object.pointer("/spec/selector")?).ok()?.to_string()
         }
         _ => return None,
     };
@@ -87,8 +83,7 @@ pub(crate) fn key_of(object: &Reference) -> Option<Key> {
 
 /// The object that `NAMESPACE/NAME` names.
 pub(crate) fn key_named(kind: Kind, name: &str) -> Option<Key> {
-    name.split_once('/')
-        .map(|(namespace, name)| Key::new(kind, namespace, name))
+    name.split_once('/').map(|(namespace, name)| Key::new(kind, namespace, name))
 }
 
 pub(crate) fn status_of(namespace: Option<&str>) -> Request {
@@ -103,11 +98,7 @@ pub(crate) fn listing(kind: Kind, namespace: &str, options: &ListOptions) -> Req
 }
 
 pub(crate) fn container_names(pod: &Pod) -> impl Iterator<Item = &str> {
-    pod.spec()
-        .containers()
-        .iter()
-        .chain(pod.spec().init_containers())
-        .map(|one| one.name())
+    pod.spec().containers().iter().chain(pod.spec().init_containers()).map(|one| one.name())
 }
 
 impl Api {
@@ -137,13 +128,10 @@ impl Api {
     /// The objects among these that exist, and that the user may read.
     pub(crate) async fn objects(&self, keys: &[Key]) -> Fetched<Vec<(Key, Value)>> {
         let reads = Vec::from_iter(
-            keys.iter()
-                .map(|key| self.optional(Request::get(object_path(key, None)))),
+            keys.iter().map(|key| self.optional(Request::get(object_path(key, None)))),
         );
         let found = keys.iter().cloned().zip(try_join_all(reads).await?);
-        Ok(found
-            .filter_map(|(key, object)| Some((key, object?)))
-            .collect())
+        Ok(found.filter_map(|(key, object)| Some((key, object?))).collect())
     }
 
     /// The first pods of these objects, newest first.
@@ -160,8 +148,7 @@ impl Api {
             }
             for selector in selectors {
                 pods.extend(
-                    self.first(listing(Kind::Pod, &key.namespace, &selector), RELATED_MAX)
-                        .await?,
+                    self.first(listing(Kind::Pod, &key.namespace, &selector), RELATED_MAX).await?,
                 );
             }
         }
@@ -181,9 +168,8 @@ impl Api {
 
     /// The first objects of a list; none if the API refuses.
     pub(crate) async fn first(&self, request: Request, count: usize) -> Fetched<Vec<Value>> {
-        let list: Option<Items<Value>> = self
-            .optional(request.query("limit", count.to_string()))
-            .await?;
+        let list: Option<Items<Value>> =
+            self.optional(request.query("limit", count.to_string())).await?;
         Ok(list.map(|list| list.items).unwrap_or_default())
     }
 }

@@ -37,11 +37,7 @@ enum Invalid {
     #[error("this fix is no longer offered")]
     FixGone,
     #[error("{place}: the cluster has no kind {kind:?} in {version:?}")]
-    UnknownKind {
-        place: String,
-        kind: String,
-        version: String,
-    },
+    UnknownKind { place: String, kind: String, version: String },
     #[error("stringData.{0} must be text; put its value in quotes")]
     NotText(String),
 }
@@ -63,12 +59,7 @@ pub(crate) async fn respond(api: &Api, form: &Link, browser: &watch::Sender<Mark
         );
         return;
     };
-    let mut dialog = Dialog {
-        api,
-        action,
-        form: form.clone(),
-        browser,
-    };
+    let mut dialog = Dialog { api, action, form: form.clone(), browser };
     let outcome = match (form.get("step"), action) {
         ("" | "back", _) if !dialog.inputs().0.is_empty() => {
             dialog.open(form.get("step").is_empty()).await

@@ -52,10 +52,7 @@ impl Ui {
         Ok(Self {
             listener,
             app: Arc::new(routes::App {
-                api: api::Api {
-                    client: settings.client,
-                    memo: memo::Memo::default(),
-                },
+                api: api::Api { client: settings.client, memo: memo::Memo::default() },
                 cluster: settings.cluster,
                 home: settings.home,
                 login,

@@ -23,9 +23,7 @@ impl Link {
         // Only letters, so that no link can lead to another host.
         Self {
             page: path.chars().filter(char::is_ascii_alphabetic).collect(),
-            parameters: form_urlencoded::parse(query.as_bytes())
-                .into_owned()
-                .collect(),
+            parameters: form_urlencoded::parse(query.as_bytes()).into_owned().collect(),
         }
     }
 
@@ -47,9 +45,7 @@ impl Link {
     }
 
     pub(crate) fn parameters(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.parameters
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()))
+        self.parameters.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     /// Another page, for the same namespace.
@@ -58,10 +54,7 @@ impl Link {
     }
 
     pub(crate) fn to_object(&self, key: &Key) -> Self {
-        self.to("object")
-            .with_kind(key.kind)
-            .with("in", &key.namespace)
-            .with("name", &key.name)
+        self.to("object").with_kind(key.kind).with("in", &key.namespace).with("name", &key.name)
     }
 
     pub(crate) fn to_application(&self, application: &Application) -> Self {
@@ -72,9 +65,7 @@ impl Link {
     }
 
     pub(crate) fn kind(&self) -> Option<Kind> {
-        Some(self.get("kind"))
-            .filter(|word| !word.is_empty())
-            .and_then(Kind::by_alias)
+        Some(self.get("kind")).filter(|word| !word.is_empty()).and_then(Kind::by_alias)
     }
 
     /// The selected namespace; `None` for all.
@@ -90,13 +81,8 @@ impl Link {
 
 impl Render for Link {
     fn render(&self) -> Markup {
-        let pairs = self
-            .parameters
-            .iter()
-            .filter(|(_, value)| !value.is_empty());
-        let query = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(pairs)
-            .finish();
+        let pairs = self.parameters.iter().filter(|(_, value)| !value.is_empty());
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
         html! { "/" (self.page) @if !query.is_empty() { "?" (query) } }
     }
 }

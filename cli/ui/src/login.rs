@@ -29,11 +29,7 @@ fn is_same(one: &str, other: &str) -> bool {
 
 impl Login {
     pub(crate) fn new(port: u16) -> Self {
-        Self {
-            port,
-            token: secret(),
-            code: Mutex::default(),
-        }
+        Self { port, token: secret(), code: Mutex::default() }
     }
 
     /// A link that logs in once. It replaces the previous link.
@@ -63,9 +59,7 @@ impl Login {
         ["127.0.0.1", "localhost"].iter().any(|name| {
             let own = format!("{name}:{}", self.port);
             headers.get(HOST).is_some_and(|host| *host == own)
-                && headers
-                    .get(ORIGIN)
-                    .is_none_or(|origin| *origin == format!("http://{own}"))
+                && headers.get(ORIGIN).is_none_or(|origin| *origin == format!("http://{own}"))
         })
     }
 }

@@ -60,18 +60,11 @@ const SECTIONS: [Section; 10] = [
 
 impl Section {
     fn of(view: View<'_>) -> Option<&'static Self> {
-        let has_kind = |section: &&Self| {
-            section
-                .kinds
-                .iter()
-                .any(|(kind, _)| Some(*kind) == view.link.kind())
-        };
+        let has_kind =
+            |section: &&Self| section.kinds.iter().any(|(kind, _)| Some(*kind) == view.link.kind());
         let path = match view.link.page.as_str() {
             "application" => "",
-            "object" => SECTIONS
-                .iter()
-                .find(has_kind)
-                .map_or("resources", |section| section.path),
+            "object" => SECTIONS.iter().find(has_kind).map_or("resources", |section| section.path),
             path => path,
         };
         SECTIONS.iter().find(|section| section.path == path)
@@ -80,11 +73,9 @@ impl Section {
     fn is_offered(&self, view: View<'_>) -> bool {
         match self.path {
             "backups" => view.access.is_admin(),
-            "history" => view.access.may(
-                "get",
-                &Key::new(Kind::Deployment, view.namespace(), ""),
-                "history",
-            ),
+            "history" => {
+                view.access.may("get", &Key::new(Kind::Deployment, view.namespace(), ""), "history")
+            }
             _ => self.kinds.is_empty() || self.kinds.iter().any(|(kind, _)| view.may_list(*kind)),
         }
     }
@@ -94,10 +85,8 @@ impl Section {
 pub(crate) async fn render(view: View<'_>, cluster: &str) -> Fetched<Markup> {
     let View { api, link, access } = view;
     let section = Section::of(view);
-    let namespaces = api.first(
-        listing(Kind::Namespace, "", &ListOptions::default()),
-        NAMESPACES_MAX,
-    );
+    let namespaces =
+        api.first(listing(Kind::Namespace, "", &ListOptions::default()), NAMESPACES_MAX);
     let (content, namespaces) = tokio::join!(Box::pin(content(view, section)), namespaces);
     let content = match content {
         Err(error) if is_refusal(&error) => {

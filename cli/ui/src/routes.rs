@@ -40,31 +40,11 @@ const BODY_BYTES_MAX: usize = 16 << 20;
 const SCRIPT: &str = "text/javascript";
 const ASSETS: [(&str, &str, &str); 6] = [
     ("/assets/app.js", SCRIPT, include_str!("../assets/app.js")),
-    (
-        "/assets/connection.js",
-        SCRIPT,
-        include_str!("../assets/connection.js"),
-    ),
-    (
-        "/assets/morph.js",
-        SCRIPT,
-        include_str!("../assets/morph.js"),
-    ),
-    (
-        "/assets/terminal.js",
-        SCRIPT,
-        include_str!("../assets/terminal.js"),
-    ),
-    (
-        "/assets/style.css",
-        "text/css",
-        include_str!("../assets/style.css"),
-    ),
-    (
-        "/assets/icon.svg",
-        "image/svg+xml",
-        include_str!("../assets/icon.svg"),
-    ),
+    ("/assets/connection.js", SCRIPT, include_str!("../assets/connection.js")),
+    ("/assets/morph.js", SCRIPT, include_str!("../assets/morph.js")),
+    ("/assets/terminal.js", SCRIPT, include_str!("../assets/terminal.js")),
+    ("/assets/style.css", "text/css", include_str!("../assets/style.css")),
+    ("/assets/icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
 ];
 const HEADERS: [(&str, &str); 4] = [
     (
@@ -89,11 +69,9 @@ pub(crate) struct App {
 type Shared = State<Arc<App>>;
 
 pub(crate) fn router(app: Arc<App>) -> Router {
-    let router = ASSETS
-        .into_iter()
-        .fold(Router::new(), |router, (path, media, text)| {
-            router.route(path, get(([(CONTENT_TYPE, media)], text)))
-        });
+    let router = ASSETS.into_iter().fold(Router::new(), |router, (path, media, text)| {
+        router.route(path, get(([(CONTENT_TYPE, media)], text)))
+    });
     router
         .route("/login", post(login))
         .route("/api/page", post(page))
@@ -113,10 +91,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
 async fn guard(State(app): Shared, request: Request, next: Next) -> Response {
     let is_api = request.uri().path().starts_with("/api");
     let mut response = if !app.login.is_same_origin(request.headers()) {
-        (
-            StatusCode::FORBIDDEN,
-            "The UI answers only at the address that `skiff ui` prints.",
-        )
+        (StatusCode::FORBIDDEN, "The UI answers only at the address that `skiff ui` prints.")
             .into_response()
     } else if is_api && !app.login.has_token(request.headers()) {
         StatusCode::UNAUTHORIZED.into_response()
@@ -126,18 +101,13 @@ async fn guard(State(app): Shared, request: Request, next: Next) -> Response {
         next.run(request).await
     };
     for (name, value) in HEADERS {
-        response
-            .headers_mut()
-            .insert(name, HeaderValue::from_static(value));
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response
 }
 
 async fn login(State(app): Shared, code: String) -> Result<String, StatusCode> {
-    app.login
-        .exchange(&code)
-        .map(str::to_owned)
-        .ok_or(StatusCode::UNAUTHORIZED)
+    app.login.exchange(&code).map(str::to_owned).ok_or(StatusCode::UNAUTHORIZED)
 }
 
 /// One JSON message on each line.
@@ -153,23 +123,14 @@ fn produced<F: Future<Output = Option<()>> + Send + 'static>(
 ) -> Response {
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
     let producer = stream::once(Box::pin(produce(sender))).filter_map(|_| async { None });
-    lines(stream::select(
-        stream::poll_fn(move |context| receiver.poll_recv(context)),
-        producer,
-    ))
+    lines(stream::select(stream::poll_fn(move |context| receiver.poll_recv(context)), producer))
 }
 
 /// `known` keeps the user's rights between renderings.
 async fn render(app: &App, link: &Link, known: &mut Option<(Instant, Access)>) -> Fetched<Markup> {
-    let current = match known
-        .take()
-        .filter(|(loaded, _)| loaded.elapsed() < ACCESS_LIFE)
-    {
+    let current = match known.take().filter(|(loaded, _)| loaded.elapsed() < ACCESS_LIFE) {
         Some(current) => current,
-        None => (
-            Instant::now(),
-            Box::pin(Access::load(&app.api, link)).await?,
-        ),
+        None => (Instant::now(), Box::pin(Access::load(&app.api, link)).await?),
     };
     let (_, access) = known.insert(current);
     let api = &app.api;
@@ -191,10 +152,9 @@ async fn page(State(app): Shared, target: String) -> Response {
             let rendered = loop {
                 match tokio::time::timeout(STALE_AFTER, &mut rendering).await {
                     Ok(rendered) => break rendered,
-                    Err(_) => browser
-                        .send(json!({"stale": "the cluster does not answer"}))
-                        .await
-                        .ok()?,
+                    Err(_) => {
+                        browser.send(json!({"stale": "the cluster does not answer"})).await.ok()?
+                    }
                 }
             };
             let pause = if rendered.is_ok() {
@@ -234,9 +194,7 @@ async fn download_logs(State(app): Shared, target: String) -> Response {
     let link = Link::parse(&target);
     let text = Box::pin(pages::download_logs(&app.api, &link)).await;
     let text = text.unwrap_or_else(|error| format!("cannot read the logs: {}\n", Chain(&error)));
-    lines(stream::iter([
-        json!({"file": format!("{}.log", link.get("name")), "text": text}),
-    ]))
+    lines(stream::iter([json!({"file": format!("{}.log", link.get("name")), "text": text})]))
 }
 
 async fn open_terminal(State(app): Shared, target: String) -> Response {
@@ -246,8 +204,5 @@ async fn open_terminal(State(app): Shared, target: String) -> Response {
 }
 
 async fn write_terminal(State(app): Shared, Path(id): Path<String>, body: String) -> StatusCode {
-    app.terminals
-        .write(&id, &body)
-        .await
-        .map_or(StatusCode::GONE, |()| StatusCode::NO_CONTENT)
+    app.terminals.write(&id, &body).await.map_or(StatusCode::GONE, |()| StatusCode::NO_CONTENT)
 }

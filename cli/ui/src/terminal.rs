@@ -19,11 +19,8 @@ use vt100::{Color, Parser, Screen};
 use crate::api::Api;
 use crate::link::Link;
 
-const SHELL: [&str; 3] = [
-    "sh",
-    "-c",
-    "export TERM=xterm; command -v bash >/dev/null && exec bash; exec sh",
-];
+const SHELL: [&str; 3] =
+    ["sh", "-c", "export TERM=xterm; command -v bash >/dev/null && exec bash; exec sh"];
 /// The shortest time between two screens.
 const FRAME: Duration = Duration::from_millis(30);
 const SCROLLBACK_LINES: usize = 2000;
@@ -67,12 +64,8 @@ impl Terminals {
     ) -> Option<()> {
         let mut request = Request::get(object_path(&link.key()?, Some(Subresource::Exec)))
             .query("container", link.get("container"));
-        request
-            .query
-            .extend(["stdin", "stdout", "tty"].map(|name| (name, "true".to_owned())));
-        request
-            .query
-            .extend(SHELL.map(|word| ("command", word.to_owned())));
+        request.query.extend(["stdin", "stdout", "tty"].map(|name| (name, "true".to_owned())));
+        request.query.extend(SHELL.map(|word| ("command", word.to_owned())));
         let ended = match api.client.websocket(&request, V5, &websocket::key()).await {
             Ok(socket) => {
                 let (id, (input, typed)) = (crate::login::secret(), mpsc::channel(16));
@@ -92,11 +85,8 @@ async fn relay(
     mut typed: mpsc::Receiver<Typed>,
     browser: &mpsc::Sender<Value>,
 ) -> String {
-    let (emulator, mut changes) = watch::channel(Parser::new(
-        Parser::DEFAULT_ROWS,
-        Parser::DEFAULT_COLS,
-        SCROLLBACK_LINES,
-    ));
+    let (emulator, mut changes) =
+        watch::channel(Parser::new(Parser::DEFAULT_ROWS, Parser::DEFAULT_COLS, SCROLLBACK_LINES));
     let frame = || json!({"html": screen(emulator.borrow().screen()).0});
     let mut reader = Side::Client.reader(&mut pod.from, &pod.to);
     let down = async {
@@ -118,10 +108,7 @@ async fn relay(
             let (typed, mut inputs) = (typed.recv().await?, Vec::new());
             emulator.send_modify(|parser| inputs = translate(typed, parser.screen_mut()));
             for input in inputs {
-                pod.to
-                    .send(Side::Client.on_channel(input.encode()))
-                    .await
-                    .ok()?;
+                pod.to.send(Side::Client.on_channel(input.encode())).await.ok()?;
             }
         }
     };
@@ -148,29 +135,18 @@ fn translate(typed: Typed, screen: &mut Screen) -> Vec<Input> {
             let [width, height] = [columns, rows]
                 .map(|size| NonZeroU16::new(size.clamp(4, SIZE_MAX)).unwrap_or(NonZeroU16::MIN));
             screen.set_size(height, width);
-            return vec![Input::Resize(Size {
-                width: width.get(),
-                height: height.get(),
-            })];
+            return vec![Input::Resize(Size { width: width.get(), height: height.get() })];
         }
         Typed::Paste(text) if screen.bracketed_paste() => {
             format!("\x1b[200~{}\x1b[201~", text.replace('\x1b', ""))
         }
         Typed::Keys(text) | Typed::Paste(text) => text,
-        Typed::Cursor(letter) => format!(
-            "\x1b{}{letter}",
-            if screen.application_cursor() {
-                'O'
-            } else {
-                '['
-            }
-        ),
+        Typed::Cursor(letter) => {
+            format!("\x1b{}{letter}", if screen.application_cursor() { 'O' } else { '[' })
+        }
     };
     screen.set_scrollback(0);
-    text.as_bytes()
-        .chunks(PIECE_MAX - 1)
-        .map(|piece| Input::Data(piece.to_vec().into()))
-        .collect()
+    text.as_bytes().chunks(PIECE_MAX - 1).map(|piece| Input::Data(piece.to_vec().into())).collect()
 }
 
 fn screen(screen: &Screen) -> Markup {
@@ -178,11 +154,7 @@ fn screen(screen: &Screen) -> Markup {
     let cursor = Some(screen.cursor_position())
         .filter(|_| !screen.hide_cursor() && screen.scrollback() == 0);
     let basic = |color| {
-        if let Color::Idx(index @ ..16) = color {
-            index % 8
-        } else {
-            9
-        }
+        if let Color::Idx(index @ ..16) = color { index % 8 } else { 9 }
     };
     html! {
         @for row in 0..rows.get() {

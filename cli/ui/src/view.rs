@@ -21,7 +21,6 @@ impl<'a> View<'a> {
 
     /// Whether the user may list a kind in the selected namespace.
     pub(crate) fn may_list(self, kind: Kind) -> bool {
-        self.access
-            .may("list", &Key::new(kind, self.namespace(), ""), "")
+        self.access.may("list", &Key::new(kind, self.namespace(), ""), "")
     }
 }

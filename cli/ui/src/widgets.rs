@@ -65,19 +65,14 @@ pub(crate) fn offer(
     fields: &[(&str, &str)],
 ) -> Markup {
     let action = action.into();
-    let form = fields
-        .iter()
-        .fold(view.link.to_object(key), |form, (name, value)| {
-            form.with(name, value)
-        });
+    let form =
+        fields.iter().fold(view.link.to_object(key), |form, (name, value)| form.with(name, value));
     html! { @if action.is_allowed(view.access, key) { (button(action, &form)) } }
 }
 
 /// A link to an application. Only an HTTP URL with a single host can be followed.
 pub(crate) fn url(text: &str) -> Markup {
-    let can_open = ["http://", "https://"]
-        .iter()
-        .any(|scheme| text.starts_with(scheme))
+    let can_open = ["http://", "https://"].iter().any(|scheme| text.starts_with(scheme))
         && !text.contains('*');
     html! { @if can_open { a.url href=(text) target="_blank" rel="noopener noreferrer" { (text) } } @else { span.url { (text) } } }
 }
@@ -116,10 +111,7 @@ pub(crate) fn when(time: &str) -> Markup {
     html! { time title=(time) { @if offset > 0 { "in " (length) } @else { (length) " ago" } } }
 }
 
-#[expect(
-    clippy::cast_possible_truncation,
-    reason = "a fraction of a byte does not matter"
-)]
+#[expect(clippy::cast_possible_truncation, reason = "a fraction of a byte does not matter")]
 pub(crate) fn size(bytes: f64) -> String {
     skiff_api::quantity::size(bytes as u64)
 }
@@ -129,12 +121,7 @@ pub(crate) fn badge(text: &str) -> Markup {
     let tone = match text {
         "Running" | "Ready" | "Bound" | "Active" | "Complete" => "good",
         "Normal" | "Completed" | "0/0" => "plain",
-        _ if text
-            .split_once('/')
-            .is_some_and(|(ready, all)| ready == all) =>
-        {
-            "good"
-        }
+        _ if text.split_once('/').is_some_and(|(ready, all)| ready == all) => "good",
         _ if ["Err", "BackOff", "Fail", "NotReady", "OOM", "Lost"]
             .iter()
             .any(|word| text.contains(word)) =>

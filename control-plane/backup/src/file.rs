@@ -159,11 +159,7 @@ impl Decoder for ChecksumsOnly {
 #[must_use]
 pub fn head(header: &Header, keys: Option<&Keys>) -> Bytes {
     let mut out = Vec::from(MAGIC.as_slice());
-    let format = if header.sealed.is_some() {
-        FORMAT
-    } else {
-        FORMAT_PLAIN
-    };
+    let format = if header.sealed.is_some() { FORMAT } else { FORMAT_PLAIN };
     out.extend_from_slice(&format.to_le_bytes());
     section(header, &mut out);
     if let Some(keys) = keys {
@@ -248,9 +244,9 @@ impl<D: Decoder> Reader<D> {
         let is_plain = header.is_some_and(|header| header.sealed.is_none());
         match &mut self.decoder {
             Some(decoder) if is_plain => decoder.push_plain(bytes),
-            Some(decoder) => self
-                .frames
-                .push(bytes, |number, frame| decoder.push_sealed(number, frame)),
+            Some(decoder) => {
+                self.frames.push(bytes, |number, frame| decoder.push_sealed(number, frame))
+            }
             None => self.frames.push(bytes, |_, _| Ok(())),
         }
     }

@@ -95,17 +95,8 @@ pub(crate) fn failing(state: &State) -> Vec<Finding> {
         let evidence = format!("The latest delivery failed: {error}");
         let remedy =
             format!("Repair the receiver or replace the target, then: skiff alert test {name}");
-        let target = Reference {
-            kind: "AlertTarget".to_owned(),
-            namespace: String::new(),
-            name,
-        };
-        Some(warning(
-            Cause::AlertTargetFailing,
-            target,
-            &evidence,
-            remedy,
-        ))
+        let target = Reference { kind: "AlertTarget".to_owned(), namespace: String::new(), name };
+        Some(warning(Cause::AlertTargetFailing, target, &evidence, remedy))
     };
     targets(state).into_iter().filter_map(finding).collect()
 }
@@ -200,37 +191,26 @@ impl Ledger {
         // A target that recovers would otherwise be told of its own failure.
         let is_alert = |one: &&Finding| one.is_problem() && one.cause != Cause::AlertTargetFailing;
         let problems = findings.iter().filter(is_alert);
-        let current: Current<'_> = problems
-            .map(|one| ((one.cause, one.subject()), one))
-            .collect();
+        let current: Current<'_> = problems.map(|one| ((one.cause, one.subject()), one)).collect();
         self.track(findings, &current, delay, now);
         let mut groups: BTreeMap<(Transition, Cause), Vec<(Millis, &Entry)>> = BTreeMap::new();
         for entry in &self.entries {
             let Some((transition, due)) = entry.next(delay) else {
                 continue;
             };
-            groups
-                .entry((transition, entry.cause))
-                .or_default()
-                .push((due, entry));
+            groups.entry((transition, entry.cause)).or_default().push((due, entry));
         }
-        let due = groups
-            .into_iter()
-            .filter_map(|((transition, cause), entries)| {
-                let first = entries.iter().map(|(due, _)| *due).min()?;
-                let awaits_more =
-                    |(due, _): &(Millis, &Entry)| now < *due && *due <= first.after(GROUP_WAIT);
-                if entries.iter().any(awaits_more) {
-                    return None;
-                }
-                let ready = entries.iter().filter(|(due, _)| *due <= now);
-                let alerts = ready.map(|(_, entry)| entry.alert(&current)).collect();
-                Some(Notification {
-                    transition,
-                    cause,
-                    alerts,
-                })
-            });
+        let due = groups.into_iter().filter_map(|((transition, cause), entries)| {
+            let first = entries.iter().map(|(due, _)| *due).min()?;
+            let awaits_more =
+                |(due, _): &(Millis, &Entry)| now < *due && *due <= first.after(GROUP_WAIT);
+            if entries.iter().any(awaits_more) {
+                return None;
+            }
+            let ready = entries.iter().filter(|(due, _)| *due <= now);
+            let alerts = ready.map(|(_, entry)| entry.alert(&current)).collect();
+            Some(Notification { transition, cause, alerts })
+        });
         let due: Vec<Notification> = due.collect();
         for entry in &mut self.entries {
             entry.was_due |= due.iter().any(|one| entry.is_in(one));
@@ -249,11 +229,8 @@ impl Ledger {
                     | Cause::AgentRestarting
             )
         };
-        let down: BTreeSet<&Reference> = findings
-            .iter()
-            .filter(is_down)
-            .map(Finding::subject)
-            .collect();
+        let down: BTreeSet<&Reference> =
+            findings.iter().filter(is_down).map(Finding::subject).collect();
         self.entries.retain_mut(|entry| {
             // The previous leader's clock may have been ahead.
             entry.seen_millis = entry.seen_millis.min(now.0);
@@ -268,9 +245,7 @@ impl Ledger {
                 );
             let gone = entry.gone_millis.map_or(now.0, |gone| gone.min(now.0));
             entry.gone_millis = (!is_present && !is_unknown).then_some(gone);
-            let present = entry
-                .present
-                .get_or_insert(BadTime::since(Millis(entry.seen_millis)));
+            let present = entry.present.get_or_insert(BadTime::since(Millis(entry.seen_millis)));
             present.record(is_present, delay, now);
             is_present || entry.is_sent || entry.was_due || !present.sum(now).is_zero()
         });
@@ -280,10 +255,7 @@ impl Ledger {
     fn add_new(&mut self, current: &Current<'_>, now: Millis) {
         let mut tracked: BTreeMap<Cause, BTreeSet<Reference>> = BTreeMap::new();
         for entry in &self.entries {
-            tracked
-                .entry(entry.cause)
-                .or_default()
-                .insert(entry.subject.clone());
+            tracked.entry(entry.cause).or_default().insert(entry.subject.clone());
         }
         for &(cause, subject) in current.keys() {
             let subjects = tracked.entry(cause).or_default();
@@ -315,10 +287,9 @@ impl Entry {
     /// The next message about this finding, and when it is due if nothing changes.
     fn next(&self, delay: Duration) -> Option<(Transition, Millis)> {
         match self.gone_millis {
-            Some(gone) if self.is_sent || self.was_due => Some((
-                Transition::Resolved,
-                Millis(gone).after(delay.min(RECOVERY_WAIT)),
-            )),
+            Some(gone) if self.is_sent || self.was_due => {
+                Some((Transition::Resolved, Millis(gone).after(delay.min(RECOVERY_WAIT))))
+            }
             None if !self.is_sent => Some((Transition::Firing, self.present?.reaches(delay)?)),
             Some(_) | None => None,
         }
@@ -349,12 +320,7 @@ mod tests {
     use super::*;
 
     fn problem(name: &str, evidence: &str) -> Finding {
-        warning(
-            Cause::CrashLoop,
-            Reference::server(name),
-            evidence,
-            String::new(),
-        )
+        warning(Cause::CrashLoop, Reference::server(name), evidence, String::new())
     }
 
     fn slack_text(notification: &Notification) -> String {
@@ -399,10 +365,7 @@ mod tests {
             sent
         };
         let flapping = messages(|second| second < 220 && second % 55 < 40);
-        assert_eq!(
-            flapping,
-            [(Transition::Firing, 79), (Transition::Resolved, 235)]
-        );
+        assert_eq!(flapping, [(Transition::Firing, 79), (Transition::Resolved, 235)]);
         assert_eq!(messages(|second| second < 59), []);
     }
 

@@ -132,9 +132,7 @@ fn mark_of(object: &Object) -> Option<Identity> {
     if let Some(project) = object.meta().labels.get(COMPOSE_PROJECT) {
         return Some((project.into(), COMPOSE.into()));
     }
-    let release = object
-        .annotation(HELM_RELEASE)
-        .filter(|name| !name.is_empty())?;
+    let release = object.annotation(HELM_RELEASE).filter(|name| !name.is_empty())?;
     Some((release, "Helm".into()))
 }
 
@@ -142,12 +140,7 @@ fn mark_of(object: &Object) -> Option<Identity> {
 fn identity_of(object: &Object) -> Identity {
     let controller = object.meta().controller();
     let controller = controller.map(|owner| (owner.name.to_string(), owner.kind.to_string()));
-    let own = || {
-        (
-            object.key().name.to_string(),
-            object.kind().info().name.into(),
-        )
-    };
+    let own = || (object.key().name.to_string(), object.kind().info().name.into());
     mark_of(object).or(controller).unwrap_or_else(own)
 }
 
@@ -166,10 +159,7 @@ impl<'a> Grouping<'a> {
     fn all(&self, kind: Kind) -> impl Iterator<Item = &'a Object> + use<'a> {
         let may_list = self.viewer.may_list(kind, self.namespace);
         let state = &self.viewer.state;
-        may_list
-            .then(|| state.list(kind, Some(self.namespace)))
-            .into_iter()
-            .flatten()
+        may_list.then(|| state.list(kind, Some(self.namespace))).into_iter().flatten()
     }
 
     /// The workloads and pods that no workload controls, except those that have finished.
@@ -184,22 +174,15 @@ impl<'a> Grouping<'a> {
         let pods = self.all(Kind::Pod).filter(|pod| {
             let owner = pod.meta().controller();
             owner.is_none_or(|owner| !matches!(&*owner.group, "" | "apps" | "batch"))
-                && pod
-                    .pod()
-                    .is_some_and(|view| view.phase != skiff_api::Phase::Succeeded)
+                && pod.pod().is_some_and(|view| view.phase != skiff_api::Phase::Succeeded)
         });
         workloads.chain(pods)
     }
 
     fn add(&mut self, identity: &Identity, member: &Key) -> &mut Application {
-        self.users
-            .entry(member.clone())
-            .or_default()
-            .insert(identity.clone());
-        let application = self
-            .applications
-            .entry(identity.clone())
-            .or_insert_with(|| Application {
+        self.users.entry(member.clone()).or_default().insert(identity.clone());
+        let application =
+            self.applications.entry(identity.clone()).or_insert_with(|| Application {
                 namespace: self.namespace.into(),
                 name: identity.0.clone(),
                 origin: identity.1.clone(),
@@ -226,19 +209,12 @@ impl<'a> Grouping<'a> {
         let images = template.spec().containers().iter().map(|one| one.image());
         application.images.extend(images.map(str::to_owned));
         if application.version.is_none() {
-            application.version = workload
-                .meta()
-                .labels
-                .get("app.kubernetes.io/version")
-                .map(Into::into);
+            application.version =
+                workload.meta().labels.get("app.kubernetes.io/version").map(Into::into);
         }
         let volumes = template.spec().volumes().iter();
-        let claims = volumes.map(|one| {
-            (
-                Kind::PersistentVolumeClaim,
-                one.persistent_volume_claim().claim_name(),
-            )
-        });
+        let claims = volumes
+            .map(|one| (Kind::PersistentVolumeClaim, one.persistent_volume_claim().claim_name()));
         let configs = config_references(template).into_iter();
         for (kind, name) in
             claims.chain(configs.map(|(kind, pointer)| (kind, text(template, &pointer))))
@@ -259,8 +235,7 @@ impl<'a> Grouping<'a> {
             }
         }
         let labels = Labels::from_json(Some(template.metadata().labels()));
-        self.templates
-            .push((&workload.key().name, labels, identity));
+        self.templates.push((&workload.key().name, labels, identity));
     }
 
     /// A mark alone begins no application: the claims of a project remain after it is removed.
@@ -306,21 +281,14 @@ impl<'a> Grouping<'a> {
         let select = |service: &'a Object| {
             let value = service.parse::<Service>();
             let selector = Labels::from_json(Some(value.spec().selector()));
-            let candidates = selector
-                .iter()
-                .map(|label| by_label.get(&label).map_or(&[][..], Vec::as_slice));
+            let candidates =
+                selector.iter().map(|label| by_label.get(&label).map_or(&[][..], Vec::as_slice));
             let fewest = candidates.min_by_key(|all| all.len()).unwrap_or_default();
-            let selected = fewest
-                .iter()
-                .filter(|(labels, _)| labels.contains(&selector));
+            let selected = fewest.iter().filter(|(labels, _)| labels.contains(&selector));
             let mut users = self.users_of(Kind::Service, &service.key().name);
             users.extend(selected.map(|(_, identity)| (*identity).clone()));
             if users.is_empty() {
-                users.extend(
-                    by_name
-                        .get(&*service.key().name)
-                        .map(|identity| (*identity).clone()),
-                );
+                users.extend(by_name.get(&*service.key().name).map(|identity| (*identity).clone()));
             }
             (service, value, users)
         };
@@ -350,9 +318,7 @@ impl<'a> Grouping<'a> {
                     users.insert(identity_of(ingress));
                 }
                 for identity in users {
-                    self.add(&identity, ingress.key())
-                        .routes
-                        .push(route.clone());
+                    self.add(&identity, ingress.key()).routes.push(route.clone());
                 }
             }
         }

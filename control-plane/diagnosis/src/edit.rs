@@ -26,12 +26,7 @@ pub(crate) fn path_of(key: &Key) -> String {
         "" => String::new(),
         namespace => format!("/namespaces/{namespace}"),
     };
-    format!(
-        "/{root}/{}{scope}/{}/{}",
-        info.api_version(),
-        info.plural,
-        key.name
-    )
+    format!("/{root}/{}{scope}/{}/{}", info.api_version(), info.plural, key.name)
 }
 
 /// The request that creates an object.
@@ -53,10 +48,7 @@ pub(crate) fn replacement(object: &Object) -> Request {
 pub(crate) fn restart(workload: &Object, now: Millis) -> Option<Edit> {
     const ANNOTATION: &str =
         "/spec/template/metadata/annotations/kubectl.kubernetes.io~1restartedAt";
-    if !matches!(
-        workload.kind(),
-        Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet
-    ) {
+    if !matches!(workload.kind(), Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet) {
         return None;
     }
     let mut edit = Edit::of(workload).set(ANNOTATION, now.rfc3339_micro());
@@ -88,10 +80,8 @@ impl Edit {
         match old {
             Some(old) => {
                 let verb = if value.is_null() { "remove" } else { "replace" };
-                self.operations
-                    .push(json!({"op": "test", "path": pointer, "value": old}));
-                self.operations
-                    .push(json!({"op": verb, "path": pointer, "value": value}));
+                self.operations.push(json!({"op": "test", "path": pointer, "value": old}));
+                self.operations.push(json!({"op": verb, "path": pointer, "value": value}));
             }
             None => self.operations.push(addition(&self.value, pointer, value)),
         }
@@ -116,11 +106,7 @@ impl Edit {
         request.content_type = Request::JSON_PATCH.to_owned();
         let kind = self.key.kind.info().name;
         Some(Repair {
-            summary: format!(
-                "In {kind} {}, {}.",
-                self.key.name,
-                self.steps.join(", and ")
-            ),
+            summary: format!("In {kind} {}, {}.", self.key.name, self.steps.join(", and ")),
             tested: true,
             requests: vec![request],
         })
@@ -128,10 +114,7 @@ impl Edit {
 
     /// A fix whose effect depends on how a program behaves.
     pub(crate) fn untestable(self) -> Option<Repair> {
-        self.testable().map(|repair| Repair {
-            tested: false,
-            ..repair
-        })
+        self.testable().map(|repair| Repair { tested: false, ..repair })
     }
 }
 

@@ -61,11 +61,7 @@ pub(crate) struct Reader<'a> {
 
 impl Reader<'_> {
     fn key(&self, kind: Kind, pointer: &str) -> Option<Key> {
-        Some(Key::new(
-            kind,
-            json::namespace(self.pod),
-            at(self.pod, pointer).as_str()?,
-        ))
+        Some(Key::new(kind, json::namespace(self.pod), at(self.pod, pointer).as_str()?))
     }
 
     pub(crate) fn content(&self, key: &Key) -> Content {
@@ -148,14 +144,10 @@ impl Environment {
         let declared_dir = text(pod, &format!("{container}/workingDir"));
         let facts = started_with.as_deref();
         let mut found = Self {
-            arguments: words
-                .map(|pointer| (text(pod, &pointer).to_owned(), pointer))
-                .collect(),
+            arguments: words.map(|pointer| (text(pod, &pointer).to_owned(), pointer)).collect(),
             mounts: mounts::of(reader, container),
             user: user(pod, container, facts),
-            working_dir: facts
-                .map_or(declared_dir, |facts| &facts.working_dir)
-                .to_owned(),
+            working_dir: facts.map_or(declared_dir, |facts| &facts.working_dir).to_owned(),
             started_with,
             ..Self::default()
         };
@@ -165,10 +157,7 @@ impl Environment {
 
     /// Whether a variable or a file comes from a Secret.
     pub(crate) fn uses_secret(&self) -> bool {
-        self.has_secret_variable
-            || self
-                .files()
-                .any(|(_, file)| file.object.kind == Kind::Secret)
+        self.has_secret_variable || self.files().any(|(_, file)| file.object.kind == Kind::Secret)
     }
 
     /// A path as the container resolves it.
@@ -185,27 +174,19 @@ impl Environment {
 
     /// The program that the container runs, if it is known.
     pub(crate) fn program<'a>(&'a self, spec: &'a Container) -> Option<&'a str> {
-        let actual = self
-            .started_with
-            .as_ref()
-            .and_then(|facts| facts.command.first());
+        let actual = self.started_with.as_ref().and_then(|facts| facts.command.first());
         actual.map(String::as_str).or(spec.command().iter().next())
     }
 
     /// The innermost mount that holds a path.
     pub(crate) fn mount_of(&self, path: &str) -> Option<&Mount> {
-        let holding = self
-            .mounts
-            .iter()
-            .filter(|mount| is_below(path, &mount.path));
+        let holding = self.mounts.iter().filter(|mount| is_below(path, &mount.path));
         holding.max_by_key(|mount| mount.path.len())
     }
 
     /// The files that come from ConfigMaps and Secrets.
     pub(crate) fn files(&self) -> impl Iterator<Item = (&Mount, &File)> {
-        self.mounts
-            .iter()
-            .flat_map(|mount| mount.files.iter().map(move |file| (mount, file)))
+        self.mounts.iter().flat_map(|mount| mount.files.iter().map(move |file| (mount, file)))
     }
 
     /// The entries of ConfigMaps and Secrets whose current value the container does not have. Variables and `subPath`
@@ -215,9 +196,7 @@ impl Environment {
             return Vec::new();
         };
         let variables = self.variables.values().filter(|one| {
-            one.value
-                .as_ref()
-                .is_some_and(|value| facts.env.get(&one.name) != Some(value))
+            one.value.as_ref().is_some_and(|value| facts.env.get(&one.name) != Some(value))
         });
         let variables = variables.filter_map(|one| match &one.origin {
             Origin::Entry(key, entry) => Some((key, entry.as_str())),
@@ -229,9 +208,7 @@ impl Environment {
                 .get(&file.path)
                 .is_some_and(|held| *held != crc32fast::hash(&file.content))
         });
-        variables
-            .chain(files.map(|(_, file)| (&file.object, file.entry.as_str())))
-            .collect()
+        variables.chain(files.map(|(_, file)| (&file.object, file.entry.as_str()))).collect()
     }
 }
 
@@ -240,20 +217,13 @@ fn user(pod: &Value, container: &str, facts: Option<&ContainerFacts>) -> User {
     let pointer = fields.into_iter().find(|field| at(pod, field).is_number());
     let name = match &pointer {
         Some(field) => Some(at(pod, field).to_string()),
-        None => facts
-            .and_then(|facts| facts.user.split(':').next())
-            .map(str::to_owned),
+        None => facts.and_then(|facts| facts.user.split(':').next()).map(str::to_owned),
     };
-    User {
-        name: name.filter(|name| !["", "0", "root"].contains(&name.as_str())),
-        pointer,
-    }
+    User { name: name.filter(|name| !["", "0", "root"].contains(&name.as_str())), pointer }
 }
 
 /// The JSON pointer of the item of a list that has a name.
 pub(crate) fn named(object: &Value, list: &str, name: &str) -> Option<String> {
-    let index = items(object, list)
-        .iter()
-        .position(|one| one["name"] == name)?;
+    let index = items(object, list).iter().position(|one| one["name"] == name)?;
     Some(format!("{list}/{index}"))
 }

@@ -29,14 +29,8 @@ const AFTERMATH: &str = "failed to boot|exited with code|exit status|shutting do
     during handling of the above|the direct cause of the following|traceback (most recent|stack trace:|\
     exception in worker process|common frames omitted|unhandled 'error' event|error event on|{main}|background on this error";
 /// The fields of a JSON record that give its level, and those that say nothing about an error.
-const LEVEL_FIELDS: [&str; 6] = [
-    "level_name",
-    "level",
-    "severity",
-    "levelname",
-    "lvl",
-    "log.level",
-];
+const LEVEL_FIELDS: [&str; 6] =
+    ["level_name", "level", "severity", "levelname", "lvl", "log.level"];
 const ROUTINE_FIELDS: &str =
     "time ts timestamp @timestamp datetime asctime pid hostname v caller logger channel thread";
 
@@ -121,9 +115,7 @@ fn is_frame(line: &str, next: Option<&String>) -> bool {
 fn from_text(line: &str) -> Message {
     let weight = weigh(line);
     // Ruby's message follows the place where it was raised.
-    let after_place = line
-        .split_once(":in ")
-        .and_then(|(_, rest)| rest.split_once("': "));
+    let after_place = line.split_once(":in ").and_then(|(_, rest)| rest.split_once("': "));
     let message = after_place.filter(|_| weight == Weight::Exception);
     let text = message.map_or(line, |(_, text)| text).trim().to_owned();
     Message { text, weight }
@@ -160,12 +152,7 @@ fn render(fields: &Map<String, Value>) -> String {
     all.retain(|(name, _)| {
         !LEVEL_FIELDS.contains(&name.as_str()) && !is_one_of(name, ROUTINE_FIELDS)
     });
-    all.sort_by_key(|(name, _)| {
-        (
-            !is_one_of(name, "msg message event"),
-            !name.starts_with('e'),
-        )
-    });
+    all.sort_by_key(|(name, _)| (!is_one_of(name, "msg message event"), !name.starts_with('e')));
     let parts = all.into_iter().filter_map(|(name, value)| {
         let text = match value {
             Value::String(text) if text.contains('\n') => {
@@ -177,11 +164,7 @@ fn render(fields: &Map<String, Value>) -> String {
             Value::Null => return None,
         };
         let is_message = is_one_of(name, "msg message event");
-        Some(if is_message {
-            text
-        } else {
-            format!("{name}={text}")
-        })
+        Some(if is_message { text } else { format!("{name}={text}") })
     });
     Vec::from_iter(parts).join(" ")
 }
@@ -191,10 +174,7 @@ fn from_json(line: &str) -> Option<Message> {
     let text = render(&fields);
     let stated = LEVEL_FIELDS.iter().find_map(|name| fields.get(*name));
     // pino and bunyan number their levels.
-    let weight = match (
-        stated.and_then(Value::as_u64),
-        stated.and_then(Value::as_str),
-    ) {
+    let weight = match (stated.and_then(Value::as_u64), stated.and_then(Value::as_str)) {
         (Some(50..), _) => Weight::Level,
         (Some(_), _) => Weight::Quiet,
         (None, word) => word.and_then(level).unwrap_or_else(|| weigh(&text)),
@@ -205,9 +185,7 @@ fn from_json(line: &str) -> Option<Message> {
 /// What repeats in a message whose times and counters change.
 fn shape(message: &Message) -> String {
     let words = message.text.split(|one: char| !one.is_alphanumeric());
-    words
-        .filter(|word| !word.contains(char::is_numeric))
-        .collect()
+    words.filter(|word| !word.contains(char::is_numeric)).collect()
 }
 
 impl Messages {
@@ -252,11 +230,7 @@ impl Messages {
     pub(crate) fn without(mut self, working: &Self) -> Self {
         let known = BTreeSet::from_iter(working.0.iter().map(shape));
         let is_new = |one: &Message| !known.contains(&shape(one));
-        if self
-            .0
-            .iter()
-            .any(|one| one.weight >= Weight::Worded && is_new(one))
-        {
+        if self.0.iter().any(|one| one.weight >= Weight::Worded && is_new(one)) {
             self.0.retain(is_new);
         }
         self
@@ -277,20 +251,14 @@ impl Messages {
     /// The errors at the end that stand close together, newest first. Warnings count only if no error is a sure one.
     fn last_errors(&self) -> Vec<&Message> {
         let is_sure = self.0.iter().any(|one| one.weight >= Weight::Level);
-        let least = if is_sure {
-            Weight::Worded
-        } else {
-            Weight::Warning
-        };
+        let least = if is_sure { Weight::Worded } else { Weight::Warning };
         let numbered = self.0.iter().rev().enumerate();
         let errors = numbered.filter(|(_, one)| one.weight >= least);
         let mut found = Vec::new();
         let mut shapes = BTreeSet::new();
         let mut previous = None;
         for (age, message) in errors {
-            let is_apart = previous
-                .replace(age)
-                .is_some_and(|newer| age - newer > GAP_MAX + 1);
+            let is_apart = previous.replace(age).is_some_and(|newer| age - newer > GAP_MAX + 1);
             if is_apart || !shapes.insert(shape(message)) {
                 break;
             }

@@ -59,10 +59,7 @@ pub struct Observations {
 impl Observations {
     /// Whether a server runs on a node's machine.
     pub(crate) fn shares_machine(&self, server: &str, node: &Object) -> bool {
-        let advertised = self
-            .server_addresses
-            .get(server)
-            .and_then(|one| one.rsplit_once(':'));
+        let advertised = self.server_addresses.get(server).and_then(|one| one.rsplit_once(':'));
         let host = advertised.map_or("", |(host, _)| host);
         let address = node.node().and_then(|view| view.address);
         let is_same = |own: IpAddr| !own.is_loopback() && host.parse() == Ok(own);
@@ -81,10 +78,7 @@ pub type Answers = BTreeMap<String, Answer>;
 
 impl Observer for Answers {
     fn answer(&self, inquiries: &[Inquiry]) -> Vec<Option<Answer>> {
-        inquiries
-            .iter()
-            .map(|one| self.get(&one.id()).cloned())
-            .collect()
+        inquiries.iter().map(|one| self.get(&one.id()).cloned()).collect()
     }
 }
 
@@ -152,13 +146,8 @@ impl Inquiry {
     /// Inquiries with the same ID have the same answer.
     #[must_use]
     pub fn id(&self) -> String {
-        let run = |pod: &Object| {
-            format!(
-                "{} {}",
-                pod.meta().uid,
-                pod.last_exit().unwrap_or_default().0
-            )
-        };
+        let run =
+            |pod: &Object| format!("{} {}", pod.meta().uid, pod.last_exit().unwrap_or_default().0);
         let version = |one: &Object| format!("{} {}", one.key(), one.revision());
         match self {
             Self::Node(name) => format!("node {name}"),

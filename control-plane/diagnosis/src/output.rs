@@ -69,18 +69,11 @@ impl Output {
     pub(crate) fn read(log: &str) -> Self {
         let lines = Vec::from_iter(log.lines());
         let shown = lines.iter().skip(lines.len().saturating_sub(SHOWN_LINES));
-        Self::of(
-            shown.map(ToString::to_string).collect(),
-            Messages::read(log),
-        )
+        Self::of(shown.map(ToString::to_string).collect(), Messages::read(log))
     }
 
     fn of(tail: Vec<String>, messages: Messages) -> Self {
-        Self {
-            tail,
-            quote: messages.quote(),
-            messages,
-        }
+        Self { tail, quote: messages.quote(), messages }
     }
 
     /// See [`Messages::persistent`].
@@ -95,9 +88,8 @@ impl Output {
 
     /// Also quotes the last message of a program that has ended, which need not look like an error.
     pub(crate) fn ended(mut self) -> Self {
-        let last = self
-            .last_message()
-            .filter(|last| matches!(&self.quote[..], [only] if only != last));
+        let last =
+            self.last_message().filter(|last| matches!(&self.quote[..], [only] if only != last));
         self.quote.extend(last);
         self
     }
@@ -116,8 +108,7 @@ impl Output {
         self.quote.iter().map(String::as_str).find(|line| {
             let line = line.to_lowercase();
             let begins_word = |(start, _): (usize, &str)| {
-                line.get(..start)
-                    .is_some_and(|before| !before.ends_with(char::is_alphanumeric))
+                line.get(..start).is_some_and(|before| !before.ends_with(char::is_alphanumeric))
             };
             let mut phrases = complaint.phrases().split('|');
             phrases.any(|phrase| line.match_indices(phrase).any(begins_word))
@@ -131,9 +122,7 @@ impl Output {
     /// The words of the quotation that could be names of variables.
     pub(crate) fn identifiers(&self) -> impl Iterator<Item = &str> {
         let is_separator = |one: char| !one.is_ascii_alphanumeric() && one != '_';
-        self.quote
-            .iter()
-            .flat_map(move |line| line.split(is_separator))
+        self.quote.iter().flat_map(move |line| line.split(is_separator))
     }
 
     /// Whether the quotation has a text as whole words.
@@ -144,10 +133,8 @@ impl Output {
             let after = line.get(start + text.len()..).unwrap_or_default();
             !before.ends_with(is_inner) && !after.starts_with(is_inner)
         };
-        let has_it = |line: &String| {
-            line.match_indices(text)
-                .any(|(start, _)| is_whole(line, start))
-        };
+        let has_it =
+            |line: &String| line.match_indices(text).any(|(start, _)| is_whole(line, start));
         text.len() > 1 && self.quote.iter().any(has_it)
     }
 
@@ -168,9 +155,7 @@ pub(crate) fn paths(line: &str) -> impl Iterator<Item = &str> {
     let is_source = move |word: &str| {
         let after = line.split_once(word).map_or("", |(_, rest)| rest);
         after.starts_with(" on line")
-            || after
-                .strip_prefix(':')
-                .is_some_and(|rest| rest.starts_with(char::is_numeric))
+            || after.strip_prefix(':').is_some_and(|rest| rest.starts_with(char::is_numeric))
     };
     let words = words.map(|word| word.trim_end_matches(['.', '/']));
     words.filter(move |word| word.starts_with('/') && !word.starts_with("//") && !is_source(word))
@@ -182,21 +167,10 @@ mod tests {
 
     #[test]
     fn only_whole_words_of_the_last_error_are_a_complaint() {
-        let far = format!(
-            "Error: connection refused\n\n{}KeyError: 'x'",
-            "1 ok\n".repeat(9)
-        );
+        let far = format!("Error: connection refused\n\n{}KeyError: 'x'", "1 ok\n".repeat(9));
         for (log, complaint, expected) in [
-            (
-                "ModuleNotFoundError: No module named 'stripe'",
-                Complaint::Unresolved,
-                false,
-            ),
-            (
-                "Error: getaddrinfo ENOTFOUND db",
-                Complaint::Unresolved,
-                true,
-            ),
+            ("ModuleNotFoundError: No module named 'stripe'", Complaint::Unresolved, false),
+            ("Error: getaddrinfo ENOTFOUND db", Complaint::Unresolved, true),
             ("DatabaseAccessError", Complaint::Denied, false),
             ("failed: Errno::EACCES (/data)", Complaint::Denied, true),
             (&far, Complaint::NoConnection, false),

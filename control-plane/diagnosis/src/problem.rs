@@ -81,19 +81,13 @@ pub(crate) struct Advice {
 
 impl<T: Into<String>> From<T> for Advice {
     fn from(text: T) -> Self {
-        Self {
-            text: text.into(),
-            place: None,
-        }
+        Self { text: text.into(), place: None }
     }
 }
 
 /// Advice to change an object. The classifier adds where the user does that.
 pub(crate) fn edit(text: impl Into<String>, object: &Key) -> Advice {
-    Advice {
-        text: text.into(),
-        place: Some(object.clone()),
-    }
+    Advice { text: text.into(), place: Some(object.clone()) }
 }
 
 const fn default_severity() -> Severity {
@@ -246,8 +240,7 @@ impl Problem {
 
     /// Adds a line of evidence, unless it is empty.
     pub(crate) fn seen(mut self, line: impl Into<String>) -> Self {
-        self.evidence
-            .extend(Some(line.into()).filter(|line| !line.is_empty()));
+        self.evidence.extend(Some(line.into()).filter(|line| !line.is_empty()));
         self
     }
 
@@ -278,16 +271,9 @@ impl Problem {
             self.chain.push(self.object.clone());
         }
         self.guess.iter_mut().for_each(|guess| guess.finish());
-        let lines = self
-            .evidence
-            .iter_mut()
-            .chain(&mut self.log)
-            .chain(&mut self.field);
+        let lines = self.evidence.iter_mut().chain(&mut self.log).chain(&mut self.field);
         let offers = self.candidates.iter_mut().map(|one| &mut one.summary);
-        for text in lines
-            .chain(offers)
-            .chain([&mut self.summary, &mut self.fix])
-        {
+        for text in lines.chain(offers).chain([&mut self.summary, &mut self.fix]) {
             *text = one_line(text, LINE_MAX);
         }
     }
@@ -298,11 +284,7 @@ impl From<Finding> for Problem {
     fn from(finding: Finding) -> Self {
         let summary = format!("{}: {}.", finding.cause.title(), finding.object);
         let problem = Self::about(finding.cause, finding.object.clone(), summary);
-        problem
-            .info()
-            .seen(&finding.evidence)
-            .fix(&finding.remedy)
-            .causing(finding)
+        problem.info().seen(&finding.evidence).fix(&finding.remedy).causing(finding)
     }
 }
 
@@ -335,8 +317,5 @@ pub(crate) fn symptom(
 
 /// A symptom that clients notice.
 pub(crate) fn outage(cause: Cause, object: &Key, evidence: &str, since: Option<Millis>) -> Finding {
-    Finding {
-        severity: Severity::Critical,
-        ..symptom(cause, object, evidence, since)
-    }
+    Finding { severity: Severity::Critical, ..symptom(cause, object, evidence, since) }
 }

@@ -26,11 +26,7 @@ impl Request {
     /// A request with a JSON body, which for PATCH is a merge patch.
     #[must_use]
     pub fn new(method: &str, path: String, body: &serde_json::Value) -> Self {
-        let content_type = if method == "PATCH" {
-            Self::MERGE_PATCH
-        } else {
-            "application/json"
-        };
+        let content_type = if method == "PATCH" { Self::MERGE_PATCH } else { "application/json" };
         Self {
             method: method.into(),
             path,

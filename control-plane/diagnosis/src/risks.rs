@@ -132,29 +132,17 @@ fn subjects<'a>(context: Context<'a>, only: Option<&str>) -> Vec<Subject<'a>> {
     let state = &context.viewer.state;
     let mut all =
         applications::list(context.viewer, only, &context.observed.gateways, &|_| None).items;
-    let is_clone = |name: &str| {
-        state
-            .get(&Key::cluster(Kind::Namespace, name))
-            .is_some_and(clones::is_clone)
-    };
+    let is_clone =
+        |name: &str| state.get(&Key::cluster(Kind::Namespace, name)).is_some_and(clones::is_clone);
     all.retain(|one| one.namespace != "kube-system" && !is_clone(&one.namespace));
     let subject = |application: Application| {
         let get = |one: &Reference| {
-            state.get(&Key::new(
-                Kind::by_name(&one.kind)?,
-                &one.namespace,
-                &one.name,
-            ))
+            state.get(&Key::new(Kind::by_name(&one.kind)?, &one.namespace, &one.name))
         };
         let members = application.members.iter().filter_map(get);
         Subject {
-            workloads: members
-                .clone()
-                .filter(|one| WORKLOADS.contains(&one.kind()))
-                .collect(),
-            claims: members
-                .filter(|one| one.kind() == Kind::PersistentVolumeClaim)
-                .collect(),
+            workloads: members.clone().filter(|one| WORKLOADS.contains(&one.kind())).collect(),
+            claims: members.filter(|one| one.kind() == Kind::PersistentVolumeClaim).collect(),
             application,
         }
     };
@@ -189,27 +177,16 @@ impl Subject<'_> {
                 return Data::Kept;
             }
             let name = points::name_of(claim.key());
-            let own = points
-                .iter()
-                .filter(|one| one.claim == name && one.role == Role::Backup);
+            let own = points.iter().filter(|one| one.claim == name && one.role == Role::Backup);
             let left = own.filter(|one| {
                 one.standing != Standing::Unreachable && !one.node.as_deref().is_some_and(is_lost)
             });
             let newest = left.filter_map(|one| Millis::parse(&one.taken)).max();
-            newest.map_or(Data::Lost, |at| Data::Backup {
-                seconds: context.now.since(at).as_secs(),
-            })
+            newest
+                .map_or(Data::Lost, |at| Data::Backup { seconds: context.now.since(at).as_secs() })
         };
-        let paths = self
-            .workloads
-            .iter()
-            .copied()
-            .flat_map(precautions::unsaved_paths);
-        let all = self
-            .claims
-            .iter()
-            .map(of_claim)
-            .chain(paths.map(|_| Data::Unknown));
+        let paths = self.workloads.iter().copied().flat_map(precautions::unsaved_paths);
+        let all = self.claims.iter().map(of_claim).chain(paths.map(|_| Data::Unknown));
         all.max().unwrap_or(Data::None)
     }
 
@@ -220,18 +197,15 @@ impl Subject<'_> {
         let serves =
             |one: &Reference| members.contains(one) && !["Job", "CronJob"].contains(&&*one.kind);
         let own = plan.availability.iter().filter(|one| serves(&one.workload));
-        let mut all = Vec::from_iter(own.filter(|one| one.before > 0 && one.lowest == 0).map(
-            |one| {
+        let mut all =
+            Vec::from_iter(own.filter(|one| one.before > 0 && one.lowest == 0).map(|one| {
                 let downtime = match (one.after, plan.settled) {
-                    (1.., _) => Downtime::Failover {
-                        seconds: one.down_seconds,
-                    },
+                    (1.., _) => Downtime::Failover { seconds: one.down_seconds },
                     (_, true) => Downtime::UntilRepaired,
                     (_, false) => Downtime::Unknown,
                 };
                 (downtime, one.workload.name.clone())
-            },
-        ));
+            }));
         // Nothing replaces a pod without a workload.
         let blocked = plan.blocked.iter().map(|one| &one.object);
         let lost = blocked.filter(|one| one.kind == "Pod" && serves(one));
@@ -245,11 +219,7 @@ impl Subject<'_> {
         if !has_gateway && members.iter().any(|one| one.kind == "Ingress") {
             all.push((Downtime::UntilRepaired, "the only gateway".to_owned()));
         }
-        let unaffected = if plan.settled {
-            Downtime::None
-        } else {
-            Downtime::Unknown
-        };
+        let unaffected = if plan.settled { Downtime::None } else { Downtime::Unknown };
         let worst = all.iter().map(|(one, _)| *one).max().unwrap_or(unaffected);
         all.retain(|(one, _)| std::mem::discriminant(one) == std::mem::discriminant(&worst));
         (worst, all.into_iter().map(|(_, name)| name).collect())
@@ -264,10 +234,7 @@ fn machines(context: Context<'_>) -> BTreeSet<String> {
         .voters
         .keys()
         .filter(|name| !nodes().any(|node| observed.shares_machine(name, node)));
-    nodes()
-        .map(|node| node.key().name.to_string())
-        .chain(servers.cloned())
-        .collect()
+    nodes().map(|node| node.key().name.to_string()).chain(servers.cloned()).collect()
 }
 
 /// Forecasts each loss, for an administrator. `only` limits the applications to a namespace.
@@ -277,22 +244,12 @@ pub fn assess(context: Context<'_>, only: Option<&str>, limits: &Limits<'_>) -> 
     let machines = machines(context);
     let fork = Fork::new(state.clone());
     let forecasts = Vec::from_iter(machines.iter().take(MACHINES_MAX).map(|name| {
-        let scenario = Scenario {
-            without_nodes: vec![name.clone()],
-            ..Scenario::default()
-        };
+        let scenario = Scenario { without_nodes: vec![name.clone()], ..Scenario::default() };
         let has_gateway = !plan::remaining(context, &scenario).gateways.is_empty();
-        (
-            name,
-            plan::forecast(context, &fork, &scenario, limits.clone()),
-            has_gateway,
-        )
+        (name, plan::forecast(context, &fork, &scenario, limits.clone()), has_gateway)
     }));
     let points = points::in_namespace(state, "");
-    let mut risks = Risks {
-        precautions: missing(context, only),
-        ..Risks::default()
-    };
+    let mut risks = Risks { precautions: missing(context, only), ..Risks::default() };
     for subject in subjects(context, only) {
         let loss = |machine: Option<&String>, (downtime, down)| Loss {
             application: subject.name(),
@@ -305,9 +262,7 @@ pub fn assess(context: Context<'_>, only: Option<&str>, limits: &Limits<'_>) -> 
             loss(Some(name), subject.downtime(plan, *has_gateway))
         });
         risks.losses.extend(each);
-        risks
-            .losses
-            .push(loss(None, (Downtime::UntilRepaired, Vec::new())));
+        risks.losses.push(loss(None, (Downtime::UntilRepaired, Vec::new())));
     }
     risks.unchecked.push("whether your DNS names lead to more than one machine, and what `skiff doctor` says about firewalls".to_owned());
     if machines.len() > MACHINES_MAX {

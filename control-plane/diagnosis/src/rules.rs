@@ -2,10 +2,7 @@
 //!
 //! A rule that needs an observation asks for it and goes on without. The classifier collects those inquiries, has them
 //! answered together, and examines the object again.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "JSON indexing: a missing field reads as null"
-)]
+#![expect(clippy::indexing_slicing, reason = "JSON indexing: a missing field reads as null")]
 
 pub(crate) mod advice;
 mod claims;
@@ -101,9 +98,7 @@ struct Progress {
 }
 
 fn holds<'a>(object: &'a Value, condition: &str, status: &str) -> Option<&'a Condition> {
-    object
-        .condition(condition)
-        .filter(|one| one.status() == status)
+    object.condition(condition).filter(|one| one.status() == status)
 }
 
 fn seconds(count: i64) -> Duration {
@@ -141,10 +136,7 @@ impl<'a> Classifier<'a> {
             open.retain_mut(|(subject, outcome)| {
                 let problems = examine(subject);
                 let progress = self.progress.take();
-                **outcome = Outcome {
-                    problems,
-                    ..progress.outcome
-                };
+                **outcome = Outcome { problems, ..progress.outcome };
                 progress.lacks_answers
             });
             if open.is_empty() || round == ROUNDS_MAX {
@@ -166,12 +158,8 @@ impl<'a> Classifier<'a> {
         };
         found.iter_mut().for_each(|one| self.complete_advice(one));
         if self.progress.borrow().visits > VISITS_MAX {
-            let problem = Problem::new(
-                Cause::Incomplete,
-                key,
-                "",
-                "It has too many parts to examine.",
-            );
+            let problem =
+                Problem::new(Cause::Incomplete, key, "", "It has too many parts to examine.");
             found.push(problem.info().fix("Ask about single objects."));
             self.unchecked(format!("parts of {key}, which has too many"));
         }
@@ -181,16 +169,12 @@ impl<'a> Classifier<'a> {
     /// The problems that clients have on their way to a workload, a pod or a Service.
     pub(crate) fn examine_fronts(&self, key: &Key) -> Vec<Problem> {
         let fronts = self.state.get(key).map(|object| self.fronts(object));
-        let all = fronts
-            .into_iter()
-            .flatten()
-            .flat_map(|one| self.examine(one.key(), None));
+        let all = fronts.into_iter().flatten().flat_map(|one| self.examine(one.key(), None));
         let is_on_the_way = |one: &Problem| {
             let mut pods = one.chain.iter().filter(|step| step.kind == "Pod");
             key.kind != Kind::Pod || pods.all(|pod| *pod == key.into())
         };
-        all.filter(|one| one.is_alarming() && is_on_the_way(one))
-            .collect()
+        all.filter(|one| one.is_alarming() && is_on_the_way(one)).collect()
     }
 
     /// The problems of an object and of what it depends on.
@@ -231,29 +215,20 @@ impl<'a> Classifier<'a> {
         }
         let found = examine();
         self.progress.borrow_mut().path.pop();
-        found
-            .into_iter()
-            .map(|problem| problem.below(key))
-            .collect()
+        found.into_iter().map(|problem| problem.below(key)).collect()
     }
 
     /// Whether the chain so far has an object of this kind.
     fn came_through(&self, kind: Kind) -> bool {
-        self.progress
-            .borrow()
-            .path
-            .iter()
-            .any(|one| one.kind == kind)
+        self.progress.borrow().path.iter().any(|one| one.kind == kind)
     }
 
     /// Records a check that passed.
     fn checked(&self, sentence: impl Into<String>) {
         let sentence = sentence.into();
         let progress = &mut *self.progress.borrow_mut();
-        let is_on_request_path = progress
-            .path
-            .iter()
-            .all(|key| matches!(key.kind, Kind::Service | Kind::Ingress));
+        let is_on_request_path =
+            progress.path.iter().all(|key| matches!(key.kind, Kind::Service | Kind::Ingress));
         if (progress.path.len() == 1 || is_on_request_path)
             && !progress.outcome.checked.contains(&sentence)
         {
@@ -267,9 +242,7 @@ impl<'a> Classifier<'a> {
     }
 
     fn is_routed(&self, workload: &Object) -> bool {
-        self.fronts(workload)
-            .iter()
-            .any(|one| one.kind() == Kind::Ingress)
+        self.fronts(workload).iter().any(|one| one.kind() == Kind::Ingress)
     }
 
     /// Records an error that a running program keeps printing, unless the gateways can tell whether that program works.
@@ -293,10 +266,7 @@ impl<'a> Classifier<'a> {
     fn may_get(&self, key: &Key) -> bool {
         let is_allowed = self.viewer.may_get(key);
         if !is_allowed {
-            self.unchecked(format!(
-                "{}, which you may not read",
-                key.kind.info().plural
-            ));
+            self.unchecked(format!("{}, which you may not read", key.kind.info().plural));
         }
         is_allowed
     }
@@ -314,16 +284,11 @@ impl<'a> Classifier<'a> {
         if !self.viewer.may_list(kind, namespace) {
             return Vec::new();
         }
-        self.state
-            .list(kind, Some(namespace).filter(|name| !name.is_empty()))
-            .collect()
+        self.state.list(kind, Some(namespace).filter(|name| !name.is_empty())).collect()
     }
 
     fn names(&self, kind: Kind, namespace: &str) -> Vec<&'a str> {
-        self.list(kind, namespace)
-            .into_iter()
-            .map(|one| &*one.key().name)
-            .collect()
+        self.list(kind, namespace).into_iter().map(|one| &*one.key().name).collect()
     }
 
     /// The Events of objects whose names start with this one's, newest first.
@@ -331,21 +296,14 @@ impl<'a> Classifier<'a> {
         if !self.viewer.may_list(Kind::Event, &key.namespace) {
             return Vec::new();
         }
-        event::by_prefix(self.state, key)
-            .into_iter()
-            .rev()
-            .map(Event)
-            .collect()
+        event::by_prefix(self.state, key).into_iter().rev().map(Event).collect()
     }
 
     /// An object's Events, newest first.
     fn events(&self, object: &Object) -> Vec<Event> {
         let key = object.key();
-        let mut all = self.events_near(&Key::new(
-            key.kind,
-            &key.namespace,
-            &format!("{}.", key.name),
-        ));
+        let mut all =
+            self.events_near(&Key::new(key.kind, &key.namespace, &format!("{}.", key.name)));
         all.retain(|event| event.involved_object().uid() == object.meta().uid.as_str());
         all
     }

@@ -77,10 +77,7 @@ impl Status {
 /// The namespaces whose pods a user may list; only `only`, if it is given.
 #[must_use]
 pub fn namespaces<'a>(viewer: &'a Viewer, only: Option<&str>) -> Vec<&'a str> {
-    let all = viewer
-        .state
-        .list(Kind::Namespace, None)
-        .map(|one| &*one.key().name);
+    let all = viewer.state.list(Kind::Namespace, None).map(|one| &*one.key().name);
     all.filter(|name| only.is_none_or(|only| only == *name) && viewer.may_list(Kind::Pod, name))
         .collect()
 }
@@ -120,10 +117,7 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
     if is_whole {
         scope.add(state, viewer, None, context.now);
     } else {
-        for name in namespaces(viewer, only)
-            .into_iter()
-            .chain(only.is_none().then_some(""))
-        {
+        for name in namespaces(viewer, only).into_iter().chain(only.is_none().then_some("")) {
             scope.add(state, viewer, Some(name), context.now);
         }
     }
@@ -164,13 +158,8 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
         nodes: (only.is_none() && viewer.may_list(Kind::Node, ""))
             .then(|| count(nodes.map(|view| view.ready))),
         pods: Some(scope.pods),
-        alert_targets: is_whole.then(|| {
-            count(
-                alerts::targets(state)
-                    .iter()
-                    .map(|one| one.ledger.error.is_none()),
-            )
-        }),
+        alert_targets: is_whole
+            .then(|| count(alerts::targets(state).iter().map(|one| one.ledger.error.is_none()))),
         ..Status::default()
     }
 }
@@ -198,11 +187,7 @@ pub(crate) fn entries<'a>(
             severity: problem.severity,
             ..warning(problem.cause, problem.object.clone(), "", String::new())
         };
-        for symptom in problem
-            .symptoms
-            .iter()
-            .chain(problem.symptoms.is_empty().then_some(&own))
-        {
+        for symptom in problem.symptoms.iter().chain(problem.symptoms.is_empty().then_some(&own)) {
             let identity = (symptom.cause, symptom.subject().clone());
             let (known, objects) = all
                 .entry(identity)
@@ -232,11 +217,7 @@ fn fold<'a>(mut all: Vec<Entry>, problems: impl Iterator<Item = &'a Problem>) ->
     let mut roots = BTreeSet::new();
     for problem in problems {
         // A symptom that also has another cause stays a finding.
-        match problem
-            .symptoms
-            .split_first()
-            .filter(|(first, _)| first.object.kind == "Pod")
-        {
+        match problem.symptoms.split_first().filter(|(first, _)| first.object.kind == "Pod") {
             Some((first, rest)) => {
                 roots.insert(identity(first));
                 origins.extend(rest.iter().map(|one| (identity(one), identity(first))));
@@ -249,10 +230,7 @@ fn fold<'a>(mut all: Vec<Entry>, problems: impl Iterator<Item = &'a Problem>) ->
     let is_effect = |one: &mut Entry| origins.contains_key(&identity(&one.finding));
     for Entry { finding, .. } in Vec::from_iter(all.extract_if(.., is_effect)) {
         let origin = origins.get(&identity(&finding));
-        if let Some(entry) = all
-            .iter_mut()
-            .find(|one| Some(&identity(&one.finding)) == origin)
-        {
+        if let Some(entry) = all.iter_mut().find(|one| Some(&identity(&one.finding)) == origin) {
             entry.finding.severity = entry.finding.severity.min(finding.severity);
             if finding.cause == Cause::RouteFailing {
                 entry.finding.evidence += &format!(" Requests to {} fail.", finding.object);
@@ -273,14 +251,9 @@ fn entry(root: Option<&Key>, problem: &Problem, symptom: &Finding) -> Entry {
             format!("{} {summary}", one_line(&symptom.evidence, LINE_MAX / 2)).trim(),
             LINE_MAX,
         );
-        let details = root
-            .map(|key| format!("See `{}`. ", command("why", key)))
-            .unwrap_or_default();
+        let details =
+            root.map(|key| format!("See `{}`. ", command("why", key))).unwrap_or_default();
         finding.remedy = one_line(&format!("{details}{}", problem.fix), LINE_MAX);
     }
-    Entry {
-        finding,
-        root_cause: Some(problem.cause),
-        effects: Vec::new(),
-    }
+    Entry { finding, root_cause: Some(problem.cause), effects: Vec::new() }
 }

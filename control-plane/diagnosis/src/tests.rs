@@ -55,46 +55,27 @@ pub(crate) fn workload(app: &str, replicas: u32, pod: Value) -> Value {
 impl World {
     pub(crate) fn of(objects: impl IntoIterator<Item = Value>, recording: Recording) -> Self {
         let objects = objects.into_iter().map(|one| {
-            let revision = one["metadata"]["resourceVersion"]
-                .as_str()
-                .map_or(1, |text| text.parse().unwrap());
-            Object::from_value(one)
-                .unwrap()
-                .with_revision(Revision(revision))
+            let revision =
+                one["metadata"]["resourceVersion"].as_str().map_or(1, |text| text.parse().unwrap());
+            Object::from_value(one).unwrap().with_revision(Revision(revision))
         });
-        Self {
-            viewer: Viewer::admin(State::restore(Revision(1 << 30), objects)),
-            recording,
-        }
+        Self { viewer: Viewer::admin(State::restore(Revision(1 << 30), objects)), recording }
     }
 
     /// The namespace `d`, and three nodes that are also servers.
     pub(crate) fn new() -> Self {
-        let mut world = Self::of(
-            [],
-            Recording {
-                now_millis: 1_800_000_000_000,
-                ..Recording::default()
-            },
-        );
+        let mut world =
+            Self::of([], Recording { now_millis: 1_800_000_000_000, ..Recording::default() });
         world.apply(Kind::Namespace, "d", json!({}));
         for (host, name) in ["n1", "n2", "n3"].into_iter().enumerate() {
             world.put(Kind::Node, name, json!({
                 "metadata": {"labels": {"name": name}, "annotations": {"skiff.io/replication-port": "6445"}},
                 "status": {"allocatable": {"cpu": "4", "memory": "8Gi", "pods": "20"}, "conditions": [{"type": "Ready", "status": "True"}],
                     "addresses": [{"type": "InternalIP", "address": format!("192.0.2.{host}")}]}}));
-            world
-                .recording
-                .observed
-                .voters
-                .insert(name.to_owned(), true);
+            world.recording.observed.voters.insert(name.to_owned(), true);
         }
         let gateway = json!({"name": "n1", "http": "0.0.0.0:80", "connections": 0, "requests": 0, "errors": 0, "host": "node", "heardMillisAgo": 0});
-        world
-            .recording
-            .observed
-            .gateways
-            .push(serde_json::from_value(gateway).unwrap());
+        world.recording.observed.gateways.push(serde_json::from_value(gateway).unwrap());
         world
     }
 
@@ -129,23 +110,16 @@ impl World {
         operation: Operation<'_>,
     ) -> Result<(), skiff_api::Status> {
         let request = write::Request {
-            stamp: Stamp::draw(&mut Stamper::new(
-                self.context().now,
-                !fork.state.revision().0,
-            )),
+            stamp: Stamp::draw(&mut Stamper::new(self.context().now, !fork.state.revision().0)),
             state: &fork.state,
-            requester: &Subject {
-                user: "admin",
-                groups: &[MASTERS.to_owned()],
-            },
+            requester: &Subject { user: "admin", groups: &[MASTERS.to_owned()] },
             writer: Writer::Skiff,
             of: &kind.into(),
             part: None,
             dry_run: false,
         };
-        let decision = write::begin(&request, operation)?
-            .without_webhooks()?
-            .finish(&fork.state)?;
+        let decision =
+            write::begin(&request, operation)?.without_webhooks()?.finish(&fork.state)?;
         fork.apply(decision.write.into_iter().collect());
         Ok(())
     }
@@ -164,11 +138,9 @@ impl World {
         let mut fork = self.fork();
         let done = match self.viewer.state.get(&key) {
             Some(old) if content.is_null() => self.admit_deletion(&mut fork, old),
-            Some(old) => self.admit(
-                &mut fork,
-                kind,
-                Operation::Update(old, merged(old.to_value(), content)),
-            ),
+            Some(old) => {
+                self.admit(&mut fork, kind, Operation::Update(old, merged(old.to_value(), content)))
+            }
             None => self.admit(
                 &mut fork,
                 kind,
@@ -199,10 +171,9 @@ impl World {
             Object::to_value,
         );
         let new = Object::from_value(merged(base, content)).unwrap();
-        fork.apply(vec![old.map_or_else(
-            || Write::create(new.clone()),
-            |old| Write::replace(old, new.clone()),
-        )]);
+        fork.apply(vec![
+            old.map_or_else(|| Write::create(new.clone()), |old| Write::replace(old, new.clone())),
+        ]);
         self.viewer.state = fork.state;
     }
 
@@ -214,16 +185,10 @@ impl World {
         if request.method == "POST" {
             let value: Value = serde_json::from_str(&request.body).ok()?;
             let key = skiff_api::json::key(Kind::by_name(value["kind"].as_str()?)?, &value);
-            return self
-                .admit(fork, key.kind, Operation::Create(&key.namespace, value))
-                .ok();
+            return self.admit(fork, key.kind, Operation::Create(&key.namespace, value)).ok();
         }
         let path = request.path.split('?').next()?;
-        let old = fork
-            .state
-            .objects()
-            .find(|one| crate::edit::path_of(one.key()) == path)?
-            .clone();
+        let old = fork.state.objects().find(|one| crate::edit::path_of(one.key()) == path)?.clone();
         if request.method == "DELETE" {
             return self.admit_deletion(fork, &old).ok();
         }
@@ -233,43 +198,27 @@ impl World {
             old.to_value(),
             serde_json::from_str(&request.body).ok()?,
         );
-        self.admit(fork, old.kind(), Operation::Update(&old, patched.unwrap()))
-            .ok()
+        self.admit(fork, old.kind(), Operation::Update(&old, patched.unwrap())).ok()
     }
 
     /// The fix that a server would offer.
     fn repair(&self, question: &Question, problem: &Problem) -> Option<Repair> {
         let works = |candidate: &&Repair| {
             let mut fork = self.fork();
-            let is_admitted = candidate
-                .requests
-                .iter()
-                .all(|one| self.send(&mut fork, one).is_some());
+            let is_admitted =
+                candidate.requests.iter().all(|one| self.send(&mut fork, one).is_some());
             is_admitted
-                && why::cures(
-                    self.context(),
-                    question,
-                    problem,
-                    candidate,
-                    &fork,
-                    self.limits(),
-                )
+                && why::cures(self.context(), question, problem, candidate, &fork, self.limits())
         };
         problem.candidates.iter().find(works).cloned()
     }
 
     /// The first problem, with its fix. Also checks that `status` agrees.
     fn diagnose(&self, question: &Question) -> Result<Option<Problem>, String> {
-        let first = why::explain(self.context(), question)
-            .problems
-            .into_iter()
-            .next();
+        let first = why::explain(self.context(), question).problems.into_iter().next();
         let status = crate::status::survey(self.context(), None);
-        let mut causes = status
-            .findings
-            .iter()
-            .filter(|one| one.finding.is_problem())
-            .map(|one| one.root_cause);
+        let mut causes =
+            status.findings.iter().filter(|one| one.finding.is_problem()).map(|one| one.root_cause);
         let agrees = match &first {
             Some(problem) => {
                 !problem.is_alarming() || causes.any(|cause| cause == Some(problem.cause))
@@ -283,9 +232,6 @@ impl World {
                 status.findings
             ));
         }
-        Ok(first.map(|problem| Problem {
-            repair: self.repair(question, &problem),
-            ..problem
-        }))
+        Ok(first.map(|problem| Problem { repair: self.repair(question, &problem), ..problem }))
     }
 }

@@ -18,9 +18,7 @@ pub(crate) fn one_line(text: &str, characters_max: usize) -> String {
     let is_break = |one: char| one.is_control() || matches!(one, '\u{2028}' | '\u{2029}');
     let mut rest = text.trim_end().chars();
     let kept = rest.by_ref().take(characters_max);
-    let mut line: String = kept
-        .map(|one| if is_break(one) { ' ' } else { one })
-        .collect();
+    let mut line: String = kept.map(|one| if is_break(one) { ' ' } else { one }).collect();
     if let Some(next) = rest.next() {
         let last_space = line.rfind(' ').filter(|at| line.len() - at <= WORD_MAX);
         if let Some(at) = last_space.filter(|_| !next.is_whitespace()) {
@@ -144,11 +142,7 @@ mod tests {
             ("db1", "db2 db3", None),
             ("web", "web cache", None),
         ] {
-            assert_eq!(
-                super::intended(name, candidates.split(' ')),
-                expected,
-                "{name}"
-            );
+            assert_eq!(super::intended(name, candidates.split(' ')), expected, "{name}");
         }
     }
 }

@@ -75,10 +75,7 @@ pub struct Explanation {
 }
 
 pub(crate) fn notes(all: impl IntoIterator<Item = String>) -> Vec<String> {
-    all.into_iter()
-        .take(NOTES_MAX)
-        .map(|line| one_line(&line, LINE_MAX))
-        .collect()
+    all.into_iter().take(NOTES_MAX).map(|line| one_line(&line, LINE_MAX)).collect()
 }
 
 impl Explanation {
@@ -89,10 +86,7 @@ impl Explanation {
         problems.retain(|one| seen.insert(one.identity()));
         problems.truncate(PROBLEMS_MAX);
         problems.iter_mut().for_each(Problem::finish);
-        let errors = outcome
-            .repeated_errors
-            .into_iter()
-            .filter(|_| problems.is_empty());
+        let errors = outcome.repeated_errors.into_iter().filter(|_| problems.is_empty());
         let errors = errors.map(|(what, error)| format!("{what}: {error}"));
         let unchecked = notes(errors.chain(outcome.doubts).chain(outcome.unchecked));
         Self {
@@ -110,10 +104,7 @@ impl Explanation {
     pub fn headline(&self) -> Option<String> {
         let sentence = match self.unchecked.is_empty() {
             true => format!("{} is healthy.", self.object),
-            false => format!(
-                "No problem found in {}, but parts were not checked.",
-                self.object
-            ),
+            false => format!("No problem found in {}, but parts were not checked.", self.object),
         };
         self.healthy.then_some(sentence)
     }
@@ -122,9 +113,7 @@ impl Explanation {
 fn answer(context: Context<'_>, state: &State, question: &Question, purpose: Purpose) -> Outcome {
     let key = &question.object;
     let is_namespace = key.kind == Kind::Namespace
-        && state
-            .get(key)
-            .is_some_and(|one| one.meta().deletion.is_none());
+        && state.get(key).is_some_and(|one| one.meta().deletion.is_none());
     if is_namespace || project_of(state, key).is_some() {
         return survey(context, state, key, purpose);
     }
@@ -144,19 +133,13 @@ fn answer(context: Context<'_>, state: &State, question: &Question, purpose: Pur
 /// The project whose record of releases has this key.
 fn project_of<'a>(state: &'a State, key: &Key) -> Option<&'a str> {
     let labels = &state.get(key)?.meta().labels;
-    labels
-        .get(release::LABEL)
-        .filter(|_| key.kind == Kind::ConfigMap)
+    labels.get(release::LABEL).filter(|_| key.kind == Kind::ConfigMap)
 }
 
 /// The same survey as that of `skiff status`, of a namespace or a project. What is unused on purpose is only mentioned.
 fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> Outcome {
     let project = project_of(state, key);
-    let namespace = if project.is_some() {
-        &key.namespace
-    } else {
-        &key.name
-    };
+    let namespace = if project.is_some() { &key.namespace } else { &key.name };
     let mut scope = Scope::default();
     scope.add(state, context.viewer, Some(namespace), context.now);
     let mut roots = scope.roots(scope.purpose());
@@ -172,39 +155,26 @@ fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> O
     let classifier = Classifier::new(
         context,
         state,
-        if purpose == Purpose::Forecast {
-            purpose
-        } else {
-            scope.purpose()
-        },
+        if purpose == Purpose::Forecast { purpose } else { scope.purpose() },
     );
     let mut whole = Outcome::default();
     let mut mentioned = BTreeSet::new();
     for outcome in classifier.classify(&roots, |root| classifier.examine(root, None)) {
-        let (found, intended): (Vec<Problem>, Vec<Problem>) = outcome
-            .problems
-            .into_iter()
-            .partition(|one| one.is_alarming() || one.is_passing());
-        whole.problems.extend(found.into_iter().map(|one| {
-            if project.is_none() {
-                one.below(key)
-            } else {
-                one
-            }
-        }));
+        let (found, intended): (Vec<Problem>, Vec<Problem>) =
+            outcome.problems.into_iter().partition(|one| one.is_alarming() || one.is_passing());
+        whole.problems.extend(
+            found.into_iter().map(|one| if project.is_none() { one.below(key) } else { one }),
+        );
         whole.unchecked.extend(outcome.unchecked);
         whole.doubts.extend(outcome.doubts);
         whole.repeated_errors.extend(outcome.repeated_errors);
         mentioned.extend(
-            intended
-                .iter()
-                .map(|one| format!("No alarm for {}: {}", one.object, one.summary)),
+            intended.iter().map(|one| format!("No alarm for {}: {}", one.object, one.summary)),
         );
     }
-    whole.checked.push(format!(
-        "{} object(s) were examined, with what they depend on.",
-        roots.len()
-    ));
+    whole
+        .checked
+        .push(format!("{} object(s) were examined, with what they depend on.", roots.len()));
     whole.checked.extend(mentioned);
     whole.unchecked.extend(scope.unchecked());
     whole
@@ -226,25 +196,16 @@ pub fn explain(context: Context<'_>, question: &Question) -> Explanation {
 #[must_use]
 pub fn explain_server(context: Context<'_>, name: &str) -> Explanation {
     let classifier = Classifier::new(context, &context.viewer.state, Purpose::Question);
-    let outcome = classifier
-        .classify(&[name], |name| classifier.server(name))
-        .pop();
+    let outcome = classifier.classify(&[name], |name| classifier.server(name)).pop();
     Explanation::new(Reference::server(name), outcome.unwrap_or_default())
 }
 
 /// Looks up the last change for each problem.
 pub fn add_last_changes(context: Context<'_>, explanation: &mut Explanation) {
-    for problem in explanation
-        .problems
-        .iter_mut()
-        .filter(|one| one.last_change.is_none())
-    {
+    for problem in explanation.problems.iter_mut().filter(|one| one.last_change.is_none()) {
         let inquiry = Inquiry::Changes(problem.sources.clone());
         if let Some(Some(Answer::Changes(all))) = context.observer.answer(&[inquiry]).pop() {
-            let field = problem
-                .field
-                .as_deref()
-                .and_then(|field| field.split('[').next());
+            let field = problem.field.as_deref().and_then(|field| field.split('[').next());
             let touches = |change: &&EditView| {
                 change
                     .fields
@@ -254,16 +215,10 @@ pub fn add_last_changes(context: Context<'_>, explanation: &mut Explanation) {
             // A later change of labels or annotations is seldom the cause.
             let is_substantial = |change: &&EditView| {
                 change.fields.is_empty()
-                    || change
-                        .fields
-                        .iter()
-                        .any(|one| !one.path.starts_with("metadata."))
+                    || change.fields.iter().any(|one| !one.path.starts_with("metadata."))
             };
-            problem.last_change = all
-                .iter()
-                .find(|one| touches(one) || is_substantial(one))
-                .or(all.first())
-                .cloned();
+            problem.last_change =
+                all.iter().find(|one| touches(one) || is_substantial(one)).or(all.first()).cloned();
         }
     }
 }

@@ -27,12 +27,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> Result<(), Malformed> {
     let mut arguments = std::env::args().skip(1);
-    let mut number = |default: usize| {
-        arguments
-            .next()
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(default)
-    };
+    let mut number =
+        |default: usize| arguments.next().and_then(|text| text.parse().ok()).unwrap_or(default);
     let (nodes, pods, sets) = (number(5000), number(50_000), number(50).max(1));
     let is_spread = arguments.next().is_some_and(|word| word == "spread");
     let empty = resident_kb();
@@ -45,18 +41,9 @@ fn main() -> Result<(), Malformed> {
     {
         let writes = timed(&mut writing, || decisions.writes(&state, &mut stamper));
         let at = stamper.at();
-        let applied = timed(&mut applying, || {
-            state.apply(&Command {
-                term: 1,
-                at,
-                writes,
-            })
-        });
+        let applied = timed(&mut applying, || state.apply(&Command { term: 1, at, writes }));
         timed(&mut observing, || {
-            applied
-                .changes
-                .into_iter()
-                .for_each(|change| view.observe(&change))
+            applied.changes.into_iter().for_each(|change| view.observe(&change))
         });
     }
     let placed = pods - state.pods_on("").count();
@@ -85,11 +72,7 @@ fn timed<T>(sum: &mut Duration, work: impl FnOnce() -> T) -> T {
 fn resident_kb() -> f64 {
     let text = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mut words = text.split_whitespace().skip_while(|word| *word != "VmRSS:");
-    words
-        .nth(1)
-        .and_then(|number| number.parse().ok())
-        .unwrap_or(f64::NAN)
-        * 1.024
+    words.nth(1).and_then(|number| number.parse().ok()).unwrap_or(f64::NAN) * 1.024
 }
 
 /// Constraints that spread a set's pods evenly across zones, with at most one per node.
@@ -107,10 +90,7 @@ fn cpu() -> Duration {
     // The kernel updates the counter when the thread yields.
     std::thread::yield_now();
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let nanoseconds = text
-        .split(' ')
-        .next()
-        .and_then(|number| number.parse().ok());
+    let nanoseconds = text.split(' ').next().and_then(|number| number.parse().ok());
     Duration::from_nanos(nanoseconds.unwrap_or(0))
 }
 
@@ -141,9 +121,7 @@ fn cluster(nodes: usize, pods: usize, sets: usize, is_spread: bool) -> Result<St
                     "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "64Mi"}}}]},
             "status": {"phase": "Pending", "qosClass": "Burstable"}})
     });
-    let objects: Vec<Object> = nodes
-        .chain(pods)
-        .map(Object::from_value)
-        .collect::<Result<_, _>>()?;
+    let objects: Vec<Object> =
+        nodes.chain(pods).map(Object::from_value).collect::<Result<_, _>>()?;
     Ok(State::restore(Revision(1), objects))
 }

@@ -222,12 +222,8 @@ pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<O
     errors.into_result(kind, &old.key().name)?;
     let size = "/spec/resources";
     if kind == Kind::PersistentVolumeClaim && before.pointer(size) != value.pointer(size) {
-        limits::admit_claim(
-            request.state,
-            &old.key().namespace,
-            PersistentVolumeClaim::of(&value),
-        )
-        .map_err(|why| why.status(kind, &old.key().name))?;
+        limits::admit_claim(request.state, &old.key().namespace, PersistentVolumeClaim::of(&value))
+            .map_err(|why| why.status(kind, &old.key().name))?;
     }
     if kind == Kind::CronJob {
         cron_job::note_rescheduling(before, &mut value, request.stamp.at);

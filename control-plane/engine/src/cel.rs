@@ -85,10 +85,7 @@ impl Program {
         budget.begin_expression();
         let program = check::program(&parse::parse(source, budget)?, declared, budget)?;
         if wanted.common(&program.result).is_none() {
-            return Err(failed(format!(
-                "must evaluate to {wanted}, not {}",
-                program.result
-            )));
+            return Err(failed(format!("must evaluate to {wanted}, not {}", program.result)));
         }
         Ok(program)
     }

@@ -163,13 +163,7 @@ fn delete(state: &State, object: &Object, stamper: &mut Stamper) -> Option<Write
 
 /// An Event of type `Warning`, reported by the controller named `source`.
 fn warning<'a>(about: &'a Object, source: &'a str, reason: &'a str, message: &'a str) -> Note<'a> {
-    Note {
-        about,
-        severity: Severity::Warning,
-        reason,
-        message,
-        source,
-    }
+    Note { about, severity: Severity::Warning, reason, message, source }
 }
 
 /// The key of the object's controlling owner, if that owner is of the built-in kind `kind`.

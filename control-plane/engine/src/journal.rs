@@ -81,11 +81,7 @@ impl Edit {
     }
 
     fn bytes(&self) -> usize {
-        self.was
-            .iter()
-            .chain(&self.now)
-            .map(|one| one.body().len())
-            .sum()
+        self.was.iter().chain(&self.now).map(|one| one.body().len()).sum()
     }
 
     fn changed_paths(&self) -> &BTreeSet<String> {
@@ -126,10 +122,7 @@ pub struct Rewound {
 /// Says that a version is erased.
 #[must_use]
 pub fn erased(key: &Key) -> String {
-    format!(
-        "that version of {} was erased from the journal",
-        Reference::from(key)
-    )
+    format!("that version of {} was erased from the journal", Reference::from(key))
 }
 
 /// What a change does to an object.
@@ -200,10 +193,7 @@ pub struct Past<'a> {
 fn too_old(horizon: Horizon) -> Status {
     Status::failure(
         Reason::Expired,
-        format!(
-            "the journal of this server reaches back only to {}",
-            horizon.since.rfc3339()
-        ),
+        format!("the journal of this server reaches back only to {}", horizon.since.rfc3339()),
     )
 }
 
@@ -211,13 +201,12 @@ impl Past<'_> {
     fn scan(&self, mut goes_on: impl FnMut(&Entry<'_>) -> bool) -> Option<Horizon> {
         // The files follow the list with a delay. Whoever rewrites them reports a damaged list.
         let erasures = Erasures::of(&self.viewer.state).unwrap_or_default();
-        self.source
-            .scan(self.viewer.state.revision(), &mut |entry| match goes_on(
-                entry.erased(&erasures).as_ref().unwrap_or(entry),
-            ) {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
-            })
+        self.source.scan(self.viewer.state.revision(), &mut |entry| match goes_on(
+            entry.erased(&erasures).as_ref().unwrap_or(entry),
+        ) {
+            true => ControlFlow::Continue(()),
+            false => ControlFlow::Break(()),
+        })
     }
 
     /// The objects of `scope`'s kind and namespace at a time. An empty namespace stands for all of them.
@@ -241,10 +230,8 @@ impl Past<'_> {
         };
         let mut past = self.rewind(&|point| point.since <= time, &is_wanted)?;
         // Creation times are in whole seconds, so also compare the namespace's identity.
-        let (begins, namespace) = (
-            self.viewer.past_begins(scope),
-            Key::cluster(Kind::Namespace, &scope.namespace),
-        );
+        let (begins, namespace) =
+            (self.viewer.past_begins(scope), Key::cluster(Kind::Namespace, &scope.namespace));
         let [then, now] = [&past.state, &self.viewer.state]
             .map(|state| state.get(&namespace).map(|found| &found.meta().uid));
         if begins > Millis(0) && (time < begins || then != now) {
@@ -253,10 +240,7 @@ impl Past<'_> {
                 "the namespace was created after that time",
             ));
         }
-        let viewer_then = Viewer {
-            state: past.state.clone(),
-            ..self.viewer.clone()
-        };
+        let viewer_then = Viewer { state: past.state.clone(), ..self.viewer.clone() };
         let verb = if scope.name.is_empty() { "list" } else { "get" };
         if !has_history && !viewer_then.may(verb, scope, "") {
             let plural = scope.kind.info().plural;
@@ -268,8 +252,7 @@ impl Past<'_> {
         if past.erased.contains(scope) {
             return Err(Status::failure(Reason::Expired, erased(scope)));
         }
-        past.erased
-            .retain(|key| key.kind == scope.kind && scope.name.is_empty());
+        past.erased.retain(|key| key.kind == scope.kind && scope.name.is_empty());
         Ok(past)
     }
 
@@ -291,10 +274,7 @@ impl Past<'_> {
     ) -> Result<Rewound, Status> {
         let mut oldest = BTreeMap::new();
         let horizon = self.scan(|entry| {
-            let goes_on = !is_reached(Horizon {
-                revision: entry.revision,
-                since: entry.at,
-            });
+            let goes_on = !is_reached(Horizon { revision: entry.revision, since: entry.at });
             if goes_on && is_wanted(entry) {
                 oldest.extend(entry.key().map(|key| (key, entry.replaced())));
             }
@@ -320,8 +300,7 @@ impl Past<'_> {
     /// Clients' changes to these objects, newest first, back to revision `oldest` and at most `most` of them.
     fn edits(&self, keys: &[Key], oldest: Revision, most: usize) -> Vec<Edit> {
         let mut by_name: BTreeMap<&str, Vec<&Key>> = BTreeMap::new();
-        keys.iter()
-            .for_each(|key| by_name.entry(&key.name).or_default().push(key));
+        keys.iter().for_each(|key| by_name.entry(&key.name).or_default().push(key));
         let (mut newer, mut found, mut bytes) = (BTreeMap::new(), Vec::new(), 0);
         self.scan(|entry| {
             let key = by_name
@@ -337,10 +316,7 @@ impl Past<'_> {
                         revision: entry.revision,
                         at: entry.at,
                         author: author.into(),
-                        erased: [
-                            was.is_erased(),
-                            next.as_ref().is_some_and(Version::is_erased),
-                        ],
+                        erased: [was.is_erased(), next.as_ref().is_some_and(Version::is_erased)],
                         was: was.parse(),
                         now: next.map_or_else(
                             || self.viewer.state.get(&key).cloned(),
@@ -367,20 +343,15 @@ impl Past<'_> {
         if keys.is_empty() {
             return Vec::new();
         }
-        let views = self
-            .edits(&keys, Revision(0), most)
-            .into_iter()
-            .map(|edit| EditView {
-                revision: edit.revision.0,
-                time: edit.at.rfc3339(),
-                action: edit.verb(),
-                object: (&edit.key).into(),
-                fields: edit.shown_fields(reveals),
-                user: edit.author.user,
-                program: edit.author.program,
-            });
-        views
-            .filter(|view| view.action != Verb::Update || !view.fields.is_empty())
-            .collect()
+        let views = self.edits(&keys, Revision(0), most).into_iter().map(|edit| EditView {
+            revision: edit.revision.0,
+            time: edit.at.rfc3339(),
+            action: edit.verb(),
+            object: (&edit.key).into(),
+            fields: edit.shown_fields(reveals),
+            user: edit.author.user,
+            program: edit.author.program,
+        });
+        views.filter(|view| view.action != Verb::Update || !view.fields.is_empty()).collect()
     }
 }

@@ -217,11 +217,7 @@ pub fn pod_template(kind: Kind) -> Option<&'static str> {
 pub fn headings(of: &Resource) -> Vec<Heading<'_>> {
     match of.custom() {
         Some(custom) => custom::headings(custom.version),
-        None => rules(of.kind())
-            .columns
-            .iter()
-            .map(Column::heading)
-            .collect(),
+        None => rules(of.kind()).columns.iter().map(Column::heading).collect(),
     }
 }
 

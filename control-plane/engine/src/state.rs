@@ -44,10 +44,7 @@ impl State {
     /// Rebuilds a state from a checkpoint's revision and objects.
     #[must_use]
     pub fn restore(revision: Revision, objects: impl IntoIterator<Item = Object>) -> Self {
-        let mut state = Self {
-            revision,
-            ..Self::default()
-        };
+        let mut state = Self { revision, ..Self::default() };
         for object in objects {
             state.insert(object);
         }
@@ -86,9 +83,7 @@ impl State {
     /// All objects after the key `after` (with `None`, from the start), in key order.
     pub fn objects_after(&self, after: Option<&Key>) -> impl Iterator<Item = &Object> {
         let first = after.map_or(Bound::Unbounded, |key| Bound::Excluded(key.clone()));
-        self.objects
-            .range((first, Bound::Unbounded))
-            .map(|(_, object)| object)
+        self.objects.range((first, Bound::Unbounded)).map(|(_, object)| object)
     }
 
     /// The objects of a kind, in one namespace or in all, in key order.
@@ -188,10 +183,7 @@ impl State {
     pub(crate) fn insert(&mut self, object: Object) -> Option<Object> {
         let was = self.objects.insert(object.key().clone(), object.clone());
         // Most updates change neither, and each change of an index copies a path of its tree.
-        if was
-            .as_ref()
-            .is_none_or(|was| was.meta().owners != object.meta().owners)
-        {
+        if was.as_ref().is_none_or(|was| was.meta().owners != object.meta().owners) {
             was.iter().for_each(|was| self.unindex_owners(was));
             for uid in owners(&object) {
                 self.owned.insert((uid, object.key().clone()));
@@ -214,8 +206,7 @@ impl State {
             self.webhooks.insert(object.key().clone());
         }
         if bound_policy_kind(object.kind()).is_some() {
-            self.policy_bindings
-                .insert(object.key().clone(), object.clone());
+            self.policy_bindings.insert(object.key().clone(), object.clone());
         }
         if Policy::has(object.kind()) {
             Arc::make_mut(&mut self.policy).insert(&object);
@@ -268,10 +259,8 @@ pub(crate) fn bound_policy_kind(binding: Kind) -> Option<Kind> {
 /// The UIDs under which an object is indexed in `owned`. Only pods, ReplicaSets and ControllerRevisions can be adopted.
 fn owners(object: &Object) -> Vec<Uid> {
     let meta = object.meta();
-    let adoptable = matches!(
-        object.kind(),
-        Kind::Pod | Kind::ReplicaSet | Kind::ControllerRevision
-    );
+    let adoptable =
+        matches!(object.kind(), Kind::Pod | Kind::ReplicaSet | Kind::ControllerRevision);
     let orphan = (adoptable && meta.controller().is_none()).then(Uid::default);
     let owners = meta.owners.iter().map(|owner| owner.uid.clone());
     owners.chain(orphan).collect()

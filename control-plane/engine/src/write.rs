@@ -133,9 +133,7 @@ pub enum Step<'a> {
 /// # Errors
 /// The refusal to respond with.
 pub fn begin<'a>(request: &'a Request<'a>, operation: Operation<'a>) -> Result<Step<'a>, Status> {
-    request
-        .requester
-        .warn(crate::kinds::custom::skipped_rules(request.of)?);
+    request.requester.warn(crate::kinds::custom::skipped_rules(request.of)?);
     match operation {
         Operation::Create(namespace, value) => create::create(request, namespace, value),
         Operation::Update(old, value) => update::update(request, old, value),

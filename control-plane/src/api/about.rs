@@ -34,10 +34,7 @@ impl Api {
         body: Body,
     ) -> Result<Response, Refused> {
         let path = parts.uri.path();
-        let path = path
-            .strip_suffix('/')
-            .filter(|rest| !rest.is_empty())
-            .unwrap_or(path);
+        let path = path.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(path);
         let is_review = matches!(route, Route::Review(..));
         if let Route::NodeProxy(node, path) = route {
             prometheus::permit_node(self, who, parts, (node, *path)).await?;
@@ -99,10 +96,7 @@ impl Api {
         let (group, plural) = (asked.group(), asked.plural());
         let path = format!("/apis/{group}/v1/{plural}");
         let what = match asked.is_own() {
-            true => AccessRequest::Path {
-                method: "POST",
-                path: &path,
-            },
+            true => AccessRequest::Path { method: "POST", path: &path },
             false => AccessRequest::Action(namespace, Action::new("create", group, &plural, None)),
         };
         permit(&self.store, who, &what).await

@@ -93,11 +93,7 @@ impl Review {
 
     /// Whether the resource is namespaced or cluster-scoped.
     pub(crate) fn scope(self) -> Scope {
-        if self == Self::LocalAccess {
-            Scope::Namespaced
-        } else {
-            Scope::Cluster
-        }
+        if self == Self::LocalAccess { Scope::Namespaced } else { Scope::Cluster }
     }
 
     /// Whether the review is about the caller. Such reviews need no role.
@@ -144,11 +140,7 @@ pub(super) async fn review(
     body: Body,
 ) -> Result<Response, Refused> {
     crate::http::negotiate::expect_plain(&parts.headers)?;
-    let version = if parts.uri.path().contains("/v1beta1/self") {
-        "v1beta1"
-    } else {
-        "v1"
-    };
+    let version = if parts.uri.path().contains("/v1beta1/self") { "v1beta1" } else { "v1" };
     let version = format!("{}/{version}", requested.group());
     let mut review = match requested == Review::Subject {
         // A SelfSubjectReview has no spec, so the body is not read.
@@ -197,10 +189,7 @@ async fn token(api: &Api, spec: &TokenReviewSpec) -> Result<Value, Refused> {
 /// Lists the RBAC rules that apply to `who`. A node's permissions depend on each object and cannot be listed as rules.
 fn rules(who: &Identity, namespace: &str, state: &State) -> Value {
     let is_node = who.node().is_some();
-    let all = state
-        .policy()
-        .rules(who.subject(), namespace)
-        .filter(|_| !is_node);
+    let all = state.policy().rules(who.subject(), namespace).filter(|_| !is_node);
     let (objects, paths): (BTreeSet<&Rule>, BTreeSet<&Rule>) =
         all.partition(|rule| rule.non_resource_urls.is_empty());
     let error = match is_node {
@@ -281,10 +270,9 @@ fn decide(
     let what = match action.path {
         // Paths outside `/skiff/` may belong to the program that sent the review, so only RBAC roles decide on them
         // (except for nodes).
-        Some(path) if path.starts_with("/skiff/") || who.node().is_some() => AccessRequest::Path {
-            method: &method,
-            path,
-        },
+        Some(path) if path.starts_with("/skiff/") || who.node().is_some() => {
+            AccessRequest::Path { method: &method, path }
+        }
         Some(_) | None => served().unwrap_or(AccessRequest::Action(namespace, action)),
     };
     authorize(&Requester::known(who), &what, state)

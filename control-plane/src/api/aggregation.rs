@@ -73,20 +73,12 @@ impl Api {
     ) -> Result<Response, Refused> {
         let who = parts.extensions.remove().ok_or_else(unauthorized)?;
         let attributes = Attributes::parse(&parts.method, &parts.uri)?;
-        let (audit, sessions) = (
-            Entry::of(&parts.extensions),
-            parts.extensions.remove::<UpgradeTasks>(),
-        );
+        let (audit, sessions) =
+            (Entry::of(&parts.extensions), parts.extensions.remove::<UpgradeTasks>());
         if let Some(action) = attributes.action(&to.group) {
             audit.about_extension(attributes.verb, &attributes.namespace, &action);
         }
-        let call = Forwarded {
-            api: self,
-            to,
-            who,
-            attributes,
-            parts,
-        };
+        let call = Forwarded { api: self, to, who, attributes, parts };
         call.authorize().await?;
         audit.allowed();
         let unavailable = |why| refuse(Reason::ServiceUnavailable, why);
@@ -97,17 +89,13 @@ impl Api {
         let answer = answer.unwrap_or_else(|_| Err(DEADLINE_EXCEEDED.into()));
         let answer = answer.map_err(|why| unavailable(call.to.unavailable(&why.to_string())))?;
         let ended = call.until_revoked(slot);
-        Ok(
-            match sessions.filter(|_| answer.status() == StatusCode::SWITCHING_PROTOCOLS) {
-                Some(sessions) => {
-                    sessions.end_with(ended);
-                    answer.map(|_| Body::empty())
-                }
-                None => {
-                    answer.map(|body| Body::from_stream(body.into_data_stream().take_until(ended)))
-                }
-            },
-        )
+        Ok(match sessions.filter(|_| answer.status() == StatusCode::SWITCHING_PROTOCOLS) {
+            Some(sessions) => {
+                sessions.end_with(ended);
+                answer.map(|_| Body::empty())
+            }
+            None => answer.map(|body| Body::from_stream(body.into_data_stream().take_until(ended))),
+        })
     }
 }
 
@@ -115,10 +103,7 @@ impl Forwarded {
     async fn authorize(&self) -> Result<(), Refused> {
         let what = match self.attributes.action(&self.to.group) {
             Some(action) => AccessRequest::Action(&self.attributes.namespace, action),
-            None => AccessRequest::Path {
-                method: "GET",
-                path: self.parts.uri.path(),
-            },
+            None => AccessRequest::Path { method: "GET", path: self.parts.uri.path() },
         };
         permit(&self.api.store, &Requester::known(&self.who), &what).await
     }
@@ -138,34 +123,22 @@ impl Forwarded {
         body: Body,
         upgrade: Option<Upgrade>,
     ) -> Result<Response<Incoming>, Failed> {
-        let path = self
-            .parts
-            .uri
-            .path_and_query()
-            .map_or("", |all| all.as_str());
-        let mut request = Request::builder()
-            .method(&self.parts.method)
-            .uri(path)
-            .body(body)?;
+        let path = self.parts.uri.path_and_query().map_or("", |all| all.as_str());
+        let mut request = Request::builder().method(&self.parts.method).uri(path).body(body)?;
         *request.headers_mut() = proxy::without_credentials(&self.parts.headers);
         if let Some(upgrade) = &upgrade {
             upgrade.announce(request.headers_mut());
         }
-        let (client, user) = (
-            self.api.extension_client(),
-            user_info(&self.who, self.parts.extensions.get()),
-        );
-        let mut answer = client
-            .send(&self.to, Caller::Client(&self.who.user), &user, request)
-            .await?;
+        let (client, user) =
+            (self.api.extension_client(), user_info(&self.who, self.parts.extensions.get()));
+        let mut answer =
+            client.send(&self.to, Caller::Client(&self.who.user), &user, request).await?;
         // A client would follow a redirect with its credentials.
         if answer.status().is_redirection() && answer.headers().contains_key(header::LOCATION) {
             return Err("it responded with a redirect, which is not passed on".into());
         }
         strip(answer.headers_mut());
-        answer
-            .headers_mut()
-            .append(header::CONTENT_SECURITY_POLICY, proxy::SANDBOX);
+        answer.headers_mut().append(header::CONTENT_SECURITY_POLICY, proxy::SANDBOX);
         proxy::relay_upgrade(&mut answer, upgrade).await?;
         Ok(answer)
     }

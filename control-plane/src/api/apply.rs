@@ -27,16 +27,8 @@ pub(super) async fn handle(call: &Call, body: Body) -> Result<Response, Refused>
     let (key, part) = (call.key()?, call.target.subresource);
     let config = config(call, body).await?;
     let internal = call.target.of.internal();
-    let scope = Scope {
-        of: &internal,
-        part,
-        at: now(),
-    };
-    let request = Apply {
-        manager: owner::manager(call)?,
-        force: call.query.flag("force"),
-        scope,
-    };
+    let scope = Scope { of: &internal, part, at: now() };
+    let request = Apply { manager: owner::manager(call)?, force: call.query.flag("force"), scope };
     for _ in 0..TRIES {
         let exists = call.state().get(&key).is_some();
         let (tried, missed) = if exists || part.is_some() {

@@ -81,10 +81,7 @@ impl BodyReader {
         who: &Identity,
         body: Body,
     ) -> Result<(Bytes, Option<BodyReservation>), Refused> {
-        let most = body
-            .size_hint()
-            .upper()
-            .and_then(|most| most.try_into().ok());
+        let most = body.size_hint().upper().and_then(|most| most.try_into().ok());
         // A body of unknown length reserves the maximum size.
         let most = most.unwrap_or(BODY_MAX).min(BODY_MAX);
         let part = BodyBudget::reserve(&self.budget, &who.user, most);

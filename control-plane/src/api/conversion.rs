@@ -39,12 +39,7 @@ impl Webhooks {
             return Ok(objects);
         };
         let uid = stamper().uid();
-        let review = Review {
-            hook,
-            uid: uid.as_str(),
-            to,
-            objects: &objects,
-        };
+        let review = Review { hook, uid: uid.as_str(), to, objects: &objects };
         let request = review.request().to_string().into();
         let answer = Box::pin(self.post(state, &hook.client, TIMEOUT, request)).await;
         answer.and_then(|body| review.read(&body)).map_err(|why| {
@@ -65,10 +60,10 @@ pub(super) struct Converter {
 impl Call {
     /// The converter to the request's version; `None` unless the kind has a conversion webhook.
     pub(super) fn converter(&self) -> Option<Converter> {
-        self.target.of.conversion().map(|_| Converter {
-            api: Arc::clone(&self.api),
-            to: self.target.of.clone(),
-        })
+        self.target
+            .of
+            .conversion()
+            .map(|_| Converter { api: Arc::clone(&self.api), to: self.target.of.clone() })
     }
 
     /// A stored object with the fields of the request's version.
@@ -161,8 +156,7 @@ impl Converter {
         if filter.on_metadata().transition(change).is_none() {
             return Ok(());
         }
-        self.all(change.was.iter_mut().chain(&mut change.now).collect())
-            .await
+        self.all(change.was.iter_mut().chain(&mut change.now).collect()).await
     }
 
     /// Makes an admitted request write the storage version. Returns the object as the client will read it, so nothing
@@ -172,10 +166,8 @@ impl Converter {
         state: &'a State,
         admitted: &mut Admitted<'a>,
     ) -> Result<Object, Status> {
-        let Some(to) = self
-            .to
-            .in_version(&self.to.stored_api_version())
-            .filter(|_| admitted.stores())
+        let Some(to) =
+            self.to.in_version(&self.to.stored_api_version()).filter(|_| admitted.stores())
         else {
             return Ok(admitted.object().clone());
         };

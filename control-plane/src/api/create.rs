@@ -132,22 +132,12 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
     let writer = owner::writer(call)?;
     let mut state = call.state();
     let is_conditional = Quotas::limit(&state, namespace, kind)
-        || call
-            .review(&state, webhook::Operation::Create, None, dry_run)
-            .is_some();
+        || call.review(&state, webhook::Operation::Create, None, dry_run).is_some();
     let is_generated = json::name(&value).is_empty();
     // Retry only if a second attempt could succeed. Without retries, `value` need not be cloned.
-    let mut retries = if is_conditional || is_generated {
-        TRIES - 1
-    } else {
-        0
-    };
+    let mut retries = if is_conditional || is_generated { TRIES - 1 } else { 0 };
     loop {
-        let attempt = if retries == 0 {
-            value.take()
-        } else {
-            value.clone()
-        };
+        let attempt = if retries == 0 { value.take() } else { value.clone() };
         let operation = Operation::Create(namespace, attempt);
         match call.decide(&state, writer, dry_run, operation).await {
             Ok(decided) => {

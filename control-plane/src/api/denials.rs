@@ -23,11 +23,8 @@ pub(crate) struct Denials(Mutex<VecDeque<(Instant, Denial)>>);
 
 impl Denials {
     pub(super) fn record(&self, call: &Call) {
-        let pod = text(
-            &call.user_info(),
-            "/extra/authentication.kubernetes.io~1pod-uid/0",
-        )
-        .to_owned();
+        let pod =
+            text(&call.user_info(), "/extra/authentication.kubernetes.io~1pod-uid/0").to_owned();
         if pod.is_empty() {
             return;
         }
@@ -61,9 +58,7 @@ impl Denials {
 
     /// The denials in a namespace, or in all.
     pub(crate) fn recent(&self, namespace: Option<&str>) -> Vec<Denial> {
-        let prefix = namespace
-            .map(|name| skiff_engine::rbac::user(name, ""))
-            .unwrap_or_default();
+        let prefix = namespace.map(|name| skiff_engine::rbac::user(name, "")).unwrap_or_default();
         let all = lock(&self.0);
         all.iter()
             .filter(|(at, one)| at.elapsed() < KEPT_FOR && one.user.starts_with(&prefix))

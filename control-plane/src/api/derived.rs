@@ -83,11 +83,7 @@ impl Derived {
                 now: kept.map(|index| added.remove(index)),
             });
         }
-        changes.extend(added.into_iter().map(|now| Change {
-            revision,
-            was: None,
-            now: Some(now),
-        }));
+        changes.extend(added.into_iter().map(|now| Change { revision, was: None, now: Some(now) }));
         changes
     }
 
@@ -102,9 +98,7 @@ impl Derived {
             }
         };
         let objects = values.into_iter().flat_map(Object::from_value);
-        objects
-            .map(|object| object.with_revision(source.revision()))
-            .collect()
+        objects.map(|object| object.with_revision(source.revision())).collect()
     }
 }
 

@@ -22,16 +22,8 @@ use crate::http::negotiate::{self, Discovery};
 use crate::http::response;
 
 /// The verbs that stored kinds support.
-const VERBS: [&str; 8] = [
-    "create",
-    "delete",
-    "deletecollection",
-    "get",
-    "list",
-    "patch",
-    "update",
-    "watch",
-];
+const VERBS: [&str; 8] =
+    ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 
 /// The `versionPriority` that Kubernetes gives the versions of CustomResourceDefinitions.
 const OWN_VERSION_PRIORITY: i64 = 100;
@@ -177,9 +169,8 @@ impl Groups {
         }
         for Group { name, versions } in &mut groups.0 {
             versions.sort_by_key(|(version, _)| {
-                let api = extensions
-                    .iter()
-                    .find(|api| api.group == *name && api.version == *version);
+                let api =
+                    extensions.iter().find(|api| api.group == *name && api.version == *version);
                 Reverse((
                     api.map_or(OWN_VERSION_PRIORITY, |api| api.priority.1),
                     version_priority(version),
@@ -202,20 +193,14 @@ impl Groups {
 
     /// Returns the resource list of a group version, adding the group and version if they are new.
     fn version(&mut self, group: &str, version: &str) -> &mut Vec<Resource> {
-        let new = || Group {
-            name: group.to_owned(),
-            versions: Vec::new(),
-        };
+        let new = || Group { name: group.to_owned(), versions: Vec::new() };
         let versions = &mut find_or_push(&mut self.0, |known| known.name == group, new).versions;
         let new = || (version.to_owned(), Vec::new());
         &mut find_or_push(versions, |(known, _)| known == version, new).1
     }
 }
 
-#[expect(
-    clippy::indexing_slicing,
-    reason = "the index was just found or pushed"
-)]
+#[expect(clippy::indexing_slicing, reason = "the index was just found or pushed")]
 fn find_or_push<T>(list: &mut Vec<T>, is_it: impl Fn(&T) -> bool, new: impl Fn() -> T) -> &mut T {
     let index = list.iter().position(is_it).unwrap_or_else(|| {
         list.push(new());
@@ -253,9 +238,7 @@ struct Computed {
 }
 
 fn computed(group: &str) -> impl Iterator<Item = Computed> {
-    let reviews = Review::ALL
-        .into_iter()
-        .filter(move |review| review.group() == group);
+    let reviews = Review::ALL.into_iter().filter(move |review| review.group() == group);
     let reviews = reviews.map(|review| Computed {
         plural: review.plural(),
         singular: review.singular(),
@@ -263,17 +246,10 @@ fn computed(group: &str) -> impl Iterator<Item = Computed> {
         scope: review.scope(),
         verbs: &["create"],
     });
-    let measured = metrics::KINDS
-        .into_iter()
-        .filter(move |_| group == usage::GROUP);
+    let measured = metrics::KINDS.into_iter().filter(move |_| group == usage::GROUP);
     let legacy = [
         ("bindings", "Binding", Scope::Namespaced, &["create"][..]),
-        (
-            "componentstatuses",
-            "ComponentStatus",
-            Scope::Cluster,
-            &["get", "list"],
-        ),
+        ("componentstatuses", "ComponentStatus", Scope::Cluster, &["get", "list"]),
     ];
     let legacy = legacy.into_iter().filter(move |_| group.is_empty());
     let legacy = legacy.map(|(plural, kind, scope, verbs)| Computed {
@@ -336,10 +312,7 @@ impl Group {
             let mut resources: Vec<Value> = kinds.iter().map(aggregated_resource).collect();
             resources.extend(computed(&self.name).map(|one| one.aggregated(&self.name, version)));
             let own = (!resources.is_empty()).then(|| Value::from(resources));
-            match own
-                .as_ref()
-                .or_else(|| extensions.get(&(self.name.clone(), version.clone())))
-            {
+            match own.as_ref().or_else(|| extensions.get(&(self.name.clone(), version.clone()))) {
                 Some(resources) => {
                     json!({"version": version, "resources": resources, "freshness": "Current"})
                 }
@@ -369,10 +342,7 @@ fn resource(of: &Resource) -> Value {
 }
 
 fn add_names(of: &Resource, value: &mut Value) {
-    for (field, names) in [
-        ("shortNames", of.short_names()),
-        ("categories", of.categories()),
-    ] {
+    for (field, names) in [("shortNames", of.short_names()), ("categories", of.categories())] {
         if !names.is_empty() {
             set(value, field, json!(names));
         }
@@ -385,10 +355,7 @@ fn verbs(kind: Kind) -> Vec<&'static str> {
     }
     // Namespaces have no `deletecollection`: deleting all of them is never intended.
     let left_out = (kind == Kind::Namespace).then_some("deletecollection");
-    VERBS
-        .into_iter()
-        .filter(|verb| Some(*verb) != left_out)
-        .collect()
+    VERBS.into_iter().filter(|verb| Some(*verb) != left_out).collect()
 }
 
 /// The subresources of a kind. The node proxy has its own route, and is therefore not in the table of kinds.
@@ -431,11 +398,7 @@ fn subresource_verbs(of: &Resource, part: Subresource) -> &'static [&'static str
 }
 
 fn aggregated(version: &str, groups: &Groups, extensions: &Discovered) -> Response {
-    let items: Vec<Value> = groups
-        .0
-        .iter()
-        .map(|group| group.aggregated(extensions))
-        .collect();
+    let items: Vec<Value> = groups.0.iter().map(|group| group.aggregated(extensions)).collect();
     let list = json!({
         "kind": "APIGroupDiscoveryList",
         "apiVersion": format!("apidiscovery.k8s.io/{version}"),
@@ -482,8 +445,6 @@ fn aggregated_resource(of: &Resource) -> Value {
 
 /// Adds `Vary: Accept`, so that caches know that the response depends on that header.
 fn vary(mut response: Response) -> Response {
-    response
-        .headers_mut()
-        .insert(VARY, HeaderValue::from_static("Accept"));
+    response.headers_mut().insert(VARY, HeaderValue::from_static("Accept"));
     response
 }

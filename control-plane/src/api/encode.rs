@@ -174,18 +174,12 @@ mod tests {
         let value = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "1", "b": "2"},
             "metadata": {"name": "x", "namespace": "d", "creationTimestamp": "2026-11-22T17:29:36Z",
                 "labels": {"app": "web"}}});
-        Object::from_value(value)
-            .unwrap()
-            .with_revision(Revision(7))
+        Object::from_value(value).unwrap().with_revision(Revision(7))
     }
 
     fn encoder(form: Form) -> Encoder {
         let now = Millis::parse("2026-11-22T17:30:36Z").unwrap();
-        Encoder {
-            of: Kind::ConfigMap.into(),
-            form,
-            now,
-        }
+        Encoder { of: Kind::ConfigMap.into(), form, now }
     }
 
     fn read(write: impl FnOnce(&mut Vec<u8>)) -> Value {
@@ -199,10 +193,7 @@ mod tests {
         read(|out| {
             encoder.begin(out);
             encoder.item(&config_map(), out);
-            let next = NextPage {
-                token: "abc".into(),
-                remaining: None,
-            };
+            let next = NextPage { token: "abc".into(), remaining: None };
             encoder.end(Revision(9), Some(next), out);
         })
     }
@@ -221,14 +212,8 @@ mod tests {
         assert_eq!(list(Form::Metadata(MetaVersion::V1)), partial);
         let rows = [
             (Include::None, json!({"cells": ["x", 2, "60s"]})),
-            (
-                Include::Metadata,
-                json!({"cells": ["x", 2, "60s"], "object": metadata}),
-            ),
-            (
-                Include::Object,
-                json!({"cells": ["x", 2, "60s"], "object": object}),
-            ),
+            (Include::Metadata, json!({"cells": ["x", 2, "60s"], "object": metadata})),
+            (Include::Object, json!({"cells": ["x", 2, "60s"], "object": object})),
         ];
         for (include, row) in rows {
             let table = list(Form::Table(MetaVersion::V1, include));
@@ -247,10 +232,7 @@ mod tests {
             "creationTimestamp": null, "resourceVersion": "9"}});
         assert_eq!(bookmark(Form::Plain, true), plain);
         let table = bookmark(Form::Table(MetaVersion::V1, Include::Metadata), false);
-        assert_eq!(
-            (&table["kind"], &table["rows"]),
-            (&json!("Table"), &json!([]))
-        );
+        assert_eq!((&table["kind"], &table["rows"]), (&json!("Table"), &json!([])));
         assert_eq!(table["metadata"]["resourceVersion"], "9");
     }
 }

@@ -49,26 +49,18 @@ async fn everywhere(
     let query = Query::parse(query.as_deref())?;
     let viewer = api.viewer(&who).await?;
     let key = key_in(&query, &viewer.state)?;
-    let revision = query
-        .number("revision")?
-        .ok_or_else(|| bad_request("revision: required"))?;
+    let revision = query.number("revision")?.ok_or_else(|| bad_request("revision: required"))?;
     let revision = Revision(revision.cast_unsigned());
     let found = api.analyze(&viewer, move |past| past.version_to_erase(&key, revision));
-    let mut report = ErasureReport {
-        version: found.await??,
-        erased: Vec::new(),
-        pending: BTreeMap::new(),
-    };
+    let mut report =
+        ErasureReport { version: found.await??, erased: Vec::new(), pending: BTreeMap::new() };
     if query.get("dryRun").is_some() {
         Entry::of(&extensions).remark(DRY_RUN.to_owned());
         return Ok(ok(&report));
     }
     if let Some(write) = report.version.record(&api.store.state(), &mut stamper())? {
         let outcomes = api.store.propose(vec![write]).await;
-        if !matches!(
-            outcomes.map_err(propose_error_status)?[..],
-            [Outcome::Done(_)]
-        ) {
+        if !matches!(outcomes.map_err(propose_error_status)?[..], [Outcome::Done(_)]) {
             return Err(refuse(
                 Reason::Conflict,
                 "another version was erased at the same time; try again",
@@ -85,11 +77,7 @@ async fn everywhere(
         match answer {
             Ok(Ok(())) => report.erased.push(name),
             Ok(Err(status)) => _ = report.pending.insert(name, status.message),
-            Err(_) => {
-                _ = report
-                    .pending
-                    .insert(name, "it did not respond in time".into())
-            }
+            Err(_) => _ = report.pending.insert(name, "it did not respond in time".into()),
         }
     }
     Ok(ok(&report))
@@ -108,10 +96,7 @@ impl Eraser {
         let request = self.cluster.server_request(address, protocol::SERVER_ERASE);
         let answer = request.post(&()).await;
         answer.map_err(|error| {
-            refuse(
-                Reason::ServiceUnavailable,
-                skiff_util::Chain(&error).to_string(),
-            )
+            refuse(Reason::ServiceUnavailable, skiff_util::Chain(&error).to_string())
         })
     }
 
@@ -119,10 +104,7 @@ impl Eraser {
         let state = self.api.read().await?;
         let done = self.api.store.journal().erase(&state).await;
         done.map_err(|error| {
-            refuse(
-                Reason::InternalError,
-                format!("cannot rewrite the journal: {error}"),
-            )
+            refuse(Reason::InternalError, format!("cannot rewrite the journal: {error}"))
         })
     }
 }

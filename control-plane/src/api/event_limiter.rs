@@ -30,19 +30,13 @@ impl EventRateLimiter {
     /// # Errors
     /// 429 if the node exceeds its rate limit.
     pub(super) fn count(&self, node: &str, now: Instant) -> Result<(), Refused> {
-        let full = EventBucket {
-            events: f64::from(BURST),
-            at: now,
-        };
+        let full = EventBucket { events: f64::from(BURST), at: now };
         let mut nodes = lock(&self.0);
         let left = nodes.entry(node.to_owned()).or_insert(full);
         let since = now.saturating_duration_since(left.at).as_secs_f64();
         let events = (left.events + since * f64::from(PER_SECOND)).min(full.events);
         let is_left = events >= 1.0;
-        *left = EventBucket {
-            events: if is_left { events - 1.0 } else { events },
-            at: now,
-        };
+        *left = EventBucket { events: if is_left { events - 1.0 } else { events }, at: now };
         if is_left {
             return Ok(());
         }

@@ -73,11 +73,7 @@ impl Fairness {
             Ok(delay) => delay,
             Err(why) => return Box::pin(self.reject(request, &flow, why)).await,
         };
-        let mut open = OpenRequest {
-            fairness: self,
-            flow,
-            cost: Duration::ZERO,
-        };
+        let mut open = OpenRequest { fairness: self, flow, cost: Duration::ZERO };
         if !delay.is_zero() {
             sleep(delay).await;
         }
@@ -114,10 +110,7 @@ impl Fairness {
 
 /// `None` for a request that other limits cover.
 fn flow(request: &Request) -> Option<Flow> {
-    let who = request
-        .extensions()
-        .get::<Identity>()
-        .filter(|who| !who.is_server())?;
+    let who = request.extensions().get::<Identity>().filter(|who| !who.is_server())?;
     Some(Flow {
         class: class(request.method(), request.uri())?,
         user: Arc::clone(&who.user),
@@ -162,11 +155,7 @@ impl OpenRequest {
     }
 
     fn paced(self, body: Body) -> Body {
-        Body::new(PacedBody {
-            body,
-            open: self,
-            pause: None,
-        })
+        Body::new(PacedBody { body, open: self, pause: None })
     }
 
     fn add_bytes(&mut self, bytes: u64) {
@@ -237,21 +226,14 @@ mod tests {
             ("POST /api/v1/namespaces?watch=1", Some(Requests)),
             ("GET /apis/apps/v1/watch/deployments", Some(Watches)),
             ("GET /api/v1/namespaces/watch/pods/log", Some(Requests)),
-            (
-                "PUT /apis/coordination.k8s.io/v1/namespaces/a/leases/b",
-                Some(Leases),
-            ),
+            ("PUT /apis/coordination.k8s.io/v1/namespaces/a/leases/b", Some(Leases)),
             ("GET /skiff/v1/status", Some(Other)),
             ("GET /api/v1/namespaces/a/pods/b/log", None),
             ("POST /api/v1/namespaces/a/pods/b/exec", None),
         ];
         for (line, expected) in cases {
             let (method, uri) = line.split_once(' ').unwrap();
-            assert_eq!(
-                class(&method.parse().unwrap(), &uri.parse().unwrap()),
-                expected,
-                "{line}"
-            );
+            assert_eq!(class(&method.parse().unwrap(), &uri.parse().unwrap()), expected, "{line}");
         }
     }
 }

@@ -65,9 +65,7 @@ fn field(object: &Value, path: &str) -> String {
         "status.replicas" => (path, "0"),
         _ => (path, ""),
     };
-    let found = path
-        .split('.')
-        .try_fold(object, |value, part| value.get(part));
+    let found = path.split('.').try_fold(object, |value, part| value.get(part));
     match found {
         Some(Value::String(text)) => text.clone(),
         Some(Value::Bool(flag)) => flag.to_string(),
@@ -105,18 +103,10 @@ mod tests {
             (&service, "spec.clusterIP=None", false),
             (&pod, "metadata.name=p", true),
             (&pod, "metadata.namespace!=d", false),
-            (
-                &pod,
-                "spec.nodeName=n1,status.phase!=Succeeded,status.phase!=Failed",
-                true,
-            ),
+            (&pod, "spec.nodeName=n1,status.phase!=Succeeded,status.phase!=Failed", true),
             (&pod, "spec.restartPolicy=Always", false),
             (&pod, "spec.hostNetwork=false", true),
-            (
-                &event,
-                "involvedObject.name=p,involvedObject.kind=Pod,involvedObject.uid=u",
-                true,
-            ),
+            (&event, "involvedObject.name=p,involvedObject.kind=Pod,involvedObject.uid=u", true),
             (&event, "involvedObject.uid=v", false),
             (&event, "source=scheduler", true),
             (&node, "spec.unschedulable=false", true),
@@ -131,22 +121,14 @@ mod tests {
     #[test]
     fn other_fields_are_refused_in_kubernetes_words() {
         let cases = [
-            (
-                Kind::Pod,
-                "spec.foo=a",
-                "field label not supported: spec.foo",
-            ),
+            (Kind::Pod, "spec.foo=a", "field label not supported: spec.foo"),
             (
                 Kind::ConfigMap,
                 "data=a",
                 "\"data\" is not a known field selector: \
                  only \"metadata.name\", \"metadata.namespace\"",
             ),
-            (
-                Kind::Node,
-                "metadata.namespace=a",
-                "field label not supported: metadata.namespace",
-            ),
+            (Kind::Node, "metadata.namespace=a", "field label not supported: metadata.namespace"),
         ];
         for (kind, text, expected) in cases {
             let refused = check(&kind.into(), &FieldSelector::parse(text).unwrap()).unwrap_err();

@@ -59,11 +59,7 @@ impl Filter {
     /// A wider filter that reads only metadata, and so applies to any version of a custom resource.
     pub(super) fn on_metadata(&self) -> Self {
         let mut wider = self.clone();
-        if self
-            .fields
-            .paths()
-            .any(|path| !path.starts_with("metadata."))
-        {
+        if self.fields.paths().any(|path| !path.starts_with("metadata.")) {
             wider.fields = FieldSelector::default();
         }
         wider
@@ -96,9 +92,7 @@ impl Filter {
     }
 
     fn node(&self) -> Option<&str> {
-        self.fields
-            .exact("spec.nodeName")
-            .filter(|_| self.kind == Kind::Pod)
+        self.fields.exact("spec.nodeName").filter(|_| self.kind == Kind::Pod)
     }
 
     /// The narrowest watch subscription that covers the filter.
@@ -181,12 +175,7 @@ mod tests {
         let cases = [
             ("created and selected", None, web(), "ADDED"),
             ("created, not selected", None, other(), "-"),
-            (
-                "changed, selected before and after",
-                web(),
-                web(),
-                "MODIFIED",
-            ),
+            ("changed, selected before and after", web(), web(), "MODIFIED"),
             ("starts to match", other(), web(), "ADDED"),
             ("stops to match", web(), other(), "DELETED"),
             ("changed, never selected", other(), other(), "-"),
@@ -194,11 +183,7 @@ mod tests {
             ("removed, not selected", other(), None, "-"),
         ];
         for (name, was, now, expected) in cases {
-            let change = Change {
-                revision: Revision(9),
-                was,
-                now,
-            };
+            let change = Change { revision: Revision(9), was, now };
             let found = match filter(Some("d"), "labelSelector=app=web").transition(&change) {
                 Some(Transition::Added(_)) => "ADDED",
                 Some(Transition::Modified(_)) => "MODIFIED",
@@ -216,11 +201,7 @@ mod tests {
     fn every_lookup_strategy_finds_the_same_objects() {
         let state = State::restore(
             Revision(1),
-            [
-                pod("a", "web", "n1"),
-                pod("b", "web", "n2"),
-                pod("c", "db", "n1"),
-            ],
+            [pod("a", "web", "n1"), pod("b", "web", "n2"), pod("c", "db", "n1")],
         );
         let cases = [
             (Some("d"), "", None, "a b c"),
@@ -232,12 +213,7 @@ mod tests {
             (Some("e"), "fieldSelector=spec.nodeName=n1", None, ""),
             (Some("d"), "fieldSelector=metadata.name=b", None, "b"),
             (None, "fieldSelector=metadata.name=b", None, "b"),
-            (
-                Some("d"),
-                "fieldSelector=metadata.name=b&labelSelector=app=db",
-                None,
-                "",
-            ),
+            (Some("d"), "fieldSelector=metadata.name=b&labelSelector=app=db", None, ""),
         ];
         for (namespace, query, after, expected) in cases {
             let after = after.map(|name| Key::new(Kind::Pod, "d", name));
@@ -246,11 +222,7 @@ mod tests {
                 .select(&state, after.as_ref())
                 .map(|object| object.key().name.as_ref())
                 .collect();
-            assert_eq!(
-                found.join(" "),
-                expected,
-                "{namespace:?} {query} after {after:?}"
-            );
+            assert_eq!(found.join(" "), expected, "{namespace:?} {query} after {after:?}");
         }
     }
 
@@ -264,21 +236,9 @@ mod tests {
                 "fieldSelector=metadata.name=a",
                 Interest::Object(Key::new(Kind::Pod, "d", "a")),
             ),
-            (
-                None,
-                "fieldSelector=metadata.name=a",
-                Interest::Kind(Kind::Pod),
-            ),
-            (
-                None,
-                "fieldSelector=spec.nodeName=n",
-                Interest::Node("n".into()),
-            ),
-            (
-                None,
-                "fieldSelector=spec.nodeName=",
-                Interest::Kind(Kind::Pod),
-            ),
+            (None, "fieldSelector=metadata.name=a", Interest::Kind(Kind::Pod)),
+            (None, "fieldSelector=spec.nodeName=n", Interest::Node("n".into())),
+            (None, "fieldSelector=spec.nodeName=", Interest::Kind(Kind::Pod)),
         ];
         for (namespace, query, expected) in cases {
             assert_eq!(filter(namespace, query).interest(), expected, "{query}");

@@ -34,10 +34,7 @@ pub(crate) fn router(api: Arc<Api>) -> Router {
     Router::new()
         .route(protocol::JOURNAL_COMMANDS, get(commands))
         .route(protocol::JOURNAL_CHANGES, get(changes))
-        .route(
-            protocol::JOURNAL_TIME,
-            get(async || ok(&json!({"time": now().rfc3339_micro()}))),
-        )
+        .route(protocol::JOURNAL_TIME, get(async || ok(&json!({"time": now().rfc3339_micro()}))))
         .route(protocol::PLAN, post(plan::handle))
         .route(protocol::UNDO, post(undo::command))
         .route(protocol::UNDO_OBJECT, post(undo::object))
@@ -48,9 +45,8 @@ pub(crate) fn router(api: Arc<Api>) -> Router {
 pub(crate) fn key_in(query: &Query, state: &State) -> Result<Key, Refused> {
     let [group, resource, namespace, name] =
         ["apiGroup", "resource", "namespace", "name"].map(|field| query.get(field).unwrap_or(""));
-    let kind = state
-        .kinds()
-        .find(|kind| kind.info().group == group && kind.info().plural == resource);
+    let kind =
+        state.kinds().find(|kind| kind.info().group == group && kind.info().plural == resource);
     Ok(Key::new(
         kind.ok_or_else(|| {
             bad_request(format!(
@@ -85,9 +81,7 @@ impl Api {
             return self.read().await;
         };
         let viewer = self.viewer(user).await?;
-        Ok(self
-            .analyze(&viewer, move |past| past.kinds_at(time))
-            .await??)
+        Ok(self.analyze(&viewer, move |past| past.kinds_at(time)).await??)
     }
 
     /// The user with the latest state.
@@ -103,23 +97,14 @@ impl Api {
         key: &Key,
         subresource: &str,
     ) -> Result<(), Failure> {
-        let (info, name) = (
-            key.kind.info(),
-            Some(&*key.name).filter(|name| !name.is_empty()),
-        );
-        let namespace = if key.kind == skiff_api::Kind::Namespace {
-            &key.name
-        } else {
-            &key.namespace
-        };
+        let (info, name) = (key.kind.info(), Some(&*key.name).filter(|name| !name.is_empty()));
+        let namespace =
+            if key.kind == skiff_api::Kind::Namespace { &key.name } else { &key.namespace };
         demand(
             &self.store,
             who,
             namespace,
-            Action {
-                subresource,
-                ..Action::new(verb, info.group, info.plural, name)
-            },
+            Action { subresource, ..Action::new(verb, info.group, info.plural, name) },
         )
         .await?;
         Ok(())
@@ -139,13 +124,9 @@ impl Api {
         let (viewer, journal) = (viewer.clone(), self.store.journal().clone());
         let done = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            work(Past {
-                viewer: &viewer,
-                source: &journal,
-            })
+            work(Past { viewer: &viewer, source: &journal })
         });
-        done.await
-            .map_err(|error| Status::failure(Reason::InternalError, error.to_string()))
+        done.await.map_err(|error| Status::failure(Reason::InternalError, error.to_string()))
     }
 }
 
@@ -190,9 +171,7 @@ impl Call {
         let scope = Key::new(self.target.kind(), namespace, name);
         let rewound = async {
             let viewer = self.api.viewer(&self.who).await?;
-            let past = self
-                .api
-                .analyze(&viewer, move |past| past.state_at(time, &scope));
+            let past = self.api.analyze(&viewer, move |past| past.state_at(time, &scope));
             let past = past.await??;
             self.warn(past.erased.iter().map(erased).collect());
             Ok(Some(past.state))
@@ -206,15 +185,9 @@ async fn commands(
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Failure> {
-    let namespace = Query::parse(query.as_deref())?
-        .get("namespace")
-        .unwrap_or("")
-        .to_owned();
-    let items = api
-        .analyze(&api.viewer(&who).await?, move |past| {
-            past.commands(&namespace)
-        })
-        .await?;
+    let namespace = Query::parse(query.as_deref())?.get("namespace").unwrap_or("").to_owned();
+    let items =
+        api.analyze(&api.viewer(&who).await?, move |past| past.commands(&namespace)).await?;
     Ok(ok(&json!({"items": items})))
 }
 
@@ -226,10 +199,7 @@ async fn changes(
     let (query, viewer) = (Query::parse(query.as_deref())?, api.viewer(&who).await?);
     let (key, reveals) = (key_in(&query, &viewer.state)?, query.flag("showSecrets"));
     api.require(&who, "get", &key, "history").await?;
-    let items = api
-        .analyze(&viewer, move |past| {
-            past.history(&[key], CHANGES_MAX, reveals)
-        })
-        .await?;
+    let items =
+        api.analyze(&viewer, move |past| past.history(&[key], CHANGES_MAX, reveals)).await?;
     Ok(ok(&json!({"items": items})))
 }

@@ -41,18 +41,12 @@ impl Legacy {
         body: Body,
     ) -> Result<Response, Refused> {
         let (method, namespace, action) = match &self {
-            Self::Bindings(namespace) => (
-                Method::POST,
-                &**namespace,
-                Action::new("create", "", "bindings", None),
-            ),
+            Self::Bindings(namespace) => {
+                (Method::POST, &**namespace, Action::new("create", "", "bindings", None))
+            }
             Self::Components(name) => {
                 let verb = if name.is_some() { "get" } else { "list" };
-                (
-                    Method::GET,
-                    "",
-                    Action::new(verb, "", "componentstatuses", name.as_deref()),
-                )
+                (Method::GET, "", Action::new(verb, "", "componentstatuses", name.as_deref()))
             }
         };
         let who = Requester::of(&parts, now());
@@ -77,9 +71,7 @@ async fn bind(
     let binding = body::object(&parts.headers, body).await?;
     let name = skiff_api::json::name(&binding.value);
     if name.is_empty() {
-        return Err(bad_request(
-            "a Binding needs the name of its pod in metadata.name",
-        ));
+        return Err(bad_request("a Binding needs the name of its pod in metadata.name"));
     }
     let target = Target {
         of: Kind::Pod.into(),
@@ -104,9 +96,7 @@ async fn components(api: &Api, name: Option<&str>, parts: &Parts) -> Result<Resp
         json!({"apiVersion": "v1", "kind": "ComponentStatus", "metadata": {"name": name},
             "conditions": [{"type": "Healthy", "status": status, "message": message, "error": error}]})
     };
-    let names = COMPONENTS
-        .into_iter()
-        .filter(|one| name.is_none_or(|name| name == *one));
+    let names = COMPONENTS.into_iter().filter(|one| name.is_none_or(|name| name == *one));
     let answer = match (negotiate::form(&parts.headers, None)?, name) {
         (_, Some(name)) if !COMPONENTS.contains(&name) => return Err(not_found()),
         (Form::Table(version, _), _) => {

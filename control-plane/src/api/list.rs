@@ -47,21 +47,12 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     let limit = options.limit.filter(|_| past.is_none());
     let state = past.unwrap_or(state);
     let listed = call.api.served(filter.kind(), &state);
-    let listed = call
-        .converted_state(listed, &filter, after.as_ref(), limit)
-        .await?;
+    let listed = call.converted_state(listed, &filter, after.as_ref(), limit).await?;
     let objects = Objects::new(listed, filter, after);
     // Lists for nodes are not paginated: each paginated list keeps a snapshot in a small cache, and nodes would evict
     // the snapshots of users.
     let left = limit.filter(|_| call.who.node().is_none());
-    let list = List {
-        api: call.api.clone(),
-        state,
-        objects,
-        encoder,
-        left,
-        page,
-    };
+    let list = List { api: call.api.clone(), state, objects, encoder, left, page };
     Ok(list.into_response())
 }
 
@@ -89,11 +80,7 @@ pub(super) struct Objects {
 
 impl Objects {
     pub(super) const fn new(state: State, filter: Filter, after: Option<Key>) -> Self {
-        Self {
-            state,
-            filter,
-            last: after,
-        }
+        Self { state, filter, last: after }
     }
 
     /// Passes the next objects to `take` until it pauses or stops. Returns whether more objects may remain.
@@ -171,11 +158,7 @@ impl List {
             }
             encoder.item(object, out);
             *left = left.map(|left| left - 1);
-            if out.len() < CHUNK {
-                ListFlow::Continue
-            } else {
-                ListFlow::Pause
-            }
+            if out.len() < CHUNK { ListFlow::Continue } else { ListFlow::Pause }
         });
         if more && *left != Some(0) {
             return true;

@@ -73,18 +73,10 @@ pub(crate) async fn serve(
     served: ConnectionHandlers,
     stop: CancellationToken,
 ) {
-    let shared = Arc::new(Shared {
-        tls,
-        handshakes: Turns::new(HANDSHAKE_STEPS_MAX),
-        served,
-    });
+    let shared = Arc::new(Shared { tls, handshakes: Turns::new(HANDSHAKE_STEPS_MAX), served });
     let descriptors = DescriptorShare::take(
         ANONYMOUS_CONNECTIONS_MAX + AUTHENTICATED_CONNECTIONS_MAX,
-        if shared.served.shares_process {
-            SHARE_PERCENT.1
-        } else {
-            SHARE_PERCENT.0
-        },
+        if shared.served.shares_process { SHARE_PERCENT.1 } else { SHARE_PERCENT.0 },
     );
     let limiter = ConnectionLimiter::new(limits(descriptors.count()));
     let watched = limiter.clone();
@@ -113,8 +105,7 @@ pub(crate) async fn serve(
             second::accept(store, address, &limiter, &take).await;
         }
     };
-    stop.run_until_cancelled(async { tokio::join!(own, other) })
-        .await;
+    stop.run_until_cancelled(async { tokio::join!(own, other) }).await;
     connections.close();
     // Each connection has its own drain timeout. This overall timeout covers connections that are stuck before they
     // start to drain.
@@ -220,9 +211,7 @@ impl Shared {
         slot: &ConnectionSlot,
         stop: CancellationToken,
     ) {
-        let node = shown
-            .as_ref()
-            .and_then(|shown| Some((shown.identity.node()?, shown)));
+        let node = shown.as_ref().and_then(|shown| Some((shown.identity.node()?, shown)));
         let Some((node, shown)) = node else {
             tracing::warn!("rejected an agent's connection: it presented no node certificate");
             return;

@@ -56,10 +56,7 @@ pub(super) async fn objects(
                 "it does not exist",
                 |_| "it is not running, or its node's agent is not responding",
             );
-            return Err(refuse(
-                Reason::NotFound,
-                format!("no metrics for {key}: {why}"),
-            ));
+            return Err(refuse(Reason::NotFound, format!("no metrics for {key}: {why}")));
         }
         Some(_) => items,
     };
@@ -77,9 +74,8 @@ fn item(object: &Object, measured: &Measured) -> Option<Value> {
     } else {
         super::json::set(&mut metadata, "namespace", &*key.namespace);
         let (containers, window) = measured.pod(object)?;
-        let containers = containers
-            .iter()
-            .map(|(name, usage)| json!({"name": name, "usage": amounts(usage)}));
+        let containers =
+            containers.iter().map(|(name, usage)| json!({"name": name, "usage": amounts(usage)}));
         ("containers", containers.collect(), window)
     };
     Some(json!({

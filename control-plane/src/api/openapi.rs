@@ -36,10 +36,7 @@ pub(super) fn root(state: &State) -> Response {
     }
     let paths = revisions.iter().map(|(path, revisions)| {
         let url = format!("/openapi/v3{path}?hash={HASH}-{revisions}");
-        (
-            path.trim_start_matches('/'),
-            json!({"serverRelativeURL": url}),
-        )
+        (path.trim_start_matches('/'), json!({"serverRelativeURL": url}))
     });
     let paths: BTreeMap<_, _> = paths.collect();
     response::ok(&json!({"paths": paths}))
@@ -51,10 +48,7 @@ pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response
         .resources()
         .filter(|of| of.group() == version.group && of.version() == version.version);
     let served: Vec<Resource> = served.collect();
-    let paths: Map<_, _> = served
-        .iter()
-        .flat_map(|of| paths(of, OpenApiVersion::V3))
-        .collect();
+    let paths: Map<_, _> = served.iter().flat_map(|of| paths(of, OpenApiVersion::V3)).collect();
     if paths.is_empty() {
         return None;
     }
@@ -69,22 +63,14 @@ pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response
 
 /// Serves `/openapi/v2` as JSON, or as protobuf if the client lists that first, as kubectl does.
 pub(super) fn legacy(headers: &HeaderMap, state: &State) -> Response {
-    let accept = headers
-        .get(ACCEPT)
-        .and_then(|value| value.to_str().ok())
-        .unwrap_or("");
+    let accept = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or("");
     let definitions = types::definitions(OpenApiVersion::V2, state.resources());
     let mut offers = accept.split(',').map(str::trim);
-    let chosen = offers.find(|media| {
-        [PROTOBUF, "application/json"]
-            .iter()
-            .any(|known| media.starts_with(known))
-    });
+    let chosen = offers
+        .find(|media| [PROTOBUF, "application/json"].iter().any(|known| media.starts_with(known)));
     if !chosen.is_some_and(|media| media.starts_with(PROTOBUF)) {
-        let paths: Map<_, _> = state
-            .resources()
-            .flat_map(|of| paths(&of, OpenApiVersion::V2))
-            .collect();
+        let paths: Map<_, _> =
+            state.resources().flat_map(|of| paths(&of, OpenApiVersion::V2)).collect();
         let info = json!({"title": "Kubernetes", "version": kubernetes_version()});
         let document =
             json!({"swagger": "2.0", "info": info, "paths": paths, "definitions": definitions});
@@ -110,15 +96,8 @@ fn paths(of: &Resource, edition: OpenApiVersion) -> Map<String, Value> {
     paths.insert(collection, json!({"post": operation("post")}));
     // `kubectl explain` 1.27 finds a kind by the path that lists it in all namespaces.
     let all = format!("{}/{}", prefix(of), of.kind().info().plural);
-    super::json::set(
-        paths.entry(all).or_insert(json!({})),
-        "get",
-        operation("list"),
-    );
-    paths.insert(
-        one,
-        json!({"put": operation("put"), "patch": operation("patch")}),
-    );
+    super::json::set(paths.entry(all).or_insert(json!({})), "get", operation("list"));
+    paths.insert(one, json!({"put": operation("put"), "patch": operation("patch")}));
     paths
 }
 
@@ -150,11 +129,7 @@ fn operation(of: &Resource, action: &str, edition: OpenApiVersion) -> Value {
         }
     };
     let parameters = ["dryRun", "fieldManager", "fieldValidation"].map(parameter);
-    let parameters = if action == "list" {
-        &[][..]
-    } else {
-        &parameters
-    };
+    let parameters = if action == "list" { &[][..] } else { &parameters };
     json!({
         "operationId": format!("{action}{}{}", of.version(), info.name),
         "parameters": parameters,

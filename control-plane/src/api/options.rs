@@ -117,11 +117,7 @@ impl ListOptions {
             },
             Some(word) => matching(word, revision, page.is_some())?,
         };
-        Ok(Self {
-            freshness,
-            limit,
-            page,
-        })
+        Ok(Self { freshness, limit, page })
     }
 }
 
@@ -130,10 +126,7 @@ fn matching(word: &str, revision: Option<Revision>, paged: bool) -> Result<Fresh
         return Err(forbidden(MATCH, "is forbidden for continue"));
     }
     let Some(revision) = revision else {
-        return Err(forbidden(
-            MATCH,
-            "is forbidden unless resourceVersion is provided",
-        ));
+        return Err(forbidden(MATCH, "is forbidden unless resourceVersion is provided"));
     };
     match word {
         "NotOlderThan" => Ok(not_older(Some(revision))),
@@ -178,11 +171,7 @@ impl WatchOptions {
             let seconds = u64::try_from(seconds).ok().filter(|seconds| *seconds > 0)?;
             Some(Duration::from_secs(seconds.min(TIMEOUT_SECONDS_MAX)))
         });
-        Ok(Self {
-            start,
-            bookmarks,
-            timeout,
-        })
+        Ok(Self { start, bookmarks, timeout })
     }
 }
 
@@ -222,10 +211,7 @@ mod tests {
                 "resourceVersion=7&limit=5&resourceVersionMatch=NotOlderThan",
                 Ok(NotOlderThan(Revision(7))),
             ),
-            (
-                "resourceVersion=7&resourceVersionMatch=Exact",
-                Ok(Exact(Revision(7))),
-            ),
+            ("resourceVersion=7&resourceVersionMatch=Exact", Ok(Exact(Revision(7)))),
             ("resourceVersion=0&resourceVersionMatch=Exact", Err(422)),
             ("resourceVersion=7&resourceVersionMatch=Near", Err(422)),
             ("resourceVersionMatch=Exact", Err(422)),
@@ -236,9 +222,7 @@ mod tests {
         ];
         for (text, expected) in cases {
             let found = ListOptions::parse(&query(text));
-            let found = found
-                .map(|options| options.freshness)
-                .map_err(|status| status.code);
+            let found = found.map(|options| options.freshness).map_err(|status| status.code);
             assert_eq!(found, expected, "{text}");
         }
     }
@@ -254,23 +238,15 @@ mod tests {
             ("resourceVersion=0", Ok(Start::Everything(Any))),
             ("resourceVersion=7", Ok(Start::Behind(Revision(7)))),
             (initial, Ok(Start::Everything(Latest))),
-            (
-                marked.as_str(),
-                Ok(Start::Marked(NotOlderThan(Revision(7)))),
-            ),
+            (marked.as_str(), Ok(Start::Marked(NotOlderThan(Revision(7))))),
             (none, Ok(Start::Now)),
             ("sendInitialEvents=true", Err(422)),
             ("resourceVersionMatch=NotOlderThan", Err(422)),
-            (
-                "sendInitialEvents=true&resourceVersionMatch=Exact",
-                Err(422),
-            ),
+            ("sendInitialEvents=true&resourceVersionMatch=Exact", Err(422)),
         ];
         for (text, expected) in cases {
             let found = WatchOptions::parse(&query(text));
-            let found = found
-                .map(|options| options.start)
-                .map_err(|status| status.code);
+            let found = found.map(|options| options.start).map_err(|status| status.code);
             assert_eq!(found, expected, "{text}");
         }
         let timeout = |text| WatchOptions::parse(&query(text)).unwrap().timeout;

@@ -48,11 +48,7 @@ impl Token {
             format!("{}/{}", last.namespace, last.name)
         };
         let revision = i64::try_from(revision.0).unwrap_or(INCONSISTENT);
-        Self {
-            version: VERSION.into(),
-            revision,
-            start,
-        }
+        Self { version: VERSION.into(), revision, start }
     }
 
     /// Parses a token.
@@ -120,10 +116,7 @@ impl Pages {
         let mut kept = lock(&self.0);
         kept.retain(|_, entry| !entry.has_expired(now));
         if page == Page::First || !kept.contains_key(&state.revision()) {
-            let entry = Kept {
-                state: state.clone(),
-                since: now,
-            };
+            let entry = Kept { state: state.clone(), since: now };
             kept.insert(state.revision(), entry);
         }
         while kept.len() > SNAPSHOTS_MAX {
@@ -152,15 +145,12 @@ impl Pages {
         };
         let revision = Revision(revision);
         // A token also expires if nothing was written since, so that clients see the same on an idle cluster.
-        let kept = lock(&self.0)
-            .get(&revision)
-            .map(|entry| entry.has_expired(now));
+        let kept = lock(&self.0).get(&revision).map(|entry| entry.has_expired(now));
         if kept == Some(true) {
             lock(&self.0).remove(&revision);
             return Err(expired(token));
         }
-        self.at(revision, &latest, now)
-            .ok_or_else(|| expired(token))
+        self.at(revision, &latest, now).ok_or_else(|| expired(token))
     }
 }
 
@@ -169,10 +159,8 @@ impl Pages {
 pub(crate) fn advance(latest: Revision) -> Write {
     let name = "skiff-expired-list";
     let create = Draft::new(Kind::Lease, "kube-system", name, &mut stamper()).create();
-    let remove = Write::Delete {
-        expect: Expect::At(Revision(latest.0 + 1)),
-        key: create.key().clone(),
-    };
+    let remove =
+        Write::Delete { expect: Expect::At(Revision(latest.0 + 1)), key: create.key().clone() };
     create.and(remove)
 }
 
@@ -181,13 +169,8 @@ fn expired(token: &Token) -> Refused {
                    without it, or fetch the remaining items with the continue token in this response; those items \
                    may include changes made since the first page.";
     let mut status = Status::failure(Reason::Expired, message);
-    let onward = Token {
-        revision: INCONSISTENT,
-        ..token.clone()
-    };
-    status
-        .metadata
-        .insert("continue".into(), Value::String(onward.text()));
+    let onward = Token { revision: INCONSISTENT, ..token.clone() };
+    status.metadata.insert("continue".into(), Value::String(onward.text()));
     Box::new(status)
 }
 
@@ -205,10 +188,7 @@ mod tests {
 
     #[test]
     fn a_continue_token_encodes_the_end_of_the_page() {
-        for key in [
-            Key::new(Kind::Pod, "shop", "front"),
-            Key::cluster(Kind::Node, "n1"),
-        ] {
+        for key in [Key::new(Kind::Pod, "shop", "front"), Key::cluster(Kind::Node, "n1")] {
             let token = Token::after(Revision(7), &key);
             let read = Token::parse(&token.text()).unwrap();
             assert_eq!((read.last(key.kind), read.revision), (key, 7));
@@ -226,11 +206,7 @@ mod tests {
         let token = |revision| Token::after(Revision(revision), &Key::cluster(Kind::Node, "n"));
         pages.keep(&state(5), Page::First, begun);
         let found = |revision, at| pages.of(&token(revision), state(9), at);
-        assert_eq!(
-            found(9, begun).unwrap().revision(),
-            Revision(9),
-            "the latest is at hand"
-        );
+        assert_eq!(found(9, begun).unwrap().revision(), Revision(9), "the latest is at hand");
         assert_eq!(found(5, later(299)).unwrap().revision(), Revision(5));
         pages.keep(&state(5), Page::Later, later(299));
         let expired = found(5, later(300)).unwrap_err();
@@ -238,10 +214,7 @@ mod tests {
         let onward = expired.metadata["continue"].as_str().unwrap();
         let onward = Token::parse(onward).unwrap();
         assert_eq!(onward.last(Kind::Node), Key::cluster(Kind::Node, "n"));
-        assert_eq!(
-            pages.of(&onward, state(9), begun).unwrap().revision(),
-            Revision(9)
-        );
+        assert_eq!(pages.of(&onward, state(9), begun).unwrap().revision(), Revision(9));
     }
 
     #[test]

@@ -131,9 +131,9 @@ impl Route {
             ["api", "v1", "namespaces", namespace, "bindings"] => {
                 Some(Self::Legacy(Legacy::Bindings((*namespace).into())))
             }
-            ["api", "v1", "componentstatuses", name @ ..] if name.len() < 2 => Some(Self::Legacy(
-                Legacy::Components(name.first().map(|&name| name.into())),
-            )),
+            ["api", "v1", "componentstatuses", name @ ..] if name.len() < 2 => {
+                Some(Self::Legacy(Legacy::Components(name.first().map(|&name| name.into()))))
+            }
             ["api"] => Some(Self::CoreVersions),
             ["apis"] => Some(Self::Groups),
             ["apis", group] => Some(Self::Group((*group).to_owned())),
@@ -185,10 +185,7 @@ impl Route {
                     return None;
                 };
                 target.is_watch = true;
-                target
-                    .subresource
-                    .is_none()
-                    .then_some(Self::Objects(target))
+                target.subresource.is_none().then_some(Self::Objects(target))
             }
             // `namespaces/shop/status` is a subresource of the Namespace, not a kind named `status` inside it.
             ["namespaces", namespace, plural, rest @ ..]
@@ -210,10 +207,7 @@ impl Route {
 
 impl GroupVersion {
     fn new(group: &str, version: &str) -> Self {
-        Self {
-            group: group.to_owned(),
-            version: version.to_owned(),
-        }
+        Self { group: group.to_owned(), version: version.to_owned() }
     }
 
     /// Formats as an `apiVersion`, such as `v1` or `apps/v1`.
@@ -278,30 +272,18 @@ mod tests {
             ("/api/v1/pods", "Pod - - -"),
             ("/api/v1/namespaces/shop/pods", "Pod shop - -"),
             ("/api/v1/namespaces/shop/pods/front-1", "Pod shop front-1 -"),
-            (
-                "/api/v1/namespaces/shop/pods/front-1/log",
-                "Pod shop front-1 log",
-            ),
+            ("/api/v1/namespaces/shop/pods/front-1/log", "Pod shop front-1 log"),
             ("/api/v1/namespaces/shop/pods/a%2Db/", "Pod shop a-b -"),
             ("/api/v1/namespaces", "Namespace - - -"),
             ("/api/v1/namespaces/shop", "Namespace - shop -"),
             ("/api/v1/namespaces/shop/status", "Namespace - shop status"),
             ("/api/v1/nodes/n1/status", "Node - n1 status"),
-            (
-                "/apis/apps/v1/namespaces/d/deployments/w/scale",
-                "Deployment d w scale",
-            ),
+            ("/apis/apps/v1/namespaces/d/deployments/w/scale", "Deployment d w scale"),
             ("/apis/apps/v1", "resources of apps/v1"),
             ("/api/v1", "resources of v1"),
             ("/apis/apps", "Group(\"apps\")"),
-            (
-                "/apis/authentication.k8s.io/v1/selfsubjectreviews",
-                r#"Review(Subject, "")"#,
-            ),
-            (
-                "/apis/authentication.k8s.io/v1beta1/tokenreviews",
-                "nowhere",
-            ),
+            ("/apis/authentication.k8s.io/v1/selfsubjectreviews", r#"Review(Subject, "")"#),
+            ("/apis/authentication.k8s.io/v1beta1/tokenreviews", "nowhere"),
             ("/api", "CoreVersions"),
             ("/readyz", "Health"),
             ("/api/v1/pods/front", "nowhere"),
@@ -333,11 +315,7 @@ mod tests {
             ("n1/proxy", NodePath::Unsupported),
         ] {
             let route = Route::parse(&format!("/api/v1/nodes/{rest}"), &Resource::by_path);
-            assert_eq!(
-                route,
-                Some(Route::NodeProxy("n1".into(), expected)),
-                "{rest}"
-            );
+            assert_eq!(route, Some(Route::NodeProxy("n1".into(), expected)), "{rest}");
         }
     }
 }

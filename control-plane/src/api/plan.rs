@@ -98,10 +98,7 @@ impl Sandbox {
         let mut parts = self.outer.clone();
         parts.method = method.parse().map_err(|_| unsupported())?;
         parts.uri = path.parse().map_err(|_| unsupported())?;
-        parts.headers.insert(
-            CONTENT_TYPE,
-            content_type.parse().map_err(|_| unsupported())?,
-        );
+        parts.headers.insert(CONTENT_TYPE, content_type.parse().map_err(|_| unsupported())?);
         parts.extensions.insert(Arc::clone(self));
         let state = self.fork().state.clone();
         let Some(Route::Objects(target)) =
@@ -126,14 +123,8 @@ impl Sandbox {
         self: &Arc<Self>,
         request: plan::Request,
     ) -> Result<Vec<String>, Refused> {
-        let call = self
-            .begin(&request.method, &request.path, &request.content_type)
-            .await?;
-        Box::pin(
-            self.api
-                .run_blocking(&call, dispatch(&call, Body::from(request.body))),
-        )
-        .await?;
+        let call = self.begin(&request.method, &request.path, &request.content_type).await?;
+        Box::pin(self.api.run_blocking(&call, dispatch(&call, Body::from(request.body)))).await?;
         Ok(call.take_warnings())
     }
 
@@ -157,10 +148,8 @@ impl Sandbox {
                     observer: &*observer,
                     now: now(),
                 };
-                let limits = Limits {
-                    stamper: stamper(),
-                    is_overdue: &|| began.elapsed() > TIME_MAX,
-                };
+                let limits =
+                    Limits { stamper: stamper(), is_overdue: &|| began.elapsed() > TIME_MAX };
                 plan::forecast(context, &fork, &scenario, limits)
             })
             .await
@@ -173,10 +162,7 @@ pub(super) async fn handle(
     outer: Parts,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    let Question {
-        mut requests,
-        scenario,
-    } = read(&body)?;
+    let Question { mut requests, scenario } = read(&body)?;
     let too_large = || {
         refuse(
             Reason::RequestEntityTooLarge,
@@ -190,10 +176,7 @@ pub(super) async fn handle(
     if requests.len() + scenario.drain.len() + scenario.without_nodes.len() > REQUESTS_MAX {
         return Err(too_large().into());
     }
-    let _turn = api
-        .plans
-        .try_acquire()
-        .map_err(|_| overloaded("too many plans are running"))?;
+    let _turn = api.plans.try_acquire().map_err(|_| overloaded("too many plans are running"))?;
     let viewer = api.viewer(&who).await?;
     check_nodes(&api, &who, &viewer, &scenario).await?;
     let cordon = serde_json::json!({"spec": {"unschedulable": true}});
@@ -212,10 +195,7 @@ pub(super) async fn handle(
         }
     }
     notes.dedup();
-    Ok(ok(&Plan {
-        notes,
-        ..sandbox.forecast(&viewer, scenario).await?
-    }))
+    Ok(ok(&Plan { notes, ..sandbox.forecast(&viewer, scenario).await? }))
 }
 
 async fn check_nodes(
@@ -227,8 +207,7 @@ async fn check_nodes(
     for name in scenario.drain.iter().chain(&scenario.without_nodes) {
         let key = Key::cluster(Kind::Node, name);
         api.require(who, "patch", &key, "").await?;
-        api.require(who, "create", &Key::new(Kind::Pod, "", ""), "eviction")
-            .await?;
+        api.require(who, "create", &Key::new(Kind::Pod, "", ""), "eviction").await?;
         super::store::existing(&viewer.state, &key)?;
     }
     Ok(())

@@ -52,10 +52,7 @@ pub(super) async fn log(call: &Call) -> Result<Response, Refused> {
         }
     };
     let key = call.key()?;
-    let mut path = format!(
-        "/pods/{}/{}/{uid}/log?container={container}",
-        key.namespace, key.name
-    );
+    let mut path = format!("/pods/{}/{}/{uid}/log?container={container}", key.namespace, key.name);
     options(&call.query, &mut path)?;
     let caller = Caller::Client(&call.who.user);
     let (parts, body) = call.api.nodes.get(&node, caller, &path).await?.into_parts();
@@ -96,11 +93,7 @@ async fn deleted(call: &Call, uid: &str) -> Result<(String, String, String), Ref
 /// compromised node could serve HTML to an administrator's browser from the server's origin.
 fn media(reported: Option<&HeaderValue>) -> HeaderValue {
     let is_json = reported == Some(&response::JSON);
-    if is_json {
-        response::JSON
-    } else {
-        response::TEXT
-    }
+    if is_json { response::JSON } else { response::TEXT }
 }
 
 /// Picks the container: the one named in the request, else the annotated default, else the only one.
@@ -109,14 +102,11 @@ pub(super) fn container(pod: &Object, named: Option<&str>) -> Result<String, Ref
     let bad = |message: String| Err(bad_request(message));
     let names = |list| -> Vec<&str> {
         let containers = items(&value, list).iter();
-        containers
-            .filter_map(|container| Container::of(container).name_opt())
-            .collect()
+        containers.filter_map(|container| Container::of(container).name_opt()).collect()
     };
     let (init, main) = (names("/spec/initContainers"), names("/spec/containers"));
-    let default = at(&value, "/metadata/annotations")
-        .get(DEFAULT_CONTAINER)
-        .and_then(Value::as_str);
+    let default =
+        at(&value, "/metadata/annotations").get(DEFAULT_CONTAINER).and_then(Value::as_str);
     let name = match (named.or(default), main.as_slice()) {
         (Some(name), _) => name,
         (None, [only]) => only,
@@ -138,10 +128,7 @@ pub(super) fn container(pod: &Object, named: Option<&str>) -> Result<String, Ref
     {
         return Ok(name.to_owned());
     }
-    bad(format!(
-        "container {name} is not valid for pod {}",
-        pod.key().name
-    ))
+    bad(format!("container {name} is not valid for pod {}", pod.key().name))
 }
 
 /// Validates the log options that agents support and appends them to `path`.
@@ -151,12 +138,9 @@ fn options(query: &Query, path: &mut String) -> Result<(), Refused> {
             append(path, name, "true");
         }
     }
-    for (name, least) in [
-        ("tailLines", 0),
-        ("sinceSeconds", 1),
-        ("limitBytes", 1),
-        ("restartCount", 0),
-    ] {
+    for (name, least) in
+        [("tailLines", 0), ("sinceSeconds", 1), ("limitBytes", 1), ("restartCount", 0)]
+    {
         let Some(number) = query.number(name)? else {
             continue;
         };
@@ -230,9 +214,7 @@ pub(super) async fn apply_binding(call: &Call, mut binding: Value) -> Result<Res
         let state = call.api.store.state();
         let pod = existing(&state, &key)?;
         let operation = write::Operation::Bind(pod, &binding);
-        let decided = call
-            .decide(&state, Writer::Skiff, dry_run, operation)
-            .await?;
+        let decided = call.decide(&state, Writer::Skiff, dry_run, operation).await?;
         if call.commit(decided).await?.is_some() {
             return Ok(created());
         }
@@ -242,8 +224,7 @@ pub(super) async fn apply_binding(call: &Call, mut binding: Value) -> Result<Res
 
 /// Runs the admission webhooks for an Eviction or a Binding.
 async fn review(call: &Call, dry_run: bool, value: &mut Value) -> Result<(), Refused> {
-    call.review_unstored(&call.api.store.state(), Operation::Create, dry_run, value)
-        .await
+    call.review_unstored(&call.api.store.state(), Operation::Create, dry_run, value).await
 }
 
 /// Checks that the body's kind and name, if present, match the request path.

@@ -11,10 +11,8 @@ use crate::http::response::{Refused, bad_request};
 /// Whether a PUT creates the object if it does not exist.
 pub(super) fn put_creates(kind: Kind) -> bool {
     let group = kind.info().group;
-    matches!(
-        kind,
-        Kind::Service | Kind::Endpoints | Kind::Event | Kind::Lease | Kind::LimitRange
-    ) || (!kind.is_custom() && matches!(group, "rbac.authorization.k8s.io" | "node.k8s.io"))
+    matches!(kind, Kind::Service | Kind::Endpoints | Kind::Event | Kind::Lease | Kind::LimitRange)
+        || (!kind.is_custom() && matches!(group, "rbac.authorization.k8s.io" | "node.k8s.io"))
 }
 
 /// Whether a PUT must name the revision that it replaces.
@@ -44,9 +42,7 @@ fn has_revision(value: &Value) -> bool {
 pub(super) fn check_post(call: &Call, value: &Value) -> Result<(), Refused> {
     let revision = value.metadata().resource_version().parse::<u64>();
     if revision.is_ok_and(|revision| revision > 0) && !is_exempt(call) && !call.dry_run()? {
-        return Err(bad_request(
-            "resourceVersion should not be set on objects to be created",
-        ));
+        return Err(bad_request("resourceVersion should not be set on objects to be created"));
     }
     Ok(())
 }

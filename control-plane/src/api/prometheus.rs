@@ -84,20 +84,14 @@ pub(super) async fn permit_node(
     parts: &Parts,
     (node, path): (&str, NodePath),
 ) -> Result<(), Refused> {
-    let action = |subresource| Action {
-        subresource,
-        ..Action::new("get", "", "nodes", None)
-    };
+    let action = |subresource| Action { subresource, ..Action::new("get", "", "nodes", None) };
     Entry::of(&parts.extensions).about(AuditTarget {
         action: action("proxy"),
         namespace: None,
         name: Some(node.to_owned()),
     });
     let [narrow, proxy] = [path.subresource(), "proxy"].map(|subresource| {
-        let named = Action {
-            name: Some(node),
-            ..action(subresource)
-        };
+        let named = Action { name: Some(node), ..action(subresource) };
         AccessRequest::Action("", named)
     });
     // Try both on the local state first, so that scrapes also succeed without a leader.
@@ -120,10 +114,8 @@ pub(super) async fn server(
     let (state, raft) = (api.store.state(), api.store.status());
     let nodes = state.list(Kind::Node, None).filter(|_| has_usage);
     let nodes: Vec<_> = nodes.cloned().collect();
-    let requests: Vec<_> = nodes
-        .iter()
-        .map(|node| api.nodes.stats(&node.key().name, Caller::Client(user)))
-        .collect();
+    let requests: Vec<_> =
+        nodes.iter().map(|node| api.nodes.stats(&node.key().name, Caller::Client(user))).collect();
     let stats = join_all(requests).await;
     let heartbeats = api.nodes.heartbeats();
     render(move || {
@@ -172,10 +164,7 @@ pub(super) async fn node(
     let node = node.ok_or_else(|| refuse(Reason::NotFound, format!("nodes {name:?} not found")))?;
     let stats = api.nodes.stats(name, caller).await?;
     let Some(write) = write else {
-        let rates = api
-            .nodes
-            .measure(BTreeSet::from([Arc::from(name)]), caller)
-            .await;
+        let rates = api.nodes.measure(BTreeSet::from([Arc::from(name)]), caller).await;
         let build = move || summary::summary(&Report::new(&state, &node, stats), &rates, now());
         return render(move || response::ok(&build())).await;
     };
@@ -195,11 +184,6 @@ async fn render(build: impl FnOnce() -> Response + Send + 'static) -> Result<Res
         let _permit = permit;
         build()
     });
-    let failed = |err| {
-        refuse(
-            Reason::InternalError,
-            format!("cannot build the metrics: {err}"),
-        )
-    };
+    let failed = |err| refuse(Reason::InternalError, format!("cannot build the metrics: {err}"));
     built.await.map_err(failed)
 }

@@ -50,10 +50,7 @@ pub(super) async fn response(
     upgrade: Option<Upgrade>,
 ) -> Result<Response, Refused> {
     let slash = uri.path().match_indices('/').nth(PREFIX_SLASHES);
-    let query = uri
-        .query()
-        .map(|query| format!("?{query}"))
-        .unwrap_or_default();
+    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     if slash.is_none() && upgrade.is_none() && matches!(method, Method::GET | Method::HEAD) {
         // Without the slash, a page's relative links would point outside the proxy.
         return moved(&format!("{}/{query}", uri.path()));
@@ -61,17 +58,11 @@ pub(super) async fn response(
     let (prefix, path) = slash.map_or((uri.path(), "/"), |(at, _)| uri.path().split_at(at));
     let options: Value = session::admit(call, json!({"path": path})).await?;
     let to = proxy::destination(&call.api.store.state(), &call.key()?, rand::random())?;
-    let visited = call
-        .query
-        .get(VISITED_ORIGIN)
-        .and_then(|origin| origin.split_once("://"));
+    let visited = call.query.get(VISITED_ORIGIN).and_then(|origin| origin.split_once("://"));
     let query = if visited.is_some() { "" } else { &query };
-    let request = Request::builder()
-        .method(method)
-        .uri(format!("{}{query}", text(&options, "/path")));
-    let mut request = request
-        .body(body)
-        .map_err(|err| bad_request(err.to_string()))?;
+    let request =
+        Request::builder().method(method).uri(format!("{}{query}", text(&options, "/path")));
+    let mut request = request.body(body).map_err(|err| bad_request(err.to_string()))?;
     let headers = request.headers_mut();
     *headers = without_credentials(&call.headers);
     links::request_uncompressed(headers);
@@ -89,9 +80,7 @@ pub(super) async fn response(
     let answer = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await;
     let mut answer = answer.map_err(unreachable)?.map_err(unreachable)?;
     sanitize_response_headers(answer.headers_mut(), prefix, &to.host);
-    relay_upgrade(&mut answer, upgrade)
-        .await
-        .map_err(unreachable)?;
+    relay_upgrade(&mut answer, upgrade).await.map_err(unreachable)?;
     let answer = answer.map(|body| Body::from_stream(body.into_data_stream()));
     Ok(links::rewrite(answer, prefix, &to.host))
 }
@@ -115,9 +104,7 @@ pub(super) async fn relay_upgrade(
         let mut backend = TokioIo::new(hyper::upgrade::on(&mut *answer).await?);
         upgrade.announce(answer.headers_mut());
         upgrade.start(|mut client| async move {
-            copy_bidirectional(&mut client, &mut backend)
-                .await
-                .map(drop)
+            copy_bidirectional(&mut client, &mut backend).await.map(drop)
         });
     }
     Ok(())
@@ -147,9 +134,7 @@ pub(super) fn without_credentials(sent: &HeaderMap) -> HeaderMap {
             String::from_utf8_lossy(value.as_bytes()).contains("bearer.authorization.k8s.io");
         *name != header::AUTHORIZATION && !name.as_str().starts_with("impersonate-") && !has_token
     });
-    let mut headers = harmless
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect();
+    let mut headers = harmless.map(|(name, value)| (name.clone(), value.clone())).collect();
     strip(&mut headers);
     headers
 }
@@ -161,9 +146,7 @@ fn sanitize_response_headers(headers: &mut HeaderMap, prefix: &str, host: &str) 
     headers.append(header::CONTENT_SECURITY_POLICY, SANDBOX);
     let location = headers.remove(header::LOCATION).and_then(|location| {
         let location = location.to_str().ok()?;
-        let own = location
-            .split_once("://")
-            .and_then(|(_, rest)| rest.strip_prefix(host));
+        let own = location.split_once("://").and_then(|(_, rest)| rest.strip_prefix(host));
         let location = own.unwrap_or(location);
         let path = crate::http::query::percent_decode(location.split('?').next()?)?;
         if path.contains("..") || path.contains(['\\', '\t']) {
@@ -178,10 +161,7 @@ fn sanitize_response_headers(headers: &mut HeaderMap, prefix: &str, host: &str) 
 }
 
 fn unreachable(why: impl std::fmt::Display) -> Refused {
-    refuse(
-        Reason::ServiceUnavailable,
-        format!("error trying to reach the pod: {why}"),
-    )
+    refuse(Reason::ServiceUnavailable, format!("error trying to reach the pod: {why}"))
 }
 
 #[cfg(test)]
@@ -195,10 +175,7 @@ mod tests {
             ("proxy-authorization", "Bearer x"),
             ("impersonate-user", "x"),
             ("impersonate-extra-scopes", "x"),
-            (
-                "sec-websocket-protocol",
-                "chat, base64url.bearer.authorization.k8s.io.eA",
-            ),
+            ("sec-websocket-protocol", "chat, base64url.bearer.authorization.k8s.io.eA"),
             ("accept", "*/*"),
         ];
         let sent = sent.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));

@@ -32,14 +32,10 @@ pub(super) async fn object(call: &Call) -> Result<Response, Refused> {
 pub(super) async fn scale(call: &Call) -> Result<Response, Refused> {
     let object = find(call).await?;
     let scale = admit::read_scale(&call.target.of, &object);
-    Ok(response::ok(
-        &match call.encoder().map(|encoder| encoder.form) {
-            Ok(Form::Table(version, include)) => {
-                table::of_scale(Scale::of(&scale), version, include)
-            }
-            Ok(Form::Plain | Form::Metadata(_)) | Err(_) => scale,
-        },
-    ))
+    Ok(response::ok(&match call.encoder().map(|encoder| encoder.form) {
+        Ok(Form::Table(version, include)) => table::of_scale(Scale::of(&scale), version, include),
+        Ok(Form::Plain | Form::Metadata(_)) | Err(_) => scale,
+    }))
 }
 
 /// Looks up the object in the request path, at the freshness that the request specifies.

@@ -48,10 +48,7 @@ pub(super) fn is_authenticated(
         // Token expiry ends only watches, which a client can resume with a fresh token. Other requests, such as a
         // shell, cannot be resumed and may outlive their token.
         let has_expired = is_watch && caller.real.has_expired(now());
-        !has_expired
-            && api
-                .authn
-                .is_still_valid(caller, headers, &api.store.state())
+        !has_expired && api.authn.is_still_valid(caller, headers, &api.store.state())
     })
 }
 

@@ -64,11 +64,7 @@ pub(super) async fn object(call: &Call, body: Body) -> Result<Response, Refused>
         return Ok(response::ok(&status));
     }
     if is_removed && key.kind == Kind::Pod {
-        return written(
-            call,
-            StatusCode::OK,
-            &as_deleted(&object, crate::util::now())?,
-        );
+        return written(call, StatusCode::OK, &as_deleted(&object, crate::util::now())?);
     }
     written(call, StatusCode::OK, &object)
 }
@@ -83,10 +79,7 @@ pub(super) async fn collection(call: &Call, body: Body) -> Result<Response, Refu
     let request = DeleteRequest::read(call, body).await?;
     let state = call.api.read().await?;
     let state = call.converted_state(state, &filter, None, None).await?;
-    let keys: Vec<Key> = filter
-        .select(&state, None)
-        .map(|object| object.key().clone())
-        .collect();
+    let keys: Vec<Key> = filter.select(&state, None).map(|object| object.key().clone()).collect();
     drop(state);
     let mut out = Vec::new();
     encoder.begin(&mut out);
@@ -134,11 +127,7 @@ async fn remove_all(
             }
         }
     }
-    let outcomes = if writes.is_empty() {
-        Vec::new()
-    } else {
-        call.propose(writes).await?
-    };
+    let outcomes = if writes.is_empty() { Vec::new() } else { call.propose(writes).await? };
     for (key, outcome) in proposed.into_iter().zip(outcomes) {
         match outcome {
             Outcome::Done(object) => deleted.push(object),
@@ -188,8 +177,7 @@ impl DeleteRequest {
     async fn decide(&self, call: &Call, state: &State, old: &Object) -> Result<Decided, Refused> {
         let old = &call.converted(old).await?;
         let operation = Operation::Delete(old, &self.options);
-        call.decide(state, Writer::Skiff, self.dry_run, operation)
-            .await
+        call.decide(state, Writer::Skiff, self.dry_run, operation).await
     }
 
     /// Reads `metav1.DeleteOptions` from the body, or from the query if the body is empty.
@@ -210,10 +198,7 @@ impl DeleteRequest {
         options: &skiff_objects::DeleteOptions,
     ) -> Result<Self, Refused> {
         let dry_run = call.dry_run_or(options.dry_run().iter())?;
-        Ok(Self {
-            options: DeleteOptions::parse(options)?,
-            dry_run,
-        })
+        Ok(Self { options: DeleteOptions::parse(options)?, dry_run })
     }
 }
 

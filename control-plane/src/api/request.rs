@@ -86,11 +86,7 @@ impl Verb {
         let lacks_namespace = verb == Self::Create
             && target.namespace.is_none()
             && target.kind().info().scope == skiff_api::Scope::Namespaced;
-        if lacks_namespace {
-            Err(not_allowed())
-        } else {
-            Ok(verb)
-        }
+        if lacks_namespace { Err(not_allowed()) } else { Ok(verb) }
     }
 
     pub(super) const fn as_str(self) -> &'static str {
@@ -149,29 +145,13 @@ impl Call {
             warnings: Mutex::default(),
             sandbox: parts.extensions.remove(),
         };
-        let Target {
-            of,
-            namespace,
-            name,
-            ..
-        } = call.target.clone();
+        let Target { of, namespace, name, .. } = call.target.clone();
         let action = Action {
             subresource: call.target.subresource_name(),
-            ..Action::new(
-                call.verb.as_str(),
-                of.group(),
-                of.kind().info().plural,
-                None,
-            )
+            ..Action::new(call.verb.as_str(), of.group(), of.kind().info().plural, None)
         };
-        call.audit.about(AuditTarget {
-            action,
-            namespace,
-            name,
-        });
-        call.authorize(call.verb)
-            .await
-            .inspect_err(|_| call.api.denials.record(&call))?;
+        call.audit.about(AuditTarget { action, namespace, name });
+        call.authorize(call.verb).await.inspect_err(|_| call.api.denials.record(&call))?;
         call.audit.allowed();
         Ok(call)
     }
@@ -208,13 +188,7 @@ impl Call {
         let what = match name.filter(|_| self.target.finalizes) {
             Some(namespace) => {
                 let subresource = self.target.subresource_name();
-                AccessRequest::Action(
-                    namespace,
-                    Action {
-                        subresource,
-                        ..what.action()
-                    },
-                )
+                AccessRequest::Action(namespace, Action { subresource, ..what.action() })
             }
             None => AccessRequest::Objects(what),
         };
@@ -245,9 +219,7 @@ impl Call {
         key: Option<&'a Key>,
         dry_run: bool,
     ) -> Option<Review<'a>> {
-        self.api
-            .webhooks
-            .review(state, self.attempt(operation, key, dry_run))
+        self.api.webhooks.review(state, self.attempt(operation, key, dry_run))
     }
 
     /// Runs webhooks and admission policies for a request body that is not stored, such as an Eviction.
@@ -298,9 +270,7 @@ impl Call {
     pub(super) fn may_be_reviewed(&self) -> bool {
         let (state, key) = (self.api.store.state(), self.key().ok());
         let writes = [Operation::Create, Operation::Update, Operation::Delete];
-        writes
-            .into_iter()
-            .any(|write| self.review(&state, write, key.as_ref(), false).is_some())
+        writes.into_iter().any(|write| self.review(&state, write, key.as_ref(), false).is_some())
     }
 
     /// The resource in the request path, if it is a custom resource.
@@ -322,11 +292,7 @@ impl Call {
     /// 406 if the client accepts no supported media type.
     pub(super) fn encoder(&self) -> Result<Encoder, Refused> {
         let form = negotiate::form(&self.headers, self.query.get("includeObject"))?;
-        Ok(Encoder {
-            of: self.target.of.clone(),
-            form,
-            now: now(),
-        })
+        Ok(Encoder { of: self.target.of.clone(), form, now: now() })
     }
 
     /// Whether the request is a dry run (`dryRun=All`).

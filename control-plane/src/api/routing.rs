@@ -33,9 +33,7 @@ pub(super) fn is_requested(call: &Call) -> bool {
     call.target.kind() == Kind::Node
         && call.target.name.is_none()
         && call.query.get("view") == Some(routing::VIEW)
-        && ["labelSelector", "fieldSelector"]
-            .iter()
-            .all(|name| call.query.get(name).is_none())
+        && ["labelSelector", "fieldSelector"].iter().all(|name| call.query.get(name).is_none())
 }
 
 /// Handles a list or a watch.
@@ -48,11 +46,7 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     }
     let state = call.api.read().await?;
     let list = call.api.routing.list(&state, Instant::now());
-    Ok(response::with_body(
-        StatusCode::OK,
-        response::JSON,
-        list.into(),
-    ))
+    Ok(response::with_body(StatusCode::OK, response::JSON, list.into()))
 }
 
 async fn watch(call: &Call) -> Result<Response, Refused> {
@@ -168,31 +162,17 @@ impl Batch {
             lines.extend([r#"{"type":""#, event, r#"","object":"#, object, "}\n"]);
         };
         for change in changes {
-            let event = if change.now.is_some() {
-                "MODIFIED"
-            } else {
-                "DELETED"
-            };
+            let event = if change.now.is_some() { "MODIFIED" } else { "DELETED" };
             add(change.revision, event, &view(change.object()));
         }
-        add(
-            revision,
-            "BOOKMARK",
-            &format!(r#"{{"metadata":{{"resourceVersion":"{revision}"}}}}"#),
-        );
-        Self {
-            lines: lines.into(),
-            starts,
-            revision,
-        }
+        add(revision, "BOOKMARK", &format!(r#"{{"metadata":{{"resourceVersion":"{revision}"}}}}"#));
+        Self { lines: lines.into(), starts, revision }
     }
 
     /// The lines that are newer than `sent`.
     fn after(&self, sent: Revision) -> Bytes {
         let first = self.starts.iter().find(|(revision, _)| *revision > sent);
-        first
-            .map(|(_, offset)| self.lines.slice(offset..))
-            .unwrap_or_default()
+        first.map(|(_, offset)| self.lines.slice(offset..)).unwrap_or_default()
     }
 }
 

@@ -64,17 +64,11 @@ pub(super) async fn process(call: &Call, upgrade: Option<Upgrade>) -> Result<Res
         let command = Value::from_iter(call.query.all("command"));
         set(&mut options, "command", command);
     }
-    let ProcessOptions {
-        container,
-        command,
-        mut stdio,
-    } = admit(call, options).await?;
+    let ProcessOptions { container, command, mut stdio } = admit(call, options).await?;
     // A TTY merges stderr into stdout.
     stdio.stderr &= !stdio.tty;
     if !(stdio.stdin || stdio.stdout || stdio.stderr) {
-        return Err(bad_request(
-            "you must specify at least 1 of stdin, stdout, stderr",
-        ));
+        return Err(bad_request("you must specify at least 1 of stdin, stdout, stderr"));
     }
     if is_exec && command.is_empty() {
         return Err(bad_request("you must specify a command"));
@@ -163,8 +157,7 @@ pub(super) async fn admit<T: DeserializeOwned>(
     let (_, version, kind) = call.target.of.body_kind(call.target.subresource);
     set(&mut options, "apiVersion", version);
     set(&mut options, "kind", kind);
-    call.review_unstored(&state, Operation::Connect, false, &mut options)
-        .await?;
+    call.review_unstored(&state, Operation::Connect, false, &mut options).await?;
     serde_json::from_value(options).map_err(|err| {
         refuse(
             Reason::InternalError,
@@ -204,25 +197,17 @@ pub(super) fn negotiate(
         Some(upgrade) if upgrade.protocol == "SPDY/3.1" => (upgrade, SPDY_PROTOCOL, by_spdy),
         Some(_) | None => return Err(bad_request("Upgrade request required")),
     };
-    let lists = call
-        .headers
-        .get_all(&header)
-        .iter()
-        .filter_map(|list| list.to_str().ok());
+    let lists = call.headers.get_all(&header).iter().filter_map(|list| list.to_str().ok());
     let unnamed = (!call.headers.contains_key(&header)).then_some(UNNAMED);
     let mut offered = lists.flat_map(|list| list.split(',')).chain(unnamed);
     let protocol =
         offered.find_map(|name| served.iter().copied().find(|known| *known == name.trim()));
     let protocol = protocol.ok_or_else(|| {
-        bad_request(format!(
-            "unable to negotiate a protocol: {header} must be one of {served:?}"
-        ))
+        bad_request(format!("unable to negotiate a protocol: {header} must be one of {served:?}"))
     })?;
     let mut response = upgrade.response();
     if protocol != UNNAMED {
-        response
-            .headers_mut()
-            .insert(header, HeaderValue::from_static(protocol));
+        response.headers_mut().insert(header, HeaderValue::from_static(protocol));
     }
     Ok((upgrade, protocol, response))
 }

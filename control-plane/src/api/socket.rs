@@ -79,21 +79,10 @@ impl Upgrade {
             return Err(refuse(Reason::Forbidden, why));
         }
         let is_websocket = protocol.as_bytes().eq_ignore_ascii_case(b"websocket");
-        let key = parts
-            .headers
-            .get(SEC_WEBSOCKET_KEY)
-            .filter(|_| is_websocket);
+        let key = parts.headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_websocket);
         let accept = key.and_then(|key| accept(key.as_bytes()).try_into().ok());
-        let taken = parts
-            .extensions
-            .remove()
-            .zip(parts.extensions.get().cloned());
-        Ok(taken.map(|(connection, sessions)| Self {
-            protocol,
-            connection,
-            sessions,
-            accept,
-        }))
+        let taken = parts.extensions.remove().zip(parts.extensions.get().cloned());
+        Ok(taken.map(|(connection, sessions)| Self { protocol, connection, sessions, accept }))
     }
 
     pub(super) const fn is_websocket(&self) -> bool {
@@ -111,11 +100,9 @@ impl Upgrade {
         let mut answer = Response::default();
         *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         self.announce(answer.headers_mut());
-        answer.headers_mut().extend(
-            self.accept
-                .clone()
-                .map(|accept| (SEC_WEBSOCKET_ACCEPT, accept)),
-        );
+        answer
+            .headers_mut()
+            .extend(self.accept.clone().map(|accept| (SEC_WEBSOCKET_ACCEPT, accept)));
         answer
     }
 
@@ -193,10 +180,7 @@ async fn run_session(mut client: Connection, mut events: Body, frames: Frames) -
     };
     let sending = async {
         while let Some(Ok(part)) = events.frame().await {
-            client
-                .to
-                .send(frames(&part.into_data().unwrap_or_default()))
-                .await?;
+            client.to.send(frames(&part.into_data().unwrap_or_default())).await?;
         }
         io::Result::Ok(())
     };
@@ -211,9 +195,7 @@ async fn run_session(mut client: Connection, mut events: Body, frames: Frames) -
 /// Encodes each non-empty line as a WebSocket text frame.
 fn texts(lines: &[u8]) -> Vec<u8> {
     let lines = lines.split(|byte| *byte == b'\n');
-    let frames = lines
-        .filter(|line| !line.is_empty())
-        .map(|line| Server.text(line));
+    let frames = lines.filter(|line| !line.is_empty()).map(|line| Server.text(line));
     frames.collect::<Vec<_>>().concat()
 }
 
@@ -250,11 +232,7 @@ mod tests {
         let sent = futures_util::stream::unfold(sent, |mut sent| async {
             Some((sent.recv().await?, sent))
         });
-        let talking = tokio::spawn(run_session(
-            Server.open(near),
-            Body::from_stream(sent),
-            texts,
-        ));
+        let talking = tokio::spawn(run_session(Server.open(near), Body::from_stream(sent), texts));
         events.send(Ok("{1}\n{2}\n")).await.unwrap();
         let cases: [(&[u8], &[u8]); 3] = [
             (b"", b"\x81\x03{1}\x81\x03{2}"),

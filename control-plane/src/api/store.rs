@@ -70,12 +70,10 @@ impl Api {
                 if latest.revision() < revision {
                     return Err(too_large(latest.revision(), revision));
                 }
-                self.pages
-                    .at(revision, &latest, Instant::now())
-                    .ok_or_else(|| {
-                        let message = "The resourceVersion for the provided list is too old.";
-                        refuse(Reason::Expired, message)
-                    })
+                self.pages.at(revision, &latest, Instant::now()).ok_or_else(|| {
+                    let message = "The resourceVersion for the provided list is too old.";
+                    refuse(Reason::Expired, message)
+                })
             }
         }
     }

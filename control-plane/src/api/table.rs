@@ -52,10 +52,7 @@ pub(super) fn of_scale(scale: &Scale, version: MetaVersion, include: Include) ->
         name(scale),
         scale.spec().replicas(),
         scale.status().replicas(),
-        age_since(
-            scale.metadata().creation_timestamp_json(),
-            crate::util::now()
-        )
+        age_since(scale.metadata().creation_timestamp_json(), crate::util::now())
     ]);
     json!({"apiVersion": version.api_version(), "kind": "Table", "columnDefinitions": columns,
         "metadata": {"resourceVersion": scale.metadata().resource_version_json()},

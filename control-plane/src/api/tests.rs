@@ -62,24 +62,17 @@ impl Answer {
     #[track_caller]
     fn fails(self, code: u16, words: &str) -> Value {
         let body = self.is(code);
-        assert_eq!(
-            (&body["kind"], &body["status"]),
-            (&json!("Status"), &json!("Failure"))
-        );
+        assert_eq!((&body["kind"], &body["status"]), (&json!("Status"), &json!("Failure")));
         assert_eq!(body["code"], code);
         assert!(body["details"].is_object(), "kubectl reads them unasked");
         let message = body["message"].as_str().unwrap();
-        assert!(
-            message.contains(words),
-            "{message:?} does not say {words:?}"
-        );
+        assert!(message.contains(words), "{message:?} does not say {words:?}");
         body
     }
 
     fn warnings(&self) -> Vec<String> {
         let all = self.headers.get_all("warning").iter();
-        all.map(|value| value.to_str().unwrap().to_owned())
-            .collect()
+        all.map(|value| value.to_str().unwrap().to_owned()).collect()
     }
 }
 
@@ -111,10 +104,7 @@ impl Server {
         let api = Arc::new(Api::new(store, hub, Nodes::default(), authn));
         let admin = Identity::authenticated("admin", ["system:masters"]);
         let router = router(api.clone()).layer(axum::Extension(admin));
-        Self {
-            api,
-            service: TowerToHyperService::new(router),
-        }
+        Self { api, service: TowerToHyperService::new(router) }
     }
 
     async fn raw(&self, request: Request) -> axum::response::Response {
@@ -126,11 +116,7 @@ impl Server {
         let bytes = body.collect().await.unwrap().to_bytes();
         let text = || Value::String(String::from_utf8_lossy(&bytes).into_owned());
         let body = serde_json::from_slice(&bytes).unwrap_or_else(|_| text());
-        Answer {
-            code: parts.status.as_u16(),
-            headers: parts.headers,
-            body,
-        }
+        Answer { code: parts.status.as_u16(), headers: parts.headers, body }
     }
 
     async fn get(&self, path: &str) -> Answer {
@@ -138,21 +124,15 @@ impl Server {
     }
 
     async fn post(&self, path: &str, body: Value) -> Answer {
-        self.send(request(Method::POST, path, body.to_string()))
-            .await
+        self.send(request(Method::POST, path, body.to_string())).await
     }
 
     async fn put(&self, path: &str, body: Value) -> Answer {
-        self.send(request(Method::PUT, path, body.to_string()))
-            .await
+        self.send(request(Method::PUT, path, body.to_string())).await
     }
 
     async fn delete(&self, path: &str, body: Value) -> Answer {
-        let body = if body.is_null() {
-            String::new()
-        } else {
-            body.to_string()
-        };
+        let body = if body.is_null() { String::new() } else { body.to_string() };
         self.send(request(Method::DELETE, path, body)).await
     }
 
@@ -166,20 +146,14 @@ impl Server {
     async fn table(&self, path: &str) -> Answer {
         let mut request = request(Method::GET, path, "");
         let accept = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
-        request
-            .headers_mut()
-            .insert("accept", accept.parse().unwrap());
+        request.headers_mut().insert("accept", accept.parse().unwrap());
         self.send(request).await
     }
 }
 
 fn request(method: Method, path: &str, body: impl Into<Bytes>) -> Request {
     let body = Body::from(body.into());
-    Request::builder()
-        .method(method)
-        .uri(path)
-        .body(body)
-        .unwrap()
+    Request::builder().method(method).uri(path).body(body).unwrap()
 }
 
 /// Size of the change history from which watches can resume.

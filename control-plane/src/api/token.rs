@@ -38,25 +38,15 @@ pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> 
 
     let (key, dry_run, state) = (call.key()?, call.dry_run()?, call.api.read().await?);
     let account = existing(&state, &key)?;
-    call.review_unstored(&state, Operation::Create, dry_run, &mut request)
-        .await?;
+    call.review_unstored(&state, Operation::Create, dry_run, &mut request).await?;
     let spec = TokenRequest::of(&request).spec();
     if skiff_api::json::len(spec.attestations(), "") > 0 {
-        return Err(refuse(
-            Reason::Invalid,
-            "spec.attestations: not supported by Skiff",
-        ));
+        return Err(refuse(Reason::Invalid, "spec.attestations: not supported by Skiff"));
     }
     let reference = spec.bound_object_ref();
-    let bound = (!reference.is_null())
-        .then(|| bound(reference, &key, &state))
-        .transpose()?;
+    let bound = (!reference.is_null()).then(|| bound(reference, &key, &state)).transpose()?;
     let mut audiences: Vec<&str> = spec.audiences().iter().collect();
-    let access = AccessRequest::Token {
-        account,
-        bound,
-        audiences: &audiences,
-    };
+    let access = AccessRequest::Token { account, bound, audiences: &audiences };
     authorize(&Requester::known(&call.who), &access, &state)?;
     if audiences.is_empty() {
         audiences.push(ISSUER);
@@ -67,12 +57,7 @@ pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> 
         return Err(refuse(Reason::Invalid, why));
     }
     let until = now().after(Duration::from_secs(seconds.unsigned_abs()));
-    let claims = Claims {
-        account,
-        bound,
-        audiences: &audiences,
-        until: Some(until),
-    };
+    let claims = Claims { account, bound, audiences: &audiences, until: Some(until) };
     let token = claims.sign(call.api.authn.authorities().signing(), &state, now());
     let token = token.ok_or_else(|| {
         refuse(

@@ -44,9 +44,7 @@ enum Subject {
 
 fn require_journal(api: &Api) -> Result<(), Refused> {
     if !api.store.journal().is_enabled() {
-        return Err(bad_request(
-            "undo needs a journal: --journal-max-size must not be 0",
-        ));
+        return Err(bad_request("undo needs a journal: --journal-max-size must not be 0"));
     }
     Ok(())
 }
@@ -89,9 +87,7 @@ pub(super) async fn object(
     let key = key_in(&query, &api.read().await?)?;
     let time = time_in(&query)?.ok_or_else(|| bad_request("at: required"))?;
     api.require(&who, "get", &key, "").await?;
-    Ok(ok(
-        &undo(&api, &who, &outer, Subject::Object(key, time)).await?
-    ))
+    Ok(ok(&undo(&api, &who, &outer, Subject::Object(key, time)).await?))
 }
 
 /// Carries out an undo. With the parameter `dryRun`, only forecasts it.
@@ -130,29 +126,19 @@ async fn undo(
         let mut plan = match write {
             _ if is_forecast => sandbox.forecast(&viewer, Scenario::default()).await?,
             Some(write) if !commit(api, &fork, author.clone(), &write).await? => continue,
-            Some(_) | None => Plan {
-                settled: true,
-                ..Plan::default()
-            },
+            Some(_) | None => Plan { settled: true, ..Plan::default() },
         };
         let keys = Vec::from_iter(inverse.steps.iter().map(|(key, _)| key.to_string()));
         Entry::of(&outer.extensions).annotate("skiff.io/objects".into(), keys.join(", "));
         // Volumes that only hand a claim's data back would read as a loss of data. A note says what happens.
         plan.changes.retain(|change| {
             change.object.kind != Kind::PersistentVolume.info().name
-                || inverse
-                    .steps
-                    .iter()
-                    .any(|(key, _)| Reference::from(key) == change.object)
+                || inverse.steps.iter().any(|(key, _)| Reference::from(key) == change.object)
         });
         plan.notes.append(&mut inverse.notes);
         return Ok(plan);
     }
-    Err(refuse(
-        Reason::Conflict,
-        "the objects keep changing; nothing was undone, try again",
-    )
-    .into())
+    Err(refuse(Reason::Conflict, "the objects keep changing; nothing was undone, try again").into())
 }
 
 /// Takes all steps in the sandbox, and returns their result as one write.
@@ -162,19 +148,13 @@ async fn admit(
     inverse: &mut Inverse,
 ) -> Result<(Fork, Option<Write>), Failure> {
     for (key, step) in &inverse.steps {
-        Box::pin(take_step(sandbox, key, step, &mut inverse.notes))
-            .await
-            .map_err(|status| Status {
-                message: format!("cannot undo {what}: {}", status.message),
-                ..*status
-            })?;
+        Box::pin(take_step(sandbox, key, step, &mut inverse.notes)).await.map_err(|status| {
+            Status { message: format!("cannot undo {what}: {}", status.message), ..*status }
+        })?;
     }
     let fork = sandbox.fork().clone();
     let write = fork.as_write();
-    if write
-        .as_ref()
-        .is_some_and(|write| write.size() > Write::BYTES_MAX)
-    {
+    if write.as_ref().is_some_and(|write| write.size() > Write::BYTES_MAX) {
         return Err(refuse(Reason::RequestEntityTooLarge, too_large(&fork, inverse)).into());
     }
     Ok((fork, write))
@@ -205,24 +185,18 @@ async fn commit(api: &Api, fork: &Fork, author: Author, write: &Write) -> Result
     let lock = api.lock_allocations().await?;
     Ok(!fork.collides_with(&api.store.state())
         && matches!(
-            api.propose_locked(lock, Some(author), write.clone())
-                .await?[..],
+            api.propose_locked(lock, Some(author), write.clone()).await?[..],
             [Outcome::Done(_)]
         ))
 }
 
 fn collection_path(key: &Key, api_version: &str) -> String {
-    let root = if api_version.contains('/') {
-        "apis"
-    } else {
-        "api"
-    };
+    let root = if api_version.contains('/') { "apis" } else { "api" };
     match &*key.namespace {
         "" => format!("/{root}/{api_version}/{}", key.kind.info().plural),
-        namespace => format!(
-            "/{root}/{api_version}/namespaces/{namespace}/{}",
-            key.kind.info().plural
-        ),
+        namespace => {
+            format!("/{root}/{api_version}/namespaces/{namespace}/{}", key.kind.info().plural)
+        }
     }
 }
 
@@ -233,10 +207,8 @@ async fn take_step(
     notes: &mut Vec<String>,
 ) -> Result<(), Refused> {
     let state = sandbox.fork().state.clone();
-    let options = DeleteOptions {
-        propagation: Some(Propagation::Background),
-        ..DeleteOptions::default()
-    };
+    let options =
+        DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
     let (method, operation) = match step {
         Step::Create(last) => (
             "POST",
@@ -245,14 +217,8 @@ async fn take_step(
                 recreated(&state, key, PersistentVolumeClaim::of(last), notes),
             ),
         ),
-        Step::Update(value) => (
-            "PUT",
-            Operation::Update(existing(&state, key)?, value.clone()),
-        ),
-        Step::Delete => (
-            "DELETE",
-            Operation::Delete(existing(&state, key)?, &options),
-        ),
+        Step::Update(value) => ("PUT", Operation::Update(existing(&state, key)?, value.clone())),
+        Step::Delete => ("DELETE", Operation::Delete(existing(&state, key)?, &options)),
     };
     let path = match step {
         Step::Create(last) => collection_path(key, last.api_version()),
@@ -269,15 +235,9 @@ async fn take_step(
     // As an applier, the undo keeps the field managers that the objects had.
     let decided = call
         .api
-        .run_blocking(
-            &call,
-            call.decide(&state, Writer::Applier, false, operation),
-        )
+        .run_blocking(&call, call.decide(&state, Writer::Applier, false, operation))
         .await?;
-    let stored = call
-        .commit(decided)
-        .await?
-        .ok_or_else(|| Status::stale(key.kind, &key.name))?;
+    let stored = call.commit(decided).await?.ok_or_else(|| Status::stale(key.kind, &key.name))?;
     match step {
         Step::Create(last) => finish_creation(sandbox, &stored, last, notes),
         Step::Update(_) | Step::Delete => Ok(()),
@@ -292,12 +252,7 @@ fn finish_creation(
     notes: &mut Vec<String>,
 ) -> Result<(), Refused> {
     let key = created.key();
-    if reattach_data(
-        &mut sandbox.fork(),
-        key,
-        PersistentVolumeClaim::of(last),
-        &mut stamper(),
-    )? {
+    if reattach_data(&mut sandbox.fork(), key, PersistentVolumeClaim::of(last), &mut stamper())? {
         notes.push(format!("Claim {} gets its data back.", key.name));
     }
     if key.kind.is_custom() && at(last, "/status") != at(&created.to_value(), "/status") {

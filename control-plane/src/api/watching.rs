@@ -148,12 +148,7 @@ impl DefinitionWatch {
         let Some(Self(watch)) = this else {
             return std::future::pending().await;
         };
-        while let Some(Change {
-            was: Some(was),
-            now: Some(now),
-            ..
-        }) = watch.next().await
-        {
+        while let Some(Change { was: Some(was), now: Some(now), .. }) = watch.next().await {
             let (was, now) = (was.meta(), now.meta());
             if now.deletion.is_none() && now.generation != was.generation {
                 return;
@@ -184,11 +179,7 @@ impl Watching {
         let encoder = &self.encoder;
         let more = objects.read(|object| {
             event("ADDED", encoder, object, out);
-            if out.len() < CHUNK {
-                ListFlow::Continue
-            } else {
-                ListFlow::Pause
-            }
+            if out.len() < CHUNK { ListFlow::Continue } else { ListFlow::Pause }
         });
         if more {
             return;
@@ -201,9 +192,7 @@ impl Watching {
 
     /// Waits for the next change, the next bookmark or the end of the watch.
     async fn await_events(&mut self, out: &mut Vec<u8>) {
-        let wakes = self
-            .bookmark_at
-            .map_or(self.ends_at, |at| at.min(self.ends_at));
+        let wakes = self.bookmark_at.map_or(self.ends_at, |at| at.min(self.ends_at));
         tokio::select! {
             biased;
             () = tokio::time::sleep_until(wakes) => self.wake(out),

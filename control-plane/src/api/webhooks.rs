@@ -33,10 +33,7 @@ pub(crate) struct Denied {
 
 impl From<Status> for Denied {
     fn from(status: Status) -> Self {
-        Self {
-            status: Box::new(status),
-            code: Refusal::Other,
-        }
+        Self { status: Box::new(status), code: Refusal::Other }
     }
 }
 
@@ -82,12 +79,7 @@ impl Webhooks {
         attempt: Attempt<'a>,
     ) -> Option<Review<'a>> {
         let matches = attempt.matches(state);
-        (!matches.is_empty()).then_some(Review {
-            webhooks: self,
-            state,
-            attempt,
-            matches,
-        })
+        (!matches.is_empty()).then_some(Review { webhooks: self, state, attempt, matches })
     }
 }
 
@@ -160,10 +152,7 @@ impl Review<'_> {
             return self.attempt.patched(by, object, patch);
         }
         let object = self.converted(by, object).await?;
-        let in_version = Attempt {
-            of: &by.of,
-            ..self.attempt
-        };
+        let in_version = Attempt { of: &by.of, ..self.attempt };
         let patched = in_version.patched(by, &object, patch)?;
         self.convert(patched, self.attempt.of).await
     }
@@ -181,9 +170,7 @@ impl Review<'_> {
     /// The first denial; 500 for a failed call whose `failurePolicy` is `Fail`.
     pub(crate) async fn validate(&self, old: &Value, new: &Value) -> Result<Vec<String>, Denied> {
         let validating = self.matches.iter().filter(|one| !one.is_mutating);
-        let calls: Vec<_> = validating
-            .map(|one| self.call_webhook(one, old, new))
-            .collect();
+        let calls: Vec<_> = validating.map(|one| self.call_webhook(one, old, new)).collect();
         let mut warnings = Vec::new();
         for verdict in join_all(calls).await {
             warnings.extend(verdict?.warnings);
@@ -211,18 +198,12 @@ impl Review<'_> {
         if !self.attempt.is_selected(self.state, one.hook, old, new) {
             return Ok(Verdict::default());
         }
-        let (old, new) = (
-            self.converted(one, old).await?,
-            self.converted(one, new).await?,
-        );
+        let (old, new) = (self.converted(one, old).await?, self.converted(one, new).await?);
         let (old, new) = (old.as_ref(), new.as_ref());
         let uid = Stamper::new(Millis(0), rand::random()).uid();
         let review = self.attempt.review(one, uid.as_str(), old, new);
         let mut warnings = Vec::new();
-        if !self
-            .attempt
-            .meets_conditions(self.state, one, &review, &mut warnings)?
-        {
+        if !self.attempt.meets_conditions(self.state, one, &review, &mut warnings)? {
             return Ok(Verdict::default());
         }
         let review = review.to_string();
@@ -233,9 +214,7 @@ impl Review<'_> {
             one.hook.timeout,
             review.into(),
         ));
-        let answer = call
-            .await
-            .map_err(|why| format!("failed to call webhook: {why}"));
+        let answer = call.await.map_err(|why| format!("failed to call webhook: {why}"));
         let verdict = answer.and_then(|body| {
             let read = Verdict::read(one, uid.as_str(), &body);
             read.map_err(|why| format!("received invalid webhook response: {why}"))
@@ -244,11 +223,7 @@ impl Review<'_> {
         let mut verdict = verdict.unwrap_or_else(|why| {
             let webhook = one.hook.name.clone();
             code = Refusal::WebhookUnavailable { webhook };
-            tracing::warn!(
-                webhook = one.hook.name,
-                why,
-                "call to an admission webhook failed"
-            );
+            tracing::warn!(webhook = one.hook.name, why, "call to an admission webhook failed");
             Verdict::failed(one, &why)
         });
         verdict.warnings.extend(warnings);

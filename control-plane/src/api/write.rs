@@ -47,10 +47,7 @@ impl write::Requester for Call {
 
     fn authorize(&self, change: Change<'_>, state: &State) -> Result<(), Status> {
         self.audit.change(change);
-        let who = Requester {
-            origin: self.origin,
-            ..Requester::known(&self.who)
-        };
+        let who = Requester { origin: self.origin, ..Requester::known(&self.who) };
         authorize(&who, &AccessRequest::Change(change), state)?;
         if let Some(node) = self.who.node() {
             self.api.nodes.check_recovery(node, change, state)?;
@@ -110,11 +107,7 @@ impl Call {
             (None, admitted.finish(state)?)
         };
         super::ingress::warn(self, state, &decision.object);
-        Ok(Decided {
-            decision,
-            lock,
-            converted,
-        })
+        Ok(Decided { decision, lock, converted })
     }
 }
 
@@ -140,25 +133,15 @@ impl Api {
             drop(held);
             outcomes
         });
-        let aborted = |err| {
-            refuse(
-                Reason::InternalError,
-                format!("the write was aborted: {err}"),
-            )
-        };
-        proposed
-            .await
-            .map_err(aborted)?
-            .map_err(propose_error_status)
+        let aborted = |err| refuse(Reason::InternalError, format!("the write was aborted: {err}"));
+        proposed.await.map_err(aborted)?.map_err(propose_error_status)
     }
 }
 
 impl Call {
     /// The state that this request's writes apply to.
     pub(super) fn state(&self) -> State {
-        self.sandbox
-            .as_ref()
-            .map_or_else(|| self.api.store.state(), |one| one.fork().state.clone())
+        self.sandbox.as_ref().map_or_else(|| self.api.store.state(), |one| one.fork().state.clone())
     }
 
     /// Proposes writes in the client's name, and waits for their outcomes.
@@ -166,11 +149,7 @@ impl Call {
         if let Some(sandbox) = &self.sandbox {
             return Ok(sandbox.fork().apply(writes));
         }
-        self.api
-            .store
-            .propose_by(self.author(), None, writes)
-            .await
-            .map_err(propose_error_status)
+        self.api.store.propose_by(self.author(), None, writes).await.map_err(propose_error_status)
     }
 
     /// Proposes a decision's write, if it has one. Returns the object to respond with, or `None` if the write
@@ -179,11 +158,7 @@ impl Call {
     /// # Errors
     /// 503, 429, 413, 507 or 504, as the store reports.
     pub(super) async fn commit(&self, decided: Decided) -> Result<Option<Object>, Refused> {
-        let Decision {
-            object,
-            removes,
-            write,
-        } = decided.decision;
+        let Decision { object, removes, write } = decided.decision;
         let responds_with_stored = !removes && decided.converted.is_none();
         let object = decided.converted.unwrap_or(object);
         let Some(write) = write else {
@@ -197,10 +172,9 @@ impl Call {
             Some(Outcome::Done(stored)) if responds_with_stored => Ok(Some(stored)),
             Some(Outcome::Done(stored)) => Ok(Some(object.with_revision(stored.revision()))),
             Some(Outcome::Conflict { .. }) => Ok(None),
-            None => Err(refuse(
-                Reason::InternalError,
-                "the store returned no outcome for the write",
-            )),
+            None => {
+                Err(refuse(Reason::InternalError, "the store returned no outcome for the write"))
+            }
         }
     }
 }

@@ -67,10 +67,7 @@ struct Running {
 impl Backups {
     pub(crate) fn new(store: &Store, nodes: &Nodes, pki: &Arc<Pki>) -> Self {
         Self {
-            transfer: Transfer {
-                store: store.clone(),
-                nodes: nodes.clone(),
-            },
+            transfer: Transfer { store: store.clone(), nodes: nodes.clone() },
             pki: Arc::clone(pki),
             running: Arc::default(),
             slots: Arc::new(Semaphore::new(CALLS_MAX)),
@@ -148,13 +145,7 @@ impl Backups {
     }
 
     async fn open(&self, access: &Access, may_create: bool) -> io::Result<Repository> {
-        Repository::open(
-            &self.transfer,
-            &access.repository,
-            &access.password,
-            may_create,
-        )
-        .await
+        Repository::open(&self.transfer, &access.repository, &access.password, may_create).await
     }
 }
 
@@ -172,12 +163,7 @@ fn describe(snapshot: Snapshot) -> (Labels, Data) {
         bytes: snapshot.bytes,
         added_bytes: snapshot.added_bytes,
         paused_millis: snapshot.paused_millis,
-        warnings: snapshot
-            .warnings
-            .iter()
-            .take(WARNINGS_MAX)
-            .map(|text| shorten(text))
-            .collect(),
+        warnings: snapshot.warnings.iter().take(WARNINGS_MAX).map(|text| shorten(text)).collect(),
         hook: false,
     };
     (snapshot.labels, data)
@@ -187,8 +173,7 @@ fn describe(snapshot: Snapshot) -> (Labels, Data) {
 fn shorten(text: &str) -> String {
     const CHARACTERS_MAX: usize = 500;
     let kept = text.trim().chars().take(CHARACTERS_MAX);
-    kept.map(|one| if one.is_control() { ' ' } else { one })
-        .collect()
+    kept.map(|one| if one.is_control() { ' ' } else { one }).collect()
 }
 
 async fn list(repository: &Repository, progress: &Progress) -> io::Result<Vec<Backup>> {

@@ -34,10 +34,7 @@ pub(super) fn pieces(
         revision: at.mark.revision,
         objects: at.state.len() as u64,
     };
-    let header = Header {
-        sealed: Some(sealed),
-        ..header
-    };
+    let header = Header { sealed: Some(sealed), ..header };
     let sealer = secret.sealer(Purpose::Backup, &salt);
     let head = std::iter::once(file::head(&header, keys));
     let encrypt = move |number, frame: &mut Vec<u8>, from| sealer.seal(number, frame, from);

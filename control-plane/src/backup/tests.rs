@@ -24,21 +24,13 @@ fn config_map(name: &str, len: usize) -> Write {
 }
 
 fn header(keys: bool) -> Header {
-    Header {
-        ca_hash: "ab".repeat(32),
-        time: "2026-01-02T03:04:05Z".into(),
-        keys,
-        sealed: None,
-    }
+    Header { ca_hash: "ab".repeat(32), time: "2026-01-02T03:04:05Z".into(), keys, sealed: None }
 }
 
 /// Fake CA material, identical on every call. The private key is valid, but the certificate is a placeholder.
 fn keys() -> Keys {
     static KEY: LazyLock<String> = LazyLock::new(|| KeyPair::generate().unwrap().serialize_pem());
-    Keys {
-        ca_cert: "certificate".into(),
-        ca_key: KEY.clone(),
-    }
+    Keys { ca_cert: "certificate".into(), ca_key: KEY.clone() }
 }
 
 async fn store(writes: Vec<Write>) -> Store {
@@ -53,12 +45,8 @@ async fn store(writes: Vec<Write>) -> Store {
 }
 
 /// All backup variants: with or without the CA keys, and plain or encrypted.
-const KINDS: [(bool, Form); 4] = [
-    (false, Form::Plain),
-    (true, Form::Plain),
-    (false, Form::Sealed),
-    (true, Form::Sealed),
-];
+const KINDS: [(bool, Form); 4] =
+    [(false, Form::Plain), (true, Form::Plain), (false, Form::Sealed), (true, Form::Sealed)];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Form {
@@ -96,9 +84,7 @@ fn read_with(keys: Option<&Keys>, bytes: &[u8], cut: usize) -> Result<Backup, Ba
 
 fn bodies(at: &StateAt) -> Vec<(u64, Vec<u8>)> {
     let objects = at.state.objects();
-    objects
-        .map(|object| (object.revision().0, object.body().to_vec()))
-        .collect()
+    objects.map(|object| (object.revision().0, object.body().to_vec())).collect()
 }
 
 #[tokio::test]
@@ -130,10 +116,7 @@ async fn a_stolen_backup_gives_nothing_away_and_can_be_checked() {
     let sealed = backup.header.sealed.unwrap();
     assert_eq!((sealed.revision, sealed.objects), (at.mark.revision, 20));
 
-    let other = Keys {
-        ca_key: KeyPair::generate().unwrap().serialize_pem(),
-        ..keys()
-    };
+    let other = Keys { ca_key: KeyPair::generate().unwrap().serialize_pem(), ..keys() };
     let err = read_with(Some(&other), &bytes, 1000).unwrap_err();
     assert!(matches!(err, BackupError::Key), "{err}");
 }
@@ -142,11 +125,7 @@ async fn a_stolen_backup_gives_nothing_away_and_can_be_checked() {
 async fn no_flipped_bit_goes_unnoticed() {
     // The encrypted backup with keys is omitted: checksums do not depend on the key, and parsing it for every flipped
     // bit would take a minute.
-    let kinds = [
-        (false, Form::Plain),
-        (true, Form::Plain),
-        (false, Form::Sealed),
-    ];
+    let kinds = [(false, Form::Plain), (true, Form::Plain), (false, Form::Sealed)];
     for (with_keys, form) in kinds {
         let (bytes, _) = sample(with_keys, form).await;
         for at in 0..bytes.len() {
@@ -195,11 +174,7 @@ fn foreign_newer_and_damaged_files_are_distinguished() {
             &damaged,
             "the backup is damaged: its header cannot be read; use another one",
         ),
-        (
-            "one without a state",
-            &good,
-            "the backup is damaged or truncated; use another one",
-        ),
+        ("one without a state", &good, "the backup is damaged or truncated; use another one"),
     ];
     for (name, bytes, expected) in cases {
         let err = read(bytes, usize::MAX).unwrap_err();
@@ -218,10 +193,7 @@ async fn a_damaged_backup_is_refused_or_holds_the_original_state() {
         let (bytes, at) = sample(with_keys, form).await;
         // Parsing the key makes an encrypted backup slow to read.
         let count = if form == Form::Sealed { 40 } else { 200 };
-        let cases = Cases {
-            count,
-            deep_percent: 60,
-        };
+        let cases = Cases { count, deep_percent: 60 };
         cases.bytes(&bytes, |damaged| {
             let [whole, in_chunks] = [usize::MAX, 61].map(|chunk| read(damaged, chunk));
             assert_eq!(whole.is_ok(), in_chunks.is_ok());
@@ -253,22 +225,14 @@ impl Server {
         let pki = Arc::new(Pki::open(dir.path(), &ServerNames::default()).unwrap());
         let service =
             TowerToHyperService::new(guard(router(store.clone(), pki.clone()), store.clone()));
-        Self {
-            store,
-            pki,
-            service,
-            _dir: dir,
-        }
+        Self { store, pki, service, _dir: dir }
     }
 
     async fn get(&self, query: &str, group: Option<&str>) -> Response {
         let uri = format!("/skiff/v1/cluster/backup{query}");
         let mut request = http::Request::get(uri).body(Body::empty()).unwrap();
         if let Some(group) = group {
-            let who = Identity {
-                user: "somebody".into(),
-                groups: vec![group.into()].into(),
-            };
+            let who = Identity { user: "somebody".into(), groups: vec![group.into()].into() };
             request.extensions_mut().insert(who);
         }
         self.service.call(request).await.unwrap()
@@ -280,23 +244,13 @@ async fn the_stream_is_one_state_though_writes_go_on() {
     let server = Server::new().await;
     let before = bodies(&server.store.state_at());
     let mut body = server.get("", Some("system:masters")).await.into_body();
-    let mut bytes = body
-        .frame()
-        .await
-        .unwrap()
-        .unwrap()
-        .into_data()
-        .unwrap()
-        .to_vec();
+    let mut bytes = body.frame().await.unwrap().unwrap().into_data().unwrap().to_vec();
     let later = (0..50).map(|number| config_map(&format!("later{number}"), 10));
     server.store.propose(later.collect()).await.unwrap();
     while let Some(frame) = body.frame().await {
         bytes.extend_from_slice(&frame.unwrap().into_data().unwrap());
     }
-    let keys = Keys {
-        ca_cert: server.pki.ca_pem(),
-        ca_key: server.pki.ca_key_pem(),
-    };
+    let keys = Keys { ca_cert: server.pki.ca_pem(), ca_key: server.pki.ca_key_pem() };
     let backup = read_with(Some(&keys), &bytes, 1000).unwrap();
     let at = backup.at.unwrap();
     assert_eq!(bodies(&at), before);
@@ -308,16 +262,11 @@ async fn the_stream_is_one_state_though_writes_go_on() {
 #[tokio::test]
 async fn the_keys_come_only_when_asked_for_and_fit() {
     let server = Server::new().await;
-    let body = server
-        .get("?keys=true", Some("system:masters"))
-        .await
-        .into_body();
+    let body = server.get("?keys=true", Some("system:masters")).await.into_body();
     let bytes = body.collect().await.unwrap().to_bytes();
     let keys = read(&bytes, usize::MAX).unwrap().keys.unwrap();
     recovery::check_keys(&keys, &server.pki.ca_hash()).unwrap();
-    let other = recovery::check_keys(&keys, &"00".repeat(32))
-        .unwrap_err()
-        .to_string();
+    let other = recovery::check_keys(&keys, &"00".repeat(32)).unwrap_err().to_string();
     assert!(other.contains("a different CA"), "{other}");
 }
 

@@ -46,11 +46,7 @@ pub(crate) fn router(cluster: Cluster, audit: Arc<Audit>) -> Router {
     Router::new()
         .route(protocol::HISTORY, get(cluster_history))
         .route(protocol::SERVER_HISTORY, get(local_history))
-        .with_state(History {
-            cluster,
-            audit,
-            search_lock: Arc::default(),
-        })
+        .with_state(History { cluster, audit, search_lock: Arc::default() })
 }
 
 fn object(uri: &Uri) -> Result<[String; 4], Status> {
@@ -65,10 +61,8 @@ async fn cluster_history(
 ) -> Result<Response, Failure> {
     let (object, store) = (object(&uri)?, history.cluster.store());
     let [group, resource, namespace, name] = &object;
-    let action = Action {
-        subresource: "history",
-        ..Action::new("get", group, resource, Some(name))
-    };
+    let action =
+        Action { subresource: "history", ..Action::new("get", group, resource, Some(name)) };
     let begins = who.viewer(store.state()).right_begins(namespace, &action);
     let access = AccessRequest::Action(namespace, action);
     let permitted = permit(store, &Requester::known(&who), &access).await;
@@ -82,8 +76,7 @@ async fn cluster_history(
         .map(|other| history.cluster.server_request(&other.address, &path))
         .collect();
     let answers = join_all(
-        asks.iter()
-            .map(|ask| tokio::time::timeout(PEER_TIMEOUT, ask.get::<Vec<Value>>())),
+        asks.iter().map(|ask| tokio::time::timeout(PEER_TIMEOUT, ask.get::<Vec<Value>>())),
     )
     .await;
     let mut unreachable = Vec::new();
@@ -95,9 +88,7 @@ async fn cluster_history(
     }
     changes.retain(|one| Millis::parse(text(one, "/time")).unwrap_or_default() >= begins);
     changes.sort_by(|a, b| text(a, "/time").cmp(text(b, "/time")));
-    Ok(response::ok(
-        &json!({"items": changes, "silentServers": unreachable}),
-    ))
+    Ok(response::ok(&json!({"items": changes, "silentServers": unreachable})))
 }
 
 async fn local_history(Shared(history): Shared<History>, uri: Uri) -> Result<Response, Failure> {
@@ -112,9 +103,7 @@ impl History {
             let _turn = search_lock;
             changes(&log, &object)
         });
-        found
-            .await
-            .map_err(|err| Status::failure(Reason::InternalError, err.to_string()))
+        found.await.map_err(|err| Status::failure(Reason::InternalError, err.to_string()))
     }
 }
 
@@ -125,9 +114,7 @@ fn changes(log: &Log, object: &[String; 4]) -> Vec<Value> {
         .open()
         .into_iter()
         .flat_map(|file| BufReader::new(file).split(b'\n').map_while(Result::ok));
-    let lines = lines
-        .flat_map(String::from_utf8)
-        .filter(|line| line.contains(&needle));
+    let lines = lines.flat_map(String::from_utf8).filter(|line| line.contains(&needle));
     let mut found = VecDeque::new();
     for event in lines.flat_map(|line| serde_json::from_str::<Value>(&line)) {
         let is_about = FIELDS

@@ -99,12 +99,10 @@ pub async fn ensure(
     let ca_hash = &pki.ca_hash();
     let mut stamper = stamper();
     let (now, state) = (stamper.at(), store.state());
-    let missing = NAMESPACES
-        .iter()
-        .filter(|name| state.get(&Key::cluster(Kind::Namespace, name)).is_none());
-    let mut writes: Vec<Write> = missing
-        .map(|name| namespace(name, &mut stamper).create())
-        .collect();
+    let missing =
+        NAMESPACES.iter().filter(|name| state.get(&Key::cluster(Kind::Namespace, name)).is_none());
+    let mut writes: Vec<Write> =
+        missing.map(|name| namespace(name, &mut stamper).create()).collect();
     if !has_tokens(dir, ca_hash, &state, now) {
         let (tokens, known) = new_tokens(&me.name, ca_hash, now, &mut stamper);
         writes.extend(known);
@@ -173,10 +171,7 @@ async fn propose(store: &Store, writes: Vec<Write>) -> Result<(), BootstrapError
     if writes.is_empty() {
         return Ok(());
     }
-    let outcomes = store
-        .propose(writes)
-        .await
-        .map_err(BootstrapError::Propose)?;
+    let outcomes = store.propose(writes).await.map_err(BootstrapError::Propose)?;
     let is_done = |outcome: &&Outcome| matches!(outcome, Outcome::Done(_));
     let written = outcomes.iter().filter(is_done).count();
     tracing::info!(written, "wrote the system objects");

@@ -136,8 +136,7 @@ impl Cluster {
         if !self.lagging_servers(&members, step).await.is_empty() {
             return Ok(());
         }
-        self.advance_rotation(step + 1, Stage::Settled { ca }, Vec::new())
-            .await?;
+        self.advance_rotation(step + 1, Stage::Settled { ca }, Vec::new()).await?;
         tracing::info!("the cluster's old CA is no longer trusted");
         Ok(())
     }
@@ -165,8 +164,7 @@ impl Cluster {
         };
         let name = instance::ensure_stored(&state, &own.serving().hash(), &mut stamper());
         let stage = Stage::Introduced { ca, key };
-        self.advance_rotation(step, stage, name.into_iter().collect())
-            .await?;
+        self.advance_rotation(step, stage, name.into_iter().collect()).await?;
         tracing::info!("created a new cluster CA; the old one is still trusted");
         Ok(())
     }
@@ -204,8 +202,7 @@ impl Cluster {
         let old = own.serving().pem().to_owned();
         // Every existing join token contains the hash of the old CA.
         let tokens = token::revoke_all(&state);
-        self.advance_rotation(step + 1, Stage::InUse { ca, old }, tokens)
-            .await?;
+        self.advance_rotation(step + 1, Stage::InUse { ca, old }, tokens).await?;
         tracing::info!("the servers now present certificates from the new CA");
         Ok(())
     }
@@ -229,9 +226,7 @@ impl Cluster {
     async fn lagging_servers(&self, members: &Members, step: u64) -> Vec<String> {
         let asked = members.values().map(async |member| {
             let reached = self.step_of(member).await;
-            reached
-                .is_none_or(|reached| reached < step)
-                .then(|| member.name.clone())
+            reached.is_none_or(|reached| reached < step).then(|| member.name.clone())
         });
         join_all(asked).await.into_iter().flatten().collect()
     }
@@ -272,10 +267,7 @@ impl Cluster {
 }
 
 fn participants(names: impl IntoIterator<Item = String>, late: &[String]) -> Vec<Participant> {
-    let party = |name: String| Participant {
-        ready: !late.contains(&name),
-        name,
-    };
+    let party = |name: String| Participant { ready: !late.contains(&name), name };
     names.into_iter().map(party).collect()
 }
 

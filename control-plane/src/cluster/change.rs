@@ -106,10 +106,7 @@ pub(super) async fn transfer(
             moved.map_err(transfer_error_status)?
         }
     };
-    Ok(ok(&Changed {
-        id: leader,
-        name: name_of(&list.members, leader),
-    }))
+    Ok(ok(&Changed { id: leader, name: name_of(&list.members, leader) }))
 }
 
 impl Cluster {
@@ -118,11 +115,7 @@ impl Cluster {
         let moved = self.store().transfer_leadership(None).await;
         let leader = moved.map_err(transfer_error_status)?;
         let members = self.members();
-        let target = Target {
-            name: None,
-            id: Some(id),
-            force,
-        };
+        let target = Target { name: None, id: Some(id), force };
         let leader = members.get(&leader).ok_or_else(|| not_leader(None))?;
         let request = self.server_request(&leader.address, protocol::CLUSTER_REMOVE);
         let mut attempts = 1;
@@ -199,10 +192,7 @@ fn find(members: &Members, status: &RaftStatus, text: &str) -> Result<u64, Statu
     let by_id = text.parse().ok().filter(known);
     by_id.ok_or_else(|| {
         let names: Vec<&str> = members.values().map(|one| one.name.as_str()).collect();
-        let why = format!(
-            "server {text:?} not found; the servers are {}",
-            names.join(", ")
-        );
+        let why = format!("server {text:?} not found; the servers are {}", names.join(", "));
         Status::failure(Reason::NotFound, why)
     })
 }
@@ -218,9 +208,7 @@ fn check_promotion(status: &RaftStatus, server: &Changed, force: bool) -> Result
     match role(status, server.id) {
         Some(Role::Leader | Role::Voter) => return Err(format!("{name} is already a voter")),
         None => {
-            return Err(format!(
-                "{name} has not joined the Raft group yet; try again"
-            ));
+            return Err(format!("{name} has not joined the Raft group yet; try again"));
         }
         Some(Role::Learner) => {}
     }
@@ -239,10 +227,9 @@ fn check_promotion(status: &RaftStatus, server: &Changed, force: bool) -> Result
 /// Checks whether leadership can be transferred to `to`, or to any other voter if that is `None`.
 fn check_transfer(members: &Members, status: &RaftStatus, to: Option<u64>) -> Result<(), String> {
     match to {
-        Some(id) if role(status, id) == Some(Role::Learner) => Err(format!(
-            "{} is not a voter yet and cannot become leader",
-            name_of(members, id)
-        )),
+        Some(id) if role(status, id) == Some(Role::Learner) => {
+            Err(format!("{} is not a voter yet and cannot become leader", name_of(members, id)))
+        }
         None if status.voters.len() < 2 => {
             Err("there is no other voter to transfer leadership to".to_owned())
         }
@@ -278,17 +265,9 @@ mod tests {
             ("it is silent, by force", promotion(4, true), None),
             ("it has one", promotion(2, false), Some("already")),
             ("it is nobody", promotion(9, true), Some("not joined")),
-            (
-                "a voter",
-                check_transfer(&all, &status, Some(2)).err(),
-                None,
-            ),
+            ("a voter", check_transfer(&all, &status, Some(2)).err(), None),
             ("any voter", check_transfer(&all, &status, None).err(), None),
-            (
-                "a learner",
-                check_transfer(&all, &status, Some(3)).err(),
-                Some("c is not a voter"),
-            ),
+            ("a learner", check_transfer(&all, &status, Some(3)).err(), Some("c is not a voter")),
             (
                 "nobody else",
                 check_transfer(&all, &group(&[1], &[], &[]), None).err(),

@@ -93,11 +93,7 @@ struct Role {
 impl Role {
     /// The role of a leader that is ready for writes. `member` and `leader` are placeholders: they are ignored when
     /// `leads` is true.
-    const LEADS: Self = Self {
-        member: 0,
-        leads: true,
-        leader: None,
-    };
+    const LEADS: Self = Self { member: 0, leads: true, leader: None };
 }
 
 /// What to do with a leader-only request.
@@ -151,13 +147,10 @@ fn verdict(attempt: &Result<Response, ForwardError>) -> Verdict {
 /// will be rejected as unauthenticated.
 fn is_served_locally(method: &Method, path: &str, has_identity: bool) -> bool {
     let read = matches!(*method, Method::GET | Method::HEAD) && !LEADER_ONLY_PATHS.contains(&path);
-    let needs_no_leader = [
-        protocol::SERVER_LOCATE,
-        protocol::SERVER_ERASE,
-        protocol::BACKUP_REPOSITORY,
-    ]
-    .contains(&path)
-        || is_pod_connection(path);
+    let needs_no_leader =
+        [protocol::SERVER_LOCATE, protocol::SERVER_ERASE, protocol::BACKUP_REPOSITORY]
+            .contains(&path)
+            || is_pod_connection(path);
     read || needs_no_leader || (!has_identity && !path.starts_with(protocol::PREFIX))
 }
 
@@ -174,11 +167,7 @@ impl Forwarder {
             return Role::LEADS;
         }
         let status = self.store.status();
-        Role {
-            member: status.member,
-            leads: false,
-            leader: status.leader,
-        }
+        Role { member: status.member, leads: false, leader: status.leader }
     }
 
     /// Waits for a leader, and has it handle the request.
@@ -225,9 +214,7 @@ impl Forwarder {
     /// Handles a request as the leader. `None` if it had no effect because the term has ended.
     async fn lead(&self, local: &Handler, parts: &Parts, body: &Bytes) -> Option<Response> {
         let term = self.store.leads_in();
-        let response = local
-            .handle(Request::from_parts(parts.clone(), body.clone().into()))
-            .await;
+        let response = local.handle(Request::from_parts(parts.clone(), body.clone().into())).await;
         // Skiff's own routes may have done a part of their work.
         let is_repeatable = response.status() == StatusCode::SERVICE_UNAVAILABLE
             && !parts.uri.path().starts_with(protocol::PREFIX);
@@ -290,9 +277,7 @@ fn lost() -> Refused {
 /// Whether the path is a subresource that connects to a pod, such as exec. These need no leader, because every server
 /// has its own connection to each agent.
 pub(crate) fn is_pod_connection(path: &str) -> bool {
-    let part = path
-        .strip_prefix("/api/v1/namespaces/")
-        .and_then(|rest| rest.split('/').nth(3));
+    let part = path.strip_prefix("/api/v1/namespaces/").and_then(|rest| rest.split('/').nth(3));
     part.is_some_and(|part| Subresource::CONNECTING.iter().any(|one| one.path() == part))
 }
 
@@ -316,11 +301,7 @@ mod tests {
             ("elected just now, forwarded to", false, Some(1), true, Wait),
         ];
         for (name, leads, leader, forwarded, expected) in cases {
-            let role = Role {
-                member: 1,
-                leads,
-                leader,
-            };
+            let role = Role { member: 1, leads, leader };
             assert_eq!(step(role, forwarded), expected, "{name}");
         }
     }
@@ -335,11 +316,7 @@ mod tests {
         let why = String::new;
         let cases = [
             ("done", Ok(response(StatusCode::CREATED)), Verdict::Respond),
-            (
-                "refused",
-                Ok(response(StatusCode::CONFLICT)),
-                Verdict::Respond,
-            ),
+            ("refused", Ok(response(StatusCode::CONFLICT)), Verdict::Respond),
             (
                 "unavailable, for another reason",
                 Ok(response(StatusCode::SERVICE_UNAVAILABLE)),
@@ -348,20 +325,10 @@ mod tests {
             ("not the leader", Ok(send_back()), Verdict::Retry),
             (
                 "not dialled",
-                Err(ForwardError::Unreachable {
-                    member: 1,
-                    why: why(),
-                }),
+                Err(ForwardError::Unreachable { member: 1, why: why() }),
                 Verdict::Retry,
             ),
-            (
-                "broken off",
-                Err(ForwardError::Lost {
-                    member: 1,
-                    why: why(),
-                }),
-                Verdict::Lost,
-            ),
+            ("broken off", Err(ForwardError::Lost { member: 1, why: why() }), Verdict::Lost),
         ];
         for (name, attempt, expected) in cases {
             assert_eq!(verdict(&attempt), expected, "{name}");

@@ -77,9 +77,7 @@ pub(super) async fn join(
     drop(changing);
     let tokens = cluster.issue_tokens(&admission.member.name).await?;
     let (list, _) = cluster.view().await?;
-    let Member {
-        id, name, address, ..
-    } = &admission.member;
+    let Member { id, name, address, .. } = &admission.member;
     tracing::info!(member = id, name, address, "a server joined");
     // Apply any pending CA rotation step first, so that the new server does not get the old CA while other servers
     // already use the new one.
@@ -87,10 +85,7 @@ pub(super) async fn join(
     let pki = &cluster.0.pki;
     Ok(ok(&ServerJoinResponse {
         member: *id,
-        ca: CaPair {
-            cert: pki.ca_pem(),
-            key: pki.ca_key_pem(),
-        },
+        ca: CaPair { cert: pki.ca_pem(), key: pki.ca_key_pem() },
         revision: list.revision().0,
         members: list.members.into_values().collect(),
         founders: cluster.0.founders.clone(),
@@ -197,10 +192,7 @@ impl Cluster {
     /// Adds the new member to the Raft group as a learner, after removing the members left by its earlier attempts.
     async fn add(&self, admission: &Admission) -> Result<(), Status> {
         for id in &admission.replaced {
-            tracing::info!(
-                member = id,
-                "removing the member left by an earlier join attempt"
-            );
+            tracing::info!(member = id, "removing the member left by an earlier join attempt");
             self.change_members(MemberChange::Remove(*id)).await?;
         }
         let add = MemberChange::AddLearner(admission.member.id);
@@ -219,11 +211,7 @@ impl Cluster {
     /// # Errors
     /// A `Status` that tells the member the cause and the remedy.
     pub(crate) async fn announced(&self, announcement: &Announcement) -> Result<(), Status> {
-        let Announcement {
-            member,
-            formats,
-            virtual_ip,
-        } = announcement;
+        let Announcement { member, formats, virtual_ip } = announcement;
         check_name("server", &member.name)?;
         admission::check_address(&member.address).map_err(refuse)?;
         self.require_leader()?;

@@ -136,21 +136,14 @@ pub struct JoinOptions {
 impl JoinOptions {
     /// The valid server URLs, as `HOST:PORT`.
     pub(crate) fn addresses(&self) -> Vec<String> {
-        self.servers
-            .iter()
-            .flat_map(|url| address_of(url))
-            .collect()
+        self.servers.iter().flat_map(|url| address_of(url)).collect()
     }
 
     fn token(&self) -> Result<Token, JoinError> {
         let text = match (&self.token, &self.token_file) {
             (Some(text), _) => text.clone(),
-            (None, Some(path)) => {
-                std::fs::read_to_string(path).map_err(|source| JoinError::TokenFile {
-                    path: path.clone(),
-                    source,
-                })?
-            }
+            (None, Some(path)) => std::fs::read_to_string(path)
+                .map_err(|source| JoinError::TokenFile { path: path.clone(), source })?,
             (None, None) => return Err(JoinError::NoToken),
         };
         Token::parse(&text).ok_or(JoinError::BadToken)
@@ -210,10 +203,7 @@ pub(crate) async fn resolve_membership(
         StartMode::Member(record) => Ok(record),
         StartMode::Join => {
             let path = dir.join(MARKER_FILE);
-            let mark = |source| JoinError::Mark {
-                path: path.clone(),
-                source,
-            };
+            let mark = |source| JoinError::Mark { path: path.clone(), source };
             std::fs::write(&path, options.servers.join(", ")).map_err(mark)?;
             let answer = join_request(options, applicant).await?;
             let record = accept(dir, answer, applicant)?;
@@ -266,10 +256,9 @@ async fn join_request(
 fn refused(address: &str, err: ServerRequestError) -> JoinError {
     match err {
         ServerRequestError::Refused(status) => JoinError::Refused(status),
-        ServerRequestError::ForeignCluster { .. } => JoinError::WrongCa {
-            address: address.to_owned(),
-            source: err,
-        },
+        ServerRequestError::ForeignCluster { .. } => {
+            JoinError::WrongCa { address: address.to_owned(), source: err }
+        }
         ServerRequestError::NameMismatch { .. } => JoinError::Misnamed(err),
         ServerRequestError::Unreachable { .. } | ServerRequestError::Broken { .. } => {
             JoinError::NoResponse(err)
@@ -300,11 +289,7 @@ fn accept(
 fn address_of(url: &str) -> Result<String, JoinError> {
     let bad = || JoinError::BadUrl(url.to_owned());
     let url = url.trim();
-    let rest = if url.contains("://") {
-        url.to_owned()
-    } else {
-        format!("https://{url}")
-    };
+    let rest = if url.contains("://") { url.to_owned() } else { format!("https://{url}") };
     let uri: http::Uri = rest.parse().map_err(|_| bad())?;
     let plain = matches!(uri.path(), "" | "/") && uri.query().is_none();
     match (uri.scheme_str(), uri.host()) {
@@ -326,20 +311,8 @@ mod tests {
         let cases = [
             ("empty, alone", None, false, false, StartMode::Found),
             ("empty, invited", None, false, true, StartMode::Join),
-            (
-                "a founder that died early",
-                None,
-                true,
-                true,
-                StartMode::Found,
-            ),
-            (
-                "a member, invited again",
-                Some(record()),
-                true,
-                true,
-                StartMode::Member(record()),
-            ),
+            ("a founder that died early", None, true, true, StartMode::Found),
+            ("a member, invited again", Some(record()), true, true, StartMode::Member(record())),
             (
                 "joined, and died before its log was made",
                 Some(record()),
@@ -349,11 +322,7 @@ mod tests {
             ),
         ];
         for (name, record, has_log, has_join_servers, expected) in cases {
-            assert_eq!(
-                start_mode(record, has_log, has_join_servers),
-                expected,
-                "{name}"
-            );
+            assert_eq!(start_mode(record, has_log, has_join_servers), expected, "{name}");
         }
     }
 
@@ -365,10 +334,8 @@ mod tests {
             address: "127.0.0.1:1".into(),
             formats: Formats::default(),
         };
-        let to_join = JoinOptions {
-            servers: vec!["https://10.0.0.1:6443".into()],
-            ..JoinOptions::default()
-        };
+        let to_join =
+            JoinOptions { servers: vec!["https://10.0.0.1:6443".into()], ..JoinOptions::default() };
         let refused = resolve_membership(dir.path(), &to_join, &applicant).await;
         assert!(matches!(refused, Err(JoinError::NoToken)), "{refused:?}");
         let alone = resolve_membership(dir.path(), &JoinOptions::default(), &applicant).await;

@@ -64,11 +64,8 @@ pub(crate) async fn check_move(
         token: None,
     };
     // A server learns nothing from its own location.
-    let question = Location {
-        member: old.clone(),
-        founders: founders.to_vec(),
-        others: Vec::new(),
-    };
+    let question =
+        Location { member: old.clone(), founders: founders.to_vec(), others: Vec::new() };
     let answer = timeout(OLD_ADDRESS_TIMEOUT, request.post(&question)).await;
     match answer {
         Ok(Ok(Location { member, .. })) if member.id == old.id && member.address == old.address => {
@@ -190,12 +187,7 @@ impl Locator {
         }
         let members = self.roster.members();
         let tls = &self.cluster.0.tls;
-        let moved = Box::pin(check_move(
-            tls,
-            &found.founders,
-            members.get(id),
-            &found.member,
-        ));
+        let moved = Box::pin(check_move(tls, &found.founders, members.get(id), &found.member));
         moved.await.map_err(|error| refuse(error.to_string()))?;
         if self.roster.relocate(*id, address) {
             tracing::info!(member = id, address, "a server has a new address");

@@ -30,9 +30,7 @@ pub enum Role {
 #[must_use]
 pub fn urls(members: &Members) -> Vec<String> {
     let addresses = members.values().map(|member| &member.address);
-    addresses
-        .map(|address| format!("https://{address}"))
-        .collect()
+    addresses.map(|address| format!("https://{address}")).collect()
 }
 
 /// A member's role in the Raft group; `None` if it is not in the group.

@@ -168,10 +168,7 @@ impl Peers {
         if let Err(error) = thread::adopt(stream.get_mut().0) {
             return tracing::warn!(%error, "cannot take over a Raft connection");
         }
-        let accepted = self
-            .0
-            .clone()
-            .accept(stream, (handler, Handle::current()), over);
+        let accepted = self.0.clone().accept(stream, (handler, Handle::current()), over);
         self.0.tasks.spawn_on(accepted, &thread::runtime());
     }
 
@@ -199,11 +196,7 @@ impl Peers {
             Err(mut err) => {
                 let unsent = err.take_message().is_some();
                 let why = Chain(err.error()).to_string();
-                if unsent {
-                    Err(unreachable(why))
-                } else {
-                    Err(ForwardError::Lost { member, why })
-                }
+                if unsent { Err(unreachable(why)) } else { Err(ForwardError::Lost { member, why }) }
             }
         }
     }
@@ -287,13 +280,10 @@ impl Inner {
             });
             links.insert(member, link.clone());
             let (same_link, same_group) = (link.clone(), group.clone());
-            self.tasks.spawn_on(
-                async move { same_link.run(&*same_group).await },
-                &thread::runtime(),
-            );
-            let (group, sending) = (group.clone(), self.sending.clone());
             self.tasks
-                .spawn(async move { link.run_snapshots(&*group, &sending).await });
+                .spawn_on(async move { same_link.run(&*same_group).await }, &thread::runtime());
+            let (group, sending) = (group.clone(), self.sending.clone());
+            self.tasks.spawn(async move { link.run_snapshots(&*group, &sending).await });
         }
     }
 
@@ -305,9 +295,7 @@ impl Inner {
 /// Addresses a request to the link's member and adds this server's id.
 fn address(mut request: Request<Body>, link: &Link) -> Result<Request<Body>, http::Error> {
     let path = request.uri().path_and_query();
-    let uri = Uri::builder()
-        .scheme("https")
-        .authority(link.address.as_str());
+    let uri = Uri::builder().scheme("https").authority(link.address.as_str());
     let uri = uri.path_and_query(path.map_or("/", |path| path.as_str()));
     *request.uri_mut() = uri.build()?;
     request.headers_mut().insert(MEMBER, link.own.into());

@@ -96,8 +96,7 @@ pub(crate) struct ServerRequest<'a> {
 impl ServerRequest<'_> {
     /// Sends a `GET`.
     pub(crate) async fn get<A: DeserializeOwned>(&self) -> Result<A, ServerRequestError> {
-        self.exchange(Method::GET, Body::empty(), RESPONSE_TIMEOUT)
-            .await
+        self.exchange(Method::GET, Body::empty(), RESPONSE_TIMEOUT).await
     }
 
     /// Sends a `POST` with a JSON body.
@@ -106,8 +105,7 @@ impl ServerRequest<'_> {
         body: &impl Serialize,
     ) -> Result<A, ServerRequestError> {
         let body = serde_json::to_vec(body).map_err(|err| self.broken(err))?;
-        self.exchange(Method::POST, body.into(), RESPONSE_TIMEOUT)
-            .await
+        self.exchange(Method::POST, body.into(), RESPONSE_TIMEOUT).await
     }
 
     /// Sends a `PUT` with a streamed body, and waits up to `limit` for the response.
@@ -133,9 +131,7 @@ impl ServerRequest<'_> {
         if code.is_success() {
             return serde_json::from_slice(&body).map_err(|err| self.broken(err));
         }
-        Err(ServerRequestError::Refused(
-            self.refusal(code, &body).into(),
-        ))
+        Err(ServerRequestError::Refused(self.refusal(code, &body).into()))
     }
 
     /// Connects and completes the TLS handshake.
@@ -207,9 +203,6 @@ impl ServerRequest<'_> {
         &self,
         source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
     ) -> ServerRequestError {
-        ServerRequestError::Broken {
-            address: self.address.to_owned(),
-            source: source.into(),
-        }
+        ServerRequestError::Broken { address: self.address.to_owned(), source: source.into() }
     }
 }

@@ -201,12 +201,8 @@ fn follower(status: &RaftStatus, id: u64, leads: bool) -> MemberView {
         format: 0,
         role: role(status, id),
         active: leads.then(|| is_active(status, id)),
-        matched: follower
-            .map(|one| one.matched)
-            .or(own.then_some(status.last_index)),
-        lag: follower
-            .map(|one| agreement::lag(status, one))
-            .or(own.then_some(0)),
+        matched: follower.map(|one| one.matched).or(own.then_some(status.last_index)),
+        lag: follower.map(|one| agreement::lag(status, one)).or(own.then_some(0)),
         in_snapshot: follower.map(|one| one.in_snapshot).or(own.then_some(false)),
         disk_full: (id == status.member).then_some(status.disk_full),
         version: None,
@@ -226,9 +222,7 @@ mod tests {
         status.last_index = 105;
         let seen = view(&members([1, 2, 3, 4]), &status);
         let rows = seen.members.iter().map(|one| {
-            let MemberView {
-                role, active, lag, ..
-            } = one;
+            let MemberView { role, active, lag, .. } = one;
             (one.name.as_str(), *role, *active, *lag)
         });
         let expected = [

@@ -76,12 +76,7 @@ impl Running {
     ) -> Result<Value, ServerRequestError> {
         let tls = Arc::new(tls(self.dir.path(), who));
         let address = self.address();
-        let ask = ServerRequest {
-            address: &address,
-            tls,
-            path,
-            token: None,
-        };
+        let ask = ServerRequest { address: &address, tls, path, token: None };
         match body {
             Some(body) => ask.post(&body).await,
             None => ask.get().await,
@@ -103,16 +98,10 @@ impl Running {
 
     /// Generates and stores a join token with the given expiry time.
     async fn make_token(&self, usage: Usage, expires: i64) -> String {
-        let hash = Token::parse(&self.token(usage))
-            .unwrap()
-            .ca_hash()
-            .to_owned();
+        let hash = Token::parse(&self.token(usage)).unwrap().ca_hash().to_owned();
         let token = Token::generate(&hash);
-        let terms = TokenTerms {
-            usage,
-            expires: Some(Millis(expires)),
-            description: "a test".into(),
-        };
+        let terms =
+            TokenTerms { usage, expires: Some(Millis(expires)), description: "a test".into() };
         let draft = token.draft(&terms, &mut Stamper::new(Millis(0), 3));
         self.store().propose(vec![draft.create()]).await.unwrap();
         token.text()
@@ -143,11 +132,7 @@ fn refused(answer: Result<Value, ServerRequestError>, code: u16, words: &str) {
     match answer {
         Err(ServerRequestError::Refused(status)) => {
             assert_eq!(status.code, code, "{}", status.message);
-            assert!(
-                status.message.contains(words),
-                "{:?} does not say {words:?}",
-                status.message
-            );
+            assert!(status.message.contains(words), "{:?} does not say {words:?}", status.message);
         }
         other => panic!("{other:?} instead of {code} {words:?}"),
     }
@@ -168,23 +153,12 @@ async fn until(is_so: impl Fn() -> bool) {
 async fn a_founder_lists_itself_and_gives_tokens_for_both() {
     let a = founder().await;
     let members = of(&a.store().state());
-    let expected = Member {
-        id: 1,
-        name: "a".into(),
-        address: a.address(),
-        format: FORMAT,
-    };
+    let expected = Member { id: 1, name: "a".into(), address: a.address(), format: FORMAT };
     assert_eq!(members.into_values().collect::<Vec<_>>(), [expected]);
     let listed = a.ask("admin", "/skiff/v1/servers", None).await.unwrap();
     let servers = json!([{"id": 1, "name": "a", "address": a.address()}]);
-    assert_eq!(
-        (&listed["servers"], &listed["leader"]),
-        (&servers, &json!(1))
-    );
-    let status = a
-        .ask("admin", "/skiff/v1/cluster/status", None)
-        .await
-        .unwrap();
+    assert_eq!((&listed["servers"], &listed["leader"]), (&servers, &json!(1)));
+    let status = a.ask("admin", "/skiff/v1/cluster/status", None).await.unwrap();
     assert_eq!(status["members"][0]["role"], "leader");
     assert_eq!(status["members"][0]["lag"], 0);
     assert_ne!(a.token(Usage::Agent), a.token(Usage::Server));
@@ -196,20 +170,12 @@ async fn joining_answers_with_all_that_a_server_needs() {
     let a = founder().await;
     let token = a.token(Usage::Server);
     let answer = a.join(&token, applicant("b", 7001)).await.unwrap();
-    assert_eq!(
-        (&answer["member"], &answer["founders"]),
-        (&json!(2), &json!([1]))
-    );
+    assert_eq!((&answer["member"], &answer["founders"]), (&json!(2), &json!([1])));
     let names = answer["members"].as_array().unwrap().iter();
-    let names: Vec<_> = names
-        .map(|member| member["name"].as_str().unwrap())
-        .collect();
+    let names: Vec<_> = names.map(|member| member["name"].as_str().unwrap()).collect();
     assert_eq!(names, ["a", "b"]);
     let cert = answer["ca"]["cert"].as_str().unwrap();
-    assert_eq!(
-        cert,
-        std::fs::read_to_string(a.dir.path().join("pki/ca.crt")).unwrap()
-    );
+    assert_eq!(cert, std::fs::read_to_string(a.dir.path().join("pki/ca.crt")).unwrap());
     let now = jiff::Timestamp::now().into();
     let state = a.store().state();
     for (field, usage) in [("agent", Usage::Agent), ("server", Usage::Server)] {
@@ -251,19 +217,9 @@ async fn a_refused_join_gives_the_reason() {
         (&agents, applicant("b", 7001), 401, "not valid for a server"),
         (&late, applicant("b", 7001), 401, "expired"),
         (&unknown, applicant("b", 7001), 401, "not known"),
-        (
-            &servers,
-            applicant("a", 7001),
-            409,
-            "the name \"a\" belongs",
-        ),
+        (&servers, applicant("a", 7001), 409, "the name \"a\" belongs"),
         (&servers, applicant("B!", 7001), 400, "server name"),
-        (
-            &servers,
-            json!({"name": "b", "address": "here"}),
-            409,
-            "HOST:PORT",
-        ),
+        (&servers, json!({"name": "b", "address": "here"}), 409, "HOST:PORT"),
         (&servers, json!({"name": "b"}), 400, "address"),
         (&servers, future, 409, "upgrade the other servers first"),
         (&servers, past, 409, "upgrade it"),
@@ -289,26 +245,13 @@ async fn a_refused_join_gives_the_reason() {
 async fn only_administrators_and_servers_manage_membership() {
     let a = founder().await;
     let address = a.address();
-    let hash = Token::parse(&a.token(Usage::Server))
-        .unwrap()
-        .ca_hash()
-        .to_owned();
+    let hash = Token::parse(&a.token(Usage::Server)).unwrap().ca_hash().to_owned();
     let tls = Arc::new(joining_tls(&hash).unwrap());
     for path in ["/skiff/v1/servers", "/skiff/v1/cluster/status"] {
-        let nobody = ServerRequest {
-            address: &address,
-            tls: tls.clone(),
-            path,
-            token: None,
-        };
+        let nobody = ServerRequest { address: &address, tls: tls.clone(), path, token: None };
         refused(nobody.get().await, 401, "Unauthorized");
     }
-    for path in [
-        "cluster/remove",
-        "cluster/transfer",
-        "cluster/token",
-        "servers/tokens",
-    ] {
+    for path in ["cluster/remove", "cluster/transfer", "cluster/token", "servers/tokens"] {
         let nobody = ServerRequest {
             address: &address,
             tls: tls.clone(),
@@ -358,13 +301,7 @@ async fn servers_leave_and_the_last_one_stays() {
 async fn a_removed_server_cannot_announce_itself() {
     let a = founder().await;
     let announcement = json!({"id": 9, "name": "ghost", "address": "h:1", "format": FORMAT});
-    let announced = a
-        .ask(
-            "server",
-            skiff_api::protocol::SERVER_ANNOUNCE,
-            Some(announcement),
-        )
-        .await;
+    let announced = a.ask("server", skiff_api::protocol::SERVER_ANNOUNCE, Some(announcement)).await;
     refused(announced, 403, "was removed from the cluster");
     a.server.stop().await;
 }
@@ -380,9 +317,7 @@ async fn an_invitation_is_an_expiring_server_token() {
     let (state, now) = (a.store().state(), Millis::from(jiff::Timestamp::now()));
     token.verify(Usage::Server, &state, now).unwrap();
     let day = Duration::from_secs(24 * 3600);
-    let expired = token
-        .verify(Usage::Server, &state, now.after(day))
-        .unwrap_err();
+    let expired = token.verify(Usage::Server, &state, now.after(day)).unwrap_err();
     assert!(expired.message.contains("expired"));
     // Tokens that expired long ago are deleted.
     assert!(state.get(&Token::parse(&late).unwrap().key()).is_none());
@@ -446,22 +381,10 @@ async fn a_server_that_cannot_join_says_what_to_do() {
     let agents = a.token(Usage::Agent);
     let cases = [
         (with(&|one| one.token = None), "--for-server"),
-        (
-            with(&|one| one.token = Some("x".into())),
-            "ID.SECRET.CA-HASH",
-        ),
-        (
-            with(&|one| one.servers = vec!["http://first".into()]),
-            "https://HOST:PORT",
-        ),
-        (
-            with(&|one| one.token = Some(foreign.clone())),
-            "has a different CA than the join token",
-        ),
-        (
-            with(&|one| one.token = Some(agents.clone())),
-            "not valid for a server",
-        ),
+        (with(&|one| one.token = Some("x".into())), "ID.SECRET.CA-HASH"),
+        (with(&|one| one.servers = vec!["http://first".into()]), "https://HOST:PORT"),
+        (with(&|one| one.token = Some(foreign.clone())), "has a different CA than the join token"),
+        (with(&|one| one.token = Some(agents.clone())), "not valid for a server"),
     ];
     for (invitation, words) in cases {
         let dir = tempfile::tempdir().unwrap();
@@ -517,17 +440,11 @@ async fn three_servers_form_a_cluster_and_know_each_other() {
     }
     // Every server returns the cluster status, although only the leader has that information.
     for one in &all {
-        let status = one
-            .ask("admin", "/skiff/v1/cluster/status", None)
-            .await
-            .unwrap();
+        let status = one.ask("admin", "/skiff/v1/cluster/status", None).await.unwrap();
         let members = status["members"].as_array().unwrap();
         let roles: Vec<_> = members.iter().map(|member| &member["role"]).collect();
         assert_eq!(roles, ["leader", "voter", "voter"]);
-        assert!(
-            members.iter().all(|member| member["lag"].is_u64()),
-            "{status}"
-        );
+        assert!(members.iter().all(|member| member["lag"].is_u64()), "{status}");
     }
     for one in all {
         one.server.stop().await;
@@ -538,9 +455,7 @@ async fn three_servers_form_a_cluster_and_know_each_other() {
 async fn the_leadership_moves_and_the_leader_can_be_removed() {
     let [a, b, c] = three().await;
     let moved = json!({"to": "b"});
-    let moved = c
-        .ask("admin", "/skiff/v1/cluster/transfer", Some(moved))
-        .await;
+    let moved = c.ask("admin", "/skiff/v1/cluster/transfer", Some(moved)).await;
     assert_eq!(moved.unwrap()["name"], "b");
     until(|| b.store().is_leader()).await;
     let gone = json!({"name": "b"});
@@ -565,10 +480,7 @@ async fn a_leader_hands_over_when_it_stops_and_comes_back_at_another_address() {
     server.stop().await;
     until(|| b.store().is_leader() || c.store().is_leader()).await;
     // Exactly one election took place: the leader handed over before it stopped.
-    assert_eq!(
-        b.store().status().term.max(c.store().status().term),
-        term + 1
-    );
+    assert_eq!(b.store().status().term.max(c.store().status().term), term + 1);
     let server = Server::start(config(dir.path(), "a")).await.unwrap();
     assert_ne!(server.address.to_string(), before);
     let address = server.address.to_string();

@@ -39,10 +39,7 @@ pub(crate) fn pending_version(state: &State) -> Option<String> {
 pub(crate) fn held_back(member: &Member, state: &State) -> Member {
     let held = pending(state).map(|pending| pending.format);
     let limit = held.filter(|format| *format > 0).unwrap_or(u16::MAX);
-    Member {
-        format: member.format.min(limit),
-        ..member.clone()
-    }
+    Member { format: member.format.min(limit), ..member.clone() }
 }
 
 /// Begins or ends an upgrade.
@@ -108,11 +105,7 @@ mod tests {
 
     fn begin(build: &str, from: &[(&str, &str)]) -> Change {
         let from = from.iter().map(|(id, old)| ((*id).into(), (*old).into()));
-        Change::Begin(Pending {
-            build: build.into(),
-            from: from.collect(),
-            ..Pending::default()
-        })
+        Change::Begin(Pending { build: build.into(), from: from.collect(), ..Pending::default() })
     }
 
     #[test]
@@ -120,10 +113,7 @@ mod tests {
         let mut state = State::default();
         list(&mut state, &members([1, 2, 3]));
         let written = write_format(&members::of(&state));
-        let newer = Member {
-            format: written + 1,
-            ..member(1)
-        };
+        let newer = Member { format: written + 1, ..member(1) };
         apply(&mut state, begin("b", &[("server/a", "a")])).unwrap();
         assert_eq!(held_back(&newer, &state).format, written);
 

@@ -48,13 +48,7 @@ pub(super) async fn add(
     body: Bytes,
 ) -> Result<Response, Failure> {
     cluster.require_leader()?;
-    let AddUserRequest {
-        name,
-        groups,
-        ttl_seconds,
-        mut server,
-        replace_loopback,
-    } = read(&body)?;
+    let AddUserRequest { name, groups, ttl_seconds, mut server, replace_loopback } = read(&body)?;
     let bad = |why: String| Status::failure(Reason::BadRequest, why);
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
     let all = groups.iter().copied();

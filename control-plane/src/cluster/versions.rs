@@ -52,10 +52,7 @@ impl Gate for AgentVersion {
     type Held = ();
 
     async fn pass(&self, request: Request) -> Result<(Request, ()), Response> {
-        let program = request
-            .headers()
-            .get(USER_AGENT)
-            .and_then(|value| value.to_str().ok());
+        let program = request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok());
         if let Some(version) = program.and_then(|program| program.strip_prefix("skiff-agent/"))
             && let Err(too_old) = compatibility::check("this agent", version)
         {

@@ -79,9 +79,7 @@ async fn serve_targets(scanner: &Scanner) {
         if targets.is_empty() {
             return;
         }
-        let needs_findings = targets
-            .iter()
-            .any(|one| one.target.format != Format::Heartbeat);
+        let needs_findings = targets.iter().any(|one| one.target.format != Format::Heartbeat);
         let mut old = std::mem::take(&mut tasks);
         for stored in targets {
             let uid = stored.secret.meta().uid.clone();
@@ -133,10 +131,7 @@ impl Delivery {
     ) -> (Target, AbortOnDropHandle<()>) {
         let delivery = Self {
             scanner: scanner.clone(),
-            secret: (
-                stored.secret.key().clone(),
-                stored.secret.meta().uid.clone(),
-            ),
+            secret: (stored.secret.key().clone(), stored.secret.meta().uid.clone()),
             target: stored.target.clone(),
             ledger: stored.ledger,
             has_new_outcome: false,
@@ -158,10 +153,7 @@ impl Delivery {
     /// Whether a quorum confirms this leader, and the target still exists.
     async fn may_send(&self) -> bool {
         let store = self.scanner.cluster.store();
-        let exists = store
-            .read()
-            .await
-            .is_ok_and(|state| self.stored(&state).is_some());
+        let exists = store.read().await.is_ok_and(|state| self.stored(&state).is_some());
         exists && store.is_leader()
     }
 
@@ -274,10 +266,7 @@ impl Delivery {
         let (namespace, name) = (&finding.object.namespace, &finding.object.name);
         let key = Key::new(Kind::Pod, namespace, name);
         let pod = self.scanner.cluster.store().state().get(&key).cloned()?;
-        let text = self
-            .scanner
-            .log(&pod, finding.container.as_ref()?, Run::Previous)
-            .await?;
+        let text = self.scanner.log(&pod, finding.container.as_ref()?, Run::Previous).await?;
         let skipped = text.lines().count().saturating_sub(LOG_LINES);
         Some(text.lines().skip(skipped).map(str::to_owned).collect())
     }

@@ -23,9 +23,7 @@ pub(super) async fn list(
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Failure> {
-    let only = Query::parse(query.as_deref())?
-        .get("namespace")
-        .map(str::to_owned);
+    let only = Query::parse(query.as_deref())?.get("namespace").map(str::to_owned);
     let turn = timeout(TURN_TIMEOUT, Arc::clone(&scanner.listing_turn).lock_owned()).await;
     let turn = turn.map_err(|_| overloaded("too many requests for applications are waiting"))?;
     let viewer = who.viewer(scanner.cluster.store().read().await.map_err(unavailable)?);
@@ -34,14 +32,7 @@ pub(super) async fn list(
         let reports = &scanner.reports;
         let gateways = reports.gateways.known(&viewer.state, Instant::now());
         let traffic = |service: &_| reports.usage.traffic(service);
-        ok(&applications::list(
-            &viewer,
-            only.as_deref(),
-            &gateways,
-            &traffic,
-        ))
+        ok(&applications::list(&viewer, only.as_deref(), &gateways, &traffic))
     });
-    Ok(listed
-        .await
-        .map_err(|error| Status::failure(Reason::InternalError, error.to_string()))?)
+    Ok(listed.await.map_err(|error| Status::failure(Reason::InternalError, error.to_string()))?)
 }

@@ -17,21 +17,13 @@ pub(super) fn read(secret: &Object) -> Option<Certificate> {
     let alternatives = parsed.subject_alternative_name().ok().flatten();
     let names = alternatives.iter().flat_map(|one| &one.value.general_names);
     let names = names.filter_map(|one| {
-        if let GeneralName::DNSName(name) = one {
-            Some((*name).to_owned())
-        } else {
-            None
-        }
+        if let GeneralName::DNSName(name) = one { Some((*name).to_owned()) } else { None }
     });
     let key =
         secret_bytes(&value, "tls.key").and_then(|pem| PrivateKeyDer::from_pem_slice(&pem).ok());
     let provider = rustls::crypto::ring::default_provider();
     Some(Certificate {
-        not_before_millis: parsed
-            .validity()
-            .not_before
-            .timestamp()
-            .saturating_mul(1000),
+        not_before_millis: parsed.validity().not_before.timestamp().saturating_mul(1000),
         not_after_millis: parsed.validity().not_after.timestamp().saturating_mul(1000),
         names: names.collect(),
         has_key: key

@@ -69,17 +69,9 @@ impl Scanner {
         let state = &viewer.state;
         let members = members::of(state);
         let raft = self.cluster.store().status();
-        let name_of = |id| {
-            members
-                .get(id)
-                .map_or_else(|| id.to_string(), |one| one.name.clone())
-        };
+        let name_of = |id| members.get(id).map_or_else(|| id.to_string(), |one| one.name.clone());
         let observed = Observations {
-            voters: raft
-                .voters
-                .iter()
-                .map(|id| (name_of(id), is_active(&raft, *id)))
-                .collect(),
+            voters: raft.voters.iter().map(|id| (name_of(id), is_active(&raft, *id))).collect(),
             server_addresses: members
                 .values()
                 .map(|one| (one.name.clone(), one.address.clone()))
@@ -116,17 +108,13 @@ impl Observer for Inquirer {
         let ids = Vec::from_iter(inquiries.iter().map(Inquiry::id));
         let mut by_node: BTreeMap<Option<&Arc<str>>, Vec<&Inquiry>> = BTreeMap::new();
         for (inquiry, id) in inquiries.iter().zip(&ids) {
-            if lock(&self.cache.0)
-                .get(id)
-                .is_some_and(|one| self.began < one.expires)
-            {
+            if lock(&self.cache.0).get(id).is_some_and(|one| self.began < one.expires) {
                 continue;
             }
             match inquiry {
-                Inquiry::Certificate(secret) => self.keep(
-                    inquiry,
-                    Some(Answer::Certificate(certificate::read(secret))),
-                ),
+                Inquiry::Certificate(secret) => {
+                    self.keep(inquiry, Some(Answer::Certificate(certificate::read(secret))))
+                }
                 Inquiry::Ingress(ingress) => self.keep(inquiry, self.review(ingress)),
                 Inquiry::Rollback(revision) => {
                     self.keep(inquiry, self.rollback(Revision(*revision)))
@@ -146,9 +134,8 @@ impl Observer for Inquirer {
         let queues = by_node.into_values().map(|mut queue| {
             // Ports and disks matter most, and need the least of Docker.
             queue.sort_by_key(|one| is_costly(one));
-            stream::iter(queue).for_each_concurrent(REQUESTS_PER_NODE, |one| {
-                Box::pin(self.request(one, deadline))
-            })
+            stream::iter(queue)
+                .for_each_concurrent(REQUESTS_PER_NODE, |one| Box::pin(self.request(one, deadline)))
         });
         self.runtime.block_on(join_all(queues));
         lock(&self.spent).on_requests += began.elapsed();
@@ -170,12 +157,7 @@ const fn is_costly(inquiry: &Inquiry) -> bool {
 
 impl Inquirer {
     pub(super) fn context(&self) -> Context<'_> {
-        Context {
-            viewer: &self.viewer,
-            observed: &self.observed,
-            observer: self,
-            now: now(),
-        }
+        Context { viewer: &self.viewer, observed: &self.observed, observer: self, now: now() }
     }
 
     /// How long it has waited for other machines.
@@ -185,29 +167,16 @@ impl Inquirer {
 
     pub(super) fn answers(&self) -> Answers {
         let cache = lock(&self.cache.0);
-        cache
-            .iter()
-            .filter_map(|(id, one)| Some((id.clone(), one.answer.clone()?)))
-            .collect()
+        cache.iter().filter_map(|(id, one)| Some((id.clone(), one.answer.clone()?))).collect()
     }
 
     /// Without a new answer the last one stands, so that a slow machine does not end an alert.
     fn keep(&self, inquiry: &Inquiry, answer: Option<Answer>) {
-        let lifetime = if is_costly(inquiry) {
-            FRESH_FOR.1
-        } else {
-            FRESH_FOR.0
-        };
+        let lifetime = if is_costly(inquiry) { FRESH_FOR.1 } else { FRESH_FOR.0 };
         let id = inquiry.id();
         let mut cache = lock(&self.cache.0);
         let answer = answer.or_else(|| cache.remove(&id)?.answer);
-        cache.insert(
-            id,
-            Cached {
-                answer,
-                expires: Instant::now() + lifetime,
-            },
-        );
+        cache.insert(id, Cached { answer, expires: Instant::now() + lifetime });
     }
 
     async fn request(&self, inquiry: &Inquiry, deadline: Instant) {
@@ -228,33 +197,21 @@ impl Inquirer {
     fn review(&self, ingress: &Object) -> Option<Answer> {
         let mut value = ingress.to_value();
         // These are meant for cert-manager. If it does not act on them, the missing certificate is the problem.
-        if let Some(all) = value
-            .pointer_mut("/metadata/annotations")
-            .and_then(serde_json::Value::as_object_mut)
+        if let Some(all) =
+            value.pointer_mut("/metadata/annotations").and_then(serde_json::Value::as_object_mut)
         {
             all.retain(|name, _| !name.contains("cert-manager.io/"));
         }
-        let classes = Vec::from_iter(
-            self.viewer
-                .state
-                .list(Kind::IngressClass, None)
-                .map(Object::to_value),
-        );
-        Some(Answer::Ingress(self.scanner.ingress_check?(
-            &value, &classes,
-        )))
+        let classes =
+            Vec::from_iter(self.viewer.state.list(Kind::IngressClass, None).map(Object::to_value));
+        Some(Answer::Ingress(self.scanner.ingress_check?(&value, &classes)))
     }
 
     fn search(&self, find: impl FnOnce(Past<'_>) -> Option<Answer>) -> Option<Answer> {
-        JOURNAL_TIMEOUT
-            .1
-            .checked_sub(lock(&self.spent).on_journal)?;
+        JOURNAL_TIMEOUT.1.checked_sub(lock(&self.spent).on_journal)?;
         let began = Instant::now();
         let source = &Hurried(self.scanner.cluster.store().journal());
-        let found = find(Past {
-            viewer: &self.viewer,
-            source,
-        });
+        let found = find(Past { viewer: &self.viewer, source });
         lock(&self.spent).on_journal += began.elapsed();
         found
     }
@@ -264,12 +221,10 @@ impl Inquirer {
     }
 
     fn rollback(&self, revision: Revision) -> Option<Answer> {
-        self.search(
-            |past| match past.helm_advice(&past.command(revision).ok()?)? {
-                HelmAdvice::Run(line) => Some(Answer::Rollback(line)),
-                HelmAdvice::Uninstalled | HelmAdvice::Unknown => None,
-            },
-        )
+        self.search(|past| match past.helm_advice(&past.command(revision).ok()?)? {
+            HelmAdvice::Run(line) => Some(Answer::Rollback(line)),
+            HelmAdvice::Uninstalled | HelmAdvice::Unknown => None,
+        })
     }
 }
 
@@ -285,11 +240,7 @@ impl Source for Hurried<'_> {
         let end = OnceCell::new();
         self.0.scan(newest, &mut |entry| {
             let deadline = *end.get_or_init(|| Instant::now() + JOURNAL_TIMEOUT.0);
-            if Instant::now() < deadline {
-                visit(entry)
-            } else {
-                ControlFlow::Break(())
-            }
+            if Instant::now() < deadline { visit(entry) } else { ControlFlow::Break(()) }
         })
     }
 }

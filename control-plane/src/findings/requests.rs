@@ -46,18 +46,10 @@ pub(super) async fn node_disks(
     let node = query.get("node").unwrap_or_default();
     let answer = if query.flag("consumers") {
         let contents = scanner.json::<Option<Vec<DiskContents>>>(node, "/consumers");
-        timeout(DISKS_TIMEOUT, contents)
-            .await
-            .ok()
-            .flatten()
-            .map(|all| ok(&all))
+        timeout(DISKS_TIMEOUT, contents).await.ok().flatten().map(|all| ok(&all))
     } else {
         let disks = scanner.json::<Disks>(node, "/disks");
-        timeout(DISKS_TIMEOUT, disks)
-            .await
-            .ok()
-            .flatten()
-            .map(|all| ok(&all))
+        timeout(DISKS_TIMEOUT, disks).await.ok().flatten().map(|all| ok(&all))
     };
     let why = format!("node {node:?} does not answer");
     Ok(answer.ok_or_else(|| Status::failure(Reason::NotFound, why))?)
@@ -67,16 +59,12 @@ pub(super) async fn own_denials(
     Shared(scanner): Shared<Scanner>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Failure> {
-    Ok(ok(&scanner
-        .denials
-        .recent(Query::parse(query.as_deref())?.get("namespace"))))
+    Ok(ok(&scanner.denials.recent(Query::parse(query.as_deref())?.get("namespace"))))
 }
 
 /// Compares the clock in an answer that has just arrived with this server's.
 fn with_skew(mut health: NodeHealth) -> NodeHealth {
-    health.skew_millis = health
-        .clock_millis
-        .map(|theirs| theirs.saturating_sub(now().0));
+    health.skew_millis = health.clock_millis.map(|theirs| theirs.saturating_sub(now().0));
     health
 }
 
@@ -86,13 +74,11 @@ impl Scanner {
         let node = inquiry.node().map_or("", |name| name);
         Some(match inquiry {
             Inquiry::Node(_) => Answer::Node(with_skew(self.json(node, "/disks").await?)),
-            Inquiry::Image(_, image) => Answer::Image(
-                self.json(node, &format!("/images/{}", hex::encode(image)))
-                    .await?,
-            ),
+            Inquiry::Image(_, image) => {
+                Answer::Image(self.json(node, &format!("/images/{}", hex::encode(image))).await?)
+            }
             Inquiry::Container(pod, name) => Answer::Container(
-                self.json(node, &format!("/pods/{}/containers/{name}", pod.meta().uid))
-                    .await?,
+                self.json(node, &format!("/pods/{}/containers/{name}", pod.meta().uid)).await?,
             ),
             Inquiry::Port(pod, port, contact) => {
                 let path = format!(
@@ -115,16 +101,9 @@ impl Scanner {
     }
 
     async fn bytes(&self, node: &str, path: &str) -> Option<Vec<u8>> {
-        let response = self
-            .reports
-            .nodes
-            .get(node, Caller::Server, path)
-            .await
-            .ok();
-        let mut body = response
-            .filter(|one| one.status().is_success())?
-            .into_body()
-            .into_data_stream();
+        let response = self.reports.nodes.get(node, Caller::Server, path).await.ok();
+        let mut body =
+            response.filter(|one| one.status().is_success())?.into_body().into_data_stream();
         let mut bytes = Vec::new();
         while bytes.len() < BYTES_MAX
             && let Some(Ok(piece)) = body.next().await
@@ -163,17 +142,13 @@ impl Scanner {
     }
 
     async fn server_disks(&self, state: &State, name: &str) -> Option<NodeHealth> {
-        let member = members::of(state)
-            .into_values()
-            .find(|one| one.name == name)?;
+        let member = members::of(state).into_values().find(|one| one.name == name)?;
         let raft = self.cluster.store().status();
         if member.id == raft.member {
             return Some(self.own_disks());
         }
-        let request = is_active(&raft, member.id).then(|| {
-            self.cluster
-                .server_request(&member.address, protocol::SERVER_DISKS)
-        })?;
+        let request = is_active(&raft, member.id)
+            .then(|| self.cluster.server_request(&member.address, protocol::SERVER_DISKS))?;
         request.get().await.ok()
     }
 
@@ -200,21 +175,14 @@ impl Scanner {
         let raft = self.cluster.store().status();
         let mut others = members::of(state);
         others.retain(|id, _| *id != raft.member && is_active(&raft, *id));
-        let requests = Vec::from_iter(others.values().map(|other| {
-            self.cluster
-                .server_request(&other.address, protocol::SERVER_DENIALS)
-        }));
+        let requests =
+            Vec::from_iter(others.values().map(|other| {
+                self.cluster.server_request(&other.address, protocol::SERVER_DENIALS)
+            }));
         let sent = Vec::from_iter(
-            requests
-                .iter()
-                .map(|request| timeout(DENIALS_TIMEOUT, request.get::<Vec<Denial>>())),
+            requests.iter().map(|request| timeout(DENIALS_TIMEOUT, request.get::<Vec<Denial>>())),
         );
-        let answers = join_all(sent)
-            .await
-            .into_iter()
-            .flatten()
-            .flatten()
-            .flatten();
+        let answers = join_all(sent).await.into_iter().flatten().flatten().flatten();
         answers.chain(self.denials.recent(None)).collect()
     }
 }

@@ -65,11 +65,7 @@ pub(super) async fn report(
         } else {
             status::survey(inquirer.context(), only.as_deref())
         };
-        if !report.partial
-            && report
-                .pods
-                .is_some_and(|pods| pods.total <= COUNTED_PODS_MAX)
-        {
+        if !report.partial && report.pods.is_some_and(|pods| pods.total <= COUNTED_PODS_MAX) {
             report.missing_precautions = Some(risks::missing(inquirer.context(), None).len());
         }
         report.omitted = report.findings.len().saturating_sub(FINDINGS_MAX);
@@ -83,18 +79,13 @@ pub(super) async fn report(
 
 fn assess(context: Context<'_>, only: Option<&str>) -> risks::Risks {
     let deadline = Instant::now() + FORECASTS_TIMEOUT;
-    let limits = Limits {
-        stamper: crate::util::stamper(),
-        is_overdue: &|| Instant::now() > deadline,
-    };
+    let limits =
+        Limits { stamper: crate::util::stamper(), is_overdue: &|| Instant::now() > deadline };
     risks::assess(context, only, &limits)
 }
 
 fn may_get_all_findings(viewer: &Viewer) -> bool {
-    let action = Action {
-        subresource: "findings",
-        ..Action::new("get", "", "nodes", None)
-    };
+    let action = Action { subresource: "findings", ..Action::new("get", "", "nodes", None) };
     viewer.allows("", &action)
 }
 

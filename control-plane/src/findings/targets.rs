@@ -30,30 +30,17 @@ const DELAY_SECONDS_MAX: u32 = 24 * 3600;
 fn check(target: &Target) -> Result<(), Status> {
     let name = &target.name;
     let is_label = (1..=63).contains(&name.len())
-        && name
-            .bytes()
-            .all(|one| matches!(one, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+        && name.bytes().all(|one| matches!(one, b'a'..=b'z' | b'0'..=b'9' | b'-'))
         && name.trim_matches('-') == name;
     let is_usable =
         |ca: &str| ca.len() <= CA_BYTES_MAX && roots(Some(ca)).is_some_and(|all| !all.is_empty());
     let address = Address::parse(&target.url);
-    let is_plain = address
-        .as_ref()
-        .is_ok_and(|one| one.origin.starts_with("http:"));
+    let is_plain = address.as_ref().is_ok_and(|one| one.origin.starts_with("http:"));
     let url_error = address.err().map(|error| error.to_string());
     let rules = [
-        (
-            !is_label,
-            "the name must have 1 to 63 lower-case letters, digits and inner hyphens",
-        ),
-        (
-            url_error.is_some(),
-            url_error.as_deref().unwrap_or_default(),
-        ),
-        (
-            target.url.len() > URL_BYTES_MAX,
-            "the URL is longer than 4096 bytes",
-        ),
+        (!is_label, "the name must have 1 to 63 lower-case letters, digits and inner hyphens"),
+        (url_error.is_some(), url_error.as_deref().unwrap_or_default()),
+        (target.url.len() > URL_BYTES_MAX, "the URL is longer than 4096 bytes"),
         (
             !(1..=DELAY_SECONDS_MAX).contains(&target.delay_seconds),
             "the delay or interval must be between 1s and 24h",
@@ -63,16 +50,9 @@ fn check(target: &Target) -> Result<(), Status> {
             "the CA must be PEM certificates of at most 64 KiB",
         ),
         (target.ca.is_some() && is_plain, "a CA needs an https URL"),
-        (
-            target.logs && target.format == Format::Heartbeat,
-            "a heartbeat carries no logs",
-        ),
+        (target.logs && target.format == Format::Heartbeat, "a heartbeat carries no logs"),
     ];
-    let broken: Vec<&str> = rules
-        .iter()
-        .filter(|rule| rule.0)
-        .map(|rule| rule.1)
-        .collect();
+    let broken: Vec<&str> = rules.iter().filter(|rule| rule.0).map(|rule| rule.1).collect();
     if broken.is_empty() {
         return Ok(());
     }
@@ -109,18 +89,14 @@ pub(super) async fn add(
         return Err(Status::failure(Reason::Conflict, why).into());
     }
     let create = |_: &State| Some(alerts::create(&target, &mut stamper()));
-    update(scanner.cluster.store(), create)
-        .await
-        .map_err(unavailable)?;
+    update(scanner.cluster.store(), create).await.map_err(unavailable)?;
     Ok(ok(&json!({})))
 }
 
 pub(super) async fn list(Shared(scanner): Shared<Scanner>) -> Result<Response, Failure> {
     let targets = alerts::targets(&latest(&scanner).await?).into_iter();
     let listed = targets.map(|Stored { target, ledger, .. }| TargetStatus {
-        origin: Address::parse(&target.url)
-            .map(|one| one.origin)
-            .unwrap_or_default(),
+        origin: Address::parse(&target.url).map(|one| one.origin).unwrap_or_default(),
         name: target.name,
         format: target.format,
         delay_seconds: target.delay_seconds,
@@ -141,9 +117,7 @@ pub(super) async fn remove(
         return Err(not_found(&name).into());
     }
     let delete = |state: &State| state.get(&key).map(Write::remove);
-    update(scanner.cluster.store(), delete)
-        .await
-        .map_err(unavailable)?;
+    update(scanner.cluster.store(), delete).await.map_err(unavailable)?;
     Ok(ok(&json!({})))
 }
 
@@ -154,10 +128,7 @@ pub(super) async fn test(
     body: Bytes,
 ) -> Result<Response, Failure> {
     let TargetName { name } = read(&body)?;
-    let stored = latest(&scanner)
-        .await?
-        .get(&alerts::key(&name))
-        .and_then(Stored::read);
+    let stored = latest(&scanner).await?.get(&alerts::key(&name)).and_then(Stored::read);
     let target = stored.ok_or_else(|| not_found(&name))?.target;
     let sent = webhook::send(&target, message::test(&target)).await;
     let error = sent.err().map(|error| error.to_string());

@@ -85,9 +85,7 @@ impl Address {
         }
         let authorization = credentials.map(|credentials| {
             let separator = if credentials.contains(':') { "" } else { ":" };
-            let pair: Vec<u8> = percent_decode_str(credentials)
-                .chain(separator.bytes())
-                .collect();
+            let pair: Vec<u8> = percent_decode_str(credentials).chain(separator.bytes()).collect();
             format!("Basic {}", STANDARD.encode(pair))
         });
         let query = uri.query().map(|query| format!("?{query}"));
@@ -201,14 +199,8 @@ mod tests {
         let cases = [
             ("https://h/a/b?c=d", Some(("https://h", "/a/b?c=d", None))),
             ("http://[::1]:81", Some(("http://[::1]:81", "/", None))),
-            (
-                "https://me:p%40@h:1/t",
-                Some(("https://h:1", "/t", Some("Basic bWU6cEA="))),
-            ),
-            (
-                "https://me@h/",
-                Some(("https://h", "/", Some("Basic bWU6"))),
-            ),
+            ("https://me:p%40@h:1/t", Some(("https://h:1", "/t", Some("Basic bWU6cEA=")))),
+            ("https://me@h/", Some(("https://h", "/", Some("Basic bWU6")))),
             ("ftp://h/", None),
             ("h/path", None),
             ("https://h:99999/", None),
@@ -218,9 +210,8 @@ mod tests {
         ];
         for (url, expected) in cases {
             let found = Address::parse(url).ok();
-            let found = found
-                .as_ref()
-                .map(|one| (&*one.origin, &*one.path, one.authorization.as_deref()));
+            let found =
+                found.as_ref().map(|one| (&*one.origin, &*one.path, one.authorization.as_deref()));
             assert_eq!(found, expected, "{url}");
         }
     }
@@ -230,11 +221,7 @@ mod tests {
         let cases = [
             ("blank", " \r\n", ""),
             ("controls", "too\r\n\u{1b}\u{202e}long", ": too long"),
-            (
-                "the path",
-                "Cannot POST /t/s3cretToken",
-                ": Cannot POST /*/*",
-            ),
+            ("the path", "Cannot POST /t/s3cretToken", ": Cannot POST /*/*"),
             ("encoded", "%2Fs3cretToken", ": %*"),
             ("cut off", "no s3cretTo", ": no *"),
         ];

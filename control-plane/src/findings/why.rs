@@ -31,9 +31,7 @@ const TRIALS_TIMEOUT: Duration = Duration::from_secs(8);
 const REPAIRED_MAX: usize = 3;
 
 pub(crate) fn router(api: Arc<Api>, scanner: Scanner) -> Router {
-    Router::new()
-        .route(protocol::WHY, get(handle))
-        .with_state((api, scanner))
+    Router::new().route(protocol::WHY, get(handle)).with_state((api, scanner))
 }
 
 #[derive(Serialize)]
@@ -62,11 +60,7 @@ async fn handle(
         demand(&api.store, &who, "", Action::ANY).await?;
     }
     let inquirer = Arc::new(scanner.inquirer(api.viewer(&who).await?, Cache::default()));
-    let explainer = Explainer {
-        api,
-        inquirer,
-        outer,
-    };
+    let explainer = Explainer { api, inquirer, outer };
     let now_millis = now().0;
     let explanation = match query.get("server") {
         Some(name) => explainer.server(name.to_owned()).await?,
@@ -78,10 +72,7 @@ async fn handle(
         observed: inquirer.observed.clone(),
         answers: inquirer.answers(),
     };
-    Ok(ok(&Answer {
-        explanation,
-        observations: query.flag("observations").then(recording),
-    }))
+    Ok(ok(&Answer { explanation, observations: query.flag("observations").then(recording) }))
 }
 
 impl Explainer {
@@ -90,9 +81,7 @@ impl Explainer {
         work: impl FnOnce(Context<'_>) -> T + Send + 'static,
     ) -> Result<T, Status> {
         let inquirer = Arc::clone(&self.inquirer);
-        self.api
-            .analyze(&self.inquirer.viewer, move |_| work(inquirer.context()))
-            .await
+        self.api.analyze(&self.inquirer.viewer, move |_| work(inquirer.context())).await
     }
 
     async fn server(&self, name: String) -> Result<Explanation, Status> {
@@ -102,8 +91,7 @@ impl Explainer {
                 format!("there is no server {name:?}; see `skiff cluster status`"),
             ));
         }
-        self.diagnose(move |context| why::explain_server(context, &name))
-            .await
+        self.diagnose(move |context| why::explain_server(context, &name)).await
     }
 
     async fn question(&self, who: &Identity, query: &Query) -> Result<Question, Failure> {
@@ -111,11 +99,7 @@ impl Explainer {
         let object = key_in(query, state)?;
         self.api.require(who, "get", &object, "").await?;
         let Some(from) = query.get("from") else {
-            return Ok(Question {
-                object,
-                client: None,
-                includes_routes: !query.flag("brief"),
-            });
+            return Ok(Question { object, client: None, includes_routes: !query.flag("brief") });
         };
         if object.kind != Kind::Service {
             return Err(bad_request("--from applies only to a Service").into());
@@ -123,14 +107,8 @@ impl Explainer {
         let (namespace, name) = from.split_once('/').unwrap_or((&object.namespace, from));
         let pod = Key::new(Kind::Pod, namespace, name);
         self.api.require(who, "get", &pod, "").await?;
-        let client = state
-            .get(&pod)
-            .ok_or_else(|| Status::not_found(Kind::Pod, name))?;
-        Ok(Question {
-            object,
-            client: Some(client.clone()),
-            includes_routes: false,
-        })
+        let client = state.get(&pod).ok_or_else(|| Status::not_found(Kind::Pod, name))?;
+        Ok(Question { object, client: Some(client.clone()), includes_routes: false })
     }
 
     async fn object(&self, who: &Identity, query: &Query) -> Result<Explanation, Failure> {
@@ -146,10 +124,7 @@ impl Explainer {
         });
         let mut explanation = explained.await?;
         let deadline = Instant::now() + TRIALS_TIMEOUT;
-        for problem in explanation
-            .problems
-            .iter_mut()
-            .take(if is_brief { 0 } else { REPAIRED_MAX })
+        for problem in explanation.problems.iter_mut().take(if is_brief { 0 } else { REPAIRED_MAX })
         {
             for candidate in std::mem::take(&mut problem.candidates) {
                 if problem.repair.is_none() {
@@ -159,10 +134,8 @@ impl Explainer {
                         candidate,
                         deadline,
                     ));
-                    problem.repair = tokio::time::timeout_at(deadline.into(), trial)
-                        .await
-                        .ok()
-                        .flatten();
+                    problem.repair =
+                        tokio::time::timeout_at(deadline.into(), trial).await.ok().flatten();
                 }
             }
         }
@@ -182,10 +155,7 @@ impl Explainer {
         }
         let fork = sandbox.fork().clone();
         let judged = self.diagnose(move |context| {
-            let limits = Limits {
-                stamper: stamper(),
-                is_overdue: &|| Instant::now() > deadline,
-            };
+            let limits = Limits { stamper: stamper(), is_overdue: &|| Instant::now() > deadline };
             why::cures(context, &question, &problem, &candidate, &fork, limits).then_some(candidate)
         });
         judged.await.ok()?

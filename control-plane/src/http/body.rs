@@ -62,10 +62,7 @@ pub(crate) async fn read_within(
             Err(too_large())
         }
         Ok(Err(err)) => Err(bad_request(format!("cannot read the request body: {err}"))),
-        Err(_) => Err(refuse(
-            Reason::Timeout,
-            "timed out reading the request body",
-        )),
+        Err(_) => Err(refuse(Reason::Timeout, "timed out reading the request body")),
     }
 }
 
@@ -96,9 +93,7 @@ pub(crate) async fn object(headers: &HeaderMap, body: Body) -> Result<RequestBod
     match negotiate::body_type(headers)? {
         of @ (BodyType::Json | BodyType::Yaml | BodyType::Protobuf) => parse(&bytes, of),
         BodyType::JsonPatch | BodyType::MergePatch | BodyType::StrategicPatch | BodyType::Apply => {
-            Err(negotiate::unsupported(
-                "patch content types require the PATCH method",
-            ))
+            Err(negotiate::unsupported("patch content types require the PATCH method"))
         }
     }
 }
@@ -115,13 +110,9 @@ pub(crate) fn parse(bytes: &[u8], of: BodyType) -> Result<RequestBody, Refused> 
     let is_protobuf = of == BodyType::Json && bytes.starts_with(protobuf::MAGIC);
     let of = if is_protobuf { BodyType::Protobuf } else { of };
     let body = match of {
-        BodyType::Protobuf => protobuf::decode(bytes)
-            .map(RequestBody::from)
-            .map_err(|err| {
-                bad_request(format!(
-                    "the body of the request is not valid protobuf: {err}"
-                ))
-            })?,
+        BodyType::Protobuf => protobuf::decode(bytes).map(RequestBody::from).map_err(|err| {
+            bad_request(format!("the body of the request is not valid protobuf: {err}"))
+        })?,
         BodyType::Yaml | BodyType::Apply => RequestBody::from_yaml(bytes)
             .map_err(|why| bad_request(format!("error converting YAML to JSON: yaml: {why}")))?,
         BodyType::Json | BodyType::JsonPatch | BodyType::MergePatch | BodyType::StrategicPatch => {
@@ -149,9 +140,8 @@ pub(crate) enum FieldValidation {
 /// Describes a body's duplicate keys in Kubernetes' words.
 pub(crate) fn duplicates(body: &RequestBody) -> Vec<String> {
     let paths = body.duplicates.iter();
-    let mut problems: Vec<String> = paths
-        .map(|path| format!("duplicate field \"{path}\""))
-        .collect();
+    let mut problems: Vec<String> =
+        paths.map(|path| format!("duplicate field \"{path}\"")).collect();
     if let (Some(first), Some((line, key))) = (problems.first_mut(), &body.first_duplicate) {
         *first = format!("{first} (line {line}: key {key:?} already set in map)");
     }
@@ -271,33 +261,17 @@ mod tests {
             ("", BodyType::Json, Ok(Value::Null)),
             ("a: 1\n", BodyType::Apply, Ok(json!({"a": 1}))),
             ("[]", BodyType::JsonPatch, Ok(json!([]))),
-            (
-                "{}",
-                BodyType::JsonPatch,
-                Err("a JSON patch must be a list"),
-            ),
+            ("{}", BodyType::JsonPatch, Err("a JSON patch must be a list")),
             ("[]", BodyType::MergePatch, Err("must be a map")),
-            (
-                "{\"a\": ",
-                BodyType::Json,
-                Err("not valid JSON: EOF while parsing"),
-            ),
-            (
-                "a: [1",
-                BodyType::Yaml,
-                Err("error converting YAML to JSON"),
-            ),
+            ("{\"a\": ", BodyType::Json, Err("not valid JSON: EOF while parsing")),
+            ("a: [1", BodyType::Yaml, Err("error converting YAML to JSON")),
         ];
         for (text, of, expected) in cases {
             match (parse(text.as_bytes(), of), expected) {
                 (Ok(found), Ok(expected)) => assert_eq!(found.value, expected, "{text}"),
                 (Err(status), Err(messages)) => {
                     assert_eq!(status.code, 400, "{text}");
-                    assert!(
-                        status.message.contains(messages),
-                        "{text}: {}",
-                        status.message
-                    );
+                    assert!(status.message.contains(messages), "{text}: {}", status.message);
                 }
                 (found, expected) => panic!("{text}: {found:?}, expected {expected:?}"),
             }
@@ -335,33 +309,19 @@ mod tests {
         let unknown = check(&Kind::Pod.into(), &mut dropped).unwrap();
         let report = |how: FieldValidation| how.report(&Kind::Pod.into(), &unknown, &[]);
         let warnings = report(FieldValidation::Warn).unwrap();
-        let expected = [
-            "unknown field \"sepc\"",
-            "unknown field \"spec.containers[0].imge\"",
-        ];
+        let expected = ["unknown field \"sepc\"", "unknown field \"spec.containers[0].imge\""];
         let mut sorted = warnings.clone();
         sorted.sort();
         assert_eq!(sorted, expected);
         let mut clean = pod();
         clean.as_object_mut().unwrap().remove("sepc");
-        clean["spec"]["containers"][0]
-            .as_object_mut()
-            .unwrap()
-            .remove("imge");
+        clean["spec"]["containers"][0].as_object_mut().unwrap().remove("imge");
         assert_eq!(dropped, clean);
         assert_eq!(report(FieldValidation::Ignore).unwrap(), [""; 0]);
         let strict = report(FieldValidation::Strict).unwrap_err();
         assert_eq!(strict.code, 400);
-        assert!(
-            strict.message.contains("strict decoding error: "),
-            "{}",
-            strict.message
-        );
-        assert!(
-            strict
-                .message
-                .contains("unknown field \"spec.containers[0].imge\"")
-        );
+        assert!(strict.message.contains("strict decoding error: "), "{}", strict.message);
+        assert!(strict.message.contains("unknown field \"spec.containers[0].imge\""));
     }
 
     #[test]

@@ -44,9 +44,9 @@ type Failed = Box<dyn std::error::Error + Send + Sync>;
 /// text is not valid PEM.
 pub(crate) fn roots(own: Option<&str>) -> Option<RootCertStore> {
     let certificates = match own {
-        Some(own) => CertificateDer::pem_slice_iter(own.as_bytes())
-            .collect::<Result<_, _>>()
-            .ok()?,
+        Some(own) => {
+            CertificateDer::pem_slice_iter(own.as_bytes()).collect::<Result<_, _>>().ok()?
+        }
         None => rustls_native_certs::load_native_certs().certs,
     };
     let mut roots = RootCertStore::empty();
@@ -77,10 +77,9 @@ impl Connection {
     async fn send(&mut self, mut request: Request<Body>) -> Result<Response<Incoming>, Failed> {
         let uri = request.uri().clone();
         let authority = uri.authority().ok_or("the URL has no host")?;
-        request.headers_mut().extend([
-            (HOST, authority.as_str().parse()?),
-            (USER_AGENT, AGENT.parse()?),
-        ]);
+        request
+            .headers_mut()
+            .extend([(HOST, authority.as_str().parse()?), (USER_AGENT, AGENT.parse()?)]);
         let proxy = self.proxy.as_ref();
         if !proxy.is_some_and(|proxy| proxy.forward(&mut request)) {
             let path = uri.path_and_query().map_or("/", |path| path.as_str());
@@ -169,9 +168,7 @@ impl Https {
         let authority = uri.authority().ok_or("the URL has no host")?;
         let host = authority.host().trim_matches(['[', ']']).to_owned();
         let is_plain = uri.scheme_str() == Some("http");
-        let port = authority
-            .port_u16()
-            .unwrap_or(if is_plain { 80 } else { 443 });
+        let port = authority.port_u16().unwrap_or(if is_plain { 80 } else { 443 });
         let proxy = self.proxies.proxy_for(!is_plain, &host, port)?;
         let stream = match &proxy {
             Some(proxy) => {
@@ -275,11 +272,7 @@ mod tests {
             ("soon", None),
         ];
         for (value, seconds) in cases {
-            assert_eq!(
-                delay(value, now),
-                seconds.map(Duration::from_secs),
-                "{value}"
-            );
+            assert_eq!(delay(value, now), seconds.map(Duration::from_secs), "{value}");
         }
     }
 

@@ -82,11 +82,7 @@ fn offers(accept: &str) -> impl Iterator<Item = Offer<'_>> {
         if !matches!(media, "application/json" | "application/*" | "*/*") {
             return None;
         }
-        let mut offer = Offer {
-            convert: "",
-            group: "",
-            version: "",
-        };
+        let mut offer = Offer { convert: "", group: "", version: "" };
         for parameter in parts {
             match parameter.split_once('=') {
                 Some(("as", value)) => offer.convert = value,
@@ -178,10 +174,7 @@ pub(crate) enum BodyType {
 /// # Errors
 /// 415 for an unsupported type.
 pub(crate) fn body_type(headers: &HeaderMap) -> Result<BodyType, Refused> {
-    let header = headers
-        .get(CONTENT_TYPE)
-        .and_then(|value| value.to_str().ok())
-        .unwrap_or("");
+    let header = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
     let media = header.split(';').next().unwrap_or("").trim();
     match media {
         "" | "application/json" => Ok(BodyType::Json),
@@ -221,11 +214,7 @@ mod tests {
                        application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json";
         let cases = [
             ("no header is plain", "", Ok(Form::Plain)),
-            (
-                "kubectl get",
-                kubectl,
-                Ok(Form::Table(MetaVersion::V1, Include::Metadata)),
-            ),
+            ("kubectl get", kubectl, Ok(Form::Table(MetaVersion::V1, Include::Metadata))),
             (
                 "an old kubectl get",
                 "application/json;as=Table;v=v1beta1;g=meta.k8s.io",
@@ -246,11 +235,7 @@ mod tests {
                 "application/json;as=Poem;g=meta.k8s.io;v=v1, */*",
                 Ok(Form::Plain),
             ),
-            (
-                "only protobuf",
-                "application/vnd.kubernetes.protobuf",
-                Err(406),
-            ),
+            ("only protobuf", "application/vnd.kubernetes.protobuf", Err(406)),
         ];
         for (name, accept, expected) in cases {
             let found = form(&header(ACCEPT, accept), None).map_err(|status| status.code);

@@ -16,10 +16,7 @@ impl Query {
     /// # Errors
     /// 400 if it does not decode to UTF-8.
     pub(crate) fn parse(text: Option<&str>) -> Result<Self, Refused> {
-        let parts = text
-            .unwrap_or("")
-            .split('&')
-            .filter(|part| !part.is_empty());
+        let parts = text.unwrap_or("").split('&').filter(|part| !part.is_empty());
         let pair = |part: &str| {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
             let decode = |text: &str| {
@@ -73,9 +70,7 @@ impl Query {
 
 /// Decodes `%XX` escapes; `None` if the result is not UTF-8. A stray `%` is kept as is.
 pub(crate) fn percent_decode(text: &str) -> Option<Cow<'_, str>> {
-    percent_encoding::percent_decode_str(text)
-        .decode_utf8()
-        .ok()
+    percent_encoding::percent_decode_str(text).decode_utf8().ok()
 }
 
 #[cfg(test)]
@@ -84,10 +79,9 @@ mod tests {
 
     #[test]
     fn parameters_are_decoded() {
-        let query = Query::parse(Some(
-            "labelSelector=app%3Dweb%2Ctier+in+(a)&limit=5&watch&empty=&x=%zz",
-        ))
-        .unwrap();
+        let query =
+            Query::parse(Some("labelSelector=app%3Dweb%2Ctier+in+(a)&limit=5&watch&empty=&x=%zz"))
+                .unwrap();
         assert_eq!(query.get("labelSelector"), Some("app=web,tier in (a)"));
         assert_eq!(query.number("limit").unwrap(), Some(5));
         assert_eq!(query.get("empty"), None);
@@ -108,11 +102,7 @@ mod tests {
             ("other=1", false),
         ];
         for (text, expected) in cases {
-            assert_eq!(
-                Query::parse(Some(text)).unwrap().flag("watch"),
-                expected,
-                "{text}"
-            );
+            assert_eq!(Query::parse(Some(text)).unwrap().flag("watch"), expected, "{text}");
         }
     }
 }

@@ -75,14 +75,9 @@ pub(crate) fn status(status: &Status) -> Response {
     let code = StatusCode::from_u16(status.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = json(code, serde_json::to_vec(status).unwrap_or_default());
     if matches!(status.code, 401 | 403) {
-        response
-            .extensions_mut()
-            .insert(Denial(status.message.clone()));
+        response.extensions_mut().insert(Denial(status.message.clone()));
     }
-    let retry = status
-        .details
-        .as_ref()
-        .and_then(|details| details.retry_after_seconds);
+    let retry = status.details.as_ref().and_then(|details| details.retry_after_seconds);
     if let Some(seconds) = retry {
         response.headers_mut().insert(RETRY_AFTER, seconds.into());
     }

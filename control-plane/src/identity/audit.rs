@@ -38,11 +38,7 @@ pub struct AuditConfig {
 
 impl Default for AuditConfig {
     fn default() -> Self {
-        Self {
-            policy_file: None,
-            file_bytes: 20 << 20,
-            backups: 4,
-        }
+        Self { policy_file: None, file_bytes: 20 << 20, backups: 4 }
     }
 }
 
@@ -61,18 +57,10 @@ impl Audit {
     /// # Errors
     /// If the policy file is unreadable or invalid.
     pub(crate) fn new(data_dir: &Path, config: &AuditConfig) -> Result<Arc<Self>, String> {
-        let policy = config
-            .policy_file
-            .as_deref()
-            .map(Policy::read)
-            .transpose()?;
+        let policy = config.policy_file.as_deref().map(Policy::read).transpose()?;
         let [allowed, refused] = ["audit/audit.log", "audit/refused.log"]
             .map(|name| Log::new(data_dir.join(name), config));
-        Ok(Arc::new(Self {
-            policy,
-            allowed,
-            refused,
-        }))
+        Ok(Arc::new(Self { policy, allowed, refused }))
     }
 
     /// Writes all buffered lines to disk. Blocks.
@@ -221,9 +209,7 @@ impl Entry {
                 Change::Update(old, new) => [Some(old), Some(new)],
                 Change::Delete(old) => [Some(old), None],
             };
-            record
-                .changes
-                .insert(change.key().clone(), sides.map(Option::<&Object>::cloned));
+            record.changes.insert(change.key().clone(), sides.map(Option::<&Object>::cloned));
         });
     }
 }

@@ -126,14 +126,9 @@ pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 impl Identity {
     /// Builds an identity and adds it to `system:authenticated`.
     pub(crate) fn authenticated<'a>(user: &str, groups: impl IntoIterator<Item = &'a str>) -> Self {
-        let groups = groups
-            .into_iter()
-            .filter(|group| *group != AUTHENTICATED)
-            .chain([AUTHENTICATED]);
-        Self {
-            user: user.into(),
-            groups: groups.map(str::to_owned).collect(),
-        }
+        let groups =
+            groups.into_iter().filter(|group| *group != AUTHENTICATED).chain([AUTHENTICATED]);
+        Self { user: user.into(), groups: groups.map(str::to_owned).collect() }
     }
 
     /// The identity of an unauthenticated caller.
@@ -146,10 +141,7 @@ impl Identity {
 
     /// This identity as an RBAC subject.
     pub(crate) fn subject(&self) -> Subject<'_> {
-        Subject {
-            user: &self.user,
-            groups: &self.groups,
-        }
+        Subject { user: &self.user, groups: &self.groups }
     }
 
     /// Whether RBAC allows the action. Roles never apply to nodes and servers, which have fixed permissions.
@@ -157,10 +149,7 @@ impl Identity {
         self.is_admin()
             || (!self.is_in(NODES)
                 && !self.is_server()
-                && state
-                    .policy()
-                    .allows(self.subject(), namespace, action)
-                    .is_some())
+                && state.policy().allows(self.subject(), namespace, action).is_some())
     }
 
     /// Reads the identity of a client certificate that was verified against our CA.
@@ -169,19 +158,14 @@ impl Identity {
         let (_, cert) = x509_parser::parse_x509_certificate(der).ok()?;
         let subject = cert.subject();
         let user = subject.iter_common_name().next()?.as_str().ok()?;
-        let groups = subject
-            .iter_organization()
-            .filter_map(|group| group.as_str().ok());
+        let groups = subject.iter_organization().filter_map(|group| group.as_str().ok());
         Some(Self::authenticated(user, groups))
     }
 
     /// The identity of a server acting on its own behalf.
     #[must_use]
     pub(crate) fn server() -> Self {
-        Self {
-            user: "skiff-server".into(),
-            groups: vec![SERVERS.to_owned()].into(),
-        }
+        Self { user: "skiff-server".into(), groups: vec![SERVERS.to_owned()].into() }
     }
 
     /// The node's name, if this identity is a node's agent.
@@ -223,12 +207,7 @@ impl<'a> Requester<'a> {
     /// A caller with only an identity: no source address and no join token.
     #[must_use]
     pub const fn known(identity: &'a Identity) -> Self {
-        Self {
-            identity: Some(identity),
-            origin: None,
-            token: None,
-            now: Millis(0),
-        }
+        Self { identity: Some(identity), origin: None, token: None, now: Millis(0) }
     }
 
     /// Extracts the caller from a request.
@@ -238,9 +217,7 @@ impl<'a> Requester<'a> {
         Self {
             identity: request.extensions.get(),
             origin: request.extensions.get().copied(),
-            token: bearer(&request.headers)
-                .filter(|_| is_ours)
-                .and_then(Token::parse),
+            token: bearer(&request.headers).filter(|_| is_ours).and_then(Token::parse),
             now,
         }
     }
@@ -270,9 +247,7 @@ pub fn authorize(
         return Ok(());
     }
     let refuse = |key: &Key, why: Option<String>| {
-        why.map_or(Ok(()), |why| {
-            Err(Status::forbidden(key.kind, &key.name, &why))
-        })
+        why.map_or(Ok(()), |why| Err(Status::forbidden(key.kind, &key.name, &why)))
     };
     match (*what, identity.node()) {
         (AccessRequest::Objects(asked), Some(node))
@@ -286,22 +261,13 @@ pub fn authorize(
         (AccessRequest::Action(namespace, action), _) => {
             user::demand(identity, namespace, &action, state)
         }
-        (AccessRequest::Change(change), Some(node)) => refuse(
-            change.key(),
-            node::denial_reason(node, who.origin, change, state),
-        ),
+        (AccessRequest::Change(change), Some(node)) => {
+            refuse(change.key(), node::denial_reason(node, who.origin, change, state))
+        }
         (AccessRequest::Change(change), None) => user::change(identity, change, state),
-        (
-            AccessRequest::Token {
-                account,
-                bound,
-                audiences,
-            },
-            Some(node),
-        ) => refuse(
-            account.key(),
-            node::token_denial_reason(node, bound, audiences),
-        ),
+        (AccessRequest::Token { account, bound, audiences }, Some(node)) => {
+            refuse(account.key(), node::token_denial_reason(node, bound, audiences))
+        }
         (AccessRequest::Token { .. } | AccessRequest::Path { .. }, _) => Ok(()),
     }
 }

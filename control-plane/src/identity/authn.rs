@@ -144,17 +144,11 @@ impl Authenticator {
                 ));
             }
             retry_on_latest_state(&self.store, |state| wanted.check(&real.identity, state)).await?;
-            parts
-                .extensions
-                .remove::<crate::identity::credentials::KeyHash>();
+            parts.extensions.remove::<crate::identity::credentials::KeyHash>();
         }
         let by_token = shown.is_none().then(|| Arc::clone(&real));
         parts.extensions.insert(acting.identity.clone());
-        parts.extensions.insert(Authentication {
-            shown,
-            real,
-            acting,
-        });
+        parts.extensions.insert(Authentication { shown, real, acting });
         Ok(by_token)
     }
 
@@ -162,14 +156,9 @@ impl Authenticator {
         let Some(name) = users::record_of(shown) else {
             return Ok(Arc::new(shown.clone().into()));
         };
-        let record = state
-            .get(&users::key(name))
-            .filter(|record| record.meta().deletion.is_none());
+        let record = state.get(&users::key(name)).filter(|record| record.meta().deletion.is_none());
         let record = record.ok_or_else(|| {
-            unauthorized(&format!(
-                "User {:?}: the certificate was revoked",
-                shown.user
-            ))
+            unauthorized(&format!("User {:?}: the certificate was revoked", shown.user))
         })?;
         let version = record.revision().0;
         let known = self.users.get(name, version);
@@ -222,11 +211,8 @@ impl Authenticator {
         };
         let credential =
             verified.map_err(|why| unauthorized(&format!("invalid bearer token: {why}")))?;
-        let shared: Vec<&str> = audiences
-            .iter()
-            .copied()
-            .filter(|audience| own.contains(audience))
-            .collect();
+        let shared: Vec<&str> =
+            audiences.iter().copied().filter(|audience| own.contains(audience)).collect();
         if shared.is_empty() {
             return Err(unauthorized(&format!(
                 "token audiences {own:?} is invalid for the target audiences {audiences:?}"

@@ -100,17 +100,9 @@ impl CaRotation {
         let secret = state.get(&key())?.to_value();
         let text = |name: &str| secret_text(&secret, name);
         let stage = match text("stage")?.as_str() {
-            "introduced" => Stage::Introduced {
-                ca: text("ca.crt")?,
-                key: text("ca.key")?,
-            },
-            "in-use" => Stage::InUse {
-                ca: text("ca.crt")?,
-                old: text("old.crt")?,
-            },
-            "settled" => Stage::Settled {
-                ca: text("ca.crt")?,
-            },
+            "introduced" => Stage::Introduced { ca: text("ca.crt")?, key: text("ca.key")? },
+            "in-use" => Stage::InUse { ca: text("ca.crt")?, old: text("old.crt")? },
+            "settled" => Stage::Settled { ca: text("ca.crt")? },
             _ => return None,
         };
         let step = text("step")?.parse().ok()?;
@@ -126,9 +118,8 @@ impl CaRotation {
         let step = self.step.to_string();
         let heads = [("step", step.as_str()), ("stage", self.stage.name())];
         let entries = heads.into_iter().chain(self.stage.entries());
-        let data: Map<String, Value> = entries
-            .map(|(name, text)| (name.to_owned(), STANDARD.encode(text).into()))
-            .collect();
+        let data: Map<String, Value> =
+            entries.map(|(name, text)| (name.to_owned(), STANDARD.encode(text).into())).collect();
         draft.with("data", data.into()).write()
     }
 
@@ -160,9 +151,7 @@ pub(crate) fn nodes_on_other_ca(state: &State, ca_hash: &str) -> Vec<String> {
 
 /// Whether an agent has joined as this node. Other Nodes were created manually.
 fn is_certified(node: &Object) -> bool {
-    node.node()
-        .is_some_and(|known| !known.public_keys.is_empty())
-        || has_agent(node)
+    node.node().is_some_and(|known| !known.public_keys.is_empty()) || has_agent(node)
 }
 
 #[cfg(test)]
@@ -191,10 +180,7 @@ mod tests {
         ];
         let (term, at) = (1, Millis(0));
         state.apply(&Command { term, at, writes });
-        assert_eq!(
-            nodes_on_other_ca(&state, "new"),
-            ["ancient", "late", "older"]
-        );
+        assert_eq!(nodes_on_other_ca(&state, "new"), ["ancient", "late", "older"]);
         assert_eq!(certified(&state), ["ancient", "late", "older", "renewed"]);
     }
 
@@ -202,14 +188,8 @@ mod tests {
     fn a_stage_reads_back_and_leaves_no_key_behind() {
         let [ca, key, old] = ["CA", "KEY", "OLD"].map(str::to_owned);
         let stages = [
-            Stage::Introduced {
-                ca: ca.clone(),
-                key,
-            },
-            Stage::InUse {
-                ca: ca.clone(),
-                old,
-            },
+            Stage::Introduced { ca: ca.clone(), key },
+            Stage::InUse { ca: ca.clone(), old },
             Stage::Settled { ca },
         ];
         let mut state = State::default();

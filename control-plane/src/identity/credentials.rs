@@ -111,11 +111,7 @@ pub(crate) fn has_agent(node: &Object) -> bool {
 /// key (`presented`). The old key stays valid until the next renewal, because the agent may never receive the new
 /// certificate.
 pub(crate) fn renewed(presented: &KeyHash, asked: &KeyHash) -> String {
-    if presented == asked {
-        asked.to_string()
-    } else {
-        format!("{asked},{presented}")
-    }
+    if presented == asked { asked.to_string() } else { format!("{asked},{presented}") }
 }
 
 /// The 401 for a request with a certificate that is no longer valid.
@@ -127,10 +123,7 @@ pub(crate) fn refused(user: &str, refusal: Refusal) -> Status {
         Refusal::Taken => "another agent is already connected as this node",
         Refusal::OtherCa => "the certificate's CA was replaced",
     };
-    Status::failure(
-        Reason::Unauthorized,
-        format!("User {user:?} is rejected: {why}"),
-    )
+    Status::failure(Reason::Unauthorized, format!("User {user:?} is rejected: {why}"))
 }
 
 #[cfg(test)]
@@ -167,70 +160,21 @@ mod tests {
         let both = renewed(&one, &two);
         let cases = [
             ("its key", "n1", one.to_string(), Some(&one), Valid),
-            (
-                "another",
-                "n1",
-                one.to_string(),
-                Some(&two),
-                Refused(OtherKey),
-            ),
-            (
-                "renewed, the new one",
-                "n1",
-                both.clone(),
-                Some(&two),
-                Valid,
-            ),
-            (
-                "renewed, the old one",
-                "n1",
-                both.clone(),
-                Some(&one),
-                Valid,
-            ),
-            (
-                "renewed, a third",
-                "n1",
-                both.clone(),
-                Some(&three),
-                Refused(OtherKey),
-            ),
+            ("another", "n1", one.to_string(), Some(&two), Refused(OtherKey)),
+            ("renewed, the new one", "n1", both.clone(), Some(&two), Valid),
+            ("renewed, the old one", "n1", both.clone(), Some(&one), Valid),
+            ("renewed, a third", "n1", both.clone(), Some(&three), Refused(OtherKey)),
             ("vouched for", "n1", both, None, Valid),
             ("of nobody yet", "n1", String::new(), Some(&one), Unclaimed),
-            (
-                "made for somebody else",
-                "by-hand",
-                one.to_string(),
-                Some(&one),
-                Refused(Removed),
-            ),
-            (
-                "no such node",
-                "n2",
-                one.to_string(),
-                Some(&one),
-                Refused(Removed),
-            ),
-            (
-                "no such node, vouched for",
-                "n2",
-                one.to_string(),
-                None,
-                Refused(Removed),
-            ),
+            ("made for somebody else", "by-hand", one.to_string(), Some(&one), Refused(Removed)),
+            ("no such node", "n2", one.to_string(), Some(&one), Refused(Removed)),
+            ("no such node, vouched for", "n2", one.to_string(), None, Refused(Removed)),
         ];
         for (name, node, keys, key, expected) in cases {
-            assert_eq!(
-                node_key_status(node, key, &state(&keys, false)),
-                expected,
-                "{name}"
-            );
+            assert_eq!(node_key_status(node, key, &state(&keys, false)), expected, "{name}");
         }
         let leaving = state(&one.to_string(), true);
-        assert_eq!(
-            node_key_status("n1", Some(&one), &leaving),
-            Refused(Removed)
-        );
+        assert_eq!(node_key_status("n1", Some(&one), &leaving), Refused(Removed));
         assert_eq!(renewed(&one, &one), one.to_string());
     }
 }

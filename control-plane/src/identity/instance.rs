@@ -48,11 +48,7 @@ mod tests {
     fn the_name_comes_from_the_first_ca_and_stays() {
         let [first, second] = ["a1b2c3d4", "00000000"].map(|part| part.repeat(8));
         let mut state = State::default();
-        assert_eq!(
-            of(&state, &first),
-            "skiff-a1b2c3",
-            "as agents named it before"
-        );
+        assert_eq!(of(&state, &first), "skiff-a1b2c3", "as agents named it before");
         let mut stamper = Stamper::new(Millis(0), 1);
         let write = ensure_stored(&state, &first, &mut stamper).unwrap();
         let (term, at, writes) = (1, Millis(0), vec![write]);

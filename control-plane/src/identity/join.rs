@@ -123,9 +123,7 @@ fn unusable(err: &PkiError) -> Status {
 pub(crate) fn check_name(whose: &str, name: &str) -> Result<(), Status> {
     let part_ok = |part: &str| {
         !part.is_empty()
-            && part
-                .bytes()
-                .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
+            && part.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
             && !part.starts_with('-')
             && !part.ends_with('-')
     };

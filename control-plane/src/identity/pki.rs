@@ -265,11 +265,7 @@ impl Pki {
 
     /// Writes `admin.kubeconfig`. The caller must hold the `replacing` lock.
     fn write_admin(&self, admin: &AdminKubeconfig) -> Result<(), PkiError> {
-        let AdminKubeconfig {
-            path,
-            server,
-            servers,
-        } = admin;
+        let AdminKubeconfig { path, server, servers } = admin;
         let authorities = self.authorities();
         let signing = authorities.signing();
         let ours = |pem: &str| is_fresh(pem, SystemTime::now()) && is_issued_by(pem, signing);

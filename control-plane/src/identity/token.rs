@@ -112,16 +112,10 @@ impl Token {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.trim().split('.').map(str::to_owned);
-        let token = Self {
-            id: parts.next()?,
-            secret: parts.next()?,
-            ca_hash: parts.next()?,
-        };
+        let token = Self { id: parts.next()?, secret: parts.next()?, ca_hash: parts.next()? };
         let plain =
             |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric());
-        let whole = [&token.id, &token.secret, &token.ca_hash]
-            .into_iter()
-            .all(|part| plain(part));
+        let whole = [&token.id, &token.secret, &token.ca_hash].into_iter().all(|part| plain(part));
         (whole && parts.next().is_none()).then_some(token)
     }
 
@@ -272,11 +266,7 @@ mod tests {
         });
         let writes = drafts.map(Draft::create).collect();
         let mut state = State::default();
-        state.apply(&Command {
-            term: 1,
-            at: Millis(0),
-            writes,
-        });
+        state.apply(&Command { term: 1, at: Millis(0), writes });
         state
     }
 
@@ -285,10 +275,7 @@ mod tests {
         use Usage::{Agent, Server};
         let (token, other) = (Token::generate("abc"), Token::generate("abc"));
         let state = knowing(&[(&token, Agent, 10_000), (&other, Server, 10_000)]);
-        let wrong = Token {
-            secret: "guess".into(),
-            ..token.clone()
-        };
+        let wrong = Token { secret: "guess".into(), ..token.clone() };
         let stranger = Token::generate("abc");
         let cases = [
             ("an agent's", &token, Agent, 9_999, None),
@@ -315,10 +302,7 @@ mod tests {
             let refused = token.verify(usage, &state, Millis(now)).err();
             assert_eq!(refused.is_some(), expected.is_some(), "{name}");
             let message = refused.map(|status| status.message).unwrap_or_default();
-            assert!(
-                message.contains(expected.unwrap_or("")),
-                "{name}: {message}"
-            );
+            assert!(message.contains(expected.unwrap_or("")), "{name}: {message}");
         }
         let stored = state.get(&token.key()).unwrap().to_json();
         assert!(!String::from_utf8(stored).unwrap().contains(&token.secret));
@@ -327,10 +311,7 @@ mod tests {
     #[test]
     fn expired_tokens_are_swept_and_others_stay() {
         let (old, young) = (Token::generate("abc"), Token::generate("abc"));
-        let state = knowing(&[
-            (&old, Usage::Server, 10_000),
-            (&young, Usage::Agent, 20_000),
-        ]);
+        let state = knowing(&[(&old, Usage::Server, 10_000), (&young, Usage::Agent, 20_000)]);
         assert!(sweep(&state, Millis(20_000)).is_empty());
         let writes = sweep(&state, Millis(10_000).after(RETENTION));
         let keys: Vec<_> = writes.iter().map(Write::key).collect();

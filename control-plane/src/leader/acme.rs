@@ -84,12 +84,8 @@ struct Controller {
 
 /// Runs the certificate controller until the future is dropped.
 pub(crate) async fn run(store: Store, gateways: Gateways) {
-    let mut controller = Controller {
-        store,
-        gateways,
-        failed: BTreeMap::new(),
-        checks: RenewalChecks::default(),
-    };
+    let mut controller =
+        Controller { store, gateways, failed: BTreeMap::new(), checks: RenewalChecks::default() };
     let mut ticker = ticker(INTERVAL);
     loop {
         ticker.tick().await;
@@ -143,21 +139,13 @@ impl Controller {
         let best = known.map(|(reach, _)| reach);
         let reach = best.clone().max(found.clone());
         let reach = reach.map(|reach| (reach, Instant::now() + RECHECK));
-        if let Some(last) = self
-            .failed
-            .get_mut(&key)
-            .filter(|_| is_waiting && found <= best)
-        {
+        if let Some(last) = self.failed.get_mut(&key).filter(|_| is_waiting && found <= best) {
             last.reach = reach;
             return;
         }
         let mut finalized = self.failed.remove(&key).and_then(|last| last.finalized);
         // The leader's DNS may differ from the public one, so an obstacle only delays the order.
-        let obtained = match found
-            .as_ref()
-            .and_then(Reach::obstacle)
-            .filter(|_| !is_overdue)
-        {
+        let obtained = match found.as_ref().and_then(Reach::obstacle).filter(|_| !is_overdue) {
             Some(why) => Err(Failure::NotHere(why)),
             None => self.obtain(lacking, &inputs, &mut finalized).await,
         };
@@ -255,11 +243,8 @@ fn failure_message(lacking: &NeededCertificate, why: &Failure, pause: Duration) 
         return format!("no certificate for Secret {secret}: {why}");
     }
     let minutes = pause.as_secs().div_ceil(60);
-    let meanwhile = if lacking.stored.is_some() {
-        "; the current certificate stays in use"
-    } else {
-        ""
-    };
+    let meanwhile =
+        if lacking.stored.is_some() { "; the current certificate stays in use" } else { "" };
     format!(
         "no certificate for Secret {secret}: {why}; next attempt in {minutes} minutes{meanwhile}"
     )

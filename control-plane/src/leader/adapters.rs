@@ -62,16 +62,9 @@ impl Adapters {
         let began = Instant::now();
         for (uid, queries) in wanted {
             self.fetches.entry(uid).or_insert_with(|| {
-                let task = read_all(
-                    self.extensions.client(),
-                    Arc::clone(&self.permits),
-                    queries.clone(),
-                );
-                Fetch {
-                    queries,
-                    began,
-                    task: Some(AbortOnDropHandle::new(tokio::spawn(task))),
-                }
+                let task =
+                    read_all(self.extensions.client(), Arc::clone(&self.permits), queries.clone());
+                Fetch { queries, began, task: Some(AbortOnDropHandle::new(tokio::spawn(task))) }
             });
         }
         let mut arrived = BTreeMap::new();

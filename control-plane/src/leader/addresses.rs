@@ -114,18 +114,12 @@ impl Session {
         let (followers, now) = (store.status().followers, Instant::now());
         self.seen.servers.clear();
         for member in members::of(state).into_values() {
-            let is_silent = followers
-                .iter()
-                .any(|one| one.member == member.id && !one.active);
+            let is_silent = followers.iter().any(|one| one.member == member.id && !one.active);
             let responded = self.responded.entry(member.id).or_insert(now);
             if !is_silent {
                 *responded = now;
             }
-            let port = member
-                .address
-                .rsplit(':')
-                .next()
-                .and_then(|port| port.parse().ok());
+            let port = member.address.rsplit(':').next().and_then(|port| port.parse().ok());
             self.seen.servers.push(ServerHost {
                 address: host_of(&member.address).parse().ok(),
                 port: port.unwrap_or(0),
@@ -168,11 +162,7 @@ impl Session {
             let addresses: BTreeSet<Ipv4Addr> = own.map(|(address, _)| *address).collect();
             let report = self.seen.reports.get(node);
             let is_idle = addresses.is_empty() && report.is_some_and(|it| it.addresses.is_empty());
-            let interval = if is_idle {
-                REPORT_INTERVAL
-            } else {
-                HOLDER_INTERVAL
-            };
+            let interval = if is_idle { REPORT_INTERVAL } else { HOLDER_INTERVAL };
             let told = self.told.get(node);
             if told.is_some_and(|(told, at)| *told == addresses && at.elapsed() < interval) {
                 continue;
@@ -193,9 +183,6 @@ impl Session {
 async fn exchange(nodes: &Nodes, node: &str, request: &Exchange) -> Option<ExchangeReply> {
     let body = stream::iter([Ok(serde_json::to_vec(request).ok()?.into())]);
     let response = nodes.post(node, PATH, body).await.ok()?;
-    let body = response
-        .status()
-        .is_success()
-        .then(|| response.into_body())?;
+    let body = response.status().is_success().then(|| response.into_body())?;
     serde_json::from_slice(&to_bytes(body, BODY_MAX).await.ok()?).ok()
 }

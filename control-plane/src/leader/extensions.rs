@@ -74,10 +74,7 @@ impl Extensions {
                 Err(_) => sleep(PAUSE).await,
             }
         };
-        (
-            state.list(Kind::APIService, None).cloned().collect(),
-            changed,
-        )
+        (state.list(Kind::APIService, None).cloned().collect(), changed)
     }
 
     /// Checks the APIServices repeatedly, until there is none.
@@ -87,23 +84,11 @@ impl Extensions {
             if all.is_empty() {
                 return;
             }
-            stream::iter(all)
-                .for_each_concurrent(CONCURRENCY, |object| self.check(object))
-                .await;
+            stream::iter(all).for_each_concurrent(CONCURRENCY, |object| self.check(object)).await;
             let is_failing =
                 ExtensionApi::all(&self.store.state()).any(|api| api.failure.is_some());
             sleep(PAUSE).await;
-            drop(
-                timeout(
-                    if is_failing {
-                        RETRY_INTERVAL
-                    } else {
-                        CHECK_INTERVAL
-                    },
-                    changed,
-                )
-                .await,
-            );
+            drop(timeout(if is_failing { RETRY_INTERVAL } else { CHECK_INTERVAL }, changed).await);
         }
     }
 
@@ -125,9 +110,7 @@ impl Extensions {
         loop {
             sleep(RETRY_INTERVAL).await;
             let state = self.store.state();
-            let apis: Vec<_> = ExtensionApi::all(&state)
-                .filter(|api| api.stores_objects)
-                .collect();
+            let apis: Vec<_> = ExtensionApi::all(&state).filter(|api| api.stores_objects).collect();
             if apis.is_empty() {
                 continue;
             }
@@ -143,29 +126,21 @@ impl Extensions {
         let (client, mut content) = (self.client(), ExtensionContent::default());
         for api in apis {
             let list = match api.check() {
-                Ok(()) => client
-                    .discover(api)
-                    .await
-                    .map_err(|why| api.unavailable(&why)),
+                Ok(()) => client.discover(api).await.map_err(|why| api.unavailable(&why)),
                 Err(why) => Err(why),
             };
-            let list = list
-                .map_err(|why| content.undiscovered.push(why))
-                .unwrap_or_default();
+            let list = list.map_err(|why| content.undiscovered.push(why)).unwrap_or_default();
             let resources: Vec<&str> = api_service::deletable(&list).collect();
             for resource in resources {
                 if let Err(why) = delete_all(&client, api, &namespace.key().name, resource).await {
-                    content
-                        .undeleted
-                        .push(format!("{resource}.{}: {why}", api.group));
+                    content.undeleted.push(format!("{resource}.{}: {why}", api.group));
                 }
             }
         }
         // The namespace controller may have updated its own conditions in the meantime.
         let current = self.store.state().get(namespace.key()).cloned();
         let current = current.filter(|current| current.meta().uid == namespace.meta().uid);
-        self.write(current.and_then(|current| content.report(&current, now())))
-            .await;
+        self.write(current.and_then(|current| content.report(&current, now()))).await;
     }
 
     async fn write(&self, write: Option<Write>) {
@@ -183,27 +158,13 @@ async fn delete_all(
     resource: &str,
 ) -> Result<(), String> {
     let (user, path) = (aggregator(), format!("/namespaces/{inside}/{resource}"));
-    let list = client
-        .json(
-            api,
-            &user,
-            Method::GET,
-            &format!("{path}?limit={DELETIONS_MAX}"),
-        )
-        .await?;
-    let objects: Vec<_> = items(&list, "/items")
-        .iter()
-        .filter(|one| namespace(one) == inside)
-        .collect();
+    let list =
+        client.json(api, &user, Method::GET, &format!("{path}?limit={DELETIONS_MAX}")).await?;
+    let objects: Vec<_> =
+        items(&list, "/items").iter().filter(|one| namespace(one) == inside).collect();
     for object in objects.iter().take(DELETIONS_MAX) {
-        if object
-            .pointer("/metadata/deletionTimestamp")
-            .is_none_or(|at| at.is_null())
-        {
-            let path = format!(
-                "{path}/{}?propagationPolicy=Background",
-                escape(name(object))
-            );
+        if object.pointer("/metadata/deletionTimestamp").is_none_or(|at| at.is_null()) {
+            let path = format!("{path}/{}?propagationPolicy=Background", escape(name(object)));
             client.json(api, &user, Method::DELETE, &path).await?;
         }
     }

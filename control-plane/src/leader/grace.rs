@@ -29,11 +29,7 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
     let mut monitor = GraceMonitor::default();
     loop {
         ticker.tick().await;
-        if !store
-            .state()
-            .list(Kind::Node, None)
-            .any(Object::has_stop_notice)
-        {
+        if !store.state().list(Kind::Node, None).any(Object::has_stop_notice) {
             monitor = GraceMonitor::default();
             continue;
         }

@@ -72,10 +72,8 @@ mod tests {
     fn many_late_nodes_get_more_time() {
         for (nodes, seconds, is_unreachable) in [(50, 4, true), (51, 4, false), (51, 30, true)] {
             let ages = (0..nodes).map(|number| (number.to_string(), Duration::from_secs(seconds)));
-            let mut heartbeats = Heartbeats {
-                without_heartbeat: ages.collect(),
-                ..Heartbeats::default()
-            };
+            let mut heartbeats =
+                Heartbeats { without_heartbeat: ages.collect(), ..Heartbeats::default() };
             allow_for_overload(&mut heartbeats);
             assert_eq!(
                 heartbeats.heartbeat_age("0") >= UNREACHABLE_AFTER,

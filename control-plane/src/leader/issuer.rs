@@ -44,9 +44,8 @@ async fn follow(store: &Store, hub: &WatchHub, authorities: &Authorities) -> Opt
     let mut requests = watch(Kind::CertificateSigningRequest)?;
     let mut secrets = watch(Kind::Secret)?;
     let mut accounts = watch(Kind::ServiceAccount)?;
-    let all = state
-        .list(Kind::CertificateSigningRequest, None)
-        .chain(state.list(Kind::Secret, None));
+    let all =
+        state.list(Kind::CertificateSigningRequest, None).chain(state.list(Kind::Secret, None));
     let mut writes = reconcile(all, &state, authorities);
     // Delete outdated user records only if this server has applied the latest CA rotation step. Otherwise it would
     // delete the records of certificates from a CA that it does not know yet.
@@ -67,11 +66,9 @@ async fn follow(store: &Store, hub: &WatchHub, authorities: &Authorities) -> Opt
         };
         let (state, key) = (store.state(), change.key());
         writes = match key.kind {
-            Kind::ServiceAccount => reconcile(
-                state.list(Kind::Secret, Some(&key.namespace)),
-                &state,
-                authorities,
-            ),
+            Kind::ServiceAccount => {
+                reconcile(state.list(Kind::Secret, Some(&key.namespace)), &state, authorities)
+            }
             _ => reconcile(state.get(key).into_iter(), &state, authorities),
         };
     }
@@ -121,18 +118,11 @@ fn token_secret(
         verified.is_some_and(|credential| credential.check(state, now).is_ok())
     };
     let kept = secret_text(&draft.value, "token").filter(is_valid);
-    let claims = Claims {
-        account,
-        bound: Some(secret),
-        audiences: &[account::ISSUER],
-        until: None,
-    };
+    let claims =
+        Claims { account, bound: Some(secret), audiences: &[account::ISSUER], until: None };
     let token = kept.or_else(|| claims.sign(authorities.signing(), state, now))?;
-    let ours = [
-        ("token", token),
-        ("ca.crt", authorities.bundle()),
-        ("namespace", namespace.to_string()),
-    ];
+    let ours =
+        [("token", token), ("ca.crt", authorities.bundle()), ("namespace", namespace.to_string())];
     let ours = ours.map(|(key, text)| (key, json!(STANDARD.encode(text))));
     let data = Secret::of(&draft.value)
         .data()
@@ -151,9 +141,7 @@ mod tests {
     #[test]
     fn no_token_is_made_for_what_is_being_deleted() {
         let dir = tempfile::tempdir().unwrap();
-        let authorities = Pki::open(dir.path(), &Default::default())
-            .unwrap()
-            .authorities();
+        let authorities = Pki::open(dir.path(), &Default::default()).unwrap().authorities();
         for deleted in ["", "Secret", "ServiceAccount"] {
             let [secret, account] = [Kind::Secret, Kind::ServiceAccount].map(|kind| {
                 let since = (kind.info().name == deleted).then_some("2020-01-01T00:00:00Z");

@@ -35,13 +35,7 @@ impl Panic {
     fn of(payload: Box<dyn Any + Send>) -> Self {
         let formatted = payload.downcast_ref::<String>().map(String::as_str);
         let message = formatted.or_else(|| payload.downcast_ref::<&str>().copied());
-        Self(
-            message
-                .unwrap_or("no message")
-                .chars()
-                .take(MESSAGE_CHARS_MAX)
-                .collect(),
-        )
+        Self(message.unwrap_or("no message").chars().take(MESSAGE_CHARS_MAX).collect())
     }
 
     /// Passes the panic on to the loop's supervisor.
@@ -59,9 +53,7 @@ pub(super) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, Panic> {
 pub(super) fn catch_async<T>(
     work: impl Future<Output = T>,
 ) -> impl Future<Output = Result<T, Panic>> {
-    AssertUnwindSafe(work)
-        .catch_unwind()
-        .map(|result| result.map_err(Panic::of))
+    AssertUnwindSafe(work).catch_unwind().map(|result| result.map_err(Panic::of))
 }
 
 /// The panics by object, each with the time of its next attempt.
@@ -89,10 +81,7 @@ impl Panics {
         let mut scopes = lock(&self.0);
         scopes.retain(|scope| scope.strong_count() > 0);
         scopes.push(Arc::downgrade(&entries));
-        Scope {
-            controller,
-            entries,
-        }
+        Scope { controller, entries }
     }
 
     /// Runs a loop until `stop` is cancelled. If it panics or ends before that, starts it again after a back-off.
@@ -109,8 +98,7 @@ impl Panics {
                 let running = scope.until_failure(Box::pin(start()));
                 let failure = stop.run_until_cancelled(running).await;
                 if let Some(panic) = failure.filter(|_| !stop.is_cancelled()) {
-                    stop.run_until_cancelled(sleep(scope.record(None, panic)))
-                        .await;
+                    stop.run_until_cancelled(sleep(scope.record(None, panic))).await;
                 }
             }
         }
@@ -145,9 +133,7 @@ impl Scope {
             count: repeats.saturating_add(1),
             message,
         };
-        let delay = BACK_OFF_FIRST
-            .saturating_mul(2_u32.saturating_pow(repeats))
-            .min(BACK_OFF_MAX);
+        let delay = BACK_OFF_FIRST.saturating_mul(2_u32.saturating_pow(repeats)).min(BACK_OFF_MAX);
         entries.insert(key, (panicked, Instant::now() + delay));
         delay
     }

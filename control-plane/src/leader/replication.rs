@@ -133,10 +133,7 @@ impl Session {
         self.deliver(plan.assignments);
         self.removals.retain(|_, task| !task.is_finished());
         // A deletion is not guarded like a write, so it is decided again on a state that is known to be current.
-        if plan
-            .removals
-            .iter()
-            .any(|one| !self.removals.contains_key(one))
+        if plan.removals.iter().any(|one| !self.removals.contains_key(one))
             && let Ok(state) = store.read().await
         {
             for removal in self.plan(&state).removals {
@@ -172,8 +169,7 @@ impl Session {
 
     fn deliver(&mut self, all: BTreeMap<String, Vec<Instruction>>) {
         // A poller ends only if it panics, and is then replaced.
-        self.pollers
-            .retain(|node, poller| all.contains_key(node) && !poller.task.is_finished());
+        self.pollers.retain(|node, poller| all.contains_key(node) && !poller.task.is_finished());
         for (node, wanted) in all {
             if let Some(poller) = self.pollers.get(&node) {
                 if *poller.assignments.borrow() != wanted {
@@ -182,11 +178,8 @@ impl Session {
                 continue;
             }
             let (assignments, current) = watch::channel(wanted);
-            let (nodes, answers, name) = (
-                self.transfer.nodes.clone(),
-                self.answers.clone(),
-                node.clone(),
-            );
+            let (nodes, answers, name) =
+                (self.transfer.nodes.clone(), self.answers.clone(), node.clone());
             let task = tokio::spawn(async move {
                 tokio::join!(
                     poll(&nodes, &name, current, &answers),
@@ -237,10 +230,7 @@ async fn exchange(
 ) -> Option<BTreeMap<String, Report>> {
     let body = stream::iter([Ok(Bytes::from(serde_json::to_vec(assignments).ok()?))]);
     let response = nodes.post(node, "/replication", body).await.ok()?;
-    let body = response
-        .status()
-        .is_success()
-        .then(|| response.into_body())?;
+    let body = response.status().is_success().then(|| response.into_body())?;
     serde_json::from_slice(&to_bytes(body, RESPONSE_BYTES_MAX).await.ok()?).ok()
 }
 
@@ -258,10 +248,7 @@ async fn measure(nodes: &Nodes, node: &str, answers: &mpsc::Sender<(String, Answ
 /// Deletes an image, if its placement still has the reported `version`.
 async fn remove(transfer: Transfer, (node, image): (String, String), version: u64) {
     let operation = format!("remove-at-{version}");
-    if let Err(error) = transfer
-        .walk(&DataLocation::new(&node, &image), &operation)
-        .await
-    {
+    if let Err(error) = transfer.walk(&DataLocation::new(&node, &image), &operation).await {
         tracing::warn!(%error, node, image, "cannot delete the image of a replicated volume; will retry");
     }
     sleep(REMOVAL_RETRY).await;

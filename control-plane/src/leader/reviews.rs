@@ -47,15 +47,11 @@ impl PendingReview {
 
     /// Reviews and writes the pods in small batches. Returns the delay before the next reconciliation.
     async fn carry_out(&self, writes: Vec<Write>) -> Duration {
-        let (pods, others): (Vec<_>, Vec<_>) = writes
-            .into_iter()
-            .partition(|write| new_pod(write).is_some());
+        let (pods, others): (Vec<_>, Vec<_>) =
+            writes.into_iter().partition(|write| new_pod(write).is_some());
         // Write claims and ControllerRevisions first: a pod must not exist without them.
         let is_basis = |write: &Write| {
-            matches!(
-                write.key().kind,
-                Kind::PersistentVolumeClaim | Kind::ControllerRevision
-            )
+            matches!(write.key().kind, Kind::PersistentVolumeClaim | Kind::ControllerRevision)
         };
         let (basis, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_basis);
         if !basis.is_empty() {
@@ -65,10 +61,7 @@ impl PendingReview {
         let pods: Vec<&Object> = pods.iter().filter_map(new_pod).collect();
         // Review the first pod alone: if it is denied, the others would be too.
         let (first, later) = pods.split_at(pods.len().min(1));
-        for (index, some) in std::iter::once(first)
-            .chain(later.chunks(CONCURRENCY))
-            .enumerate()
-        {
+        for (index, some) in std::iter::once(first).chain(later.chunks(CONCURRENCY)).enumerate() {
             let (admitted, denial) = self.admit_all(some).await;
             if index == 0 && denial.is_some() {
                 let denial = denial.as_ref();
@@ -119,10 +112,7 @@ impl PendingReview {
         let request = write::Request {
             state: &self.state,
             stamp: Stamp::draw(&mut stamper()),
-            requester: &WorkloadController {
-                set: &self.set,
-                user: user(pod),
-            },
+            requester: &WorkloadController { set: &self.set, user: user(pod) },
             writer: Writer::Skiff,
             of: &Kind::Pod.into(),
             part: None,
@@ -144,16 +134,10 @@ impl PendingReview {
             let warnings = self.webhooks.answer(&mut call).await?;
             let pod = call.new.clone();
             let check = || controllers::next_pod(&self.state, namespace, Pod::of(&pod)).err();
-            step = call
-                .resume(warnings)
-                .map_err(|status| denied(status, check()))?;
+            step = call.resume(warnings).map_err(|status| denied(status, check()))?;
         };
         let pod = admitted.object().clone();
-        let check = || {
-            Quotas::read(&self.state, namespace)
-                .reserve(None, &pod)
-                .err()
-        };
+        let check = || Quotas::read(&self.state, namespace).reserve(None, &pod).err();
         // `finish` checks the pod against the quotas, including resources that webhooks added. The quotas are charged
         // later, in `propose`.
         let decision = admitted.finish(&self.state);
@@ -171,10 +155,7 @@ struct WorkloadController<'a> {
 
 impl write::Requester for WorkloadController<'_> {
     fn subject(&self) -> Subject<'_> {
-        Subject {
-            user: self.user,
-            groups: &[],
-        }
+        Subject { user: self.user, groups: &[] }
     }
 
     /// Rejects a pod whose labels or owner reference no longer match the workload. Otherwise the workload's controller

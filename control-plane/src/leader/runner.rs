@@ -108,12 +108,8 @@ impl Runner {
 
     /// Queues a key for the end of its back-off, if it has one. Returns whether it did.
     fn postpone(&self, key: &Key) -> bool {
-        let rest = self
-            .panics
-            .back_off(object(key))
-            .filter(|_| !self.is_gone(key));
-        rest.inspect(|rest| self.queue.add_in(key.clone(), *rest))
-            .is_some()
+        let rest = self.panics.back_off(object(key)).filter(|_| !self.is_gone(key));
+        rest.inspect(|rest| self.queue.add_in(key.clone(), *rest)).is_some()
     }
 
     fn is_gone(&self, key: &Key) -> bool {
@@ -148,8 +144,7 @@ impl Runner {
                 state: state.clone(),
                 set: set.clone(),
             };
-            self.reviews
-                .spawn(async move { (set, catch_async(pending.finish(writes)).await) });
+            self.reviews.spawn(async move { (set, catch_async(pending.finish(writes)).await) });
         }
         for (key, delay) in pass.requeues.drain(..) {
             self.queue.add_in(key, delay);

@@ -24,14 +24,7 @@ pub(super) const NAME: &str = "scheduler";
 type Schedule = fn(&mut Cluster, &State, &mut Stamper) -> Option<Vec<Write>>;
 
 /// Runs the loop until the future is dropped.
-pub(super) async fn run(
-    Inputs {
-        store,
-        hub,
-        reports,
-    }: Inputs,
-    schedule: Schedule,
-) {
+pub(super) async fn run(Inputs { store, hub, reports }: Inputs, schedule: Schedule) {
     let panics = reports.panics.scope(NAME);
     let mut ignored = BTreeSet::new();
     let mut retry_after = Duration::MAX;
@@ -59,9 +52,7 @@ pub(super) async fn run(
             panics.clear(Some(key));
         }
         ignored = culprits.keys().cloned().collect();
-        let delays = culprits
-            .into_iter()
-            .map(|(key, panic)| panics.record(Some(&key), panic));
+        let delays = culprits.into_iter().map(|(key, panic)| panics.record(Some(&key), panic));
         retry_after = delays.max().unwrap_or(Duration::MAX);
     }
 }
@@ -132,10 +123,8 @@ impl Scheduler {
 
     async fn wait(&mut self, limit: Duration) {
         let next = self.watches.iter_mut().map(|watch| Box::pin(watch.next()));
-        let limit = self
-            .cluster
-            .next_due()
-            .map_or(limit, |due| due.since(stamper().at()).min(limit));
+        let limit =
+            self.cluster.next_due().map_or(limit, |due| due.since(stamper().at()).min(limit));
         if let Ok((Some(change), ..)) = tokio::time::timeout(limit, select_all(next)).await {
             self.cluster.observe(&change);
         }

@@ -25,10 +25,7 @@ const USAGES: [&str; 3] = ["client auth", "digital signature", "key encipherment
 /// Returns the write that signs, fails or deletes a request, if one is due.
 pub(crate) fn reconcile(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Option<Write> {
     let draft = Draft::of(request);
-    let mut conditions = CertificateSigningRequest::of(&draft.value)
-        .status()
-        .conditions()
-        .to_vec();
+    let mut conditions = CertificateSigningRequest::of(&draft.value).status().conditions().to_vec();
     let decided = conditions.iter().filter_map(|one| one.last_update_time());
     let last_change = decided.fold(request.meta().created, Millis::max);
     if stamper.at().since(last_change) > RETENTION {
@@ -54,9 +51,7 @@ pub(crate) fn reconcile(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Opt
                 json!({"type": "Failed", "status": "True", "reason": "SignerValidationFailure",
                 "message": why, "lastUpdateTime": stamper.at().rfc3339()}),
             ));
-            draft
-                .with("status", json!({"conditions": conditions}))
-                .write()
+            draft.with("status", json!({"conditions": conditions})).write()
         }
     }
 }
@@ -81,17 +76,11 @@ fn sign(
     let subject = &request.certification_request_info.subject;
     // Require exactly one common name. With several, the approver's tool might show a different one than the
     // certificate is issued for.
-    let names: Vec<_> = subject
-        .iter_common_name()
-        .map(|name| name.as_str())
-        .collect();
+    let names: Vec<_> = subject.iter_common_name().map(|name| name.as_str()).collect();
     let [Ok(user)] = names[..] else {
         return Err("the subject must have exactly one common name".to_owned());
     };
-    let groups: Vec<&str> = subject
-        .iter_organization()
-        .flat_map(|group| group.as_str())
-        .collect();
+    let groups: Vec<&str> = subject.iter_organization().flat_map(|group| group.as_str()).collect();
     for name in groups.iter().chain([&user]) {
         users::check_name(name)?;
     }

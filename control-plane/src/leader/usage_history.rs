@@ -50,17 +50,12 @@ pub(super) async fn run(store: Store, reports: LiveReports) {
     loop {
         ticks.tick().await;
         let (state, traffic) = (store.state(), reports.gateways.take_totals());
-        let nodes = Vec::from_iter(
-            state
-                .list(Kind::Node, None)
-                .map(|node| node.key().name.clone()),
-        );
+        let nodes =
+            Vec::from_iter(state.list(Kind::Node, None).map(|node| node.key().name.clone()));
         let mut sums = BTreeMap::new();
         for some in nodes.chunks(NODES_AT_ONCE) {
-            let measured = reports
-                .nodes
-                .measure(some.iter().cloned().collect(), Caller::Server)
-                .await;
+            let measured =
+                reports.nodes.measure(some.iter().cloned().collect(), Caller::Server).await;
             add_usage(&mut sums, &state, some, &measured);
         }
         let mut values: BTreeMap<Subject, [u64; 3]> = sums
@@ -72,9 +67,7 @@ pub(super) async fn run(store: Store, reports: LiveReports) {
             let subject = service.map_or(Subject::Gateways, Subject::Object);
             values.insert(subject, [counted.requests, counted.errors, latency]);
         }
-        reports
-            .usage
-            .add(&state, now().0.unsigned_abs() / 1000, values);
+        reports.usage.add(&state, now().0.unsigned_abs() / 1000, values);
     }
 }
 
@@ -96,21 +89,11 @@ fn add_usage(
     };
     for node in nodes {
         if let Some((usage, _)) = measured.node(node) {
-            add(
-                [
-                    Subject::Cluster,
-                    Subject::Object(Key::cluster(Kind::Node, node)),
-                ],
-                &usage,
-            );
+            add([Subject::Cluster, Subject::Object(Key::cluster(Kind::Node, node))], &usage);
         }
     }
     for pod in nodes.iter().flat_map(|node| state.pods_on(node)) {
-        for usage in measured
-            .pod(pod)
-            .into_iter()
-            .flat_map(|(containers, _)| containers.values())
-        {
+        for usage in measured.pod(pod).into_iter().flat_map(|(containers, _)| containers.values()) {
             add(
                 [
                     Key::cluster(Kind::Namespace, &pod.key().namespace),
@@ -131,9 +114,9 @@ impl UsageHistory {
             // The samples of a deleted object must not pass for those of a new one with its name.
             let created = match subject {
                 Subject::Cluster | Subject::Gateways => 0,
-                Subject::Object(key) => state.get(key).map_or(u64::MAX, |found| {
-                    found.meta().created.0.unsigned_abs() / 1000
-                }),
+                Subject::Object(key) => state
+                    .get(key)
+                    .map_or(u64::MAX, |found| found.meta().created.0.unsigned_abs() / 1000),
             };
             series
                 .retain(|[time, ..]| (created.max(oldest + 1)..second).contains(&u64::from(*time)));
@@ -165,9 +148,7 @@ impl UsageHistory {
     }
 
     pub(crate) fn router(&self, store: Store) -> Router {
-        Router::new()
-            .route(protocol::USAGE_HISTORY, get(serve))
-            .with_state((self.clone(), store))
+        Router::new().route(protocol::USAGE_HISTORY, get(serve)).with_state((self.clone(), store))
     }
 }
 
@@ -192,9 +173,7 @@ async fn serve(
     };
     demand(&store, &who, namespace, action).await?;
     let samples = lock(&history.0).get(&subject).cloned().unwrap_or_default();
-    Ok(ok(
-        &serde_json::json!({"intervalSeconds": INTERVAL.as_secs(), "samples": samples}),
-    ))
+    Ok(ok(&serde_json::json!({"intervalSeconds": INTERVAL.as_secs(), "samples": samples})))
 }
 
 #[cfg(test)]
@@ -203,19 +182,13 @@ mod tests {
 
     #[test]
     fn old_samples_and_those_of_deleted_objects_are_dropped() {
-        let (history, gone) = (
-            UsageHistory::default(),
-            Subject::Object(Key::cluster(Kind::Node, "gone")),
-        );
+        let (history, gone) =
+            (UsageHistory::default(), Subject::Object(Key::cluster(Kind::Node, "gone")));
         for tick in 1..1500 {
             history.add(
                 &State::default(),
                 tick * 15,
-                [
-                    (Subject::Cluster, [tick, u64::MAX, 0]),
-                    (gone.clone(), [0; 3]),
-                ]
-                .into(),
+                [(Subject::Cluster, [tick, u64::MAX, 0]), (gone.clone(), [0; 3])].into(),
             );
         }
         let all = lock(&history.0);

@@ -49,9 +49,8 @@ pub(crate) async fn run(store: Store, nodes: Nodes) {
             }
         }
         let asked = stream::iter(due).map(|(node, labels)| async {
-            let delay = exchange(&store, &nodes, &state, &node, &labels)
-                .await
-                .unwrap_or_else(|error| {
+            let delay =
+                exchange(&store, &nodes, &state, &node, &labels).await.unwrap_or_else(|error| {
                     tracing::debug!(node, %error, "cannot take the inventory of a node's volumes");
                     REPORT_EVERY
                 });
@@ -73,9 +72,7 @@ async fn exchange(
     let asking = async {
         let answer = nodes.post(node, "/volumes", body).await;
         let answer = answer.map_err(|status| io::Error::other(status.message))?;
-        to_bytes(answer.into_body(), BYTES_MAX)
-            .await
-            .map_err(io::Error::other)
+        to_bytes(answer.into_body(), BYTES_MAX).await.map_err(io::Error::other)
     };
     let answer: Inventory = serde_json::from_slice(&timeout(TIMEOUT, asking).await??)?;
     let report = &answer.report;

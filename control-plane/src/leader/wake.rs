@@ -32,9 +32,7 @@ pub(super) async fn run(inputs: Inputs, queues: Vec<(Controller, Arc<Queue>)>) {
         let Ok(mut watch) = inputs.hub.follow(Interest::All, state.revision()) else {
             continue;
         };
-        scan(&state, || {
-            wakers.iter_mut().for_each(|waker| waker.resync(&state))
-        });
+        scan(&state, || wakers.iter_mut().for_each(|waker| waker.resync(&state)));
         // The snapshot would keep replaced objects in memory until the next resync.
         drop(state);
         // A step of the clock invalidates the delays of all requeued keys.

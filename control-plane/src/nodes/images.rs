@@ -37,10 +37,7 @@ pub(crate) fn router(cluster: Transfer) -> Router {
 
 /// Checks the right to load images onto one node, or onto all.
 async fn authorize(store: &Store, who: &Identity, node: Option<&str>) -> Result<(), Status> {
-    let action = Action {
-        subresource: "images",
-        ..Action::new("create", "", "nodes", node)
-    };
+    let action = Action { subresource: "images", ..Action::new("create", "", "nodes", node) };
     demand(store, who, "", action).await
 }
 
@@ -71,9 +68,7 @@ async fn filter_needed(
 ) -> Result<Response, Failure> {
     let query = Query::parse(query.as_deref())?;
     let all = needed(&cluster.store.state());
-    let names = query
-        .all("name")
-        .filter(|name| all.contains(&ImageName::parse(name).canonical()));
+    let names = query.all("name").filter(|name| all.contains(&ImageName::parse(name).canonical()));
     Ok(ok(&json!({"needed": Vec::from_iter(names)})))
 }
 
@@ -101,10 +96,7 @@ async fn assignment(
 ) -> Result<Response, Failure> {
     // The node deletes what is not listed, so a server that is cut off must not answer.
     let state = Box::pin(cluster.store.read()).await.map_err(unavailable)?;
-    Ok(ok(&images::assignment(
-        &state,
-        who.node().unwrap_or_default(),
-    )))
+    Ok(ok(&images::assignment(&state, who.node().unwrap_or_default())))
 }
 
 async fn list(
@@ -130,9 +122,7 @@ async fn add(
 
 /// Stores a record. Only the leader can.
 pub(crate) async fn save(store: &Store, record: &Record) -> Result<(), Status> {
-    record
-        .validate()
-        .map_err(|why| *bad_request(why.to_string()))?;
+    record.validate().map_err(|why| *bad_request(why.to_string()))?;
     let platform = skiff_image::digest(record.platform.as_bytes());
     let name = format!("{}{:.4}", name_prefix(&record.name), platform.hex());
     let key = Key::new(Kind::ConfigMap, NAMESPACE, &name);

@@ -46,10 +46,7 @@ async fn namespace<'q>(
 fn candidates<'a>(state: &'a State, namespace: &str, question: &Question) -> Vec<&'a str> {
     let fits = |node: &&Object| {
         let own = node.meta().labels.get("kubernetes.io/arch");
-        question
-            .arch
-            .as_deref()
-            .is_none_or(|arch| own == Some(arch))
+        question.arch.as_deref().is_none_or(|arch| own == Some(arch))
     };
     let is_of_service = |pod: &Object| {
         *pod.key().namespace == *namespace
@@ -57,13 +54,8 @@ fn candidates<'a>(state: &'a State, namespace: &str, question: &Question) -> Vec
     };
     let mut nodes = Vec::from_iter(ready_nodes(state).filter(fits));
     nodes.sort_by_cached_key(|node| {
-        let is_open = node
-            .node()
-            .is_some_and(|view| !view.unschedulable && view.taints.is_empty());
-        (
-            !state.pods_on(&node.key().name).any(is_of_service),
-            !is_open,
-        )
+        let is_open = node.node().is_some_and(|view| !view.unschedulable && view.taints.is_empty());
+        (!state.pods_on(&node.key().name).any(is_of_service), !is_open)
     });
     let names = nodes.into_iter().map(|node| &*node.key().name);
     names.take(ASKED_MAX).collect()
@@ -71,10 +63,7 @@ fn candidates<'a>(state: &'a State, namespace: &str, question: &Question) -> Vec
 
 /// The first answer of a node that has the image.
 async fn find(cluster: &Transfer, nodes: &[&str], image: &str) -> Option<Answer> {
-    let question = json!(Question {
-        image: image.to_owned(),
-        ..Question::default()
-    });
+    let question = json!(Question { image: image.to_owned(), ..Question::default() });
     let ask = |node: &&str| {
         let node = (*node).to_owned();
         let question = &question;
@@ -101,9 +90,8 @@ async fn image(
     let state = cluster.store.state();
     let nodes = candidates(&state, namespace, &question);
     // Clients would retry a 503.
-    let (first, others) = nodes
-        .split_at_checked(1)
-        .ok_or_else(|| *bad_request("no suitable node is ready"))?;
+    let (first, others) =
+        nodes.split_at_checked(1).ok_or_else(|| *bad_request("no suitable node is ready"))?;
     if question.pull != Pull::Always {
         for group in [first, others] {
             if let Some(found) = find(&cluster, group, &question.image).await {

@@ -69,25 +69,13 @@ impl Link {
         method: Method,
         target: &str,
         slot: Option<RequestSlot>,
-    ) -> io::Result<(
-        Outgoing,
-        impl Future<Output = io::Result<Response<Incoming>>> + use<>,
-    )> {
-        let origin = if method == Method::CONNECT {
-            ""
-        } else {
-            "http://agent"
-        };
+    ) -> io::Result<(Outgoing, impl Future<Output = io::Result<Response<Incoming>>> + use<>)> {
+        let origin = if method == Method::CONNECT { "" } else { "http://agent" };
         let is_whole = method == Method::GET;
-        let request = Request::builder()
-            .method(method)
-            .uri(format!("{origin}{target}"));
+        let request = Request::builder().method(method).uri(format!("{origin}{target}"));
         let request = request.body(()).map_err(io::Error::other)?;
-        let (response, body) = self
-            .sender
-            .clone()
-            .send_request(request, is_whole)
-            .map_err(io::Error::other)?;
+        let (response, body) =
+            self.sender.clone().send_request(request, is_whole).map_err(io::Error::other)?;
         let response = async {
             let response = response.await.map_err(io::Error::other)?;
             Ok(response.map(|body| Incoming { body, _slot: slot }))
@@ -138,10 +126,6 @@ impl AsyncWrite for Outgoing {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(
-            self.0
-                .send_data(Bytes::new(), true)
-                .map_err(io::Error::other),
-        )
+        Poll::Ready(self.0.send_data(Bytes::new(), true).map_err(io::Error::other))
     }
 }

@@ -30,16 +30,11 @@ impl<L: Clone> Links<L> {
     /// Records a heartbeat on `connection`.
     pub(super) fn record(&mut self, connection: u64, link: &L, now: Instant) {
         // A connection whose task was cancelled has not removed itself.
-        self.0
-            .retain(|entry| now.duration_since(entry.heartbeat) < HEARTBEAT_TIMEOUT);
+        self.0.retain(|entry| now.duration_since(entry.heartbeat) < HEARTBEAT_TIMEOUT);
         let mut entries = self.0.iter_mut();
         match entries.find(|entry| entry.connection == connection) {
             Some(entry) => entry.heartbeat = now,
-            None => self.0.push(Entry {
-                connection,
-                heartbeat: now,
-                link: link.clone(),
-            }),
+            None => self.0.push(Entry { connection, heartbeat: now, link: link.clone() }),
         }
     }
 

@@ -77,10 +77,7 @@ async fn issue_receipt(
 /// The content of a pod's receipt; `None` if the pod is not bound to a node.
 fn describe(pod: &Object, state: &State) -> Option<LoggedPod> {
     let (key, meta, value) = (pod.key(), pod.meta(), pod.to_value());
-    let size = meta
-        .labels
-        .iter()
-        .map(|(key, value)| key.len() + value.len());
+    let size = meta.labels.iter().map(|(key, value)| key.len() + value.len());
     let fits = size.sum::<usize>() <= LABEL_BYTES_MAX;
     let labels = meta.labels.iter().filter(|_| fits);
     let parent = meta.controller();
@@ -101,12 +98,8 @@ fn describe(pod: &Object, state: &State) -> Option<LoggedPod> {
         uid: meta.uid.to_string(),
         node: pod.pod()?.node.as_ref()?.to_string(),
         created_millis: meta.created.0,
-        labels: labels
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .collect(),
-        owners: owners
-            .map(|owner| format!("{}/{}", owner.kind, owner.name))
-            .collect(),
+        labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        owners: owners.map(|owner| format!("{}/{}", owner.kind, owner.name)).collect(),
         default_container: default_container.to_owned(),
     })
 }
@@ -123,10 +116,7 @@ async fn list_deleted(
 ) -> Result<Response, Failure> {
     let query = Query::parse(query.as_deref()).map_err(|refused| *refused)?;
     let (namespace, name) = (query.get("namespace").unwrap_or(""), query.get("name"));
-    let action = Action {
-        subresource: "log",
-        ..Action::new("get", "", "pods", name)
-    };
+    let action = Action { subresource: "log", ..Action::new("get", "", "pods", name) };
     demand(&store, &who, namespace, action).await?;
     let selector = LabelSelector::parse(query.get("labelSelector").unwrap_or(""))
         .map_err(|error| Status::failure(Reason::BadRequest, error.to_string()))?;
@@ -171,9 +161,7 @@ pub(crate) struct Search<'a> {
 
 impl Search<'_> {
     fn matches(&self, pod: &LoggedPod) -> bool {
-        let current = self
-            .state
-            .get(&Key::new(Kind::Pod, &pod.namespace, &pod.name));
+        let current = self.state.get(&Key::new(Kind::Pod, &pod.namespace, &pod.name));
         let has_labels = |selector: &LabelSelector| selector.matches(&pod.labels.iter().collect());
         let has_owner = |owner: &str| pod.owners.iter().any(|one| one == owner);
         namespace_uid(self.state, self.namespace) == Some(pod.namespace_uid.as_str())
@@ -213,11 +201,7 @@ impl Nodes {
         if !is_plain(search.namespace) || !search.uid.is_none_or(is_plain) {
             return Ok(Vec::new());
         }
-        let path = format!(
-            "/kept-logs/{}/{}",
-            search.namespace,
-            search.uid.unwrap_or("")
-        );
+        let path = format!("/kept-logs/{}/{}", search.namespace, search.uid.unwrap_or(""));
         let invalid = || {
             let why = format!("the agent of node {node:?} sent no valid list of its kept logs");
             Status::failure(Reason::ServiceUnavailable, why)

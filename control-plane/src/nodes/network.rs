@@ -39,11 +39,7 @@ struct Network {
 
 /// The router for the `pods`, `applied` and `gateway` endpoints.
 pub fn router(store: Store, hub: WatchHub, applied: Applied) -> Router {
-    let network = Network {
-        store,
-        hub,
-        applied,
-    };
+    let network = Network { store, hub, applied };
     Router::new()
         .route(protocol::NETWORK_PODS, get(pods))
         .route(protocol::NETWORK_APPLIED, get(applied_by_all))

@@ -85,11 +85,7 @@ mod tests {
             ("stuck", |at| (Some(5), 6 + at), Some(10)),
             ("never listed", |_| (Some(0), 1), Some(10)),
             ("an older agent", |at| (None, at), None),
-            (
-                "the changed pod is gone",
-                |at| (Some(5), if at < 3 { 9 } else { 5 }),
-                None,
-            ),
+            ("the changed pod is gone", |at| (Some(5), if at < 3 { 9 } else { 5 }), None),
         ];
         for (name, course, expected) in rows {
             let mut progress = Progress::default();

@@ -55,10 +55,7 @@ impl Repository {
         let workers = Workers::new(transfer, &location.parse().map_err(invalid)?)?;
         let progress = Progress::new();
         let unlock = |may_create| {
-            let job = Job::Unlock {
-                password: password.into(),
-                may_create,
-            };
+            let job = Job::Unlock { password: password.into(), may_create };
             workers.run(job, Bytes::new(), None, &progress)
         };
         let key = match unlock(false).await {
@@ -71,11 +68,7 @@ impl Repository {
         let key = key.map_err(|error| {
             io::Error::new(error.kind(), format!("cannot open {location}: {error}"))
         })?;
-        Ok(Self {
-            transfer: transfer.clone(),
-            workers,
-            key: serde_json::from_slice(&key)?,
-        })
+        Ok(Self { transfer: transfer.clone(), workers, key: serde_json::from_slice(&key)? })
     }
 
     /// Whether an operation has found the repository to be append-only.
@@ -194,10 +187,7 @@ impl Repository {
             let lacking = records.iter().filter(|record| {
                 !skiff_engine::policy::images::has_copy(node, &record.copy_mark())
             });
-            (
-                node.node().is_some_and(|view| view.disk_pressure),
-                lacking.count(),
-            )
+            (node.node().is_some_and(|view| view.disk_pressure), lacking.count())
         };
         let node = ready_nodes(&state)
             .min_by_key(cost)
@@ -206,12 +196,8 @@ impl Repository {
     }
 
     async fn image_stream(&self, node: &str, verb: &str, records: &[Record]) -> io::Result<Pipe> {
-        let mut agent = connect(
-            &self.transfer.nodes,
-            node,
-            &format!("/backup/images/all/{verb}"),
-        )
-        .await?;
+        let mut agent =
+            connect(&self.transfer.nodes, node, &format!("/backup/images/all/{verb}")).await?;
         tokio::io::AsyncWriteExt::write_all(&mut agent, &serde_json::to_vec(records)?).await?;
         Ok(agent)
     }
@@ -225,10 +211,7 @@ impl Repository {
         progress: &Progress,
     ) -> io::Result<Snapshot> {
         if bytes.len() > BLOB_MAX {
-            return Err(io::Error::other(format!(
-                "{file_name} exceeds {} MiB",
-                BLOB_MAX >> 20
-            )));
+            return Err(io::Error::other(format!("{file_name} exceeds {} MiB", BLOB_MAX >> 20)));
         }
         let operation = Operation::StoreFile(new, file_name.into());
         decode(&self.perform(operation, bytes, None, progress).await?)
@@ -246,13 +229,8 @@ impl Repository {
 
     /// Removes snapshots in the given order. Their data stays until it is pruned.
     pub(crate) async fn forget(&self, snapshot_ids: &[String]) -> io::Result<()> {
-        let ids = snapshot_ids
-            .iter()
-            .map(|id| id.parse())
-            .collect::<io::Result<_>>()?;
-        self.ask(Operation::Forget(ids), &Progress::new())
-            .await
-            .map(drop)
+        let ids = snapshot_ids.iter().map(|id| id.parse()).collect::<io::Result<_>>()?;
+        self.ask(Operation::Forget(ids), &Progress::new()).await.map(drop)
     }
 
     /// Removes every lock. An operation that still holds one fails without harm.
@@ -287,8 +265,6 @@ fn decode<T: DeserializeOwned>(result: &[u8]) -> io::Result<T> {
 
 /// Opens a stream to one of an agent's backup routes.
 async fn connect(nodes: &Nodes, node: &str, path: &str) -> io::Result<Pipe> {
-    let pipe = nodes
-        .pipe(node, Caller::Server, Method::POST, path, &[])
-        .await;
+    let pipe = nodes.pipe(node, Caller::Server, Method::POST, path, &[]).await;
     pipe.map_err(|status| io::Error::other(format!("node {node}: {}", status.message)))
 }

@@ -48,9 +48,7 @@ impl Nodes {
         path: &str,
     ) -> Result<Response<Body>, Status> {
         let (_, response) = self.begin(node, caller, Method::GET, path)?;
-        Ok(within(RESPONSE_TIMEOUT, node, response)
-            .await?
-            .map(Body::from_stream))
+        Ok(within(RESPONSE_TIMEOUT, node, response).await?.map(Body::from_stream))
     }
 
     /// Sends a POST to a node's agent. The caller must apply a timeout.
@@ -91,9 +89,7 @@ impl Nodes {
         pod: &Uid,
         port: u16,
     ) -> Result<Pipe, Status> {
-        let pipe = self
-            .pipe(node, caller, Method::CONNECT, &format!("{pod}:{port}"), &[])
-            .await;
+        let pipe = self.pipe(node, caller, Method::CONNECT, &format!("{pod}:{port}"), &[]).await;
         pipe.map_err(|status| Status {
             message: format!(
                 "connect to port {port} of a pod on node {node:?}: {}",
@@ -136,10 +132,7 @@ impl Nodes {
         method: Method,
         target: &str,
     ) -> Result<
-        (
-            Outgoing,
-            impl Future<Output = Result<Response<Incoming>, Status>> + use<'a>,
-        ),
+        (Outgoing, impl Future<Output = Result<Response<Incoming>, Status>> + use<'a>),
         Status,
     > {
         let link = self.link(node);
@@ -180,16 +173,12 @@ fn unreachable(node: &str, why: impl Display) -> Status {
 pub(crate) async fn refusal(response: Response<Body>) -> Status {
     let code = response.status();
     let body = axum::body::to_bytes(response.into_body(), REFUSAL_MAX).await;
-    let reported = body
-        .ok()
-        .and_then(|body| serde_json::from_slice::<Status>(&body).ok());
+    let reported = body.ok().and_then(|body| serde_json::from_slice::<Status>(&body).ok());
     let reason = match code {
         StatusCode::BAD_REQUEST => Reason::BadRequest,
         _ => Reason::ServiceUnavailable,
     };
-    let message = reported.map_or_else(
-        || format!("the agent responded with {code}"),
-        |reported| reported.message,
-    );
+    let message = reported
+        .map_or_else(|| format!("the agent responded with {code}"), |reported| reported.message);
     Status::failure(reason, message.replace(char::is_control, " "))
 }

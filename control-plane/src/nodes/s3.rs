@@ -192,9 +192,7 @@ fn call(method: Method, query: impl Into<String>) -> Call {
 async fn next_chunk(body: &mut BodyDataStream) -> Result<Option<Bytes>, Failure> {
     let chunk = timeout(IDLE_TIMEOUT, body.next()).await;
     let chunk = chunk.map_err(|_| Failure::transient(stalled(IDLE_TIMEOUT)))?;
-    chunk
-        .transpose()
-        .map_err(|error| Failure::of_connection(&*error.into_inner()))
+    chunk.transpose().map_err(|error| Failure::of_connection(&*error.into_inner()))
 }
 
 async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, Failure> {

@@ -23,9 +23,8 @@ impl RequestSlots {
     pub(crate) fn take(&self, user: &str) -> Option<RequestSlot> {
         // The ServiceAccounts of a namespace count as one user, because anyone who can edit the namespace can create
         // more.
-        let namespace = user
-            .rsplit_once(':')
-            .filter(|_| user.starts_with("system:serviceaccount:"));
+        let namespace =
+            user.rsplit_once(':').filter(|_| user.starts_with("system:serviceaccount:"));
         let holder: Arc<str> = namespace.map_or(user, |(namespace, _)| namespace).into();
         let mut held = lock(&self.0);
         let free = CLIENTS_MAX - held.values().sum::<usize>();
@@ -53,13 +52,8 @@ mod tests {
     fn a_user_gets_half_of_the_free_slots_and_a_namespaces_accounts_count_as_one_user() {
         let slots = RequestSlots::default();
         let all = |user| std::iter::from_fn(|| slots.take(user)).collect::<Vec<_>>();
-        let held = [
-            "ann",
-            "system:serviceaccount:d:a",
-            "system:serviceaccount:d:b",
-            "bob",
-        ]
-        .map(all);
+        let held =
+            ["ann", "system:serviceaccount:d:a", "system:serviceaccount:d:b", "bob"].map(all);
         assert_eq!(held.each_ref().map(Vec::len), [256, 128, 0, 64]);
         drop(held);
         assert!(lock(&slots.0).is_empty());

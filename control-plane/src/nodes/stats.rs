@@ -85,11 +85,7 @@ mod tests {
             ("unknown fields", r#"{"newer": 1}"#.to_owned(), None),
             ("at the limit", padded(BYTES_MAX - 2), None),
             ("too large", padded(BYTES_MAX), Some(503)),
-            (
-                "negative",
-                r#"{"node": {"cpuNanos": -1}}"#.to_owned(),
-                Some(503),
-            ),
+            ("negative", r#"{"node": {"cpuNanos": -1}}"#.to_owned(), Some(503)),
             ("not JSON", "up 1".to_owned(), Some(503)),
         ] {
             let parsed = parse::<NodeStats>("n1", Response::new(Body::from(body))).await;

@@ -47,9 +47,7 @@ impl PodLink {
     pub(crate) async fn open(&self, target: &Target) -> Result<Session, Status> {
         let path = format!("/pods/{}/session", self.uid);
         let (caller, first) = (Caller::Client(&self.user), record::encode_target(target));
-        let pipe = self
-            .nodes
-            .pipe(&self.node, caller, Method::POST, &path, &first);
+        let pipe = self.nodes.pipe(&self.node, caller, Method::POST, &path, &first);
         pipe.await.map(Session)
     }
 

@@ -23,11 +23,7 @@ pub(crate) fn agent(
         let received = received.clone();
         async move {
             let path = request.uri().path().to_owned();
-            let taken = received
-                .lock()
-                .unwrap()
-                .take()
-                .filter(|_| path == "/heartbeats");
+            let taken = received.lock().unwrap().take().filter(|_| path == "/heartbeats");
             let body = match taken {
                 Some(received) => {
                     let lines = futures_util::stream::unfold(received, |mut lines| async {
@@ -42,9 +38,7 @@ pub(crate) fn agent(
                     let body = futures_util::stream::repeat_with(more);
                     BodyExt::boxed(StreamBody::new(body))
                 }
-                None => Full::new(Bytes::from(path))
-                    .map_err(|never| match never {})
-                    .boxed(),
+                None => Full::new(Bytes::from(path)).map_err(|never| match never {}).boxed(),
             };
             Ok::<_, hyper::Error>(Response::new(body))
         }
@@ -79,10 +73,7 @@ async fn an_agent_sends_heartbeats_and_answers_requests() {
         async move { nodes.serve("n1", server, pending()).await }
     });
     until(|| nodes.heartbeats().without_heartbeat.contains_key("n1")).await;
-    let answer = nodes
-        .get("n1", Caller::Client("u"), "/pods/d/p/u/log")
-        .await
-        .unwrap();
+    let answer = nodes.get("n1", Caller::Client("u"), "/pods/d/p/u/log").await.unwrap();
     let body = answer.into_body().collect().await.unwrap().to_bytes();
     assert_eq!(body, "/pods/d/p/u/log");
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}});
@@ -106,30 +97,18 @@ async fn unread_log_streams_do_not_block_heartbeats() {
     until(|| nodes.heartbeats().without_heartbeat.contains_key("n1")).await;
     let mut unread = Vec::new();
     for user in 0..slots::CLIENTS_MAX {
-        let mut answer = nodes
-            .get("n1", Caller::Client(&user.to_string()), "/endless")
-            .await
-            .unwrap();
+        let mut answer =
+            nodes.get("n1", Caller::Client(&user.to_string()), "/endless").await.unwrap();
         answer.body_mut().frame().await.unwrap().unwrap();
         unread.push(answer);
         // On a busy machine this loop outlasts the timeout for heartbeats.
         beats.send("{\"agentId\":\"a\"}\n").await.unwrap();
     }
-    assert_eq!(
-        nodes
-            .get("n1", Caller::Client("u"), "/")
-            .await
-            .unwrap_err()
-            .code,
-        429
-    );
+    assert_eq!(nodes.get("n1", Caller::Client("u"), "/").await.unwrap_err().code, 429);
     unread.pop();
     nodes.get("n1", Caller::Client("u"), "/").await.unwrap();
     let mut news = nodes.subscribe_applied();
-    for beat in [
-        "{\"agentId\":\"a\",\"applied\":7}\n",
-        "{\"agentId\":\"a\",\"applied\":8}\n",
-    ] {
+    for beat in ["{\"agentId\":\"a\",\"applied\":7}\n", "{\"agentId\":\"a\",\"applied\":8}\n"] {
         beats.send(beat).await.unwrap();
         let heard = tokio::time::timeout(Duration::from_secs(5), news.changed()).await;
         heard.unwrap().unwrap();
@@ -164,11 +143,7 @@ async fn garbage_and_absent_agents_are_told_apart() {
     assert!(matches!(garbled, Err(TunnelError::Garbled)), "{garbled:?}");
     let status = nodes.get("n1", Caller::Client("u"), "/").await.unwrap_err();
     assert_eq!(status.code, 503);
-    assert!(
-        status.message.contains("not connected"),
-        "{}",
-        status.message
-    );
+    assert!(status.message.contains("not connected"), "{}", status.message);
 }
 
 #[tokio::test]
@@ -183,21 +158,14 @@ async fn the_endpoint_revision_of_each_node_is_tracked() {
     until(|| nodes.heartbeats().without_heartbeat.contains_key("n1")).await;
     assert!(nodes.lagging(Revision(9)).is_empty(), "it sends to nobody");
     let mut news = nodes.subscribe_applied();
-    beats
-        .try_send("{\"agentId\":\"a\",\"applied\":7}\n")
-        .unwrap();
+    beats.try_send("{\"agentId\":\"a\",\"applied\":7}\n").unwrap();
     news.changed().await.unwrap();
     assert!(nodes.lagging(Revision(7)).is_empty());
     assert_eq!(nodes.lagging(Revision(9)), ["n1"]);
     beats.try_send("{\"agentId\":\"a\",\"seq\":1}\n").unwrap();
-    beats
-        .try_send("{\"agentId\":\"a\",\"applied\":9}\n")
-        .unwrap();
+    beats.try_send("{\"agentId\":\"a\",\"applied\":9}\n").unwrap();
     news.changed().await.unwrap();
-    assert!(
-        nodes.lagging(Revision(9)).is_empty(),
-        "the line without it changed nothing"
-    );
+    assert!(nodes.lagging(Revision(9)).is_empty(), "the line without it changed nothing");
     serving.abort();
 }
 

@@ -48,11 +48,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 const START_MAX: Duration = Duration::from_secs(30);
 
 /// The paths that must be served by the server that receives them, and without buffering their bodies.
-pub(crate) const UNBUFFERED: [&str; 3] = [
-    protocol::UPGRADE_PROCESSES,
-    protocol::SERVER_UPGRADE,
-    protocol::NODE_REBOOT,
-];
+pub(crate) const UNBUFFERED: [&str; 3] =
+    [protocol::UPGRADE_PROCESSES, protocol::SERVER_UPGRADE, protocol::NODE_REBOOT];
 
 #[derive(Clone)]
 struct Relay {
@@ -131,11 +128,7 @@ async fn distribute(
     let mut errors = BTreeMap::new();
     // Servers go first, so that an agent on a server's machine finds the binary there.
     for targets in [servers, agents] {
-        let source = Source {
-            file: &file,
-            sha256,
-            is_described: version.is_some(),
-        };
+        let source = Source { file: &file, sha256, is_described: version.is_some() };
         let copies = stream::iter(targets).map(|target| relay.copy(target, source));
         let copied: Vec<_> = copies.buffer_unordered(COPIES_AT_ONCE).collect().await;
         for (id, outcome) in copied {
@@ -145,9 +138,7 @@ async fn distribute(
             }
         }
     }
-    Ok(ok(
-        &json!({"version": version.unwrap_or_default(), "errors": errors}),
-    ))
+    Ok(ok(&json!({"version": version.unwrap_or_default(), "errors": errors})))
 }
 
 /// A binary that this server has received.
@@ -221,10 +212,7 @@ impl Relay {
             }
         };
         let asked = timeout(REPORT_MAX, asked).await;
-        let mut process = Process {
-            id: target.id(),
-            ..Process::default()
-        };
+        let mut process = Process { id: target.id(), ..Process::default() };
         match asked.unwrap_or_else(|_| Err(late())) {
             Ok((report, ready)) => (process.report, process.ready) = (Some(report), ready),
             Err(status) => process.error = status.message,

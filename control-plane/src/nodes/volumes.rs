@@ -62,9 +62,7 @@ pub(crate) fn steps(store: Store) -> Router {
 /// The route for volume data. Its bodies can be of any size, so it must not be behind middleware that buffers them.
 pub(crate) fn data(transfer: Transfer) -> Router {
     let slots = Arc::new(Semaphore::new(TRANSFERS_MAX));
-    Router::new()
-        .route(protocol::VOLUME_DATA, post(copy))
-        .with_state((transfer, slots))
+    Router::new().route(protocol::VOLUME_DATA, post(copy)).with_state((transfer, slots))
 }
 
 /// The claim that a query names.
@@ -89,13 +87,9 @@ async fn step(
 /// Restores or purges data. Returns `{"volume": NAME}`: what was purged, or what a restore has moved to the trash.
 async fn operate_trash(Shared(store): Shared<Store>, body: Bytes) -> Result<Response, Failure> {
     let operation = failure::read(&body)?;
-    let written = perform(&store, |state| {
-        trash::decide(state, &operation, &mut stamper())
-    });
+    let written = perform(&store, |state| trash::decide(state, &operation, &mut stamper()));
     let key = written.await.map_err(bad)?;
-    Ok(ok(
-        &json!({"volume": (key.kind == Kind::PersistentVolume).then_some(key.name)}),
-    ))
+    Ok(ok(&json!({"volume": (key.kind == Kind::PersistentVolume).then_some(key.name)})))
 }
 
 async fn copy(
@@ -146,13 +140,11 @@ pub(crate) fn with_progress(
 ) -> Response {
     let lines = stream::unfold(Some((copying, progress)), async |running| {
         let (mut copying, progress) = running?;
-        Some(
-            match tokio::time::timeout(REPORT_EVERY, &mut copying).await {
-                Err(_) => (json!(progress.report()), Some((copying, progress))),
-                Ok(Ok(result)) => (result, None),
-                Ok(Err(status)) => (json!({"error": status}), None),
-            },
-        )
+        Some(match tokio::time::timeout(REPORT_EVERY, &mut copying).await {
+            Err(_) => (json!(progress.report()), Some((copying, progress))),
+            Ok(Ok(result)) => (result, None),
+            Ok(Err(status)) => (json!({"error": status}), None),
+        })
     });
     let lines = lines.map(|line| io::Result::Ok(format!("{line}\n")));
     let media = HeaderValue::from_static("application/x-ndjson");
@@ -166,10 +158,7 @@ fn bad(error: impl ToString) -> Refused {
 
 /// Performs a `Step` for the claim, retrying on conflict. Returns the key of the object that the step wrote.
 pub(crate) async fn perform_step(store: &Store, claim: &Key, step: &Step) -> io::Result<Key> {
-    perform(store, |state| {
-        copies::decide(state, claim, step, &mut stamper())
-    })
-    .await
+    perform(store, |state| copies::decide(state, claim, step, &mut stamper())).await
 }
 
 /// Proposes the write that `decide` builds from the latest state, retrying on conflict. Returns the write's key.
@@ -184,9 +173,7 @@ async fn perform(
             return Ok(key);
         }
     }
-    Err(io::Error::other(
-        "the claim keeps being changed concurrently; try again",
-    ))
+    Err(io::Error::other("the claim keeps being changed concurrently; try again"))
 }
 
 /// Builds a write from the latest state and proposes it, retrying on conflict. Does nothing if `make` returns `None`.
@@ -202,9 +189,7 @@ pub(crate) async fn update(
             return Ok(());
         }
     }
-    Err(io::Error::other(
-        "the object keeps being changed concurrently",
-    ))
+    Err(io::Error::other("the object keeps being changed concurrently"))
 }
 
 async fn propose(store: &Store, write: Write) -> io::Result<bool> {

@@ -196,11 +196,8 @@ impl Maintenance {
         if outdated || (list.members.get(&self.me.id) == Some(&entry) && virtual_ip.is_none()) {
             return Ok(());
         }
-        let announcement = Announcement {
-            member: self.me.clone(),
-            formats: Formats::default(),
-            virtual_ip,
-        };
+        let announcement =
+            Announcement { member: self.me.clone(), formats: Formats::default(), virtual_ip };
         if leads {
             let announced = self.cluster.announced(&announcement).await;
             return announced.map_err(|status| status.message);
@@ -245,9 +242,7 @@ impl Maintenance {
         others.sort_by_key(|one| Some(one.id) != leader);
         let mut error = Ok(());
         for other in others {
-            let ask = self
-                .cluster
-                .server_request(&other.address, protocol::SERVER_ANNOUNCE);
+            let ask = self.cluster.server_request(&other.address, protocol::SERVER_ANNOUNCE);
             match ask.post::<serde_json::Value>(announcement).await {
                 Ok(_) => return Ok(()),
                 Err(err) if err.is_transient() => error = Err(describe(err)),
@@ -306,9 +301,7 @@ impl Maintenance {
         let store = self.cluster.store();
         // A state that is still catching up may not contain the tokens yet.
         let knows = store.is_leader() || is_caught_up(&store.status());
-        let recent = memory
-            .tokens
-            .is_some_and(|at| at.elapsed() < TOKENS_TIMEOUT);
+        let recent = memory.tokens.is_some_and(|at| at.elapsed() < TOKENS_TIMEOUT);
         let now = now();
         if !knows
             || recent
@@ -323,12 +316,8 @@ impl Maintenance {
         let Some(leader) = self.leader() else {
             return Ok(());
         };
-        let body = TokensRequest {
-            server: self.me.name.clone(),
-        };
-        let ask = self
-            .cluster
-            .server_request(&leader.address, protocol::SERVER_TOKENS);
+        let body = TokensRequest { server: self.me.name.clone() };
+        let ask = self.cluster.server_request(&leader.address, protocol::SERVER_TOKENS);
         let asked = ask.post::<Tokens>(&body).await;
         let tokens = asked.map_err(describe)?;
         tokens.save(&self.dir).map_err(describe)
@@ -405,48 +394,12 @@ mod tests {
         };
         let (all, two) = (members([1, 2]), members([1, 3]));
         let cases = [
-            (
-                "it leads",
-                &all,
-                at(group(&[1], &[], &[]), 100),
-                1,
-                Stage::Voter,
-            ),
-            (
-                "it votes",
-                &all,
-                at(group(&[1, 2], &[], &[]), 9),
-                2,
-                Stage::Voter,
-            ),
-            (
-                "it learns",
-                &all,
-                at(group(&[1], &[2], &[]), 9),
-                2,
-                Stage::Receiving,
-            ),
-            (
-                "it has learned",
-                &all,
-                at(group(&[1], &[2], &[]), 100),
-                2,
-                Stage::CaughtUp,
-            ),
-            (
-                "it has nothing",
-                &all,
-                group(&[1], &[], &[]),
-                2,
-                Stage::Receiving,
-            ),
-            (
-                "it was removed",
-                &two,
-                at(group(&[1, 3], &[], &[]), 100),
-                2,
-                Stage::Removed,
-            ),
+            ("it leads", &all, at(group(&[1], &[], &[]), 100), 1, Stage::Voter),
+            ("it votes", &all, at(group(&[1, 2], &[], &[]), 9), 2, Stage::Voter),
+            ("it learns", &all, at(group(&[1], &[2], &[]), 9), 2, Stage::Receiving),
+            ("it has learned", &all, at(group(&[1], &[2], &[]), 100), 2, Stage::CaughtUp),
+            ("it has nothing", &all, group(&[1], &[], &[]), 2, Stage::Receiving),
+            ("it was removed", &two, at(group(&[1, 3], &[], &[]), 100), 2, Stage::Removed),
         ];
         for (name, members, status, me, expected) in cases {
             assert_eq!(stage(members, &status, me), Some(expected), "{name}");

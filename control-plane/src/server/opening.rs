@@ -51,10 +51,8 @@ pub(super) async fn read_files(
     let (dir, key) = (server.data_dir.clone(), server.storage_key.clone());
     let (member, founders, limits) = (record.id, record.founders.clone(), server.journal);
     let reading = tokio::task::spawn_blocking(move || {
-        let mut config = StoreConfig {
-            founders,
-            ..StoreConfig::of_server(&dir, member, key.as_deref())?
-        };
+        let mut config =
+            StoreConfig { founders, ..StoreConfig::of_server(&dir, member, key.as_deref())? };
         let stopped = open::read(&mut config)?;
         config.journal = Journal::open(&config.dir, config.key.clone(), limits);
         Ok::<_, OpenError>((config, stopped))
@@ -108,10 +106,7 @@ pub(super) async fn set_up(
 /// Binds the listening socket; port 0 picks a free port.
 pub(super) fn listen(config: &ServerConfig) -> Result<(Vec<TcpListener>, SocketAddr), ServerError> {
     let wanted = config.listen;
-    let failed = |source| ServerError::Listen {
-        address: wanted,
-        source,
-    };
+    let failed = |source| ServerError::Listen { address: wanted, source };
     let listener = skiff_util::systemd::listen(wanted, skiff_conn_limit::listen).map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
     let mut listeners = vec![listener];
@@ -133,10 +128,7 @@ pub(super) fn take_data_dir(dir: &Path) -> Result<File, ServerError> {
     }
     let path = || dir.to_owned();
     let lock = private::lock_dir(dir)
-        .map_err(|source| ServerError::DataDir {
-            path: path(),
-            source,
-        })?
+        .map_err(|source| ServerError::DataDir { path: path(), source })?
         .ok_or_else(|| ServerError::Locked { path: path() })?;
     recovery::refuse_unfinished(dir)?;
     Ok(lock)
@@ -145,12 +137,8 @@ pub(super) fn take_data_dir(dir: &Path) -> Result<File, ServerError> {
 /// Writes the journal in the background until `stop` is cancelled.
 pub(super) async fn write_journal(store: Store, stop: tokio_util::sync::CancellationToken) {
     let journal = store.journal();
-    let both = async {
-        tokio::join!(
-            journal.write_forever(),
-            journal.erase_forever(|| store.state())
-        )
-    };
+    let both =
+        async { tokio::join!(journal.write_forever(), journal.erase_forever(|| store.state())) };
     stop.run_until_cancelled(both).await;
 }
 
@@ -168,11 +156,7 @@ mod tests {
         let entries = fs::read_dir(dir).unwrap();
         let below = entries.flat_map(|entry| {
             let path = entry.unwrap().path();
-            if path.is_dir() {
-                tree(&path)
-            } else {
-                vec![path]
-            }
+            if path.is_dir() { tree(&path) } else { vec![path] }
         });
         below.chain([dir.to_owned()]).collect()
     }

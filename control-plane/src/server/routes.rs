@@ -39,10 +39,7 @@ pub(super) fn all(
     let (store, pki) = (cluster.store().clone(), cluster.pki());
     let revocation = RevocationCheck::new(store.clone(), hub.clone(), pki.watch_authorities());
     let nodes = &reports.nodes;
-    let transfer = volumes::transfer::Transfer {
-        store: store.clone(),
-        nodes: nodes.clone(),
-    };
+    let transfer = volumes::transfer::Transfer { store: store.clone(), nodes: nodes.clone() };
     let authn = Authenticator::new(store.clone(), pki.watch_authorities(), oidc);
     let api = Api::new(store.clone(), hub.clone(), nodes.clone(), authn.clone());
     let api = api.with_diagnosis(Arc::new(scanner.clone()), Arc::clone(&scanner.denials));
@@ -51,11 +48,7 @@ pub(super) fn all(
     let (gateways, canaries) = (reports.gateways.clone(), reports.canaries.clone());
     let gateways = network::gateways::router(store.clone(), gateways, canaries);
     let network = network::router(store.clone(), hub.clone(), applied.clone()).merge(gateways);
-    let join = Join {
-        store: store.clone(),
-        pki: pki.clone(),
-        revocation: revocation.clone(),
-    };
+    let join = Join { store: store.clone(), pki: pki.clone(), revocation: revocation.clone() };
     let ours = join::router(join)
         .merge(cluster.router())
         .merge(locator.router())

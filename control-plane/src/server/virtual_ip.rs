@@ -36,46 +36,17 @@ mod tests {
     fn a_virtual_ip_that_cannot_work_is_refused() {
         let cases = [
             ("an unused address", "192.0.2.1:6443", None, "192.0.2.9", ""),
-            (
-                "the listen address",
-                "192.0.2.1:6443",
-                None,
-                "192.0.2.1",
-                "own address",
-            ),
-            (
-                "the advertised one",
-                "0.0.0.0:6443",
-                Some("192.0.2.9"),
-                "192.0.2.9",
-                "own address",
-            ),
-            (
-                "a loopback server",
-                "127.0.0.1:6443",
-                None,
-                "192.0.2.9",
-                "only on loopback",
-            ),
-            (
-                "a pod's address",
-                "192.0.2.1:6443",
-                None,
-                "10.42.0.9",
-                "pod or Service range",
-            ),
+            ("the listen address", "192.0.2.1:6443", None, "192.0.2.1", "own address"),
+            ("the advertised one", "0.0.0.0:6443", Some("192.0.2.9"), "192.0.2.9", "own address"),
+            ("a loopback server", "127.0.0.1:6443", None, "192.0.2.9", "only on loopback"),
+            ("a pod's address", "192.0.2.1:6443", None, "10.42.0.9", "pod or Service range"),
         ];
         for (name, listen, advertise, address, words) in cases {
             let mut config = ServerConfig::new("D".into(), listen.parse().unwrap());
             config.advertise = advertise.map(str::to_owned);
             config.virtual_ip = address.parse().ok();
-            let why = check(&config, &Settings::default())
-                .err()
-                .unwrap_or_default();
-            assert!(
-                why.contains(words) && why.is_empty() == words.is_empty(),
-                "{name}: {why}"
-            );
+            let why = check(&config, &Settings::default()).err().unwrap_or_default();
+            assert!(why.contains(words) && why.is_empty() == words.is_empty(), "{name}: {why}");
         }
     }
 }

@@ -23,12 +23,7 @@ const CHECKPOINT_BYTES: u64 = 512 << 10;
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    match arguments
-        .iter()
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .as_slice()
-    {
+    match arguments.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         ["write", dir] => write(open(dir)?).await,
         ["check", dir, acknowledged] => check(&open(dir)?, Path::new(acknowledged)).await,
         _ => Err("usage: powerloss_writer write DIR | check DIR ACKED".into()),
@@ -48,11 +43,9 @@ fn open(dir: &str) -> Result<Store, Box<dyn Error>> {
 fn object(number: u64) -> Result<Object, Box<dyn Error + Send + Sync>> {
     let len = number.wrapping_mul(7919) % 3000;
     let data = "x".repeat(usize::try_from(len)?);
-    Ok(Object::from_value(
-        json!({"apiVersion": "v1", "kind": "ConfigMap",
+    Ok(Object::from_value(json!({"apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": format!("c{number}-{len}"), "namespace": "default"},
-        "data": {"k": data}}),
-    )?)
+        "data": {"k": data}}))?)
 }
 
 async fn write(store: Store) -> Result<(), Box<dyn Error>> {
@@ -83,10 +76,8 @@ async fn write(store: Store) -> Result<(), Box<dyn Error>> {
 
 async fn check(store: &Store, acknowledged: &Path) -> Result<(), Box<dyn Error>> {
     let state = store.read().await?;
-    let found: BTreeMap<&str, usize> = state
-        .objects()
-        .map(|object| (object.key().name.as_ref(), object.body().len()))
-        .collect();
+    let found: BTreeMap<&str, usize> =
+        state.objects().map(|object| (object.key().name.as_ref(), object.body().len())).collect();
     let text = std::fs::read_to_string(acknowledged)?;
     for name in text.lines() {
         let Some(body) = found.get(name) else {

@@ -33,32 +33,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
         append(&dir.join(format!("log{group}")), group)?;
     }
     let begun = Instant::now();
-    let store = Store::open(
-        StoreConfig::new(&dir.join("store"), 1, key()),
-        Box::new(|_, _| ()),
-    )?;
-    print_line(&format!(
-        "open: {} ms, resident {}",
-        begun.elapsed().as_millis(),
-        resident()?
-    ));
+    let store = Store::open(StoreConfig::new(&dir.join("store"), 1, key()), Box::new(|_, _| ()))?;
+    print_line(&format!("open: {} ms, resident {}", begun.elapsed().as_millis(), resident()?));
     for (proposers, each) in LOADS {
         propose(&store, proposers, each).await?;
     }
-    print_line(&format!(
-        "resident {} with {} objects",
-        resident()?,
-        store.state().len()
-    ));
+    print_line(&format!("resident {} with {} objects", resident()?, store.state().len()));
     let begun = Instant::now();
     store.shutdown().await;
     print_line(&format!("shutdown: {} ms", begun.elapsed().as_millis()));
     drop(store);
     let begun = Instant::now();
-    let store = Store::open(
-        StoreConfig::new(&dir.join("store"), 1, key()),
-        Box::new(|_, _| ()),
-    )?;
+    let store = Store::open(StoreConfig::new(&dir.join("store"), 1, key()), Box::new(|_, _| ()))?;
     print_line(&format!(
         "open again: {} ms, resident {}",
         begun.elapsed().as_millis(),
@@ -71,9 +57,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 async fn propose(store: &Store, proposers: usize, each: usize) -> Result<(), Box<dyn Error>> {
     let mut batches = Vec::new();
     for proposer in 0..proposers {
-        let objects: Result<Vec<_>, _> = (0..each)
-            .map(|n| object(&format!("c{proposers}-{proposer}-{n}")))
-            .collect();
+        let objects: Result<Vec<_>, _> =
+            (0..each).map(|n| object(&format!("c{proposers}-{proposer}-{n}"))).collect();
         batches.push(objects?);
     }
     let (begun, cpu) = (Instant::now(), cpu_time()?);
@@ -111,18 +96,11 @@ fn append(dir: &Path, group: u64) -> Result<(), Box<dyn Error>> {
     for _ in 0..GROUP_ROUNDS {
         let entries = (0..group).map(|_| {
             index += 1;
-            let mut entry = Entry {
-                index,
-                term: 1,
-                ..Entry::default()
-            };
+            let mut entry = Entry { index, term: 1, ..Entry::default() };
             entry.data = vec![7; ENTRY_BYTES].into();
             entry
         });
-        let mut batch = Batch {
-            hard_state: None,
-            entries: entries.collect(),
-        };
+        let mut batch = Batch { hard_state: None, entries: entries.collect() };
         log.view().append(&batch.entries);
         let sent = Instant::now();
         while let Err(err) = log.append(&mut batch) {
@@ -134,11 +112,7 @@ fn append(dir: &Path, group: u64) -> Result<(), Box<dyn Error>> {
         times.push(sent.elapsed());
         log.view().applied(index);
         if index % 16384 < group {
-            let base = Base {
-                index: index.saturating_sub(8192),
-                term: 1,
-                ..Base::default()
-            };
+            let base = Base { index: index.saturating_sub(8192), term: 1, ..Base::default() };
             log.rebase(base)?;
         }
     }
@@ -153,20 +127,13 @@ fn key() -> StorageKey {
 }
 
 fn object(name: &str) -> Result<Object, Box<dyn Error>> {
-    Ok(Object::from_value(
-        json!({"apiVersion": "v1", "kind": "ConfigMap",
-        "metadata": {"name": name, "namespace": "default"}, "data": {"k": "x".repeat(900)}}),
-    )?)
+    Ok(Object::from_value(json!({"apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": name, "namespace": "default"}, "data": {"k": "x".repeat(900)}}))?)
 }
 
 fn report(name: &str, times: &mut [Duration], wall: Duration, cpu: Duration) {
     times.sort_unstable();
-    let at = |share: usize| {
-        times
-            .get(times.len() * share / 1000)
-            .copied()
-            .unwrap_or_default()
-    };
+    let at = |share: usize| times.get(times.len() * share / 1000).copied().unwrap_or_default();
     let count = times.len();
     print_line(&format!(
         "{name}: {:.0}/s, p50 {} µs, p99 {} µs, CPU {:.1} µs each",
@@ -185,13 +152,7 @@ fn print_line(line: &str) {
 /// User plus system CPU time of the process, with 10 ms resolution.
 fn cpu_time() -> Result<Duration, Box<dyn Error>> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let fields = stat
-        .rsplit(") ")
-        .next()
-        .unwrap_or_default()
-        .split(' ')
-        .skip(11)
-        .take(2);
+    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ').skip(11).take(2);
     let ticks: u64 = fields.map(str::parse::<u64>).sum::<Result<u64, _>>()?;
     Ok(Duration::from_millis(ticks * 10))
 }

@@ -134,9 +134,7 @@ impl MemoryCheckpoints {
     /// A separate copy of the checkpoints.
     #[must_use]
     pub fn snapshot(&self) -> Self {
-        Self {
-            kept: Arc::new(Mutex::new(self.kept().clone())),
-        }
+        Self { kept: Arc::new(Mutex::new(self.kept().clone())) }
     }
 
     /// Simulates damage to the newest checkpoint: the next load returns the previous one.
@@ -162,10 +160,7 @@ impl Checkpoints for MemoryCheckpoints {
         _bytes: u64,
         records: &mut dyn Iterator<Item = Record>,
     ) -> Result<(), CheckpointError> {
-        let checkpoint = Checkpoint {
-            mark: mark.clone(),
-            records: records.collect(),
-        };
+        let checkpoint = Checkpoint { mark: mark.clone(), records: records.collect() };
         let mut kept = self.kept();
         kept.push(checkpoint);
         let surplus = kept.len().saturating_sub(generation::KEPT);

@@ -129,11 +129,7 @@ pub struct RealDisk;
 
 impl Disk for RealDisk {
     fn create(&self, path: &Path, len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        let file = private::open_options()
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .open(path)?;
+        let file = private::open_options().read(true).write(true).create_new(true).open(path)?;
         match write_zeros(&file, len) {
             Ok(()) => Ok(Arc::new(RealFile(file))),
             Err(err) => {
@@ -163,9 +159,7 @@ impl Disk for RealDisk {
             Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             Err(err) => return Err(err),
         };
-        entries
-            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
-            .collect()
+        entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
@@ -182,11 +176,7 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        let file = private::open_options()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(path)?;
+        let file = private::open_options().write(true).create(true).truncate(false).open(path)?;
         rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
         Ok(Box::new(file))
     }
@@ -200,9 +190,7 @@ fn write_zeros(file: &File, len: u64) -> io::Result<()> {
     let zeros = vec![0_u8; ZERO_WRITE_BYTES];
     let mut at = 0;
     while at < len {
-        let slice = usize::try_from(len - at)
-            .unwrap_or(usize::MAX)
-            .min(zeros.len());
+        let slice = usize::try_from(len - at).unwrap_or(usize::MAX).min(zeros.len());
         file.write_all_at(zeros.get(..slice).unwrap_or_default(), at)?;
         at += slice as u64;
         if at < len && at.is_multiple_of(ZERO_SLICE_BYTES) {

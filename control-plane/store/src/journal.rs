@@ -39,10 +39,7 @@ pub struct JournalLimits {
 
 impl Default for JournalLimits {
     fn default() -> Self {
-        Self {
-            bytes: 256 << 20,
-            age: Duration::from_secs(7 * 24 * 3600),
-        }
+        Self { bytes: 256 << 20, age: Duration::from_secs(7 * 24 * 3600) }
     }
 }
 
@@ -70,14 +67,8 @@ impl Journal {
     pub fn open(store_dir: &Path, key: StorageKey, limits: JournalLimits) -> Self {
         let mut segments = Segments::new(store_dir.join("journal"), limits);
         segments.prune();
-        let last = segments
-            .paths()
-            .iter()
-            .rev()
-            .find_map(|path| segments::read(path, &key).pop());
-        let pending = Mutex::new(Frame::empty_at(
-            last.map(|frame| frame.end).unwrap_or_default(),
-        ));
+        let last = segments.paths().iter().rev().find_map(|path| segments::read(path, &key).pop());
+        let pending = Mutex::new(Frame::empty_at(last.map(|frame| frame.end).unwrap_or_default()));
         Self((limits.bytes > 0).then(|| {
             Arc::new(Inner {
                 key,
@@ -105,16 +96,10 @@ impl Journal {
                 continue;
             }
             if previous > pending.end.revision || pending.entries.len() > PENDING_BYTES_MAX {
-                *pending = Frame::empty_at(Horizon {
-                    revision: previous,
-                    since: at,
-                });
+                *pending = Frame::empty_at(Horizon { revision: previous, since: at });
             }
             Entry::encode(change, at, author, &mut pending.entries);
-            pending.end = Horizon {
-                revision: change.revision,
-                since: at,
-            };
+            pending.end = Horizon { revision: change.revision, since: at };
         }
         inner.has_pending.notify_one();
     }
@@ -205,20 +190,15 @@ impl Source for Journal {
         visit: &mut dyn FnMut(&Entry<'_>) -> ControlFlow<()>,
     ) -> Option<Horizon> {
         let now = Millis(0).after(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
-        let mut reached = Horizon {
-            revision: newest,
-            since: now,
-        };
+        let mut reached = Horizon { revision: newest, since: now };
         let Some(inner) = &self.0 else {
             return Some(reached);
         };
         let segments = lock(&inner.segments);
         let (paths, pending) = (segments.paths(), lock(&inner.pending).clone());
         drop(segments);
-        let stored = paths
-            .iter()
-            .rev()
-            .flat_map(|path| segments::read(path, &inner.key).into_iter().rev());
+        let stored =
+            paths.iter().rev().flat_map(|path| segments::read(path, &inner.key).into_iter().rev());
         for frame in std::iter::once(pending).chain(stored) {
             if frame.end.revision < reached.revision {
                 break;

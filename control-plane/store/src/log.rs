@@ -64,11 +64,7 @@ impl Base {
     /// The base of a log that continues after the checkpoint described by `mark`.
     #[must_use]
     pub fn at(mark: &Mark) -> Self {
-        Self {
-            index: mark.index,
-            term: mark.term,
-            conf_state: mark.conf_state.clone(),
-        }
+        Self { index: mark.index, term: mark.term, conf_state: mark.conf_state.clone() }
     }
 }
 
@@ -230,9 +226,7 @@ impl Log {
         self.write_frame(Some(&base), hard_state, &[])?;
         let kept = self.full.iter().position(|(_, last)| *last > base.index);
         let freed: Vec<_> = self.full.drain(..kept.unwrap_or(self.full.len())).collect();
-        self.view
-            .pool()
-            .free(freed.into_iter().map(|(segment, _)| segment));
+        self.view.pool().free(freed.into_iter().map(|(segment, _)| segment));
         Ok(())
     }
 
@@ -253,12 +247,7 @@ impl Log {
             return Ok(());
         };
         let segment = self.active.clone();
-        let location = FrameLocation {
-            first: first.index,
-            segment,
-            offset,
-            len,
-        };
+        let location = FrameLocation { first: first.index, segment, offset, len };
         self.view.record_location(location, last.index, last.term);
         self.active_last = self.active_last.max(last.index);
         Ok(())
@@ -330,8 +319,7 @@ impl Log {
     }
 
     fn publish_free_space(&self) {
-        self.view
-            .set_active_space(self.active.len.saturating_sub(self.offset));
+        self.view.set_active_space(self.active.len.saturating_sub(self.offset));
     }
 }
 
@@ -353,10 +341,7 @@ pub fn dir_below(store: &Path) -> PathBuf {
 
 /// Whether `err` means that the disk is full or the quota is exceeded.
 pub(crate) fn is_no_space(err: &io::Error) -> bool {
-    matches!(
-        err.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
+    matches!(err.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 #[cfg(test)]

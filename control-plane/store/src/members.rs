@@ -69,10 +69,7 @@ impl List {
         };
         let value = object.to_value();
         let entries = value.get("data").and_then(Value::as_object);
-        let mut list = Self {
-            object: Some(object.clone()),
-            ..Self::default()
-        };
+        let mut list = Self { object: Some(object.clone()), ..Self::default() };
         for (name, text) in entries.into_iter().flatten() {
             let Some(text) = text.as_str() else { continue };
             if name == NEXT_ID {

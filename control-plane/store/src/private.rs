@@ -43,9 +43,7 @@ fn restrict(dir: &Path) -> io::Result<()> {
         return Ok(());
     }
     if mode & SHARED != 0 {
-        return Err(io::Error::other(
-            "it is a shared directory (sticky bit set)",
-        ));
+        return Err(io::Error::other("it is a shared directory (sticky bit set)"));
     }
     fs::set_permissions(dir, Permissions::from_mode(DIR_MODE))
 }
@@ -64,14 +62,8 @@ pub fn open_options() -> OpenOptions {
 pub fn write_secret(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
-    disk::replace(
-        path,
-        Path::new(&temporary),
-        0o600,
-        Durability::Synced,
-        bytes,
-    )
-    .map_err(FileError::of("write", path))
+    disk::replace(path, Path::new(&temporary), 0o600, Durability::Synced, bytes)
+        .map_err(FileError::of("write", path))
 }
 
 /// Makes a directory's entries durable (fsync of the directory).
@@ -104,11 +96,7 @@ pub struct FileError {
 impl FileError {
     /// Returns a closure for `map_err` that adds the action and the path to an I/O error.
     pub fn of(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
-        move |source| Self {
-            action,
-            path: path.to_owned(),
-            source,
-        }
+        move |source| Self { action, path: path.to_owned(), source }
     }
 }
 
@@ -144,11 +132,7 @@ mod tests {
             ("a new one", None, 0o700),
             ("one that everybody can read", Some(0o755), 0o700),
             ("one that is closed further", Some(0o500), 0o500),
-            (
-                "one that many users share stays theirs",
-                Some(0o1777),
-                0o1777,
-            ),
+            ("one that many users share stays theirs", Some(0o1777), 0o1777),
         ];
         for (name, before, after) in cases {
             let path = dir.path().join("above").join(name);

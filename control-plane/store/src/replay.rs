@@ -48,10 +48,7 @@ pub fn replay(member: u64, mut at: StateAt, view: &LogView) -> Result<StateAt, R
 }
 
 fn apply(at: &mut StateAt, entry: &Entry, members: &mut Members) -> Result<(), ReplayError> {
-    let unusable = |why: String| ReplayError::Entry {
-        index: entry.index,
-        why,
-    };
+    let unusable = |why: String| ReplayError::Entry { index: entry.index, why };
     if entry.index != at.mark.index + 1 {
         return Err(unusable(format!(
             "it does not directly follow the last applied entry {}",
@@ -77,11 +74,7 @@ struct Members(RawNode<LogView>);
 
 impl Members {
     fn new(member: u64, view: &LogView, applied: u64) -> Result<Self, ReplayError> {
-        let config = Config {
-            id: member,
-            applied,
-            ..Config::default()
-        };
+        let config = Config { id: member, applied, ..Config::default() };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         Ok(Self(RawNode::new(&config, view.clone(), &logger)?))
     }

@@ -99,24 +99,17 @@ pub struct Sealer(LessSafeKey);
 
 impl Sealer {
     /// Encrypts `bytes[from..]` in place and appends a tag of [`TAG_BYTES`] bytes.
-    #[expect(
-        clippy::expect_used,
-        reason = "AES-GCM fails only for inputs over 64 GiB"
-    )]
+    #[expect(clippy::expect_used, reason = "AES-GCM fails only for inputs over 64 GiB")]
     pub fn seal(&self, number: u64, bytes: &mut Vec<u8>, from: usize) {
         let open = bytes.get_mut(from..).unwrap_or_default();
-        let tag = self
-            .0
-            .seal_in_place_separate_tag(nonce(number), Aad::empty(), open);
+        let tag = self.0.seal_in_place_separate_tag(nonce(number), Aad::empty(), open);
         bytes.extend_from_slice(tag.expect("the buffer is smaller than 64 GiB").as_ref());
     }
 
     /// Decrypts data that was encrypted with the same `number`; `None` if authentication fails.
     pub fn open(&self, number: u64, sealed: &[u8]) -> Option<Vec<u8>> {
         let mut bytes = sealed.to_vec();
-        let opened = self
-            .0
-            .open_in_place(nonce(number), Aad::empty(), &mut bytes);
+        let opened = self.0.open_in_place(nonce(number), Aad::empty(), &mut bytes);
         let len = opened.ok()?.len();
         bytes.truncate(len);
         Some(bytes)

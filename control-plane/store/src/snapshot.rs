@@ -43,10 +43,7 @@ impl StateAt {
     /// The total size of all objects.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        let bodies = self
-            .state
-            .objects()
-            .map(|object| object.body().len() as u64);
+        let bodies = self.state.objects().map(|object| object.body().len() as u64);
         bodies.sum()
     }
 
@@ -66,10 +63,7 @@ impl StateAt {
         let after = match cursor {
             SnapshotCursor::Mark => {
                 let payload = mark::encode(&self.mark, mark::Summary::default());
-                return (
-                    encode_frame(MARK, &payload),
-                    Some(SnapshotCursor::Objects(None)),
-                );
+                return (encode_frame(MARK, &payload), Some(SnapshotCursor::Objects(None)));
             }
             SnapshotCursor::End => {
                 let count = (self.state.len() as u64).to_le_bytes();
@@ -89,9 +83,7 @@ impl StateAt {
                 break;
             }
         }
-        let next = last.map_or(SnapshotCursor::End, |last| {
-            SnapshotCursor::Objects(Some(last))
-        });
+        let next = last.map_or(SnapshotCursor::End, |last| SnapshotCursor::Objects(Some(last)));
         (encode_frame(OBJECTS, &payload), Some(next))
     }
 }
@@ -181,14 +173,7 @@ impl Assembly {
     /// # Errors
     /// [`SnapshotError::Incomplete`] if some are missing.
     pub fn finish(self) -> Result<StateAt, SnapshotError> {
-        let Self {
-            mark: Some(mark),
-            complete: true,
-            objects,
-            unread,
-            frames,
-        } = self
-        else {
+        let Self { mark: Some(mark), complete: true, objects, unread, frames } = self else {
             return Err(SnapshotError::Incomplete);
         };
         if !unread.is_empty() {

@@ -160,9 +160,7 @@ impl Store {
         stopped: open::Stopped,
         on_applied: OnApplied,
     ) -> Result<Self, OpenError> {
-        open::resume(config, stopped, on_applied).map(|inner| Self {
-            inner: Arc::new(inner),
-        })
+        open::resume(config, stopped, on_applied).map(|inner| Self { inner: Arc::new(inner) })
     }
 
     /// Commits `writes` on a quorum, applies them and returns their outcomes in order. They are applied in order, but
@@ -208,14 +206,8 @@ impl Store {
         let author = author.map(Arc::new);
         let mut outcomes = Vec::with_capacity(writes.len());
         for part in in_parts(writes, PART_BYTES) {
-            let replies = propose(
-                shared,
-                &self.inner.inbox,
-                part,
-                now(),
-                only_in,
-                author.as_ref(),
-            )?;
+            let replies =
+                propose(shared, &self.inner.inbox, part, now(), only_in, author.as_ref())?;
             for reply in replies {
                 outcomes.extend(reply.await.unwrap_or(Err(ProposeError::Stopped))?);
             }
@@ -237,11 +229,7 @@ impl Store {
         let written = self.write_format();
         if needed > written {
             let kind = newest.key().kind.info().name;
-            return Err(ProposeError::TooNew {
-                kind,
-                needed,
-                written,
-            });
+            return Err(ProposeError::TooNew { kind, needed, written });
         }
         Ok(())
     }
@@ -291,8 +279,7 @@ impl Store {
     /// # Errors
     /// [`ReadError`] on timeout or if the store has stopped.
     pub async fn caught_up(&self) -> Result<(), ReadError> {
-        self.applied(self.inner.shared.committed.load(Ordering::SeqCst))
-            .await
+        self.applied(self.inner.shared.committed.load(Ordering::SeqCst)).await
     }
 
     async fn applied(&self, index: u64) -> Result<(), ReadError> {
@@ -302,9 +289,8 @@ impl Store {
         }
         let mut applied = shared.watch_applied();
         let reached = applied.wait_for(|applied| *applied >= index);
-        let reached = tokio::time::timeout(APPLY_TIMEOUT, reached)
-            .await
-            .map_err(|_| ReadError::Behind)?;
+        let reached =
+            tokio::time::timeout(APPLY_TIMEOUT, reached).await.map_err(|_| ReadError::Behind)?;
         reached.map(drop).map_err(|_| ReadError::Stopped)
     }
 
@@ -366,9 +352,7 @@ impl Store {
             return ProposeError::Stopped;
         }
         let RaftStatus { member, leader, .. } = self.status();
-        ProposeError::NotLeader {
-            leader: leader.filter(|leader| *leader != member),
-        }
+        ProposeError::NotLeader { leader: leader.filter(|leader| *leader != member) }
     }
 }
 
@@ -476,9 +460,7 @@ fn in_parts(writes: Vec<Write>, bytes_max: usize) -> Vec<Vec<Write>> {
 
 /// The timestamp for commands. This is the store's only use of the wall clock.
 fn now() -> Millis {
-    let since = SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default();
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Millis(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 

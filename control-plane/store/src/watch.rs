@@ -154,23 +154,14 @@ impl WatchHub {
         let mut inner = self.lock();
         // If the kind has not changed, the watch needs no history, however busy other kinds have been.
         let is_current = from >= inner.last_change(&interest);
-        let recent = inner
-            .history
-            .since(if is_current { inner.latest } else { from })?;
-        let reader = inner
-            .feeds
-            .entry(interest.clone())
-            .or_default()
-            .subscribe(behind_max);
+        let recent = inner.history.since(if is_current { inner.latest } else { from })?;
+        let reader = inner.feeds.entry(interest.clone()).or_default().subscribe(behind_max);
         drop(inner);
         Ok(Watch {
             from,
             backlog: recent.filter(|change| interest.covers(change)).collect(),
             reader,
-            subscription: Subscription {
-                hub: self.clone(),
-                interest,
-            },
+            subscription: Subscription { hub: self.clone(), interest },
         })
     }
 
@@ -303,10 +294,7 @@ struct Subscription {
 impl Drop for Subscription {
     fn drop(&mut self) {
         let feeds = &mut self.hub.lock().feeds;
-        if feeds
-            .get(&self.interest)
-            .is_some_and(|feed| !feed.has_readers())
-        {
+        if feeds.get(&self.interest).is_some_and(|feed| !feed.has_readers()) {
             feeds.remove(&self.interest);
         }
     }
@@ -326,56 +314,26 @@ mod tests {
     }
 
     fn apply(hub: &WatchHub, state: &mut State, writes: Vec<Write>) {
-        let applied = state.apply(&Command {
-            term: 1,
-            at: Millis(0),
-            writes,
-        });
+        let applied = state.apply(&Command { term: 1, at: Millis(0), writes });
         hub.publish(&applied.changes);
     }
 
     fn drain(watch: &mut Watch) -> Vec<u64> {
-        std::iter::from_fn(|| watch.try_next())
-            .map(|change| change.revision.0)
-            .collect()
+        std::iter::from_fn(|| watch.try_next()).map(|change| change.revision.0).collect()
     }
 
     #[test]
     fn a_watch_sees_the_selected_changes_from_its_start_revision() {
         let (hub, mut state) = (WatchHub::new(Revision(0), 1 << 20), State::default());
-        apply(
-            &hub,
-            &mut state,
-            vec![Write::create(pod("a", "")), Write::create(pod("b", "n1"))],
-        );
+        apply(&hub, &mut state, vec![Write::create(pod("a", "")), Write::create(pod("b", "n1"))]);
         let cases = [
             ("all, from the start", Interest::All, 0, vec![1, 2, 3]),
             ("all, from later", Interest::All, 1, vec![2, 3]),
-            (
-                "a namespace",
-                Interest::Namespace(Kind::Pod, "d".into()),
-                0,
-                vec![1, 2, 3],
-            ),
-            (
-                "another namespace",
-                Interest::Namespace(Kind::Pod, "e".into()),
-                0,
-                vec![],
-            ),
+            ("a namespace", Interest::Namespace(Kind::Pod, "d".into()), 0, vec![1, 2, 3]),
+            ("another namespace", Interest::Namespace(Kind::Pod, "e".into()), 0, vec![]),
             ("another kind", Interest::Kind(Kind::Secret), 0, vec![]),
-            (
-                "one object",
-                Interest::Object(pod("a", "").key().clone()),
-                0,
-                vec![1, 3],
-            ),
-            (
-                "a node, also as a pod comes to it",
-                Interest::Node("n1".into()),
-                0,
-                vec![2, 3],
-            ),
+            ("one object", Interest::Object(pod("a", "").key().clone()), 0, vec![1, 3]),
+            ("a node, also as a pod comes to it", Interest::Node("n1".into()), 0, vec![2, 3]),
         ];
         let watches = cases.map(|(name, interest, from, expected)| {
             (name, hub.watch(interest, Revision(from)).unwrap(), expected)
@@ -386,21 +344,14 @@ mod tests {
             assert_eq!(drain(&mut watch), expected, "{name}");
             assert_eq!(watch.bookmark(), Some(Revision(3)), "{name}");
         }
-        assert!(
-            hub.lock().feeds.is_empty(),
-            "a dropped watch leaves nothing"
-        );
+        assert!(hub.lock().feeds.is_empty(), "a dropped watch leaves nothing");
     }
 
     #[test]
     fn changes_already_listed_are_not_delivered_again() {
         let (hub, mut state) = (WatchHub::new(Revision(0), 1 << 20), State::default());
         let mut watch = hub.watch(Interest::All, Revision(1)).unwrap();
-        apply(
-            &hub,
-            &mut state,
-            vec![Write::create(pod("a", "")), Write::create(pod("b", ""))],
-        );
+        apply(&hub, &mut state, vec![Write::create(pod("a", "")), Write::create(pod("b", ""))]);
         assert_eq!(drain(&mut watch), [2]);
     }
 
@@ -450,40 +401,22 @@ mod tests {
         let mut own_loop = hub.follow(Interest::All, Revision(0)).unwrap();
         for index in 0..=BEHIND_MAX {
             assert!(watch.is_live());
-            apply(
-                &hub,
-                &mut state,
-                vec![Write::create(pod(&format!("p{index}"), ""))],
-            );
+            apply(&hub, &mut state, vec![Write::create(pod(&format!("p{index}"), ""))]);
         }
         assert_eq!(drain(&mut own_loop).len(), BEHIND_MAX + 1);
         assert_eq!(drain(&mut watch).len(), BEHIND_MAX);
         assert!(!watch.is_live());
-        assert_eq!(
-            watch.bookmark(),
-            None,
-            "it may not claim to have seen everything"
-        );
+        assert_eq!(watch.bookmark(), None, "it may not claim to have seen everything");
     }
 
     #[test]
     fn a_watch_of_an_unchanged_kind_outlives_the_history() {
-        let (hub, mut state) = (
-            WatchHub::new(Revision(0), 1),
-            State::restore(Revision(5), []),
-        );
-        apply(
-            &hub,
-            &mut state,
-            vec![Write::create(pod("a", "")), Write::create(pod("b", ""))],
-        );
+        let (hub, mut state) = (WatchHub::new(Revision(0), 1), State::restore(Revision(5), []));
+        apply(&hub, &mut state, vec![Write::create(pod("a", "")), Write::create(pod("b", ""))]);
         let resumes = |kind, from| hub.watch(Interest::Kind(kind), Revision(from)).is_ok();
         assert!(resumes(Kind::Node, 5) && resumes(Kind::Pod, 7));
         assert!(!resumes(Kind::Pod, 6), "a pod's change is lost");
-        assert!(
-            !resumes(Kind::Node, 4),
-            "the hub does not know what came before it"
-        );
+        assert!(!resumes(Kind::Node, 4), "the hub does not know what came before it");
         hub.restart_at(Revision(20));
         assert!(!resumes(Kind::Node, 7) && !resumes(Kind::Pod, 7));
     }

@@ -22,10 +22,7 @@ pub fn utilization(resource: &str, percent: &Value) -> Value {
 /// `current`.
 fn cpu(metrics: &[Value], side: &str) -> Option<(usize, Value)> {
     metrics.iter().enumerate().find_map(|(index, metric)| {
-        let percent = metric
-            .get("resource")?
-            .get(side)?
-            .get("averageUtilization")?;
+        let percent = metric.get("resource")?.get(side)?.get("averageUtilization")?;
         (text(metric, "/resource/name") == "cpu").then(|| (index, percent.clone()))
     })
 }
@@ -69,10 +66,7 @@ pub(crate) fn to_v2(value: &mut Value) {
         && let Some(percent) = status.remove(CURRENT)
     {
         let resource = json!({"name": "cpu", "current": {"averageUtilization": percent}});
-        status.insert(
-            "currentMetrics".into(),
-            json!([{"type": "Resource", "resource": resource}]),
-        );
+        status.insert("currentMetrics".into(), json!([{"type": "Resource", "resource": resource}]));
     }
 }
 
@@ -85,10 +79,7 @@ fn take_carried(value: &mut Value) -> Option<Value> {
     let meta = map_at(value, "metadata")?;
     match is_alone {
         true => meta.remove("annotations"),
-        false => meta
-            .get_mut("annotations")?
-            .as_object_mut()?
-            .remove(V2_FIELDS),
+        false => meta.get_mut("annotations")?.as_object_mut()?.remove(V2_FIELDS),
     };
     Some(carried)
 }

@@ -25,11 +25,7 @@ impl BadTime {
     /// Of something that has been bad from `start` on, and never before.
     #[must_use]
     pub const fn since(start: Millis) -> Self {
-        Self {
-            is_bad: true,
-            changed_millis: start.0,
-            sum_millis: 0,
-        }
+        Self { is_bad: true, changed_millis: start.0, sum_millis: 0 }
     }
 
     /// Records a sample. No more than `limit` is remembered, which bounds the time of a recovery.
@@ -60,8 +56,7 @@ impl BadTime {
     #[must_use]
     pub fn reaches(&self, limit: Duration) -> Option<Millis> {
         let missing = limit.saturating_sub(Duration::from_millis(self.sum_millis));
-        self.is_bad
-            .then(|| Millis(self.changed_millis).after(missing))
+        self.is_bad.then(|| Millis(self.changed_millis).after(missing))
     }
 }
 

@@ -106,11 +106,7 @@ mod tests {
             ("switched off", vec![(AUTO, "false"), (SERVICE, "b")], None),
             ("of no service", vec![(AUTO, "true")], None),
             ("new", vec![(AUTO, "true"), (SERVICE, "b")], Some((0, None))),
-            (
-                "begun by hand",
-                vec![(AUTO, "true"), (SERVICE, "b"), (WEIGHT, "5")],
-                Some((5, None)),
-            ),
+            ("begun by hand", vec![(AUTO, "true"), (SERVICE, "b"), (WEIGHT, "5")], Some((5, None))),
             (
                 "under way",
                 vec![

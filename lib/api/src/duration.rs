@@ -9,10 +9,7 @@ const MAX: Duration = Duration::from_secs(24 * 3600);
 /// Parses a duration of any length. A negative one is invalid.
 #[must_use]
 pub fn read(text: &str) -> Option<Duration> {
-    let seconds = text
-        .parse::<u32>()
-        .ok()
-        .map(|seconds| Duration::from_secs(seconds.into()));
+    let seconds = text.parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into()));
     seconds.or_else(|| parse_with_days(text).filter(|_| !text.starts_with('-')))
 }
 
@@ -30,13 +27,8 @@ pub fn parse(text: &str) -> Result<Duration, String> {
 #[must_use]
 pub fn parse_with_days(text: &str) -> Option<Duration> {
     let in_hours = text.split_inclusive(char::is_alphabetic).map(|part| {
-        let days = part
-            .strip_suffix('d')
-            .and_then(|days| days.parse::<u32>().ok());
-        days.map_or_else(
-            || part.to_owned(),
-            |days| format!("{}h", u64::from(days) * 24),
-        )
+        let days = part.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
+        days.map_or_else(|| part.to_owned(), |days| format!("{}h", u64::from(days) * 24))
     });
     parse_go(&in_hours.collect::<String>())
 }
@@ -68,11 +60,7 @@ pub fn parse_go(text: &str) -> Option<Duration> {
             break;
         }
     }
-    let seconds = if text.starts_with('-') {
-        0.0
-    } else {
-        nanos / 1e9
-    };
+    let seconds = if text.starts_with('-') { 0.0 } else { nanos / 1e9 };
     // Go durations are limited to `i64::MAX` nanoseconds.
     (nanos <= i64::MAX as f64).then(|| Duration::from_secs_f64(seconds))
 }

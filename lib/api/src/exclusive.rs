@@ -50,6 +50,5 @@ pub fn written(spec: &Value) -> impl Iterator<Item = (&Value, Data)> {
 /// Whether `list`, the value of an [`EXCLUSIVE_VOLUMES`] annotation, contains the volume's name.
 #[must_use]
 pub fn is_listed(list: &str, volume: &Value) -> bool {
-    list.split(',')
-        .any(|name| name.trim() == text(volume, "/name"))
+    list.split(',').any(|name| name.trim() == text(volume, "/name"))
 }

@@ -52,20 +52,13 @@ impl Reference {
     /// The cluster as a whole.
     #[must_use]
     pub fn cluster() -> Self {
-        Self {
-            kind: "Cluster".to_owned(),
-            ..Self::server("")
-        }
+        Self { kind: "Cluster".to_owned(), ..Self::server("") }
     }
 
     /// A server.
     #[must_use]
     pub fn server(name: &str) -> Self {
-        Self {
-            kind: "Server".to_owned(),
-            namespace: String::new(),
-            name: name.to_owned(),
-        }
+        Self { kind: "Server".to_owned(), namespace: String::new(), name: name.to_owned() }
     }
 }
 

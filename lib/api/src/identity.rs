@@ -77,13 +77,8 @@ pub enum Refusal {
 
 impl Refusal {
     /// All variants.
-    pub const ALL: [Self; 5] = [
-        Self::Removed,
-        Self::OtherKey,
-        Self::Expired,
-        Self::Taken,
-        Self::OtherCa,
-    ];
+    pub const ALL: [Self; 5] =
+        [Self::Removed, Self::OtherKey, Self::Expired, Self::Taken, Self::OtherCa];
 
     /// The wire representation.
     #[must_use]
@@ -113,13 +108,7 @@ mod tests {
         let name = instance_of_ca(&"a1b2c3d4".repeat(8));
         assert_eq!(name, "skiff-a1b2c3");
         assert!(is_instance(&name));
-        for wrong in [
-            "",
-            "skiff-",
-            "skiff-a1b2c",
-            "skiff-a1b2cx",
-            "skiff-a1b2c3-n1",
-        ] {
+        for wrong in ["", "skiff-", "skiff-a1b2c", "skiff-a1b2cx", "skiff-a1b2c3-n1"] {
             assert!(!is_instance(wrong), "{wrong}");
         }
     }

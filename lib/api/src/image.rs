@@ -98,27 +98,9 @@ mod tests {
         let cases = [
             // Columns: image name, registry, repository, whether the tag is `latest`, canonical name.
             ("web", "docker.io", "web", true, "docker.io/web:latest"),
-            (
-                "library/web:latest",
-                "docker.io",
-                "web",
-                true,
-                "docker.io/web:latest",
-            ),
-            (
-                "index.docker.io/shop/web:1",
-                "docker.io",
-                "shop/web",
-                false,
-                "docker.io/shop/web:1",
-            ),
-            (
-                "reg:5000/web",
-                "reg:5000",
-                "web",
-                true,
-                "reg:5000/web:latest",
-            ),
+            ("library/web:latest", "docker.io", "web", true, "docker.io/web:latest"),
+            ("index.docker.io/shop/web:1", "docker.io", "shop/web", false, "docker.io/shop/web:1"),
+            ("reg:5000/web", "reg:5000", "web", true, "reg:5000/web:latest"),
             (
                 "localhost/library/web:1",
                 "localhost",
@@ -127,13 +109,7 @@ mod tests {
                 "localhost/library/web:1",
             ),
             (digest, "reg.local", "a/b", false, digest),
-            (
-                "reg.local/a/b:v2@sha256:12ab",
-                "reg.local",
-                "a/b",
-                false,
-                digest,
-            ),
+            ("reg.local/a/b:v2@sha256:12ab", "reg.local", "a/b", false, digest),
         ];
         for (written, registry, repository, latest, canonical) in cases {
             let name = ImageName::parse(written);

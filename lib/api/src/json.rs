@@ -33,9 +33,7 @@ pub fn at<'a>(value: &'a Value, pointer: &str) -> &'a Value {
 /// The string at `pointer`, or `""`.
 #[must_use]
 pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
-    find(value, pointer)
-        .and_then(Value::as_str)
-        .unwrap_or_default()
+    find(value, pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// The integer at `pointer`, or 0.
@@ -47,17 +45,13 @@ pub fn int(value: &Value, pointer: &str) -> i64 {
 /// The boolean at `pointer`, or `false`.
 #[must_use]
 pub fn flag(value: &Value, pointer: &str) -> bool {
-    find(value, pointer)
-        .and_then(Value::as_bool)
-        .unwrap_or(false)
+    find(value, pointer).and_then(Value::as_bool).unwrap_or(false)
 }
 
 /// The items of the array at `pointer`.
 #[must_use]
 pub fn items<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
-    find(value, pointer)
-        .and_then(Value::as_array)
-        .map_or(&[], Vec::as_slice)
+    find(value, pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
 /// The strings in the array at `pointer`.
@@ -78,9 +72,7 @@ pub fn len(value: &Value, pointer: &str) -> usize {
 /// The entries of the map at `pointer`.
 pub fn entries<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = (&'a str, &'a Value)> {
     let map = find(value, pointer).and_then(Value::as_object);
-    map.into_iter()
-        .flatten()
-        .map(|(key, value)| (key.as_str(), value))
+    map.into_iter().flatten().map(|(key, value)| (key.as_str(), value))
 }
 
 /// `metadata.name`.
@@ -99,10 +91,7 @@ pub fn namespace(object: &Value) -> &str {
 #[must_use]
 pub fn annotation<'a>(object: &'a Value, key: &str) -> &'a str {
     let annotations = find(object, "/metadata/annotations");
-    annotations
-        .and_then(|map| map.get(key))
-        .and_then(Value::as_str)
-        .unwrap_or_default()
+    annotations.and_then(|map| map.get(key)).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// The key of an object of the given kind.
@@ -114,9 +103,7 @@ pub fn key(kind: Kind, object: &Value) -> Key {
 /// The entry of `status.conditions` whose type is `kind`.
 #[must_use]
 pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
-    items(object, "/status/conditions")
-        .iter()
-        .find(|condition| text(condition, "/type") == kind)
+    items(object, "/status/conditions").iter().find(|condition| text(condition, "/type") == kind)
 }
 
 /// The kind and name of the object's controlling owner.
@@ -132,18 +119,12 @@ pub fn controller(object: &Value) -> Option<(&str, &str)> {
 pub fn controls(owner: &Value, object: &Value) -> bool {
     let uid = text(owner, "/metadata/uid");
     let owners = items(object, "/metadata/ownerReferences");
-    !uid.is_empty()
-        && owners
-            .iter()
-            .any(|o| flag(o, "/controller") && text(o, "/uid") == uid)
+    !uid.is_empty() && owners.iter().any(|o| flag(o, "/controller") && text(o, "/uid") == uid)
 }
 
 /// The map under `field` of `parent`, created if it is missing or null.
 pub fn map_at<'a>(parent: &'a mut Value, field: &str) -> Option<&'a mut Map<String, Value>> {
-    let entry = parent
-        .as_object_mut()?
-        .entry(field)
-        .or_insert_with(|| Map::new().into());
+    let entry = parent.as_object_mut()?.entry(field).or_insert_with(|| Map::new().into());
     if entry.is_null() {
         *entry = Map::new().into();
     }

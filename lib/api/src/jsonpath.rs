@@ -73,10 +73,7 @@ impl Path {
     pub fn parse(text: &str) -> Result<Self, PathError> {
         match parse::template(text)?.as_slice() {
             [Part::Path(path)] => Ok(path.clone()),
-            _ => Err(PathError {
-                text: text.to_owned(),
-                why: "expected a single path".to_owned(),
-            }),
+            _ => Err(PathError { text: text.to_owned(), why: "expected a single path".to_owned() }),
         }
     }
 
@@ -121,10 +118,7 @@ impl Path {
     pub fn find<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
         let mut found = vec![value];
         for step in &self.0 {
-            found = found
-                .into_iter()
-                .flat_map(|value| step.select(value))
-                .collect();
+            found = found.into_iter().flat_map(|value| step.select(value)).collect();
         }
         found
     }
@@ -149,31 +143,19 @@ impl Step {
                 let resolve_index = |index: isize| {
                     usize::try_from(index).unwrap_or(items.len().saturating_add_signed(index))
                 };
-                items
-                    .iter()
-                    .take(resolve_index(*to))
-                    .skip(resolve_index(*from))
-                    .collect()
+                items.iter().take(resolve_index(*to)).skip(resolve_index(*from)).collect()
             }
             Self::All => children(value),
             Self::Descend => parents(value),
-            Self::Where {
-                path,
-                equal,
-                wanted,
-            } => {
-                let has_match = |item: &Value| {
-                    path.find(item)
-                        .iter()
-                        .any(|found| loosely_equal(found, wanted))
-                };
+            Self::Where { path, equal, wanted } => {
+                let has_match =
+                    |item: &Value| path.find(item).iter().any(|found| loosely_equal(found, wanted));
                 let items = children(value).into_iter();
                 items.filter(|item| has_match(item) == *equal).collect()
             }
-            Self::Has(path) => children(value)
-                .into_iter()
-                .filter(|item| !path.find(item).is_empty())
-                .collect(),
+            Self::Has(path) => {
+                children(value).into_iter().filter(|item| !path.find(item).is_empty()).collect()
+            }
         }
     }
 }
@@ -290,23 +272,14 @@ mod tests {
     #[test]
     fn unsupported_syntax_is_refused_by_name() {
         let cases = [
-            (
-                "{....name}",
-                "jsonpath \"{....name}\": recursive descent (..) is repeated",
-            ),
-            (
-                "{.items[0,1]}",
-                "jsonpath \"{.items[0,1]}\": [0,1] is not supported",
-            ),
+            ("{....name}", "jsonpath \"{....name}\": recursive descent (..) is repeated"),
+            ("{.items[0,1]}", "jsonpath \"{.items[0,1]}\": [0,1] is not supported"),
             (
                 "{.items[?(@.n>1)]}",
                 "jsonpath \"{.items[?(@.n>1)]}\": filters support only == and !=",
             ),
             ("{.a", "jsonpath \"{.a\": unclosed brace"),
-            (
-                "{range .items[*]}",
-                "jsonpath \"{range .items[*]}\": {range} without {end}",
-            ),
+            ("{range .items[*]}", "jsonpath \"{range .items[*]}\": {range} without {end}"),
             ("{end}", "jsonpath \"{end}\": {end} without {range}"),
         ];
         for (template, expected) in cases {
@@ -330,10 +303,7 @@ mod tests {
             r#"{.status.conditions[?(@.type=="Ready")].status} {.items[?(@.n!=2)].t}"#,
             r"name: {$.metadata.labels['a.b/c']}{.metadata.labels.a\.b/c}{.items[?(@.t)].*}{..t}",
         ];
-        let cases = Cases {
-            count: 400,
-            deep_percent: 20,
-        };
+        let cases = Cases { count: 400, deep_percent: 20 };
         for valid in templates {
             assert!(Template::parse(valid).is_ok(), "{valid}");
             cases.text(valid, |damaged| {

@@ -27,11 +27,7 @@ impl Key {
             Scope::Namespaced => namespace.into(),
             Scope::Cluster => Arc::default(),
         };
-        Self {
-            kind,
-            namespace,
-            name: name.into(),
-        }
+        Self { kind, namespace, name: name.into() }
     }
 
     /// The smallest possible key, for use as the start of a range.
@@ -39,11 +35,7 @@ impl Key {
     pub fn least() -> Self {
         static LEAST: LazyLock<Kind> =
             LazyLock::new(|| Kind::all().min().unwrap_or(Kind::Namespace));
-        Self {
-            kind: *LEAST,
-            namespace: Arc::default(),
-            name: Arc::default(),
-        }
+        Self { kind: *LEAST, namespace: Arc::default(), name: Arc::default() }
     }
 
     /// The key of a cluster-scoped object.

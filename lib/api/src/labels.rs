@@ -16,9 +16,7 @@ impl Labels {
 
     /// All labels, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0
-            .iter()
-            .map(|(key, value)| (key.as_ref(), value.as_ref()))
+        self.0.iter().map(|(key, value)| (key.as_ref(), value.as_ref()))
     }
 
     /// Whether there are no labels.
@@ -30,9 +28,7 @@ impl Labels {
     /// Whether every label in `others` is present here with the same value.
     #[must_use]
     pub fn contains(&self, others: &Self) -> bool {
-        others
-            .iter()
-            .all(|(key, value)| self.get(key) == Some(value))
+        others.iter().all(|(key, value)| self.get(key) == Some(value))
     }
 
     /// Reads labels from a JSON object. Values that are not strings are skipped.

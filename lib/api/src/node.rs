@@ -23,21 +23,9 @@ pub const MACHINE_LABEL: &str = "skiff.io/machine";
 pub const OLD_LABELS: [(&str, &str, &str); 5] = [
     ("beta.kubernetes.io/arch", "kubernetes.io/arch", "v1.14"),
     ("beta.kubernetes.io/os", "kubernetes.io/os", "v1.14"),
-    (
-        "beta.kubernetes.io/instance-type",
-        "node.kubernetes.io/instance-type",
-        "v1.17",
-    ),
-    (
-        "failure-domain.beta.kubernetes.io/region",
-        "topology.kubernetes.io/region",
-        "v1.17",
-    ),
-    (
-        "failure-domain.beta.kubernetes.io/zone",
-        "topology.kubernetes.io/zone",
-        "v1.17",
-    ),
+    ("beta.kubernetes.io/instance-type", "node.kubernetes.io/instance-type", "v1.17"),
+    ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region", "v1.17"),
+    ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone", "v1.17"),
 ];
 
 /// Whether an agent may set the label on its own Node. Under `kubernetes.io` and `k8s.io`, only labels that describe

@@ -88,10 +88,7 @@ impl Object {
     /// # Errors
     /// [`Malformed`] if the name is missing or the kind is not served.
     pub fn from_value(value: Value) -> Result<Self, Malformed> {
-        let kind = find_kind(
-            json::text(&value, "/apiVersion"),
-            json::text(&value, "/kind"),
-        )?;
+        let kind = find_kind(json::text(&value, "/apiVersion"), json::text(&value, "/kind"))?;
         Self::new(kind, value, None)
     }
 
@@ -127,10 +124,7 @@ impl Object {
             json,
             splice,
         };
-        Ok(Self {
-            revision: Revision(0),
-            data: Arc::new(data),
-        })
+        Ok(Self { revision: Revision(0), data: Arc::new(data) })
     }
 
     /// The inverse of [`Object::body`]. The bytes are kept unchanged, so that all servers hold identical bytes even if
@@ -173,10 +167,7 @@ impl Object {
             splice: offset_in(body, metadata) + 1,
             body: body.into(),
         };
-        Ok(Self {
-            revision: Revision(0),
-            data: Arc::new(data),
-        })
+        Ok(Self { revision: Revision(0), data: Arc::new(data) })
     }
 
     /// Returns the object with its revision set to `revision`.
@@ -335,8 +326,7 @@ impl Object {
     #[doc(hidden)]
     #[must_use]
     pub fn status(&self) -> Value {
-        self.trailing_status()
-            .unwrap_or_else(|| json::at(&self.to_value(), "/status").clone())
+        self.trailing_status().unwrap_or_else(|| json::at(&self.to_value(), "/status").clone())
     }
 
     /// After a nested key of this name, more than one closing brace remains, so that the text does not parse.

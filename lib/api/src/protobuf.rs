@@ -93,17 +93,12 @@ impl DecodeLimits {
 pub fn decode(body: &[u8]) -> Result<Value, Unreadable> {
     let envelope = Envelope::read(body)?;
     let (version, kind) = (envelope.version, envelope.kind);
-    let of = schema::of(version, kind).ok_or_else(|| DecodeFault::Kind {
-        kind: kind.to_owned(),
-        version: version.to_owned(),
-    })?;
+    let of = schema::of(version, kind)
+        .ok_or_else(|| DecodeFault::Kind { kind: kind.to_owned(), version: version.to_owned() })?;
     let mut object = Map::new();
     object.insert("apiVersion".into(), version.into());
     object.insert("kind".into(), kind.into());
-    let mut limits = DecodeLimits {
-        levels: DEPTH_MAX,
-        names: NAMES_MAX,
-    };
+    let mut limits = DecodeLimits { levels: DEPTH_MAX, names: NAMES_MAX };
     message(envelope.object, of, 0, &mut limits, &mut object)?;
     Ok(Value::Object(object))
 }

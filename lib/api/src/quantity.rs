@@ -58,10 +58,7 @@ pub fn canonical(text: &str) -> Result<String, InvalidQuantity> {
     let is_exponent = suffix.len() > 1 && suffix.starts_with(['e', 'E']);
     Ok(match DECIMAL.get(index) {
         Some(suffix) if !is_exponent || suffix.is_empty() => format!("{value}{suffix}"),
-        _ => format!(
-            "{value}e{}",
-            3 * i32::try_from(index).unwrap_or_default() - 9
-        ),
+        _ => format!("{value}e{}", 3 * i32::try_from(index).unwrap_or_default() - 9),
     })
 }
 
@@ -105,11 +102,7 @@ pub fn corrections(text: &str) -> Vec<String> {
 /// Formats millicores as a quantity, such as `250m` or `2`.
 #[must_use]
 pub fn format_millicores(millicores: i64) -> String {
-    if millicores % 1000 == 0 {
-        (millicores / 1000).to_string()
-    } else {
-        format!("{millicores}m")
-    }
+    if millicores % 1000 == 0 { (millicores / 1000).to_string() } else { format!("{millicores}m") }
 }
 
 /// Formats a size for people: `1.4 GiB`.
@@ -151,9 +144,7 @@ fn exact(text: &str, scale: i128) -> Result<i128, InvalidQuantity> {
         .checked_mul(scale)
         .and_then(|n| n.checked_mul(multiplier))
         .ok_or(InvalidQuantity)?;
-    let denominator = power_of_ten(decimals)?
-        .checked_mul(divisor)
-        .ok_or(InvalidQuantity)?;
+    let denominator = power_of_ten(decimals)?.checked_mul(divisor).ok_or(InvalidQuantity)?;
     let quotient = numerator.div_euclid(denominator);
     Ok(quotient + i128::from(numerator.rem_euclid(denominator) != 0))
 }
@@ -265,11 +256,7 @@ mod tests {
         ];
         for (text, expected) in cases {
             assert_eq!(canonical(text).as_deref(), Ok(expected), "{text}");
-            assert_eq!(
-                canonical(expected).as_deref(),
-                Ok(expected),
-                "{text}, again"
-            );
+            assert_eq!(canonical(expected).as_deref(), Ok(expected), "{text}, again");
         }
         assert!(canonical("lots").is_err() && canonical("").is_err());
     }
@@ -284,21 +271,12 @@ mod tests {
 
     #[test]
     fn syntax_is_checked_apart_from_size() {
-        for text in [
-            "1",
-            "+.5",
-            "5.",
-            " 1Gi ",
-            "1E",
-            "1e-3",
-            "99999999999Ei",
-            "1e999",
-        ] {
+        for text in ["1", "+.5", "5.", " 1Gi ", "1E", "1e-3", "99999999999Ei", "1e999"] {
             assert!(is_well_formed(text), "{text:?}");
         }
-        for text in [
-            "", "Mi", ".", "1MB", "1K", "1 Gi", "1.2.3", "--1", ".-5", "1e", "1e1.5", "1Gi\n",
-        ] {
+        for text in
+            ["", "Mi", ".", "1MB", "1K", "1 Gi", "1.2.3", "--1", ".-5", "1e", "1e1.5", "1Gi\n"]
+        {
             assert!(!is_well_formed(text), "{text:?}");
         }
     }

@@ -58,22 +58,15 @@ impl From<Kind> for Resource {
 
 impl Resource {
     /// Core Events, served as `events.k8s.io/v1`.
-    pub const EVENTS: Self = Self {
-        kind: Kind::Event,
-        source: Source::Events,
-    };
+    pub const EVENTS: Self = Self { kind: Kind::Event, source: Source::Events };
 
     /// HorizontalPodAutoscalers, served as `autoscaling/v1`.
-    pub const AUTOSCALERS_V1: Self = Self {
-        kind: Kind::HorizontalPodAutoscaler,
-        source: Source::Autoscalers,
-    };
+    pub const AUTOSCALERS_V1: Self =
+        Self { kind: Kind::HorizontalPodAutoscaler, source: Source::Autoscalers };
 
     /// All built-in resources.
     pub fn built_in() -> impl Iterator<Item = Self> {
-        Kind::all()
-            .map(Self::from)
-            .chain([Self::EVENTS, Self::AUTOSCALERS_V1])
+        Kind::all().map(Self::from).chain([Self::EVENTS, Self::AUTOSCALERS_V1])
     }
 
     /// Finds a built-in resource by the group, version and plural name in a URL path.
@@ -138,8 +131,7 @@ impl Resource {
     /// Whether the resource's CustomResourceDefinition is being deleted.
     #[must_use]
     pub fn is_ending(&self) -> bool {
-        self.definition()
-            .is_some_and(|definition| definition.meta().deletion.is_some())
+        self.definition().is_some_and(|definition| definition.meta().deletion.is_some())
     }
 
     /// The warning for clients of a deprecated version.
@@ -192,9 +184,7 @@ impl Resource {
     #[must_use]
     pub fn subresources(&self) -> &'static [Subresource] {
         let defined = self.defined_version();
-        defined.map_or(self.kind.info().subresources, |version| {
-            version.subresources.all()
-        })
+        defined.map_or(self.kind.info().subresources, |version| version.subresources.all())
     }
 
     /// Whether the resource has this subresource.
@@ -243,8 +233,7 @@ impl Resource {
     /// The singular name.
     #[must_use]
     pub fn singular(&self) -> &str {
-        self.defined()
-            .map_or(self.kind.info().singular, |one| &one.names.singular)
+        self.defined().map_or(self.kind.info().singular, |one| &one.names.singular)
     }
 
     /// The `kind` of a list of this resource.
@@ -292,9 +281,7 @@ impl Resource {
     /// Every version in which the kind is served.
     pub fn versions(&self) -> impl Iterator<Item = Self> {
         let defined = self.definition().into_iter().flat_map(Self::defined_by);
-        Self::built_in()
-            .filter(|one| one.kind == self.kind)
-            .chain(defined)
+        Self::built_in().filter(|one| one.kind == self.kind).chain(defined)
     }
 
     /// The conversion webhook of a custom kind. If there is one, it must convert an object to this version before
@@ -308,11 +295,7 @@ impl Resource {
     #[must_use]
     pub fn in_version(&self, api_version: &str) -> Option<Self> {
         let (_, name) = api_version.split_once('/')?;
-        let place = self
-            .defined()?
-            .versions
-            .iter()
-            .position(|one| one.name == name)?;
+        let place = self.defined()?.versions.iter().position(|one| one.name == name)?;
         Some(Self {
             kind: self.kind,
             source: Source::Definition(self.definition()?.clone(), place),

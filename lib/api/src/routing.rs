@@ -39,9 +39,8 @@ pub const OBJECTS_SKIPPED: &str = "ObjectsSkipped";
 /// A Node's `ExternalIP`: the address at which clients reach it.
 #[must_use]
 pub fn external_address(node: &Value) -> Option<IpAddr> {
-    let found = items(node, "/status/addresses")
-        .iter()
-        .find(|one| text(one, "/type") == "ExternalIP");
+    let found =
+        items(node, "/status/addresses").iter().find(|one| text(one, "/type") == "ExternalIP");
     text(found?, "/address").parse().ok()
 }
 

@@ -142,9 +142,7 @@ pub enum Merge {
 
 include!(concat!(env!("OUT_DIR"), "/schema.rs"));
 
-static KUBERNETES: Schema = Schema {
-    nodes: List::Borrowed(NODES),
-};
+static KUBERNETES: Schema = Schema { nodes: List::Borrowed(NODES) };
 
 /// A schema node together with its schema, which resolves the ids that the node refers to.
 #[derive(Clone, Copy, Debug)]
@@ -157,9 +155,7 @@ impl Schema {
     /// Creates a schema at run time. An [`Id`] is an index into `nodes`.
     #[must_use]
     pub const fn new(nodes: Vec<Node>) -> Self {
-        Self {
-            nodes: List::Owned(nodes),
-        }
+        Self { nodes: List::Owned(nodes) }
     }
 
     /// The type with this id; [`Node::Any`] if the id is out of range.
@@ -177,10 +173,7 @@ impl<'s> Type<'s> {
     /// The type that accepts any value.
     #[must_use]
     pub fn any() -> Self {
-        Self {
-            schema: &KUBERNETES,
-            node: &Node::Any,
-        }
+        Self { schema: &KUBERNETES, node: &Node::Any }
     }
 
     /// The node that describes this type.
@@ -227,11 +220,7 @@ impl<'s> Type<'s> {
     /// The type of a list's items.
     #[must_use]
     pub fn item(self) -> Self {
-        if let Node::List(item, _) = self.node {
-            self.at(*item)
-        } else {
-            Self::any()
-        }
+        if let Node::List(item, _) = self.node { self.at(*item) } else { Self::any() }
     }
 }
 

@@ -59,16 +59,10 @@ impl LabelSelector {
             let value = value
                 .as_str()
                 .ok_or_else(|| SelectorError(format!("{key}: value is not a string")))?;
-            Ok(Requirement {
-                key: key.clone(),
-                operator: Operator::In(vec![value.to_owned()]),
-            })
+            Ok(Requirement { key: key.clone(), operator: Operator::In(vec![value.to_owned()]) })
         });
         let expressions = json::items(selector, "/matchExpressions").iter();
-        equals
-            .chain(expressions.map(Requirement::from_json))
-            .collect::<Result<_, _>>()
-            .map(Self)
+        equals.chain(expressions.map(Requirement::from_json)).collect::<Result<_, _>>().map(Self)
     }
 
     /// Whether `labels` satisfy all requirements.
@@ -117,17 +111,13 @@ impl Requirement {
             Operator::In(values) | Operator::NotIn(values) => values.iter().all(|v| plain(v)),
             Operator::Exists | Operator::Absent | Operator::Greater(_) | Operator::Less(_) => true,
         };
-        (!key.is_empty() && plain(key) && values_plain).then(|| Self {
-            key: key.to_owned(),
-            operator,
-        })
+        (!key.is_empty() && plain(key) && values_plain)
+            .then(|| Self { key: key.to_owned(), operator })
     }
 
     fn from_json(expression: &Value) -> Result<Self, SelectorError> {
         let key = json::text(expression, "/key").to_owned();
-        let values = json::texts(expression, "/values")
-            .map(str::to_owned)
-            .collect();
+        let values = json::texts(expression, "/values").map(str::to_owned).collect();
         let operator = match json::text(expression, "/operator") {
             "In" => Operator::In(values),
             "NotIn" => Operator::NotIn(values),
@@ -237,11 +227,7 @@ impl FieldSelector {
                     let what = format!("invalid selector: {part:?}; can't understand it");
                     return Err(SelectorError(what));
                 };
-                Ok(FieldRequirement {
-                    path: path.to_owned(),
-                    value: unescape(value),
-                    equal,
-                })
+                Ok(FieldRequirement { path: path.to_owned(), value: unescape(value), equal })
             })
             .collect::<Result<_, _>>()
             .map(Self)
@@ -250,10 +236,7 @@ impl FieldSelector {
     /// The value that the selector requires `path` to equal, if any.
     #[must_use]
     pub fn exact(&self, path: &str) -> Option<&str> {
-        self.0
-            .iter()
-            .find(|r| r.equal && r.path == path)
-            .map(|r| r.value.as_str())
+        self.0.iter().find(|r| r.equal && r.path == path).map(|r| r.value.as_str())
     }
 
     /// Returns the selector with each path mapped through `name`.
@@ -270,9 +253,7 @@ impl FieldSelector {
 
     /// Whether all requirements hold. `field` looks up the value of a path, and returns `""` for a missing field.
     pub fn matches(&self, mut field: impl FnMut(&str) -> String) -> bool {
-        self.0
-            .iter()
-            .all(|r| (field(&r.path) == r.value) == r.equal)
+        self.0.iter().all(|r| (field(&r.path) == r.value) == r.equal)
     }
 
     /// Whether the selector has no requirements and so matches everything.
@@ -316,9 +297,7 @@ mod tests {
 
     #[test]
     fn label_selectors_match_as_kubernetes_says() {
-        let labels: Labels = [("app", "web"), ("tier", "front"), ("n", "10")]
-            .into_iter()
-            .collect();
+        let labels: Labels = [("app", "web"), ("tier", "front"), ("n", "10")].into_iter().collect();
         let cases = [
             ("n>2,n < 11", true),
             ("n>10", false),
@@ -339,23 +318,9 @@ mod tests {
         for (text, expected) in cases {
             let selector = LabelSelector::parse(text).unwrap();
             assert_eq!(selector.matches(&labels), expected, "{text}");
-            assert_eq!(
-                LabelSelector::parse(&selector.to_string()),
-                Ok(selector),
-                "{text}"
-            );
+            assert_eq!(LabelSelector::parse(&selector.to_string()), Ok(selector), "{text}");
         }
-        for wrong in [
-            "=web",
-            "app=a b",
-            "app in web",
-            "a=b=c",
-            "a,",
-            ",a",
-            "n>x",
-            "n>-1",
-            "n>=1",
-        ] {
+        for wrong in ["=web", "app=a b", "app in web", "a=b=c", "a,", ",a", "n>x", "n>-1", "n>=1"] {
             assert!(LabelSelector::parse(wrong).is_err(), "{wrong}");
         }
     }
@@ -365,11 +330,7 @@ mod tests {
         let labels: Labels = [("app", "web")].into_iter().collect();
         let selector = json!({"matchLabels": {"app": "web"},
             "matchExpressions": [{"key": "old", "operator": "DoesNotExist"}]});
-        assert!(
-            LabelSelector::from_json(&selector)
-                .unwrap()
-                .matches(&labels)
-        );
+        assert!(LabelSelector::from_json(&selector).unwrap().matches(&labels));
         let unknown = json!({"matchExpressions": [{"key": "a", "operator": "Near"}]});
         assert!(LabelSelector::from_json(&unknown).is_err());
     }
@@ -379,11 +340,7 @@ mod tests {
         let selector = FieldSelector::parse(r"metadata.name=a\,b,status.phase!=Failed").unwrap();
         assert_eq!(selector.exact("metadata.name"), Some("a,b"));
         let field = |path: &str| {
-            if path == "metadata.name" {
-                "a,b".into()
-            } else {
-                String::new()
-            }
+            if path == "metadata.name" { "a,b".into() } else { String::new() }
         };
         assert!(selector.matches(field));
         assert!(FieldSelector::parse("phase").is_err());
@@ -392,10 +349,7 @@ mod tests {
     #[test]
     fn a_damaged_label_selector_is_rejected_or_survives_formatting() {
         let valid = "app=web,a.io/tier!=db,env in (a, b),v notin (1,2),!legacy,track==x,canary";
-        let cases = Cases {
-            count: 1000,
-            deep_percent: 20,
-        };
+        let cases = Cases { count: 1000, deep_percent: 20 };
         cases.text(valid, |damaged| {
             let Ok(selector) = LabelSelector::parse(damaged) else {
                 return false;
@@ -416,16 +370,10 @@ mod tests {
     fn a_damaged_field_selector_is_rejected_or_survives_formatting() {
         let valid = r"metadata.name=a\,b\\,status.phase!=Failed,spec.nodeName==n\=1,type=";
         let format = |FieldRequirement { path, value, equal }: &FieldRequirement| {
-            let value = value
-                .replace('\\', r"\\")
-                .replace(',', r"\,")
-                .replace('=', r"\=");
+            let value = value.replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=");
             format!("{path}{}{value}", if *equal { "==" } else { "!=" })
         };
-        let cases = Cases {
-            count: 1000,
-            deep_percent: 40,
-        };
+        let cases = Cases { count: 1000, deep_percent: 40 };
         cases.text(valid, |damaged| {
             let Ok(selector) = FieldSelector::parse(damaged) else {
                 return false;

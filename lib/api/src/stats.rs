@@ -118,10 +118,7 @@ impl From<NodeUsage> for NodeStats {
     fn from(usage: NodeUsage) -> Self {
         let pods = usage.pods.into_iter().map(|(uid, containers)| {
             let containers = containers.into_iter().map(|(name, one)| (name, one.into()));
-            let pod = PodStats {
-                containers: containers.collect(),
-                ..PodStats::default()
-            };
+            let pod = PodStats { containers: containers.collect(), ..PodStats::default() };
             (uid, pod)
         });
         Self {

@@ -6,10 +6,7 @@ use crate::kind::Kind;
 
 /// The machine-readable reason for a failed request. Each reason has a fixed HTTP status code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(
-    missing_docs,
-    reason = "each variant is the Kubernetes StatusReason of that name"
-)]
+#[expect(missing_docs, reason = "each variant is the Kubernetes StatusReason of that name")]
 pub enum Reason {
     BadRequest,
     Unauthorized,
@@ -59,19 +56,13 @@ impl Reason {
     /// The wire representation.
     #[must_use]
     pub fn word(self) -> &'static str {
-        REASONS
-            .iter()
-            .find(|(reason, ..)| *reason == self)
-            .map_or("InternalError", |row| row.1)
+        REASONS.iter().find(|(reason, ..)| *reason == self).map_or("InternalError", |row| row.1)
     }
 
     /// The HTTP status code.
     #[must_use]
     pub fn code(self) -> u16 {
-        REASONS
-            .iter()
-            .find(|(reason, ..)| *reason == self)
-            .map_or(500, |row| row.2)
+        REASONS.iter().find(|(reason, ..)| *reason == self).map_or(500, |row| row.2)
     }
 }
 
@@ -213,10 +204,8 @@ impl Status {
     /// `Pod "front" is invalid: …`, with one cause for each invalid field.
     #[must_use]
     pub fn invalid(kind: Kind, name: &str, causes: Vec<Cause>) -> Self {
-        let fields: Vec<String> = causes
-            .iter()
-            .map(|cause| format!("{}: {}", cause.field, cause.message))
-            .collect();
+        let fields: Vec<String> =
+            causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
         let list = match fields.as_slice() {
             [one] => one.clone(),
             many => format!("[{}]", many.join(", ")),
@@ -225,11 +214,8 @@ impl Status {
         let dot = if group.is_empty() { "" } else { "." };
         let message = format!("{kind}{dot}{group} {name:?} is invalid: {list}");
         let mut status = Self::failure(Reason::Invalid, message);
-        status.details = Some(Details {
-            kind: kind.info().name.into(),
-            causes,
-            ..Details::of(kind, name)
-        });
+        status.details =
+            Some(Details { kind: kind.info().name.into(), causes, ..Details::of(kind, name) });
         status
     }
 

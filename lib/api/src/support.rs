@@ -25,11 +25,7 @@ pub struct Unmet {
 impl fmt::Display for Unmet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { path, says, .. } = self;
-        let end = if self.is_refused {
-            ", the pod will not start"
-        } else {
-            ""
-        };
+        let end = if self.is_refused { ", the pod will not start" } else { "" };
         write!(f, "{path}: {says}{end}")
     }
 }
@@ -41,10 +37,7 @@ pub fn unmet(spec: &Value, place: &str) -> Vec<Unmet> {
     static ROWS: LazyLock<Rows> = LazyLock::new(|| {
         let mut rows = rows();
         rows.retain(|_, row| {
-            matches!(
-                row.verdict,
-                SupportLevel::Ignored(_) | SupportLevel::Refused(_)
-            )
+            matches!(row.verdict, SupportLevel::Ignored(_) | SupportLevel::Refused(_))
         });
         rows
     });

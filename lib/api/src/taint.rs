@@ -121,20 +121,15 @@ impl Toleration {
     pub fn tolerates(&self, taint: &Taint) -> bool {
         let key = self.key == taint.key || (self.key.is_empty() && self.value.is_none());
         key && self.effect.is_none_or(|effect| effect == taint.effect)
-            && self
-                .value
-                .as_ref()
-                .is_none_or(|value| *value == taint.value)
+            && self.value.as_ref().is_none_or(|value| *value == taint.value)
     }
 }
 
 /// How long a pod with these tolerations may stay on a node with this `NoExecute` taint; `None` means forever.
 #[must_use]
 pub fn tolerated(tolerations: &[Toleration], taint: &Taint) -> Option<Duration> {
-    let mut matching = tolerations
-        .iter()
-        .filter(|toleration| toleration.tolerates(taint))
-        .peekable();
+    let mut matching =
+        tolerations.iter().filter(|toleration| toleration.tolerates(taint)).peekable();
     if matching.peek().is_none() {
         return Some(Duration::ZERO);
     }
@@ -145,18 +140,10 @@ pub fn tolerated(tolerations: &[Toleration], taint: &Taint) -> Option<Duration> 
 /// Like [`tolerated`], for the not-ready or unreachable taint `key`. Defaults to [`PATIENCE`] if no toleration applies.
 #[must_use]
 pub(crate) fn tolerated_or_default(tolerations: &[Toleration], key: &str) -> Option<Duration> {
-    if !tolerations
-        .iter()
-        .any(|toleration| toleration.is_about(key))
-    {
+    if !tolerations.iter().any(|toleration| toleration.is_about(key)) {
         return Some(PATIENCE);
     }
-    let taint = Taint {
-        key: key.into(),
-        value: "".into(),
-        effect: Effect::NoExecute,
-        added: None,
-    };
+    let taint = Taint { key: key.into(), value: "".into(), effect: Effect::NoExecute, added: None };
     tolerated(tolerations, &taint)
 }
 
@@ -174,41 +161,17 @@ mod tests {
         let taint =
             Taint::read(&json!({"key": "gpu", "value": "a", "effect": "NoExecute"})).unwrap();
         let cases = [
-            (
-                "the same key and value",
-                json!({"key": "gpu", "value": "a"}),
-                true,
-            ),
+            ("the same key and value", json!({"key": "gpu", "value": "a"}), true),
             ("another value", json!({"key": "gpu", "value": "b"}), false),
-            (
-                "any value of the key",
-                json!({"key": "gpu", "operator": "Exists"}),
-                true,
-            ),
+            ("any value of the key", json!({"key": "gpu", "operator": "Exists"}), true),
             ("anything", json!({"operator": "Exists"}), true),
-            (
-                "the same effect",
-                json!({"key": "gpu", "value": "a", "effect": "NoExecute"}),
-                true,
-            ),
-            (
-                "another effect",
-                json!({"key": "gpu", "value": "a", "effect": "NoSchedule"}),
-                false,
-            ),
-            (
-                "another key",
-                json!({"key": "cpu", "operator": "Exists"}),
-                false,
-            ),
+            ("the same effect", json!({"key": "gpu", "value": "a", "effect": "NoExecute"}), true),
+            ("another effect", json!({"key": "gpu", "value": "a", "effect": "NoSchedule"}), false),
+            ("another key", json!({"key": "cpu", "operator": "Exists"}), false),
             ("no key and no operator", json!({"value": "a"}), false),
         ];
         for (name, toleration, expected) in cases {
-            assert_eq!(
-                Toleration::read(&toleration).tolerates(&taint),
-                expected,
-                "{name}"
-            );
+            assert_eq!(Toleration::read(&toleration).tolerates(&taint), expected, "{name}");
         }
     }
 
@@ -232,12 +195,7 @@ mod tests {
             ),
         ];
         for (name, list, expected) in cases {
-            let list: Vec<_> = list
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(Toleration::read)
-                .collect();
+            let list: Vec<_> = list.as_array().unwrap().iter().map(Toleration::read).collect();
             assert_eq!(tolerated_or_default(&list, UNREACHABLE), expected, "{name}");
         }
     }

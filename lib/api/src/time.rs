@@ -32,9 +32,7 @@ impl Millis {
     #[must_use]
     pub fn rfc3339(self) -> String {
         let seconds = self.0.div_euclid(1000);
-        jiff::Timestamp::from_second(seconds)
-            .unwrap_or(jiff::Timestamp::MIN)
-            .to_string()
+        jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MIN).to_string()
     }
 
     /// Formats as `metav1.MicroTime`, with microseconds: `2026-11-23T01:46:49.123000Z`.
@@ -73,10 +71,7 @@ mod tests {
         assert_eq!(at.rfc3339(), "2026-11-23T01:46:49Z");
         assert_eq!(at.rfc3339_micro(), "2026-11-23T01:46:49.123000Z");
         assert_eq!(Millis::parse(&at.rfc3339_micro()), Some(at));
-        assert_eq!(
-            Millis::parse("2026-11-23T02:46:49+01:00"),
-            Some(Millis(1_795_398_409_000))
-        );
+        assert_eq!(Millis::parse("2026-11-23T02:46:49+01:00"), Some(Millis(1_795_398_409_000)));
         assert_eq!(Millis::parse("yesterday"), None);
     }
 }

@@ -233,10 +233,7 @@ impl Meta {
             created: time(&meta["creationTimestamp"]).unwrap_or_default(),
             labels: Labels::from_json(meta.get("labels")),
             // From a slice, so that the vector has no spare capacity.
-            owners: crate::json::items(meta, "/ownerReferences")
-                .iter()
-                .map(Owner::read)
-                .collect(),
+            owners: crate::json::items(meta, "/ownerReferences").iter().map(Owner::read).collect(),
             finalizers: items(&meta["finalizers"])
                 .filter_map(Value::as_str)
                 .map(Into::into)
@@ -259,9 +256,7 @@ impl Owner {
     }
 
     fn read(owner: &Value) -> Self {
-        let (group, _) = text(&owner["apiVersion"])
-            .split_once('/')
-            .unwrap_or_default();
+        let (group, _) = text(&owner["apiVersion"]).split_once('/').unwrap_or_default();
         Self {
             group: group.into(),
             kind: text(&owner["kind"]).into(),
@@ -294,9 +289,7 @@ impl View {
                 ready: condition(object, "Ready").is_some_and(is_true),
                 disk_pressure: condition(object, "DiskPressure").is_some_and(is_true),
                 unschedulable: field(object, "spec", "unschedulable") == true,
-                taints: items(field(object, "spec", "taints"))
-                    .filter_map(Taint::read)
-                    .collect(),
+                taints: items(field(object, "spec", "taints")).filter_map(Taint::read).collect(),
                 pod_cidr: non_empty_text(field(object, "spec", "podCIDR")),
                 back_within: back_within(field(object, "metadata", "annotations")),
                 address: items(field(object, "status", "addresses"))
@@ -316,9 +309,7 @@ impl View {
 }
 
 fn public_keys(annotations: &Value) -> Vec<Box<str>> {
-    let keys = text(annotations.get(PUBLIC_KEY).unwrap_or(&Value::Null))
-        .split(',')
-        .map(str::trim);
+    let keys = text(annotations.get(PUBLIC_KEY).unwrap_or(&Value::Null)).split(',').map(str::trim);
     keys.filter(|key| !key.is_empty()).map(Into::into).collect()
 }
 
@@ -363,9 +354,8 @@ impl PodView {
         let node = text(field(pod, "spec", "nodeName"));
         let hostname = non_empty_text(field(pod, "spec", "hostname"));
         let requests = Requests::of_pod(&pod["spec"]);
-        let host_ports: Vec<_> = long_running_containers(&pod["spec"])
-            .flat_map(HostPort::of_container)
-            .collect();
+        let host_ports: Vec<_> =
+            long_running_containers(&pod["spec"]).flat_map(HostPort::of_container).collect();
         Self {
             constraints: constraints(pod, &requests, &host_ports),
             nominated: non_empty_text(field(pod, "status", "nominatedNodeName")).map(Into::into),
@@ -455,10 +445,7 @@ fn items(value: &Value) -> impl Iterator<Item = &Value> {
 
 /// `value.outer.inner`, null if either is missing.
 fn field<'a>(value: &'a Value, outer: &str, inner: &str) -> &'a Value {
-    value
-        .get(outer)
-        .and_then(|outer| outer.get(inner))
-        .unwrap_or(&Value::Null)
+    value.get(outer).and_then(|outer| outer.get(inner)).unwrap_or(&Value::Null)
 }
 
 fn text(value: &Value) -> &str {

@@ -72,10 +72,7 @@ pub enum Step {
 
 /// The operation for which a copy is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(
-    missing_docs,
-    reason = "the variants are the subcommands of `skiff volume`"
-)]
+#[expect(missing_docs, reason = "the variants are the subcommands of `skiff volume`")]
 pub enum Purpose {
     Backup,
     Restore,
@@ -88,9 +85,7 @@ pub fn claim_name(pod: &Value, volume: &Value) -> Option<String> {
     if volume.get("ephemeral").is_some() {
         return Some(format!("{}-{}", json::name(pod), text(volume, "/name")));
     }
-    at(volume, "/persistentVolumeClaim/claimName")
-        .as_str()
-        .map(str::to_owned)
+    at(volume, "/persistentVolumeClaim/claimName").as_str().map(str::to_owned)
 }
 
 /// The claim that a volume is bound to or reserved for.
@@ -158,18 +153,13 @@ pub fn leftover_warning(volume: &Value, claim: &Key) -> Option<String> {
 /// Whether `name` is valid for a managed volume's directory.
 #[must_use]
 pub fn is_directory_name(name: &str) -> bool {
-    !name.is_empty()
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
 /// The name of a managed volume's directory, from its `local.path`, which is relative to the agent's data directory.
 #[must_use]
 pub fn directory(volume: &Value) -> Option<&str> {
-    let name = text(volume, "/spec/local/path")
-        .strip_prefix(FOLDER)?
-        .strip_prefix('/')?;
+    let name = text(volume, "/spec/local/path").strip_prefix(FOLDER)?.strip_prefix('/')?;
     is_directory_name(name).then_some(name)
 }
 
@@ -179,9 +169,7 @@ pub fn node(volume: &Value) -> Option<&str> {
     let [term] = items(volume, "/spec/nodeAffinity/required/nodeSelectorTerms") else {
         return None;
     };
-    let mut rules = items(term, "/matchFields")
-        .iter()
-        .chain(items(term, "/matchExpressions"));
+    let mut rules = items(term, "/matchFields").iter().chain(items(term, "/matchExpressions"));
     rules.find_map(|rule| {
         let (key, operator) = (text(rule, "/key"), text(rule, "/operator"));
         match (key, operator, items(rule, "/values")) {

@@ -77,10 +77,7 @@ pub const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 impl Webhook {
     /// Parses the webhooks of a configuration that has passed admission.
     pub(crate) fn read_all(configuration: &Value) -> Arc<[Self]> {
-        items(configuration, "/webhooks")
-            .iter()
-            .map(Self::read)
-            .collect()
+        items(configuration, "/webhooks").iter().map(Self::read).collect()
     }
 
     fn read(hook: &Value) -> Self {
@@ -102,9 +99,7 @@ impl Webhook {
     /// Whether one of the webhook's rules matches an operation, such as `CREATE`, on a resource or subresource.
     #[must_use]
     pub fn covers(&self, operation: &str, of: &Resource, part: Option<Subresource>) -> bool {
-        self.rules
-            .iter()
-            .any(|rule| rule_covers(rule, operation, of, part))
+        self.rules.iter().any(|rule| rule_covers(rule, operation, of, part))
     }
 }
 
@@ -142,10 +137,6 @@ impl ClientConfig {
             None => text(config, "/url").to_owned(),
         };
         let ca_bundle = STANDARD.decode(text(config, "/caBundle").replace(['\r', '\n'], ""));
-        Self {
-            url,
-            service,
-            ca_bundle: ca_bundle.unwrap_or_default().into(),
-        }
+        Self { url, service, ca_bundle: ca_bundle.unwrap_or_default().into() }
     }
 }

@@ -65,12 +65,7 @@ impl ByteStream {
     /// Converts the stream into a line reader.
     #[must_use]
     pub fn lines(self) -> Lines {
-        Lines {
-            stream: self,
-            buffer: BytesMut::new(),
-            searched: 0,
-            ended: false,
-        }
+        Lines { stream: self, buffer: BytesMut::new(), searched: 0, ended: false }
     }
 }
 

@@ -237,10 +237,7 @@ impl Client {
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             return Err(read_error_response(response).await.into_error());
         }
-        hyper::upgrade::on(response)
-            .await
-            .map(TokioIo::new)
-            .map_err(ClientError::Body)
+        hyper::upgrade::on(response).await.map(TokioIo::new).map_err(ClientError::Body)
     }
 
     fn begin(&self, request: &Request) -> RetryState {
@@ -290,9 +287,7 @@ impl Client {
     ) -> Result<Response<Incoming>, Failed> {
         let transport = retries.cursor.current();
         let body = transport::whole(request.body.clone());
-        let message = self
-            .message(transport.server(), request, body)
-            .map_err(Failed::Final)?;
+        let message = self.message(transport.server(), request, body).map_err(Failed::Final)?;
         let dial_limit = retries.attempts.dial_limit();
         let reply_limit = match request.timeout {
             REPLY_TIMEOUT => REPLY_TIMEOUT.min(self.0.reply_timeout),
@@ -418,9 +413,7 @@ async fn read_error_response(response: Response<Incoming>) -> Failed {
         Ok(body) => body,
         Err(error) => return Failed::Retryable(Failure::Lost, error),
     };
-    let status = serde_json::from_slice::<Status>(&body)
-        .ok()
-        .filter(|s| s.kind == "Status");
+    let status = serde_json::from_slice::<Status>(&body).ok().filter(|s| s.kind == "Status");
     let failure = match code {
         StatusCode::TOO_MANY_REQUESTS => Some(Failure::Busy { retry_after }),
         // A 503 with a `Status` body comes from the API server, which has not executed the request, so a retry is

@@ -24,9 +24,7 @@ pub struct Discovered {
 /// # Errors
 /// If the discovery request fails.
 pub async fn register_kinds(client: &Client) -> Result<Vec<Discovered>, ClientError> {
-    let groups: Value = client
-        .json(Request::get("/apis").accept(AGGREGATED))
-        .await?;
+    let groups: Value = client.json(Request::get("/apis").accept(AGGREGATED)).await?;
     let mut found = Vec::new();
     for group in items(&groups, "/items") {
         let name = text(group, "/metadata/name");

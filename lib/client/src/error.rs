@@ -78,11 +78,7 @@ impl ClientError {
     /// The `Status` in the server's response, if any.
     #[must_use]
     pub fn status(&self) -> Option<&Status> {
-        if let Self::Status(status) = self {
-            Some(status)
-        } else {
-            None
-        }
+        if let Self::Status(status) = self { Some(status) } else { None }
     }
 
     /// Whether the server responded with this reason.
@@ -241,11 +237,7 @@ fn list(names: &[String]) -> String {
     // Quote names with spaces or unusual characters, which could otherwise look identical to the missing name.
     let visible = |name: &String| {
         let is_plain = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
-        if is_plain {
-            name.clone()
-        } else {
-            format!("{name:?}")
-        }
+        if is_plain { name.clone() } else { format!("{name:?}") }
     };
     if names.is_empty() {
         "none".to_owned()

@@ -61,11 +61,7 @@ impl Fake {
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let scheme = if matches!(speak, Protocols::Plain) {
-            "http"
-        } else {
-            "https"
-        };
+        let scheme = if matches!(speak, Protocols::Plain) { "http" } else { "https" };
         let server = format!("{scheme}://{address}").parse().unwrap();
         let (acceptor, trust) = tls(speak);
         let asked = Arc::new(Mutex::new(Vec::new()));
@@ -82,31 +78,19 @@ impl Fake {
                 served.spawn(async move {
                     let builder = auto::Builder::new(TokioExecutor::new());
                     let ended = match acceptor {
-                        None => {
-                            builder
-                                .serve_connection(TokioIo::new(stream), service)
-                                .await
-                        }
+                        None => builder.serve_connection(TokioIo::new(stream), service).await,
                         Some(acceptor) => {
                             let Ok(stream) = acceptor.accept(stream).await else {
                                 return;
                             };
-                            builder
-                                .serve_connection(TokioIo::new(stream), service)
-                                .await
+                            builder.serve_connection(TokioIo::new(stream), service).await
                         }
                     };
                     drop(ended);
                 });
             }
         });
-        Self {
-            server,
-            trust,
-            asked,
-            connections,
-            task,
-        }
+        Self { server, trust, asked, connections, task }
     }
 
     pub(crate) fn config(&self) -> ClientConfig {
@@ -145,22 +129,14 @@ async fn respond<F: FnMut(&str) -> FakeResponse>(
     log: Arc<Mutex<Vec<RecordedRequest>>>,
     answers: Arc<Mutex<F>>,
 ) -> Result<Response<BoxBody<Bytes, Infallible>>, std::io::Error> {
-    let target = request
-        .uri()
-        .path_and_query()
-        .map_or("", |target| target.as_str());
+    let target = request.uri().path_and_query().map_or("", |target| target.as_str());
     let line = format!("{} {target}", request.method());
     let token = request.headers().get("authorization");
     let token = token.map(|value| value.to_str().unwrap().to_owned());
     let version = request.version();
     let body = request.into_body().collect().await.unwrap().to_bytes();
     let body = String::from_utf8_lossy(&body).into_owned();
-    log.lock().unwrap().push(RecordedRequest {
-        line: line.clone(),
-        body,
-        token,
-        version,
-    });
+    log.lock().unwrap().push(RecordedRequest { line: line.clone(), body, token, version });
     let (code, body) = (answers.lock().unwrap())(&line);
     if code == 0 {
         return Err(std::io::Error::other("the fake breaks the connection"));

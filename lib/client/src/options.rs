@@ -19,19 +19,13 @@ impl ListOptions {
     /// Options with a field selector, such as `spec.nodeName=n1`.
     #[must_use]
     pub fn field(selector: impl Into<String>) -> Self {
-        Self {
-            field_selector: Some(selector.into()),
-            ..Self::default()
-        }
+        Self { field_selector: Some(selector.into()), ..Self::default() }
     }
 
     /// Options with a label selector.
     #[must_use]
     pub fn labels(selector: impl Into<String>) -> Self {
-        Self {
-            label_selector: Some(selector.into()),
-            ..Self::default()
-        }
+        Self { label_selector: Some(selector.into()), ..Self::default() }
     }
 
     /// Adds the selectors to a request.
@@ -58,10 +52,7 @@ impl WriteOptions {
     /// Options with this field manager.
     #[must_use]
     pub fn by(field_manager: &'static str) -> Self {
-        Self {
-            field_manager: Some(field_manager),
-            ..Self::default()
-        }
+        Self { field_manager: Some(field_manager), ..Self::default() }
     }
 
     pub(crate) fn options(&self, request: Request) -> Request {

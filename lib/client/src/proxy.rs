@@ -52,10 +52,7 @@ impl FromStr for Proxy {
     type Err = InvalidProxy;
 
     fn from_str(text: &str) -> Result<Self, InvalidProxy> {
-        let invalid = |why| InvalidProxy {
-            setting: "the proxy".to_owned(),
-            why,
-        };
+        let invalid = |why| InvalidProxy { setting: "the proxy".to_owned(), why };
         let scheme = if text.contains("://") { "" } else { "http://" };
         let url = Url::parse(&format!("{scheme}{}", text.trim()));
         let url = url.map_err(|_| invalid("is not a valid URL"))?;

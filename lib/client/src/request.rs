@@ -83,9 +83,7 @@ impl Request {
         content_type: &'static str,
         body: &impl serde::Serialize,
     ) -> Result<Self, ClientError> {
-        self.body = serde_json::to_vec(body)
-            .map_err(ClientError::Encode)?
-            .into();
+        self.body = serde_json::to_vec(body).map_err(ClientError::Encode)?.into();
         self.content_type = Some(content_type);
         Ok(self)
     }
@@ -143,11 +141,8 @@ pub fn object_path(key: &Key, subresource: Option<Subresource>) -> String {
 
 /// Percent-encodes all but RFC 3986's unreserved characters. The result is valid in both paths and queries.
 fn encode(text: &str, out: &mut String) {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
-        .remove(b'-')
-        .remove(b'.')
-        .remove(b'_')
-        .remove(b'~');
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     out.extend(utf8_percent_encode(text, RESERVED));
 }
 
@@ -177,26 +172,11 @@ mod tests {
                 collection_path(Kind::Deployment, Some("a")),
                 "/apis/apps/v1/namespaces/a/deployments",
             ),
-            (
-                collection_path(Kind::Node, Some("ignored")),
-                "/api/v1/nodes",
-            ),
-            (
-                object_path(&pod, None),
-                "/api/v1/namespaces/shop/pods/front",
-            ),
-            (
-                object_path(&pod, Some(Subresource::Log)),
-                "/api/v1/namespaces/shop/pods/front/log",
-            ),
-            (
-                object_path(&odd, None),
-                "/api/v1/namespaces/shop/pods/..%2Fnodes%3Fx",
-            ),
-            (
-                object_path(&node, Some(Subresource::Status)),
-                "/api/v1/nodes/n1/status",
-            ),
+            (collection_path(Kind::Node, Some("ignored")), "/api/v1/nodes"),
+            (object_path(&pod, None), "/api/v1/namespaces/shop/pods/front"),
+            (object_path(&pod, Some(Subresource::Log)), "/api/v1/namespaces/shop/pods/front/log"),
+            (object_path(&odd, None), "/api/v1/namespaces/shop/pods/..%2Fnodes%3Fx"),
+            (object_path(&node, Some(Subresource::Status)), "/api/v1/nodes/n1/status"),
         ];
         for (path, expected) in cases {
             assert_eq!(path, expected);
@@ -205,14 +185,8 @@ mod tests {
 
     #[test]
     fn queries_are_encoded_once() {
-        let request = ListOptions {
-            limit: None,
-            ..ListOptions::labels("app in (a,b)")
-        }
-        .select(Request::get("/api/v1/pods").query("limit", "500"));
-        assert_eq!(
-            request.target(),
-            "/api/v1/pods?limit=500&labelSelector=app%20in%20%28a%2Cb%29"
-        );
+        let request = ListOptions { limit: None, ..ListOptions::labels("app in (a,b)") }
+            .select(Request::get("/api/v1/pods").query("limit", "500"));
+        assert_eq!(request.target(), "/api/v1/pods?limit=500&labelSelector=app%20in%20%28a%2Cb%29");
     }
 }

@@ -33,10 +33,7 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     pub(crate) fn up_to(longest: Duration) -> Self {
-        Self {
-            next: FIRST_WAIT,
-            longest,
-        }
+        Self { next: FIRST_WAIT, longest }
     }
 
     /// Returns the next delay, scaled to between 50% and 100% by the random number `chance` (`0.0..1.0`).
@@ -127,11 +124,7 @@ impl Attempts {
 
     /// Connect timeout for the next attempt.
     pub(crate) fn dial_limit(&self) -> Duration {
-        if self.others > 0 {
-            DIAL_SHORT
-        } else {
-            DIAL_LONG
-        }
+        if self.others > 0 { DIAL_SHORT } else { DIAL_LONG }
     }
 
     /// Decides whether and how to retry. `elapsed` is the time since the first attempt; `chance` in `0.0..1.0` is the
@@ -226,13 +219,7 @@ mod tests {
         type Row<'a> = (&'a str, Effect, usize, &'a [Failure], &'a [RetryDecision]);
         let hour = Some(Duration::from_secs(3600));
         let cases: [Row<'_>; 12] = [
-            (
-                "a lost write is never repeated",
-                Write,
-                3,
-                &[Lost],
-                &[GiveUp],
-            ),
+            ("a lost write is never repeated", Write, 3, &[Lost], &[GiveUp]),
             (
                 "a lost write that is repeatable is sent elsewhere",
                 RepeatableWrite,
@@ -240,13 +227,7 @@ mod tests {
                 &[Lost, Lost, Lost],
                 &[Elsewhere, Elsewhere, GiveUp],
             ),
-            (
-                "a lost read is asked elsewhere",
-                Read,
-                2,
-                &[Lost, Lost],
-                &[Elsewhere, GiveUp],
-            ),
+            ("a lost read is asked elsewhere", Read, 2, &[Lost, Lost], &[Elsewhere, GiveUp]),
             (
                 "a read lost by the only server is asked again, once",
                 Read,
@@ -261,13 +242,7 @@ mod tests {
                 &[Dial, Dial, Dial],
                 &[Elsewhere, Elsewhere, GiveUp],
             ),
-            (
-                "the only server is dialled once",
-                Read,
-                1,
-                &[Dial],
-                &[GiveUp],
-            ),
+            ("the only server is dialled once", Read, 1, &[Dial], &[GiveUp]),
             (
                 "a closed connection is replaced, also for a write",
                 Write,
@@ -282,27 +257,13 @@ mod tests {
                 &[BUSY, Lost],
                 &[after(50), GiveUp],
             ),
-            (
-                "waits double",
-                Read,
-                1,
-                &[BUSY, BUSY, BUSY],
-                &[after(50), after(100), after(200)],
-            ),
+            ("waits double", Read, 1, &[BUSY, BUSY, BUSY], &[after(50), after(100), after(200)]),
             (
                 "one dead server does not end an election's patience",
                 Write,
                 3,
                 &[Dial, UNREADY, UNREADY, Dial, UNREADY, UNREADY, Dial],
-                &[
-                    Elsewhere,
-                    after(50),
-                    after(100),
-                    Elsewhere,
-                    after(200),
-                    after(250),
-                    Elsewhere,
-                ],
+                &[Elsewhere, after(50), after(100), Elsewhere, after(200), after(250), Elsewhere],
             ),
             (
                 "a server without a leader cannot send others away for long",

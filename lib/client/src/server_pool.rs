@@ -25,11 +25,7 @@ impl ServerPool {
         let transport = |server| Arc::new(Transport::new(server, tls.clone()));
         let all: Arc<[_]> = servers.into_iter().map(transport).collect();
         let preferred = Arc::clone(all.first()?);
-        Some(Self(RwLock::new(PoolState {
-            all,
-            preferred,
-            tls,
-        })))
+        Some(Self(RwLock::new(PoolState { all, preferred, tls })))
     }
 
     pub(crate) fn servers(&self) -> Vec<Server> {
@@ -44,9 +40,7 @@ impl ServerPool {
         let old = Arc::clone(&known.all);
         let transport = |server: Server| {
             let found = old.iter().find(|t| *t.server() == server);
-            found
-                .cloned()
-                .unwrap_or_else(|| Arc::new(Transport::new(server, known.tls.clone())))
+            found.cloned().unwrap_or_else(|| Arc::new(Transport::new(server, known.tls.clone())))
         };
         let all: Arc<[_]> = servers.into_iter().map(transport).collect();
         let Some(first) = all.first() else { return };

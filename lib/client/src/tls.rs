@@ -85,9 +85,8 @@ pub fn certificates(
     pem: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let bad = |source| TlsError::Certificate { what, source };
-    let found: Vec<_> = CertificateDer::pem_slice_iter(pem)
-        .collect::<Result<_, _>>()
-        .map_err(bad)?;
+    let found: Vec<_> =
+        CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(bad)?;
     if found.is_empty() {
         return Err(bad(rustls::pki_types::pem::Error::NoItemsFound));
     }
@@ -138,10 +137,8 @@ pub fn client_config(
 
 fn system_roots() -> Result<RootCertStore, TlsError> {
     let path = Path::new(SYSTEM_ROOTS);
-    let pem = std::fs::read(path).map_err(|source| TlsError::SystemRoots {
-        path: path.to_owned(),
-        source,
-    })?;
+    let pem = std::fs::read(path)
+        .map_err(|source| TlsError::SystemRoots { path: path.to_owned(), source })?;
     root_store(&certificates("the system's certificates", &pem)?)
 }
 
@@ -200,8 +197,6 @@ impl ServerCertVerifier for TrustAnything {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
+        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }

@@ -147,8 +147,7 @@ impl Transport {
         let mut sender = if self.server.tls() {
             let mut config = rustls::ClientConfig::clone(self.tls().config());
             config.alpn_protocols.retain(|name| name != b"h2");
-            self.handshake_http1(dial_tls(&self.server, &connector(config)).await?)
-                .await?
+            self.handshake_http1(dial_tls(&self.server, &connector(config)).await?).await?
         } else {
             self.handshake_http1(dial(&self.server).await?).await?
         };
@@ -175,11 +174,7 @@ impl Transport {
         sent.map_err(|mut error| {
             let unsent = error.take_message().is_some();
             let lost = self.lost(error.into_error());
-            if unsent {
-                SendError::Stale(lost)
-            } else {
-                SendError::Lost(lost)
-            }
+            if unsent { SendError::Stale(lost) } else { SendError::Lost(lost) }
         })
     }
 
@@ -276,9 +271,7 @@ fn unreachable(server: &Server, source: io::Error) -> ClientError {
 /// Rewrites a request for HTTP/1.1: adds the `Host` header and reduces the URL to its path, unless a proxy needs the
 /// absolute URL.
 fn origin_form(mut request: Request<Body>, server: &Server) -> Request<Body> {
-    let is_for_proxy = server
-        .proxy()
-        .is_some_and(|proxy| proxy.forward(&mut request));
+    let is_for_proxy = server.proxy().is_some_and(|proxy| proxy.forward(&mut request));
     if !is_for_proxy && let Some(path) = request.uri().path_and_query().cloned() {
         *request.uri_mut() = Uri::from(path);
     }
@@ -313,11 +306,8 @@ async fn dial(server: &Server) -> Result<TcpStream, ClientError> {
         Some(proxy) => io::Error::new(io::ErrorKind::TimedOut, format!("proxy {proxy}: timed out")),
         None => io::ErrorKind::TimedOut.into(),
     };
-    let stream = timeout(DIAL_TIMEOUT, connecting)
-        .await
-        .map_err(timed_out)
-        .flatten()
-        .map_err(failed)?;
+    let stream =
+        timeout(DIAL_TIMEOUT, connecting).await.map_err(timed_out).flatten().map_err(failed)?;
     stream.set_nodelay(true).map_err(failed)?;
     Ok(stream)
 }
@@ -333,10 +323,7 @@ pub(crate) async fn dial_tls(
     let name = ServerName::try_from(server.tls_name().to_owned())
         .map_err(|_| TlsError::ServerName(server.tls_name().to_owned()))?;
     let stream = dial(server).await?;
-    let failed = |source| ClientError::Handshake {
-        server: server.to_string(),
-        source,
-    };
+    let failed = |source| ClientError::Handshake { server: server.to_string(), source };
     timeout(DIAL_TIMEOUT, tls.connect(name, stream))
         .await
         .map_err(|_| failed(io::Error::from(io::ErrorKind::TimedOut)))?

@@ -84,10 +84,7 @@ mod tests {
     #[test]
     fn headers_are_read() {
         let cases: [(&str, &[&str]); 9] = [
-            (
-                r#"299 - "unknown field \"a\\b\"""#,
-                &[r#"unknown field "a\b""#],
-            ),
+            (r#"299 - "unknown field \"a\\b\"""#, &[r#"unknown field "a\b""#]),
             (r#"299 - "a, b", 299 agent "c""#, &["a, b", "c"]),
             (r#"299 - "a" "Mon, 02 Jan 2006",299 - "b""#, &["a", "b"]),
             (r#"110 - "stale", 299 - "b""#, &["b"]),

@@ -61,11 +61,7 @@ enum State {
     /// All events up to `revision` were delivered, and no watch is open.
     Listed { revision: String },
     /// A watch is open, and all events up to `revision` were delivered.
-    Watching {
-        revision: String,
-        lines: Lines,
-        since: Instant,
-    },
+    Watching { revision: String, lines: Lines, since: Instant },
 }
 
 /// One line of a watch response.
@@ -102,9 +98,7 @@ impl Watcher {
     /// Starts at a revision and skips the initial list. For callers that have already listed.
     #[must_use]
     pub fn from_revision(mut self, revision: impl Into<String>) -> Self {
-        self.state = State::Listed {
-            revision: revision.into(),
-        };
+        self.state = State::Listed { revision: revision.into() };
         self
     }
 
@@ -154,13 +148,9 @@ impl Watcher {
         match &mut self.state {
             State::Empty => {
                 let namespace = self.namespace.as_deref();
-                let list = self
-                    .client
-                    .list_view(self.kind, namespace, &self.options, self.view)
-                    .await?;
-                self.state = State::Listed {
-                    revision: list.revision,
-                };
+                let list =
+                    self.client.list_view(self.kind, namespace, &self.options, self.view).await?;
+                self.state = State::Listed { revision: list.revision };
                 Ok(Some(Event::Restarted(list.items)))
             }
             State::Listed { revision } => {
@@ -169,11 +159,7 @@ impl Watcher {
                 match opened {
                     Ok(stream) => {
                         let (lines, since) = (stream.lines(), Instant::now());
-                        self.state = State::Watching {
-                            revision,
-                            lines,
-                            since,
-                        };
+                        self.state = State::Watching { revision, lines, since };
                         Ok(None)
                     }
                     Err(error) if expired(error.status()) => self.relist(),
@@ -242,11 +228,7 @@ impl Watcher {
         self.client.prefer_next_server();
         let behind = is_behind(&status);
         let error = ClientError::Status(Box::new(status));
-        if behind {
-            self.wait_for(error)
-        } else {
-            Err(error)
-        }
+        if behind { self.wait_for(error) } else { Err(error) }
     }
 
     /// Closes the watch after an event that cannot be decoded.
@@ -276,10 +258,7 @@ impl Watcher {
 
     /// Closes the watch, keeping its revision for the next one. Returns how long it was open.
     fn end(&mut self) -> Duration {
-        let State::Watching {
-            revision, since, ..
-        } = &mut self.state
-        else {
+        let State::Watching { revision, since, .. } = &mut self.state else {
             return Duration::ZERO;
         };
         let (revision, lasted) = (std::mem::take(revision), since.elapsed());

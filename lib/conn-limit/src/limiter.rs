@@ -74,11 +74,7 @@ fn bind(
     address: SocketAddr,
     configure: fn(&TcpSocket) -> rustix::io::Result<()>,
 ) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() {
-        TcpSocket::new_v4()?
-    } else {
-        TcpSocket::new_v6()?
-    };
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
     configure(&socket)?;
     socket.bind(address)?;
@@ -170,11 +166,7 @@ impl ConnectionLimiter {
         }
         pools.unauthenticated.add(id, Arc::clone(&slot));
         drop(pools);
-        ConnectionSlot {
-            limiter: Arc::clone(limiter),
-            slot,
-            id,
-        }
+        ConnectionSlot { limiter: Arc::clone(limiter), slot, id }
     }
 
     /// The number of open connections, including evicted ones that have not closed yet.
@@ -232,10 +224,7 @@ impl Inner {
 
     pub(crate) fn release(&self, id: Id) {
         let mut pools = self.pools();
-        let found = pools
-            .unauthenticated
-            .remove(id)
-            .or_else(|| pools.authenticated.remove(id));
+        let found = pools.unauthenticated.remove(id).or_else(|| pools.authenticated.remove(id));
         if found.is_none() {
             pools.closing = pools.closing.saturating_sub(1);
             drop(pools);
@@ -251,11 +240,7 @@ impl Inner {
             let idle = members.filter(|(_, slot)| slot.is_overdue(now_ms, first, next));
             idle.map(|(id, _)| id).collect()
         };
-        for id in idle(
-            &pools.unauthenticated,
-            timeouts.first,
-            timeouts.unauthenticated,
-        ) {
+        for id in idle(&pools.unauthenticated, timeouts.first, timeouts.unauthenticated) {
             let slot = pools.unauthenticated.remove(id);
             pools.evict(slot);
         }

@@ -39,12 +39,7 @@ pub(crate) struct Pool<M> {
 
 impl<M> Default for Pool<M> {
     fn default() -> Self {
-        Self {
-            members: BTreeMap::new(),
-            counts: BTreeMap::new(),
-            next: Vec::new(),
-            largest: 0,
-        }
+        Self { members: BTreeMap::new(), counts: BTreeMap::new(), next: Vec::new(), largest: 0 }
     }
 }
 
@@ -96,10 +91,7 @@ impl<M: Member> Pool<M> {
 
     fn find_next(&mut self) {
         self.largest = self.counts.values().copied().max().unwrap_or(0);
-        let largest = self
-            .counts
-            .iter()
-            .filter(|(_, count)| **count == self.largest);
+        let largest = self.counts.iter().filter(|(_, count)| **count == self.largest);
         let of = |client: &ClientKey| self.members.range((*client, 0)..=(*client, u64::MAX));
         let members = largest.flat_map(|(client, _)| of(client));
         let mut found: Vec<_> = members.map(|(id, member)| (*id, member.rank())).collect();
@@ -146,17 +138,9 @@ mod tests {
         let cases = [
             ("nobody is there", "", ""),
             ("the longest silent one", "1:5 1:3 1:4", "3 4 5"),
-            (
-                "of the largest client, not the oldest of all",
-                "1:1 2:9 2:8",
-                "8 1 9",
-            ),
+            ("of the largest client, not the oldest of all", "1:1 2:9 2:8", "8 1 9"),
             ("requests under way go last", "1:1* 1:9 1:2*", "9 1 2"),
-            (
-                "the largest client loses also what it does",
-                "1:1 2:5* 2:6*",
-                "5 1 6",
-            ),
+            ("the largest client loses also what it does", "1:1 2:5* 2:6*", "5 1 6"),
         ];
         for (name, connections, expected) in cases {
             let mut pool = pool(connections);

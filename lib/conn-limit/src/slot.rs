@@ -27,10 +27,7 @@ pub(crate) struct SlotState {
 
 impl SlotState {
     pub(crate) fn new(now_ms: u64) -> Self {
-        Self {
-            since_ms: AtomicU64::new(now_ms),
-            ..Self::default()
-        }
+        Self { since_ms: AtomicU64::new(now_ms), ..Self::default() }
     }
 
     pub(crate) fn evict(&self) {
@@ -47,11 +44,7 @@ impl SlotState {
         next: Duration,
     ) -> bool {
         let rank = self.rank();
-        let timeout = if self.served.load(Ordering::Relaxed) {
-            next
-        } else {
-            first
-        };
+        let timeout = if self.served.load(Ordering::Relaxed) { next } else { first };
         !rank.in_flight && Duration::from_millis(now_ms.saturating_sub(rank.since_ms)) >= timeout
     }
 }
@@ -108,11 +101,7 @@ impl ConnectionSlot {
             }
             self.slot.waker.register(context.waker());
             // Check again: the eviction may have happened before the waker was registered.
-            if self.is_evicted() {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
+            if self.is_evicted() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }

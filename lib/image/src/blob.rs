@@ -27,9 +27,7 @@ pub fn digest(bytes: &[u8]) -> Digest {
 }
 
 fn finish(hash: Context) -> Digest {
-    <[u8; 32]>::try_from(hash.finish().as_ref())
-        .unwrap_or_default()
-        .into()
+    <[u8; 32]>::try_from(hash.finish().as_ref()).unwrap_or_default().into()
 }
 
 /// Decompresses a blob. Reading fails, at the latest at the end, if the bytes are not those of `blob`.
@@ -51,18 +49,10 @@ struct Verified {
 
 impl Read for Verified {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let wrong = || {
-            invalid(format!(
-                "the data does not match the digest {}",
-                self.digest
-            ))
-        };
+        let wrong = || invalid(format!("the data does not match the digest {}", self.digest));
         let count = self.bytes.read(into)?;
         self.hash.update(into.get(..count).unwrap_or_default());
-        self.bytes_left = self
-            .bytes_left
-            .checked_sub(count as u64)
-            .ok_or_else(wrong)?;
+        self.bytes_left = self.bytes_left.checked_sub(count as u64).ok_or_else(wrong)?;
         let has_ended = count == 0 && !into.is_empty();
         if has_ended && (self.bytes_left > 0 || finish(self.hash.clone()) != self.digest) {
             return Err(wrong());
@@ -91,10 +81,7 @@ pub fn chunks(reader: Reader) -> Chunks {
     let next = |mut reader: Reader| {
         blocking(move || {
             let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-            let count = reader
-                .by_ref()
-                .take(CHUNK_BYTES as u64)
-                .read_to_end(&mut chunk)?;
+            let count = reader.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
             Ok((count > 0).then(|| (chunk.into(), reader)))
         })
     };

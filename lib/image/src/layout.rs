@@ -18,10 +18,7 @@ const BLOCK_BYTES: u64 = 512;
 /// The image's ID in Docker's classic store, and in the containerd store.
 #[must_use]
 pub fn ids(record: &Record) -> [String; 2] {
-    [
-        record.config.digest.to_string(),
-        digest(manifest(record).as_bytes()).to_string(),
-    ]
+    [record.config.digest.to_string(), digest(manifest(record).as_bytes()).to_string()]
 }
 
 /// These bytes determine an ID, and must not change.
@@ -70,14 +67,8 @@ pub fn archive(
     let layers = Vec::from_iter(record.layers.iter().map(|layer| path(&layer.digest)));
     let classic = json!([{"Config": path(&record.config.digest), "RepoTags": [record.name], "Layers": layers}]);
     tar.add_text(&path(&id), manifest)?;
-    tar.add_text(
-        "oci-layout",
-        json!({"imageLayoutVersion": "1.0.0"}).to_string(),
-    )?;
-    tar.add_text(
-        "index.json",
-        json!({"schemaVersion": 2, "manifests": [entry]}).to_string(),
-    )?;
+    tar.add_text("oci-layout", json!({"imageLayoutVersion": "1.0.0"}).to_string())?;
+    tar.add_text("index.json", json!({"schemaVersion": 2, "manifests": [entry]}).to_string())?;
     tar.add_text("manifest.json", classic.to_string())?;
     tar.pad(2 * BLOCK_BYTES);
     Ok(Box::new(tar))

@@ -63,11 +63,7 @@ impl Read for Part {
 
 impl Part {
     fn whole(file: Arc<File>) -> io::Result<Self> {
-        Ok(Self {
-            size: file.metadata()?.len(),
-            file,
-            offset: 0,
-        })
+        Ok(Self { size: file.metadata()?.len(), file, offset: 0 })
     }
 
     fn start(&self, bytes: u64) -> io::Result<Vec<u8>> {
@@ -103,17 +99,11 @@ impl Entries {
         file.rewind()?;
         let mut parts = BTreeMap::new();
         let mut links = Vec::new();
-        for entry in tar::Archive::new(file)
-            .entries_with_seek()?
-            .take(ENTRIES_MAX)
-        {
+        for entry in tar::Archive::new(file).entries_with_seek()?.take(ENTRIES_MAX) {
             let entry = entry?;
             let path = normalize(&entry.path()?);
-            let part = Part {
-                offset: entry.raw_file_position(),
-                size: entry.size(),
-                ..whole.clone()
-            };
+            let part =
+                Part { offset: entry.raw_file_position(), size: entry.size(), ..whole.clone() };
             if part.offset.saturating_add(part.size) > whole.size {
                 return Err(invalid("the archive is truncated"));
             }
@@ -169,18 +159,13 @@ impl Saved {
             whole = Part::whole(unpacked.into())?;
         }
         let entries = Entries::of(&whole)?;
-        let manifests = entries
-            .get(Path::new("manifest.json"))?
-            .start(JSON_BYTES_MAX)?;
+        let manifests = entries.get(Path::new("manifest.json"))?.start(JSON_BYTES_MAX)?;
         let mut saved = Self::default();
         for manifest in serde_json::from_slice::<Vec<Manifest>>(&manifests)? {
             let mut names = manifest.repo_tags.unwrap_or_default();
             names.retain(|name| !name.starts_with(MARK_PREFIX));
-            let layers = manifest
-                .layers
-                .iter()
-                .flatten()
-                .map(|path| entries.get(path).cloned().map(Some));
+            let layers =
+                manifest.layers.iter().flatten().map(|path| entries.get(path).cloned().map(Some));
             saved.add(
                 names,
                 entries.get(&manifest.config)?,
@@ -205,9 +190,7 @@ impl Saved {
         layers: Vec<Option<Arc<File>>>,
         known: &BTreeMap<Digest, u64>,
     ) -> io::Result<Self> {
-        let layers = layers
-            .into_iter()
-            .map(|file| file.map(Part::whole).transpose());
+        let layers = layers.into_iter().map(|file| file.map(Part::whole).transpose());
         let mut saved = Self::default();
         saved.add(
             vec![name.to_owned()],
@@ -227,30 +210,20 @@ impl Saved {
         known: &BTreeMap<Digest, u64>,
     ) -> io::Result<()> {
         if self.records.len() + names.len() > NAMES_MAX {
-            return Err(invalid(format!(
-                "the archive has more than {NAMES_MAX} names"
-            )));
+            return Err(invalid(format!("the archive has more than {NAMES_MAX} names")));
         }
         let bytes = part.start(JSON_BYTES_MAX)?;
-        let Config {
-            os,
-            architecture,
-            rootfs,
-        } = serde_json::from_slice(&bytes)?;
+        let Config { os, architecture, rootfs } = serde_json::from_slice(&bytes)?;
         if layers.len() != rootfs.diff_ids.len() || names.is_empty() {
             return Err(invalid("an image has no name, or lacks layers"));
         }
         let mut record = Record {
             name: String::new(),
             platform: format!("{os}/{architecture}"),
-            config: Blob {
-                digest: digest(&bytes),
-                size: part.size,
-            },
+            config: Blob { digest: digest(&bytes), size: part.size },
             layers: Vec::new(),
         };
-        self.blobs
-            .insert(record.config.digest.clone(), part.clone());
+        self.blobs.insert(record.config.digest.clone(), part.clone());
         for (part, digest) in layers.into_iter().zip(rootfs.diff_ids) {
             let measure = || part.as_ref().ok_or(io::ErrorKind::NotFound)?.plain_size();
             let size = known.get(&digest).copied().map_or_else(measure, Ok)?;
@@ -271,9 +244,7 @@ impl Saved {
     /// If the archive does not have it.
     pub fn compressed(&self, digest: &Digest) -> io::Result<Reader> {
         let part = self.blobs.get(digest).ok_or(io::ErrorKind::NotFound)?;
-        let plain = part
-            .decompressed()?
-            .unwrap_or_else(|| Box::new(part.clone()));
+        let plain = part.decompressed()?.unwrap_or_else(|| Box::new(part.clone()));
         Ok(Box::new(zstd::stream::read::Encoder::new(plain, LEVEL)?))
     }
 }

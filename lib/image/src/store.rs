@@ -30,10 +30,7 @@ impl Store {
 
     fn directory(&self, name: &str) -> io::Result<PathBuf> {
         let path = self.0.join(name);
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&path)?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
         Ok(path)
     }
 
@@ -43,11 +40,7 @@ impl Store {
 
         let needed = bytes.saturating_add(RESERVE_BYTES);
         if Space::of(&scratch)?.free_bytes < needed {
-            let why = format!(
-                "{} needs {} MiB of free disk space",
-                self.0.display(),
-                needed >> 20
-            );
+            let why = format!("{} needs {} MiB of free disk space", self.0.display(), needed >> 20);
             return Err(io::Error::new(io::ErrorKind::StorageFull, why));
         }
         NamedTempFile::new_in(scratch)
@@ -114,10 +107,7 @@ impl Store {
 
     /// Notes that blobs form an image. Repeating that needs no disk space.
     pub fn add(&self, record: &Record) -> io::Result<()> {
-        if self
-            .record(&record.config.digest)
-            .is_some_and(|known| known.layers == record.layers)
-        {
+        if self.record(&record.config.digest).is_some_and(|known| known.layers == record.layers) {
             return Ok(());
         }
         let mut file = NamedTempFile::new_in(self.directory(SCRATCH)?)?;
@@ -181,10 +171,7 @@ impl Store {
         for blob in BTreeSet::from_iter(records.iter().flat_map(Record::blobs)) {
             let path = directory.join(blob.digest.to_string());
             if !fs::symlink_metadata(&path)?.is_file() {
-                return Err(crate::blob::invalid(format!(
-                    "{} is not a regular file",
-                    blob.digest
-                )));
+                return Err(crate::blob::invalid(format!("{} is not a regular file", blob.digest)));
             }
             self.put(blob, &mut File::open(&path)?)?;
             fs::remove_file(path)?;
@@ -195,10 +182,7 @@ impl Store {
 
 fn digests(directory: &Path) -> io::Result<BTreeSet<Digest>> {
     let mut all = BTreeSet::new();
-    for entry in unless_missing(fs::read_dir(directory).map(Some))?
-        .into_iter()
-        .flatten()
-    {
+    for entry in unless_missing(fs::read_dir(directory).map(Some))?.into_iter().flatten() {
         let name = entry?.file_name().into_string().unwrap_or_default();
         all.extend(Digest::try_from(name));
     }

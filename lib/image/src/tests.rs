@@ -51,9 +51,7 @@ fn stored(store: &Store, top: &str) -> Record {
     let mut saved = open(&archive(top)).unwrap();
     let record = saved.records.remove(0);
     for blob in record.blobs() {
-        store
-            .put(blob, &mut saved.compressed(&blob.digest).unwrap())
-            .unwrap();
+        store.put(blob, &mut saved.compressed(&blob.digest).unwrap()).unwrap();
     }
     store.add(&record).unwrap();
     record
@@ -61,9 +59,8 @@ fn stored(store: &Store, top: &str) -> Record {
 
 fn assemble(store: &Store, record: &Record) -> (Vec<u8>, bool) {
     let mut bytes = Vec::new();
-    let read = layout::archive(record, 0, &|blob| store.open(blob))
-        .unwrap()
-        .read_to_end(&mut bytes);
+    let read =
+        layout::archive(record, 0, &|blob| store.open(blob)).unwrap().read_to_end(&mut bytes);
     (bytes, read.is_ok())
 }
 
@@ -72,16 +69,9 @@ fn every_form_of_an_archive_gives_the_same_record() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store(dir.path().into());
     let record = stored(&store, "top");
-    assert_eq!(
-        Vec::from_iter(record.layers.iter().map(|one| one.size)),
-        [4, 3, 4]
-    );
+    assert_eq!(Vec::from_iter(record.layers.iter().map(|one| one.size)), [4, 3, 4]);
     let plain = archive("top");
-    for form in [
-        gzip(&plain),
-        zstd::encode_all(&*plain, 1).unwrap(),
-        assemble(&store, &record).0,
-    ] {
+    for form in [gzip(&plain), zstd::encode_all(&*plain, 1).unwrap(), assemble(&store, &record).0] {
         assert_eq!(open(&form).unwrap().records[0], record);
     }
     for length in (0..plain.len() - 1530).step_by(97) {
@@ -120,8 +110,6 @@ fn removing_an_image_keeps_shared_layers() {
 #[test]
 fn an_archive_has_a_limited_number_of_names() {
     open(&named_archive("top", &["web:1"; 1000])).unwrap();
-    let refusal = open(&named_archive("top", &["web:1"; 1001]))
-        .map(drop)
-        .unwrap_err();
+    let refusal = open(&named_archive("top", &["web:1"; 1001])).map(drop).unwrap_err();
     assert!(refusal.to_string().contains("1000 names"), "{refusal}");
 }

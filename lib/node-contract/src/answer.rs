@@ -152,9 +152,7 @@ impl Answer {
     #[must_use]
     pub fn from_condition(status: &str, reason: &str, message: &str) -> Option<Self> {
         Some(Self {
-            grade: Grade::ALL
-                .into_iter()
-                .find(|grade| grade.reason() == reason)?,
+            grade: Grade::ALL.into_iter().find(|grade| grade.reason() == reason)?,
             has_passed: status == "True",
             message: message.to_owned(),
         })
@@ -167,11 +165,7 @@ mod tests {
 
     #[test]
     fn a_new_version_must_do_as_well_as_the_running_one() {
-        let check = Check {
-            host: "a.org".into(),
-            https: true,
-            ..Check::default()
-        };
+        let check = Check { host: "a.org".into(), https: true, ..Check::default() };
         let grade = |answer: &str| match answer.split_once(' ').unwrap_or((answer, "")) {
             ("", _) => Grade::NoAnswer,
             (status, location) => check.grade(status.parse().unwrap(), location),

@@ -99,11 +99,7 @@ pub struct HealthTiming {
 
 impl HealthTiming {
     /// Docker's defaults.
-    pub const DOCKER: Self = Self {
-        interval: Some(30),
-        timeout: Some(30),
-        retries: Some(3),
-    };
+    pub const DOCKER: Self = Self { interval: Some(30), timeout: Some(30), retries: Some(3) };
 
     /// Takes the missing values from `other`.
     #[must_use]
@@ -156,9 +152,7 @@ impl Options {
         let names = options.own_names.iter().chain(&options.node_names);
         let mut names = names.chain(&options.hostname);
         if let Some(name) = names.find(|name| !crate::alias::is_alias(name)) {
-            return Err(format!(
-                "the annotation {ANNOTATION} has the invalid host name {name:?}"
-            ));
+            return Err(format!("the annotation {ANNOTATION} has the invalid host name {name:?}"));
         }
         Ok(options)
     }
@@ -188,10 +182,8 @@ impl Options {
 /// Whether a pod runs a Compose service.
 #[must_use]
 pub fn is_service(pod: &Pod) -> bool {
-    let mut names = [&pod.metadata.labels, &pod.metadata.annotations]
-        .into_iter()
-        .flatten()
-        .flatten();
+    let mut names =
+        [&pod.metadata.labels, &pod.metadata.annotations].into_iter().flatten().flatten();
     names.any(|(name, _)| name.starts_with("compose.skiff.io/"))
 }
 

@@ -27,10 +27,7 @@ pub fn changes(sysctls: &[String], node: &Value) -> Option<Value> {
     let differs = |key: &&str| {
         found.get(key).and_then(Value::as_str) != wanted.get(key).and_then(Value::as_str)
     };
-    [DIRECTORIES, SYSCTLS]
-        .iter()
-        .any(differs)
-        .then(|| json!({"metadata": {"annotations": wanted}}))
+    [DIRECTORIES, SYSCTLS].iter().any(differs).then(|| json!({"metadata": {"annotations": wanted}}))
 }
 
 /// Lists the volumes below [`VOLUMES`], separated by commas. `None` if they cannot be read or are too many.
@@ -48,13 +45,7 @@ pub fn directories() -> Option<String> {
             found => found.ok()?,
         };
         for volume in volumes {
-            let name = volume
-                .ok()?
-                .path()
-                .strip_prefix(VOLUMES)
-                .ok()?
-                .display()
-                .to_string();
+            let name = volume.ok()?.path().strip_prefix(VOLUMES).ok()?.display().to_string();
             bytes_left = bytes_left.checked_sub(name.len() + 1)?;
             names.push(name);
         }

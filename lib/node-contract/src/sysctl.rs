@@ -24,10 +24,8 @@ pub fn allows_sysctl(granted: &[String], sysctl: &str) -> bool {
     // Sysctl names may use slashes instead of dots.
     let name = sysctl.replace('/', ".");
     SAFE_SYSCTLS.contains(&name.as_str())
-        || granted
-            .iter()
-            .any(|allowed| match allowed.strip_suffix('*') {
-                Some(beginning) => name.starts_with(beginning),
-                None => name == *allowed,
-            })
+        || granted.iter().any(|allowed| match allowed.strip_suffix('*') {
+            Some(beginning) => name.starts_with(beginning),
+            None => name == *allowed,
+        })
 }

@@ -1,9 +1,8 @@
 //! The resource limits of a process that a Compose service may set.
 
 /// The limits that Docker leaves unlimited or nearly so, which any container may therefore set.
-const FREE: [&str; 10] = [
-    "core", "cpu", "data", "fsize", "locks", "nofile", "nproc", "rss", "rttime", "stack",
-];
+const FREE: [&str; 10] =
+    ["core", "cpu", "data", "fsize", "locks", "nofile", "nproc", "rss", "rttime", "stack"];
 
 /// The limits that protect the node, each with the capability that overrides it anyway.
 const GUARDED: [(&str, &str); 5] = [

@@ -33,8 +33,7 @@ pub trait AnyObject {
 
     /// Whether the condition of this type is `True`.
     fn is(&self, of_type: &str) -> bool {
-        self.condition(of_type)
-            .is_some_and(|found| found.status() == "True")
+        self.condition(of_type).is_some_and(|found| found.status() == "True")
     }
 
     /// The pod itself, or the template from which an object of this kind makes pods.
@@ -123,9 +122,7 @@ impl Pod {
 impl PodSpec {
     /// The names of the claims that its volumes name.
     pub fn claim_names(&self) -> impl Iterator<Item = &str> {
-        self.volumes()
-            .iter()
-            .filter_map(|volume| volume.persistent_volume_claim().claim_name_opt())
+        self.volumes().iter().filter_map(|volume| volume.persistent_volume_claim().claim_name_opt())
     }
 
     /// The init containers, the containers and the ephemeral containers, in the order in which they start.
@@ -138,11 +135,7 @@ impl PodSpec {
 impl Ingress {
     /// The backends of its paths, and its default backend.
     pub fn backends(&self) -> impl Iterator<Item = &IngressBackend> {
-        let paths = self
-            .spec()
-            .rules()
-            .iter()
-            .flat_map(|rule| rule.http().paths());
+        let paths = self.spec().rules().iter().flat_map(|rule| rule.http().paths());
         let default = Some(self.spec().default_backend()).filter(|backend| backend.exists());
         paths.map(|path| path.backend()).chain(default)
     }

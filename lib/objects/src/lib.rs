@@ -102,10 +102,7 @@ macro_rules! typed {
 }
 
 typed!(TextList, "A list of strings.");
-typed!(
-    TextMap,
-    "A map of strings or quantities, such as labels or requests."
-);
+typed!(TextMap, "A map of strings or quantities, such as labels or requests.");
 
 include!(concat!(env!("OUT_DIR"), "/types.rs"));
 
@@ -181,11 +178,7 @@ mod tests {
 
     #[test]
     fn a_field_that_is_missing_or_has_another_type_reads_as_empty() {
-        for value in [
-            json!(null),
-            json!([1]),
-            json!({"spec": {"nodeName": 7, "containers": {}}}),
-        ] {
+        for value in [json!(null), json!([1]), json!({"spec": {"nodeName": 7, "containers": {}}})] {
             let spec = Pod::of(&value).spec();
             assert_eq!(spec.node_name(), "");
             assert_eq!(spec.node_name_opt(), None);

@@ -28,12 +28,7 @@ impl Rejection {
     /// The rejection that a pod's `status.reason` names.
     #[must_use]
     pub fn of_reason(reason: &str) -> Option<Self> {
-        let all = [
-            Self::Sysctl,
-            Self::AppArmor,
-            Self::OperatingSystem,
-            Self::Field,
-        ];
+        let all = [Self::Sysctl, Self::AppArmor, Self::OperatingSystem, Self::Field];
         all.into_iter().find(|one| one.reason() == reason)
     }
 }

@@ -94,18 +94,13 @@ impl<F: Form> AnySetting for Setting<F> {
     }
 
     fn check(&self, text: &str) -> Result<(), Invalid> {
-        self.parse(text).map(drop).ok_or_else(|| Invalid {
-            expected: self.form.describe(),
-            is_refused: F::IS_STRICT,
-        })
+        self.parse(text)
+            .map(drop)
+            .ok_or_else(|| Invalid { expected: self.form.describe(), is_refused: F::IS_STRICT })
     }
 
     fn reference(&self) -> [String; 3] {
-        [
-            self.form.describe(),
-            self.default.to_owned(),
-            self.effect.to_owned(),
-        ]
+        [self.form.describe(), self.default.to_owned(), self.effect.to_owned()]
     }
 }
 
@@ -128,17 +123,10 @@ mod tests {
     fn every_default_is_valid() {
         for setting in ALL {
             let [_, default, _] = setting.reference();
-            assert!(
-                default.is_empty() || setting.check(&default).is_ok(),
-                "{}",
-                setting.key()
-            );
+            assert!(default.is_empty() || setting.check(&default).is_ok(), "{}", setting.key());
         }
         assert_eq!(FENCING_LEASE.default(), skiff_api::fence::LEASE);
-        assert_eq!(
-            COPIES.default(),
-            skiff_api::volume::replicated::DEFAULT_COPIES
-        );
+        assert_eq!(COPIES.default(), skiff_api::volume::replicated::DEFAULT_COPIES);
     }
 
     #[test]
@@ -155,17 +143,7 @@ mod tests {
             for text in ["1d", "0d12h", "1h30m", "1.5s", "500ms", "+5m"] {
                 assert_eq!(setting.check(text), Ok(()), "{} {text}", setting.key());
             }
-            for text in [
-                "",
-                "-1h",
-                "-0s",
-                "1w",
-                "1 d",
-                "1h30",
-                "d",
-                "1e3s",
-                "9999999999d",
-            ] {
+            for text in ["", "-1h", "-0s", "1w", "1 d", "1h30", "d", "1e3s", "9999999999d"] {
                 assert!(setting.check(text).is_err(), "{} {text}", setting.key());
             }
         }

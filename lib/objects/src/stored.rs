@@ -51,9 +51,7 @@ impl Parse for Object {
 
     fn has_condition(&self, of_type: &str) -> bool {
         let found = may_contain(self, of_type).then(|| self.parse_condition(of_type));
-        found
-            .flatten()
-            .is_some_and(|condition| condition.status() == "True")
+        found.flatten().is_some_and(|condition| condition.status() == "True")
     }
 
     fn annotation(&self, key: &str) -> Option<String> {
@@ -133,9 +131,6 @@ mod tests {
     fn a_part_equals_that_of_the_whole() {
         let pod = pod(json!({}));
         assert_eq!(&pod.parse_spec::<PodSpec>(), pod.parse::<Pod>().spec());
-        assert_eq!(
-            &pod.parse_status::<PodStatus>(),
-            pod.parse::<Pod>().status()
-        );
+        assert_eq!(&pod.parse_status::<PodStatus>(), pod.parse::<Pod>().status());
     }
 }

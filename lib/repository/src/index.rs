@@ -74,26 +74,14 @@ impl Index {
         let packs = BTreeMap::from_iter(repository.storage.list(Kind::Pack)?).into_iter();
         let mut index = Self {
             table: Table::new(repository.scratch)?,
-            packs: packs
-                .map(|(id, size)| Stored {
-                    id,
-                    size,
-                    listed_in: None,
-                })
-                .collect(),
+            packs: packs.map(|(id, size)| Stored { id, size, listed_in: None }).collect(),
             sources: Vec::new(),
             problems: BTreeMap::new(),
         };
         repository.load_each::<IndexFile>(&files, |Fetch { id, .. }, file| {
             let file = damage(file)?;
-            let mut source = Source {
-                id,
-                blobs: 0,
-                is_exact: file.is_ok(),
-            };
-            index
-                .problems
-                .extend(file.as_ref().err().map(|error| (id, error.to_string())));
+            let mut source = Source { id, blobs: 0, is_exact: file.is_ok() };
+            index.problems.extend(file.as_ref().err().map(|error| (id, error.to_string())));
             for pack in file.unwrap_or_default().packs {
                 source.blobs += pack.blobs.len();
                 source.is_exact &= index.add(&pack, Some(id))?;
@@ -107,10 +95,7 @@ impl Index {
     /// Adds the packs that no readable index file lists, from their headers.
     pub(crate) fn add_unlisted(&mut self, repository: &Repository<'_>) -> io::Result<()> {
         let unlisted = self.packs.iter().filter(|pack| pack.listed_in.is_none());
-        for (id, size) in unlisted
-            .map(|pack| (pack.id, pack.size))
-            .collect::<Vec<_>>()
-        {
+        for (id, size) in unlisted.map(|pack| (pack.id, pack.size)).collect::<Vec<_>>() {
             if let Ok(pack) = damage(read_header(repository, id, size))? {
                 self.add(&pack, None)?;
             }
@@ -121,10 +106,8 @@ impl Index {
     /// Returns whether the pack exists and was not listed before.
     fn add(&mut self, pack: &Pack, source: Option<Id>) -> io::Result<bool> {
         let name = Name::File(Kind::Pack, pack.id);
-        let number = self
-            .packs
-            .binary_search_by_key(&pack.id, |stored| stored.id)
-            .unwrap_or(usize::MAX);
+        let number =
+            self.packs.binary_search_by_key(&pack.id, |stored| stored.id).unwrap_or(usize::MAX);
         let problem = match self.packs.get_mut(number) {
             None => format!("{name} is missing"),
             Some(stored) if stored.listed_in.is_some() => return Ok(false),
@@ -135,10 +118,7 @@ impl Index {
                 stored.listed_in = source;
                 for blob in &pack.blobs {
                     self.set(match self.get(blob.kind, blob.id)? {
-                        Some(first) => Located {
-                            is_duplicated: true,
-                            ..first
-                        },
+                        Some(first) => Located { is_duplicated: true, ..first },
                         None => Located::new(*blob, format::length(number)?),
                     })?;
                 }
@@ -151,17 +131,8 @@ impl Index {
 
     pub(crate) fn get(&self, kind: BlobType, id: Id) -> io::Result<Option<Located>> {
         let numbers = self.table.get(&key(kind, id))?.map(scratch::from_value);
-        Ok(numbers.map(
-            |[
-                pack,
-                offset,
-                length,
-                plain,
-                compressed,
-                used,
-                verified,
-                duplicated,
-            ]| Located {
+        Ok(numbers.map(|[pack, offset, length, plain, compressed, used, verified, duplicated]| {
+            Located {
                 blob: Blob {
                     id,
                     kind,
@@ -173,22 +144,15 @@ impl Index {
                 is_used: used == 1,
                 is_verified: verified == 1,
                 is_duplicated: duplicated == 1,
-            },
-        ))
+            }
+        }))
     }
 
     /// A blob that a snapshot needs.
     pub(crate) fn require(&self, kind: BlobType, id: Id) -> io::Result<Located> {
         self.get(kind, id)?.ok_or_else(|| {
-            let cause = self
-                .problems
-                .values()
-                .next()
-                .map(|cause| format!(" ({cause})"));
-            invalid(format!(
-                "blob {id:.8} is not in the repository{}",
-                cause.unwrap_or_default()
-            ))
+            let cause = self.problems.values().next().map(|cause| format!(" ({cause})"));
+            invalid(format!("blob {id:.8} is not in the repository{}", cause.unwrap_or_default()))
         })
     }
 
@@ -199,13 +163,7 @@ impl Index {
     }
 
     pub(crate) fn set(&mut self, located: Located) -> io::Result<()> {
-        let Located {
-            blob,
-            pack,
-            is_used,
-            is_verified,
-            is_duplicated,
-        } = located;
+        let Located { blob, pack, is_used, is_verified, is_duplicated } = located;
         let value = scratch::to_value(&[
             pack,
             blob.offset,
@@ -220,10 +178,7 @@ impl Index {
     }
 
     pub(crate) fn mark_used(&mut self, located: Located) -> io::Result<()> {
-        self.set(Located {
-            is_used: true,
-            ..located
-        })
+        self.set(Located { is_used: true, ..located })
     }
 
     pub(crate) fn pack_id(&self, number: u32) -> io::Result<Id> {
@@ -234,25 +189,14 @@ impl Index {
 
 impl Located {
     pub(crate) fn new(blob: Blob, pack: u32) -> Self {
-        Self {
-            blob,
-            pack,
-            is_used: false,
-            is_verified: false,
-            is_duplicated: false,
-        }
+        Self { blob, pack, is_used: false, is_verified: false, is_duplicated: false }
     }
 }
 
 pub(crate) fn read_header(repository: &Repository<'_>, id: Id, size: u64) -> io::Result<Pack> {
     let end = |bytes: usize| {
-        let offset = size
-            .checked_sub(bytes as u64)
-            .filter(|_| bytes < FILE_MAX / 2);
-        repository.read_pack(
-            id,
-            Some((offset.ok_or_else(pack::truncated)?, bytes as u64)),
-        )
+        let offset = size.checked_sub(bytes as u64).filter(|_| bytes < FILE_MAX / 2);
+        repository.read_pack(id, Some((offset.ok_or_else(pack::truncated)?, bytes as u64)))
     };
     let blobs = pack::read_header(&end(pack::header_bytes(&end(4)?)?)?, &repository.cipher)?;
     Ok(Pack { id, blobs })

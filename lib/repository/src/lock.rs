@@ -64,8 +64,7 @@ impl Repository<'_> {
         // The first check keeps a hopeless attempt from disturbing others. The second one decides.
         self.check_others(mode, &mut compatible)?;
         self.held.set(Some(self.write_lock(mode)?));
-        self.check_others(mode, &mut compatible)
-            .inspect_err(|_| self.release())?;
+        self.check_others(mode, &mut compatible).inspect_err(|_| self.release())?;
         self.clean_up(compatible);
         Ok(())
     }
@@ -90,14 +89,7 @@ impl Repository<'_> {
 
     fn write_lock(&self, mode: Mode) -> io::Result<Held> {
         let (time, exclusive) = (Time::now(), mode == Mode::Exclusive);
-        let id = self.save(
-            Kind::Lock,
-            &LockFile {
-                time,
-                exclusive,
-                hostname: HOST.into(),
-            },
-        )?;
+        let id = self.save(Kind::Lock, &LockFile { time, exclusive, hostname: HOST.into() })?;
         Ok(Held { id, time, mode })
     }
 
@@ -144,38 +136,27 @@ impl Repository<'_> {
         }
         let what =
             "cannot remove an abandoned lock (run `restic unlock` with keys that may delete)";
-        self.remove(Kind::Lock, id)
-            .map_err(|error| context(what, &error))
+        self.remove(Kind::Lock, id).map_err(|error| context(what, &error))
     }
 
     /// Fails unless the lock has been held without interruption. Also waits for the upload of the last pack.
     pub(crate) fn confirm_lock(&self) -> io::Result<()> {
         let own = self.held.get().map(|held| held.id);
-        match self
-            .storage
-            .list(Kind::Lock)?
-            .iter()
-            .any(|(id, _)| Some(*id) == own)
-        {
+        match self.storage.list(Kind::Lock)?.iter().any(|(id, _)| Some(*id) == own) {
             true => Ok(()),
-            false => Err(busy(
-                "the lock on the repository has expired or was removed",
-            )),
+            false => Err(busy("the lock on the repository has expired or was removed")),
         }
     }
 
     pub(crate) fn refresh_lock(&self) -> io::Result<()> {
-        let Some(old) = self
-            .held
-            .get()
-            .filter(|held| age_seconds(held.time).abs() >= REFRESH_SECONDS)
+        let Some(old) =
+            self.held.get().filter(|held| age_seconds(held.time).abs() >= REFRESH_SECONDS)
         else {
             return Ok(());
         };
         // If the old lock still exists after the new one was written, there was no gap between them.
         let new = self.write_lock(old.mode)?;
-        self.confirm_lock()
-            .inspect_err(|_| drop(self.remove(Kind::Lock, new.id)))?;
+        self.confirm_lock().inspect_err(|_| drop(self.remove(Kind::Lock, new.id)))?;
         self.held.set(Some(new));
         let removed = self.remove(Kind::Lock, old.id);
         match old.mode {

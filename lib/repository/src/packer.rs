@@ -68,9 +68,7 @@ impl<'a> Packer<'a> {
             true => (&*compressed, Some(length(chunk.len())?)),
             false => (chunk, None),
         };
-        self.add(BlobType::Data, id, plain_length, &mut |pack| {
-            pack.write_all(stored)
-        })
+        self.add(BlobType::Data, id, plain_length, &mut |pack| pack.write_all(stored))
     }
 
     pub(crate) fn add_tree(&mut self, id: Id, json: &mut dyn Read, bytes: u64) -> io::Result<Blob> {
@@ -134,11 +132,7 @@ impl<'a> Packer<'a> {
         let pack = self.open(blob.kind);
         pack.blobs.push(blob);
         // Packs of trees are small, because they are always downloaded whole.
-        let full = if blob.kind == BlobType::Tree {
-            PACK_BYTES / 4
-        } else {
-            PACK_BYTES
-        };
+        let full = if blob.kind == BlobType::Tree { PACK_BYTES / 4 } else { PACK_BYTES };
         match pack.bytes.len() >= full || pack.blobs.len() >= BLOBS_MAX {
             true => self.store(blob.kind),
             false => Ok(()),
@@ -152,10 +146,7 @@ impl<'a> Packer<'a> {
             return Ok(());
         }
         pack::append_header(&mut pack.bytes, &blobs, &repository.cipher)?;
-        let stored = Pack {
-            id: repository.put(Kind::Pack, &pack.bytes)?,
-            blobs,
-        };
+        let stored = Pack { id: repository.put(Kind::Pack, &pack.bytes)?, blobs };
         pack.bytes.clear();
         self.stored_bytes += stored.size();
         self.list(stored)?;
@@ -168,14 +159,7 @@ impl<'a> Packer<'a> {
     /// Lists a stored pack in the next index file.
     pub(crate) fn list(&mut self, pack: Pack) -> io::Result<()> {
         self.index.packs.push(pack);
-        match self
-            .index
-            .packs
-            .iter()
-            .map(|pack| pack.blobs.len())
-            .sum::<usize>()
-            >= BLOBS_MAX
-        {
+        match self.index.packs.iter().map(|pack| pack.blobs.len()).sum::<usize>() >= BLOBS_MAX {
             true => self.store_index(),
             false => Ok(()),
         }
@@ -184,8 +168,7 @@ impl<'a> Packer<'a> {
     fn store_index(&mut self) -> io::Result<()> {
         if !self.index.packs.is_empty() {
             self.repository.confirm_lock()?;
-            self.repository
-                .save(Kind::Index, &std::mem::take(&mut self.index))?;
+            self.repository.save(Kind::Index, &std::mem::take(&mut self.index))?;
         }
         Ok(())
     }
@@ -206,10 +189,7 @@ pub(crate) struct Unpacker<'a> {
 
 impl<'a> Unpacker<'a> {
     pub(crate) fn new(repository: &'a Repository<'a>) -> Self {
-        Self {
-            repository,
-            context: DCtx::create(),
-        }
+        Self { repository, context: DCtx::create() }
     }
 
     /// Writes a blob's plaintext, which is valid only if the call succeeds. Overwrites `sealed`.

@@ -60,10 +60,7 @@ pub(crate) fn unlock(
     may_create: bool,
 ) -> io::Result<MasterKey> {
     if password.is_empty() {
-        return Err(io::Error::new(
-            ErrorKind::PermissionDenied,
-            "the password is empty",
-        ));
+        return Err(io::Error::new(ErrorKind::PermissionDenied, "the password is empty"));
     }
     let read_config = || if_exists(storage.access(Access::Get(Name::Config, None), &[]));
     if let Some(config) = read_config()? {
@@ -75,18 +72,12 @@ pub(crate) fn unlock(
         ));
     }
     if !may_create {
-        return Err(io::Error::new(
-            ErrorKind::NotFound,
-            "there is no backup repository",
-        ));
+        return Err(io::Error::new(ErrorKind::NotFound, "there is no backup repository"));
     }
     // An interrupted attempt may have left a key. restic would fail on a second one with the same password.
     let key = match find_key(storage, password, None) {
         Err(error)
-            if matches!(
-                error.kind(),
-                ErrorKind::PermissionDenied | ErrorKind::InvalidData
-            ) =>
+            if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidData) =>
         {
             let key = MasterKey::generate()?;
             let file = serde_json::to_vec(&KeyFile::new(&key, password)?)?;
@@ -103,10 +94,8 @@ pub(crate) fn unlock(
         id: Id(format::random()?),
         chunker_polynomial: POLYNOMIAL.into(),
     };
-    storage.access(
-        Access::Put(Name::Config),
-        &key.cipher()?.seal(&serde_json::to_vec(&config)?)?,
-    )?;
+    storage
+        .access(Access::Put(Name::Config), &key.cipher()?.seal(&serde_json::to_vec(&config)?)?)?;
     Ok(key)
 }
 
@@ -119,19 +108,16 @@ fn find_key(storage: &dyn Storage, password: &str, config: Option<&[u8]>) -> io:
     for (id, _) in files.into_iter().take(KEYS_MAX) {
         let file = download(storage, Kind::Key, id);
         let opened = file.and_then(|file| {
-            serde_json::from_slice::<KeyFile>(&file)
-                .map_err(invalid)?
-                .open(password)
+            serde_json::from_slice::<KeyFile>(&file).map_err(invalid)?.open(password)
         });
         match damage(opened)? {
             Ok(None) => {}
-            Ok(Some(key)) => match config
-                .map(|config| parse_config(config.to_vec(), &key))
-                .transpose()
-            {
-                Ok(_) => return Ok(key),
-                Err(error) => failure = error,
-            },
+            Ok(Some(key)) => {
+                match config.map(|config| parse_config(config.to_vec(), &key)).transpose() {
+                    Ok(_) => return Ok(key),
+                    Err(error) => failure = error,
+                }
+            }
             Err(error) => failure = invalid(error),
         }
     }
@@ -139,19 +125,12 @@ fn find_key(storage: &dyn Storage, password: &str, config: Option<&[u8]>) -> io:
 }
 
 fn parse_config(mut sealed: Vec<u8>, key: &MasterKey) -> io::Result<Config> {
-    let json = key
-        .cipher()?
-        .open(&mut sealed)
-        .map_err(|error| damaged(Name::Config, &error))?;
+    let json = key.cipher()?.open(&mut sealed).map_err(|error| damaged(Name::Config, &error))?;
     let config: Config = serde_json::from_slice(json)?;
     match config.version {
         VERSION => Ok(config),
-        1 => Err(invalid(
-            "the repository has version 1; run `restic migrate upgrade_repo_v2`",
-        )),
-        other => Err(invalid(format!(
-            "the repository's version {other} is not supported"
-        ))),
+        1 => Err(invalid("the repository has version 1; run `restic migrate upgrade_repo_v2`")),
+        other => Err(invalid(format!("the repository's version {other} is not supported"))),
     }
 }
 
@@ -185,10 +164,7 @@ pub(crate) fn download(storage: &dyn Storage, kind: Kind, id: Id) -> io::Result<
 pub(crate) fn check_name(kind: Kind, id: Id, bytes: &[u8]) -> io::Result<()> {
     match Id::of(bytes) == id {
         true => Ok(()),
-        false => Err(damaged(
-            Name::File(kind, id),
-            &"its checksum does not match",
-        )),
+        false => Err(damaged(Name::File(kind, id), &"its checksum does not match")),
     }
 }
 
@@ -248,16 +224,13 @@ impl<'a> Repository<'a> {
 
     pub(crate) fn put(&self, kind: Kind, bytes: &[u8]) -> io::Result<Id> {
         let id = Id::of(bytes);
-        self.storage
-            .access(Access::Put(Name::File(kind, id)), bytes)?;
+        self.storage.access(Access::Put(Name::File(kind, id)), bytes)?;
         self.added.set(self.added.get() + bytes.len() as u64);
         Ok(id)
     }
 
     pub(crate) fn remove(&self, kind: Kind, id: Id) -> io::Result<()> {
-        self.storage
-            .access(Access::Remove(Name::File(kind, id)), &[])
-            .map(drop)
+        self.storage.access(Access::Remove(Name::File(kind, id)), &[]).map(drop)
     }
 
     /// Lists index, snapshot or lock files by id, and drops the others from the cache.
@@ -349,9 +322,7 @@ impl<'a> Repository<'a> {
         let files = self.list(Kind::Snapshot)?;
         self.load_each::<SnapshotFile>(&files, |Fetch { id, .. }, file| {
             if let Ok(file) = damage(file)?
-                && file
-                    .path()
-                    .is_some_and(|own| path.is_none_or(|path| path == own))
+                && file.path().is_some_and(|own| path.is_none_or(|path| path == own))
             {
                 snapshots.push((id, file));
             }

@@ -70,13 +70,7 @@ impl Table {
     pub(crate) fn new(dir: &Path) -> io::Result<Self> {
         let (file, bits) = (file(dir)?, 8);
         file.set_len(SLOT << bits)?;
-        Ok(Self {
-            dir: dir.to_owned(),
-            file,
-            hasher: RandomState::new(),
-            bits,
-            used: 0,
-        })
+        Ok(Self { dir: dir.to_owned(), file, hasher: RandomState::new(), bits, used: 0 })
     }
 
     /// The offset of the key's slot, and its value if it has one.
@@ -105,8 +99,7 @@ impl Table {
         }
         let (offset, old) = self.find(key)?;
         if old != Some(value) {
-            self.file
-                .write_all_at([key.0, value].as_flattened(), offset)?;
+            self.file.write_all_at([key.0, value].as_flattened(), offset)?;
         }
         self.used += u64::from(old.is_none());
         Ok(old.is_none())

@@ -99,12 +99,7 @@ pub struct Fetch {
 impl Fetch {
     /// Reads a file that was listed with the given length.
     pub fn whole(kind: Kind, id: Id, length: u64) -> Self {
-        Self {
-            kind,
-            id,
-            offset: None,
-            length,
-        }
+        Self { kind, id, offset: None, length }
     }
 
     /// The file.
@@ -183,9 +178,7 @@ impl Directory {
     fn get(&self, name: Name, part: Option<(u64, u64)>) -> io::Result<Vec<u8>> {
         let mut file = File::open(self.path(name))?;
         let (offset, length) = part.unwrap_or((0, file.metadata()?.len()));
-        let capacity = usize::try_from(length)
-            .ok()
-            .filter(|length| *length <= FILE_MAX);
+        let capacity = usize::try_from(length).ok().filter(|length| *length <= FILE_MAX);
         let mut bytes =
             Vec::with_capacity(capacity.ok_or_else(|| invalid("the file is too large"))?);
         file.seek(SeekFrom::Start(offset))?;
@@ -234,9 +227,7 @@ impl Directory {
     pub(crate) fn list(&self, kind: Kind) -> io::Result<Vec<(Id, u64)>> {
         let (top, mut files) = (self.0.join(kind.directory()), Vec::new());
         let dirs = match kind == Kind::Pack {
-            true => (0..=u8::MAX)
-                .map(|byte| top.join(format!("{byte:02x}")))
-                .collect(),
+            true => (0..=u8::MAX).map(|byte| top.join(format!("{byte:02x}"))).collect(),
             false => vec![top],
         };
         for dir in dirs {
@@ -244,10 +235,7 @@ impl Directory {
                 let entry = entry?;
                 if let Ok(id) = entry.file_name().to_string_lossy().parse() {
                     // A file that has just been removed stays in the list: a reader of locks must notice the change.
-                    files.push((
-                        id,
-                        if_exists(entry.metadata())?.map_or(0, |meta| meta.len()),
-                    ));
+                    files.push((id, if_exists(entry.metadata())?.map_or(0, |meta| meta.len())));
                 }
             }
         }

@@ -40,10 +40,7 @@ struct Fixture {
 
 impl Storage for Fixture {
     fn access(&self, access: Access, body: &[u8]) -> io::Result<Vec<u8>> {
-        self.hook
-            .borrow_mut()
-            .as_mut()
-            .map_or(Ok(()), |hook| hook(access))?;
+        self.hook.borrow_mut().as_mut().map_or(Ok(()), |hook| hook(access))?;
         Directory(self.path("repository")).access(access, body)
     }
 
@@ -62,12 +59,7 @@ impl Fixture {
     fn empty() -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("volume")).unwrap();
-        Self {
-            dir: dir.into(),
-            key: None,
-            batches: RefCell::default(),
-            hook: RefCell::default(),
-        }
+        Self { dir: dir.into(), key: None, batches: RefCell::default(), hook: RefCell::default() }
     }
 
     fn new() -> Self {
@@ -75,10 +67,7 @@ impl Fixture {
     }
 
     fn unlocked(self) -> Self {
-        Self {
-            key: Some(unlock(&self, PASSWORD, true).unwrap()),
-            ..self
-        }
+        Self { key: Some(unlock(&self, PASSWORD, true).unwrap()), ..self }
     }
 
     /// Another client of the same repository.
@@ -118,18 +107,10 @@ impl Fixture {
     fn sh(&self, script: &str) -> String {
         let mut command = Command::new("bash");
         command.args(["-ec", script]).current_dir(self.dir.path());
-        command
-            .env("RESTIC_REPOSITORY", self.path("repository"))
-            .env("RESTIC_PASSWORD", PASSWORD);
-        let output = command
-            .env("RESTIC_CACHE_DIR", self.path("restic-cache"))
-            .output()
-            .unwrap();
-        let text = [output.stdout, output.stderr]
-            .concat()
-            .escape_ascii()
-            .to_string()
-            .replace("\\n", "\n");
+        command.env("RESTIC_REPOSITORY", self.path("repository")).env("RESTIC_PASSWORD", PASSWORD);
+        let output = command.env("RESTIC_CACHE_DIR", self.path("restic-cache")).output().unwrap();
+        let text =
+            [output.stdout, output.stderr].concat().escape_ascii().to_string().replace("\\n", "\n");
         assert!(output.status.success(), "{script}: {text}");
         text
     }
@@ -153,11 +134,7 @@ impl Fixture {
     }
 
     fn ask<T: DeserializeOwned>(&self, operation: Operation) -> io::Result<T> {
-        Ok(serde_json::from_slice(&self.run(
-            operation,
-            &[],
-            |_, _| Ok(()),
-        )?)?)
+        Ok(serde_json::from_slice(&self.run(operation, &[], |_, _| Ok(()))?)?)
     }
 
     /// Makes a backup in two passes, and calls `between` with the volume after the first.
@@ -167,9 +144,7 @@ impl Fixture {
             let mut reader = Reader::start(&dir, &scratch, from)?;
             reader.prepare(to)?;
             between(&dir);
-            reader
-                .capture(Instant::now() + Duration::from_secs(600))?
-                .send(to)?;
+            reader.capture(Instant::now() + Duration::from_secs(600))?.send(to)?;
             reader.finish(Some(Duration::from_millis(7)), to)
         });
         Ok(serde_json::from_slice(&result?)?)
@@ -193,8 +168,7 @@ impl Fixture {
         let agent = |from: &mut dyn Read, to: &mut dyn Write| {
             volume::unpack(from, &dir, Space::Shared).and_then(|()| volume::confirm(to))
         };
-        self.run(Operation::Restore(snapshot.id.parse()?), &[], agent)
-            .map(drop)
+        self.run(Operation::Restore(snapshot.id.parse()?), &[], agent).map(drop)
     }
 
     /// Asserts that the snapshot has what is in the volume now.
@@ -205,12 +179,8 @@ impl Fixture {
     }
 
     fn forget(&self, snapshot: &Snapshot) {
-        self.run(
-            Operation::Forget(vec![snapshot.id.parse().unwrap()]),
-            &[],
-            |_, _| Ok(()),
-        )
-        .unwrap();
+        self.run(Operation::Forget(vec![snapshot.id.parse().unwrap()]), &[], |_, _| Ok(()))
+            .unwrap();
     }
 
     fn prune(&self) -> io::Result<Pruned> {

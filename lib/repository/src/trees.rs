@@ -79,15 +79,11 @@ impl<'a> Trees<'a> {
             return Err(truncated());
         }
         let mut sealed = vec![0; blob.length as usize];
-        self.downloaded
-            .read_exact_at(&mut sealed, start + u64::from(blob.offset))?;
+        self.downloaded.read_exact_at(&mut sealed, start + u64::from(blob.offset))?;
         let json = self.unpacker.open_large(pack, blob, &mut sealed)?;
         let dir = self.repository.scratch;
-        let mut parsed = Parsed {
-            nodes: scratch::buffer(dir),
-            chunks: scratch::buffer(dir),
-            chunk_count: 0,
-        };
+        let mut parsed =
+            Parsed { nodes: scratch::buffer(dir), chunks: scratch::buffer(dir), chunk_count: 0 };
         let result = Parser(Part::Tree, &mut parsed)
             .deserialize(&mut serde_json::Deserializer::from_reader(json));
         result.map_err(|error| invalid(format!("cannot parse tree {id:.8}: {error}")))?;
@@ -202,10 +198,7 @@ impl<'de> Visitor<'de> for Parser<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         let Self(part, parsed) = self;
         if part == Part::Nodes {
-            while items
-                .next_element_seed(Parser(Part::Node, parsed))?
-                .is_some()
-            {}
+            while items.next_element_seed(Parser(Part::Node, parsed))?.is_some() {}
             return Ok(());
         }
         while let Some(Id(id)) = items.next_element()? {

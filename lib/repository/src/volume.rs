@@ -88,17 +88,12 @@ pub(crate) fn unexpected() -> io::Error {
 }
 
 pub(crate) fn too_deep() -> io::Error {
-    io::Error::other(format!(
-        "the volume's directories are nested deeper than {DEPTH_MAX} levels"
-    ))
+    io::Error::other(format!("the volume's directories are nested deeper than {DEPTH_MAX} levels"))
 }
 
 /// Replaces the error of writing to an agent that has given up with the agent's reason.
 pub(crate) fn explain(error: io::Error, from: &mut dyn Read) -> io::Error {
-    match matches!(
-        error.kind(),
-        io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset
-    ) {
+    match matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) {
         true => receive(from).err().unwrap_or(error),
         false => error,
     }

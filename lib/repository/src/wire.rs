@@ -39,10 +39,7 @@ impl From<io::Error> for Failure {
 impl From<Failure> for io::Error {
     fn from(failure: Failure) -> Self {
         let kind = failure.kind.and_then(|kind| KINDS.get(kind).copied());
-        Self::new(
-            kind.unwrap_or(ErrorKind::Other),
-            printable(&failure.message),
-        )
+        Self::new(kind.unwrap_or(ErrorKind::Other), printable(&failure.message))
     }
 }
 
@@ -53,11 +50,7 @@ pub(crate) fn printable(text: &str) -> String {
 /// Encodes the part of a frame that precedes its body.
 pub fn head(message: &impl Serialize, body: &[u8]) -> io::Result<Vec<u8>> {
     let json = serde_json::to_vec(message)?;
-    let length = |bytes: &[u8]| {
-        u32::try_from(bytes.len())
-            .map(u32::to_be_bytes)
-            .map_err(invalid)
-    };
+    let length = |bytes: &[u8]| u32::try_from(bytes.len()).map(u32::to_be_bytes).map_err(invalid);
     Ok([&length(&json)?[..], &length(body)?, &json].concat())
 }
 

@@ -104,8 +104,7 @@ impl Server {
 impl Storage for Server {
     fn access(&self, access: Access, body: &[u8]) -> io::Result<Vec<u8>> {
         self.request(&Request::Access(access), body)?;
-        self.is_uploading
-            .set(matches!(access, Access::Put(Name::File(Kind::Pack, _))));
+        self.is_uploading.set(matches!(access, Access::Put(Name::File(Kind::Pack, _))));
         match self.is_uploading.get() {
             true => Ok(Vec::new()),
             false => self.response(),
@@ -131,10 +130,7 @@ pub fn run() -> io::Result<()> {
     // If memory runs out, the kernel should end this process and not the server.
     drop(std::fs::write("/proc/self/oom_score_adj", "1000"));
     let (job, body) = wire::read(&mut &socket, FRAME_MAX)?;
-    let server = Server {
-        socket,
-        is_uploading: Cell::new(false),
-    };
+    let server = Server { socket, is_uploading: Cell::new(false) };
     let (failure, result) = match perform(&server, job, &body, &agent) {
         Ok(result) => (None, result),
         Err(error) => (Some(error.into()), Vec::new()),
@@ -149,13 +145,8 @@ pub(crate) fn perform(
     agent: &UnixStream,
 ) -> io::Result<Vec<u8>> {
     let (key, scratch, operation) = match job {
-        Job::Unlock {
-            password,
-            may_create,
-        } => {
-            return Ok(to_vec(&repository::unlock(
-                storage, &password, may_create,
-            )?)?);
+        Job::Unlock { password, may_create } => {
+            return Ok(to_vec(&repository::unlock(storage, &password, may_create)?)?);
         }
         Job::Perform(key, scratch, operation) => (key, scratch, operation),
     };
@@ -174,11 +165,7 @@ pub(crate) fn perform(
         Operation::ReadFile(id, name) => restore::file(repository, id, &name)?,
         Operation::List => {
             let snapshots = repository.snapshots(None)?.into_iter();
-            to_vec(
-                &snapshots
-                    .map(|(id, file)| file.describe(id))
-                    .collect::<Vec<_>>(),
-            )?
+            to_vec(&snapshots.map(|(id, file)| file.describe(id)).collect::<Vec<_>>())?
         }
         Operation::Forget(ids) => {
             repository.lock(Mode::Shared)?;

@@ -38,10 +38,7 @@ impl Sink {
     /// # Errors
     /// The connection is broken.
     pub async fn send(&self, frames: Vec<u8>) -> io::Result<()> {
-        self.0
-            .send(frames)
-            .await
-            .map_err(|_| io::ErrorKind::BrokenPipe.into())
+        self.0.send(frames).await.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
     /// Waits until a write has failed.
@@ -56,9 +53,7 @@ impl Connection {
         let (sink, mut queue) = mpsc::channel(QUEUE);
         let writer = tokio::spawn(async move {
             loop {
-                match timeout(PING_AFTER, queue.recv())
-                    .await
-                    .unwrap_or_else(|_| Some(ping.clone()))
+                match timeout(PING_AFTER, queue.recv()).await.unwrap_or_else(|_| Some(ping.clone()))
                 {
                     Some(frames) => to.write_all(&frames).await?,
                     None => return to.shutdown().await,
@@ -79,11 +74,7 @@ impl Connection {
     /// # Errors
     /// The frames could not be sent in time.
     pub async fn close(self, last: Vec<u8>) -> io::Result<()> {
-        let Self {
-            mut from,
-            to,
-            writer,
-        } = self;
+        let Self { mut from, to, writer } = self;
         let written = async move {
             to.send(last).await?;
             drop(to);

@@ -60,10 +60,7 @@ pub struct Overrides {
 /// The standard streams that a client requests for a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[expect(
-    missing_docs,
-    reason = "the fields are those of Kubernetes' exec and attach options"
-)]
+#[expect(missing_docs, reason = "the fields are those of Kubernetes' exec and attach options")]
 pub struct Stdio {
     pub stdin: bool,
     pub stdout: bool,

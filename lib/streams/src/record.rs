@@ -27,10 +27,7 @@ pub fn encode((channel, data): (u8, Bytes)) -> Bytes {
 /// Encodes the target, which is the first record of a request.
 #[must_use]
 pub fn encode_target(target: &Target) -> Bytes {
-    encode((
-        TARGET,
-        serde_json::to_vec(target).unwrap_or_default().into(),
-    ))
+    encode((TARGET, serde_json::to_vec(target).unwrap_or_default().into()))
 }
 
 /// Reads one record and returns its channel and data.
@@ -46,9 +43,7 @@ pub async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(u8, Bytes)
 /// # Errors
 /// The stream has ended, or the record is not a valid target.
 pub async fn read_target(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Target> {
-    Ok(serde_json::from_slice(
-        &read_within(from, TARGET_MAX).await?.1,
-    )?)
+    Ok(serde_json::from_slice(&read_within(from, TARGET_MAX).await?.1)?)
 }
 
 async fn read_within(from: &mut (impl AsyncRead + Unpin), most: usize) -> io::Result<(u8, Bytes)> {

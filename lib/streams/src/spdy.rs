@@ -134,9 +134,8 @@ impl<'a> Reader<'a> {
         }
         let is_first = self.newest == 0;
         (self.newest, self.stream) = (stream, stream);
-        let headers = content
-            .get(HEADERS_AT..)
-            .and_then(|block| self.inflater.read(block, is_first));
+        let headers =
+            content.get(HEADERS_AT..).and_then(|block| self.inflater.read(block, is_first));
         let headers = headers.ok_or_else(|| invalid("cannot decode the SPDY headers"))?;
         let reply = [&stream.to_be_bytes()[..], &headers::none(is_first)].concat();
         self.to.send(frame(SYN_REPLY, 0, &reply)).await?;

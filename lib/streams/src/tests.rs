@@ -41,21 +41,13 @@ async fn by_spdy(bytes: &[u8]) -> (Vec<Event>, Option<io::ErrorKind>) {
 }
 
 fn syn_stream(id: u32, block: &str) -> Vec<u8> {
-    let block = base64::engine::general_purpose::STANDARD
-        .decode(block)
-        .unwrap();
-    spdy::data(
-        0x8003_0001,
-        &[&id.to_be_bytes()[..], &[0; 6], &block].concat(),
-    )
+    let block = base64::engine::general_purpose::STANDARD.decode(block).unwrap();
+    spdy::data(0x8003_0001, &[&id.to_be_bytes()[..], &[0; 6], &block].concat())
 }
 
 #[test]
 fn the_websocket_accept_key_matches_the_rfc() {
-    assert_eq!(
-        websocket::accept(b"dGhlIHNhbXBsZSBub25jZQ=="),
-        "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
-    );
+    assert_eq!(websocket::accept(b"dGhlIHNhbXBsZSBub25jZQ=="), "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
 }
 
 #[test]
@@ -88,31 +80,19 @@ fn hostile_frames_end_the_connection() {
         ("a long ping", b"\x89\xfe\xff\xff\0\0\0\0"),
         ("a ping in fragments", b"\x09\x80\0\0\0\0"),
         ("a fragment of nothing", b"\x80\x80\0\0\0\0"),
-        (
-            "a message in a message",
-            b"\x02\x80\0\0\0\0\x82\x80\0\0\0\0",
-        ),
+        ("a message in a message", b"\x02\x80\0\0\0\0\x82\x80\0\0\0\0"),
     ];
     for (name, bytes) in cases {
         assert_eq!(by_websocket(bytes).1, invalid, "{name}");
     }
     let endless = by_websocket(&[&[0x82][..], &[0xff; 13 + PIECE_MAX]].concat());
-    assert_eq!(
-        (endless.0.len(), endless.1),
-        (1, Some(io::ErrorKind::UnexpectedEof))
-    );
+    assert_eq!((endless.0.len(), endless.1), (1, Some(io::ErrorKind::UnexpectedEof)));
     let cases = [
-        (
-            "a long control frame",
-            b"\x80\x03\0\x01\0\xff\xff\xff".to_vec(),
-        ),
+        ("a long control frame", b"\x80\x03\0\x01\0\xff\xff\xff".to_vec()),
         ("another version", spdy::data(0x8002_0006, &[0; 4])),
         ("a bomb", syn_stream(1, BOMB)),
         ("half a block", syn_stream(1, &BLOCKS[0][..20])),
-        (
-            "one id twice",
-            BLOCKS.map(|block| syn_stream(1, block)).concat(),
-        ),
+        ("one id twice", BLOCKS.map(|block| syn_stream(1, block)).concat()),
     ];
     for (name, bytes) in cases {
         assert_eq!(by_spdy(&bytes).1, invalid, "{name}");
@@ -122,10 +102,8 @@ fn hostile_frames_end_the_connection() {
 #[test]
 fn headers_are_read_beyond_the_window_of_zlib() {
     let ids = (1..5000).step_by(2);
-    let mut bytes = Vec::from_iter(
-        ids.clone()
-            .flat_map(|id| syn_stream(id, BLOCKS[usize::from(id > 1)])),
-    );
+    let mut bytes =
+        Vec::from_iter(ids.clone().flat_map(|id| syn_stream(id, BLOCKS[usize::from(id > 1)])));
     bytes.extend(b"\0\0\0\x03\x01\0\0\x01a");
     let opened = ids.map(|id| Event::Open(id, [("streamtype".into(), "text/plain".into())].into()));
     assert_eq!(
@@ -138,10 +116,7 @@ fn headers_are_read_beyond_the_window_of_zlib() {
 async fn an_agent_can_send_output_only() {
     for end in [End::Exited(0), End::Exited(130), End::Failed("no".into())].map(Output::End) {
         let bytes = record::encode(end.clone().encode());
-        assert_eq!(
-            Output::decode(record::read(&mut &*bytes).await.unwrap()),
-            Some(end)
-        );
+        assert_eq!(Output::decode(record::read(&mut &*bytes).await.unwrap()), Some(end));
     }
     for (channel, data) in [(0, "a"), (255, "\x01"), (3, "{}"), (3, "[")] {
         assert_eq!(Output::decode((channel, data.into())), None);
@@ -156,9 +131,7 @@ async fn a_dead_peer_is_found_without_reading() {
     far.write_all(b"unread").await.unwrap();
     drop(far);
     let client = Server.open(near);
-    tokio::time::timeout(std::time::Duration::from_secs(60), client.to.broken())
-        .await
-        .unwrap();
+    tokio::time::timeout(std::time::Duration::from_secs(60), client.to.broken()).await.unwrap();
 }
 
 proptest! {
@@ -182,22 +155,14 @@ fn assert_damage_is_contained<T: PartialEq + std::fmt::Debug>(
     assert_eq!(read(&valid).1, None);
     let prefixes = (0..=frames.len()).map(|count| frames[..count].concat());
     let prefixes = Vec::from_iter(prefixes.map(|bytes| (read(&bytes).0, bytes)));
-    let cases = Cases {
-        count: 600,
-        deep_percent: 50,
-    };
+    let cases = Cases { count: 600, deep_percent: 50 };
     cases.bytes(&valid, |damaged| {
         let (found, error) = read(damaged);
-        let intact = prefixes
-            .iter()
-            .rfind(|(_, bytes)| damaged.starts_with(bytes));
+        let intact = prefixes.iter().rfind(|(_, bytes)| damaged.starts_with(bytes));
         assert!(found.starts_with(&intact.unwrap().0), "{found:?}");
         assert!(found.iter().map(&size).sum::<usize>() <= damaged.len());
         let expected = [io::ErrorKind::InvalidData, io::ErrorKind::UnexpectedEof];
-        assert!(
-            error.is_none_or(|kind| expected.contains(&kind)),
-            "{error:?}"
-        );
+        assert!(error.is_none_or(|kind| expected.contains(&kind)), "{error:?}");
         !found.is_empty()
     });
 }

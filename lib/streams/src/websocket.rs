@@ -58,15 +58,7 @@ impl Side {
 
     /// Creates a reader for a connection. The reader replies to pings.
     pub const fn reader<'a>(self, from: &'a mut Source, to: &'a Sink) -> Reader<'a> {
-        Reader {
-            side: self,
-            from,
-            to,
-            left: 0,
-            mask: None,
-            is_continued: false,
-            channel: None,
-        }
+        Reader { side: self, from, to, left: 0, mask: None, is_continued: false, channel: None }
     }
 
     /// Encodes a text message.
@@ -126,9 +118,7 @@ fn apply(mask: Option<[u8; 4]>, data: &mut [u8]) {
     for word in words {
         *word = (u32::from_ne_bytes(*word) ^ u32::from_ne_bytes(mask)).to_ne_bytes();
     }
-    rest.iter_mut()
-        .zip(mask)
-        .for_each(|(byte, key)| *byte ^= key);
+    rest.iter_mut().zip(mask).for_each(|(byte, key)| *byte ^= key);
 }
 
 /// Reads the peer's messages. Not cancel-safe: a cancelled read loses its position in the stream.

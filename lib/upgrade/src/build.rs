@@ -139,13 +139,7 @@ mod tests {
 
     #[test]
     fn only_hex_digits_become_file_names() {
-        for text in [
-            "",
-            "../../../etc",
-            "0123456789AB",
-            "0123456789a",
-            "é123456789a",
-        ] {
+        for text in ["", "../../../etc", "0123456789AB", "0123456789a", "é123456789a"] {
             assert!(!is_id(text), "{text}");
             assert_eq!(id_of(&format!("{text:0<63}/")), None, "{text}");
         }

@@ -23,10 +23,9 @@ pub struct TooOld {
 /// [`TooOld`].
 pub fn check(process: &str, version: &str) -> Result<(), TooOld> {
     match Version::parse(version) {
-        Ok(version) if version < PREVIOUS_RELEASE => Err(TooOld {
-            process: process.to_owned(),
-            version,
-        }),
+        Ok(version) if version < PREVIOUS_RELEASE => {
+            Err(TooOld { process: process.to_owned(), version })
+        }
         Ok(_) | Err(_) => Ok(()),
     }
 }
@@ -45,9 +44,7 @@ impl ServerVersion {
     /// Skiff's version number, which follows that of Kubernetes' API.
     #[must_use]
     pub fn number(&self) -> &str {
-        self.git_version
-            .split_once("+skiff.")
-            .map_or("", |(_, number)| number)
+        self.git_version.split_once("+skiff.").map_or("", |(_, number)| number)
     }
 }
 
@@ -57,30 +54,18 @@ mod tests {
 
     #[test]
     fn only_versions_before_the_previous_release_are_refused() {
-        for (version, passes) in [
-            ("0.1.0", false),
-            ("0.2.9", false),
-            ("0.3.0", true),
-            ("0.10.0", true),
-            ("", true),
-        ] {
+        for (version, passes) in
+            [("0.1.0", false), ("0.2.9", false), ("0.3.0", true), ("0.10.0", true), ("", true)]
+        {
             assert_eq!(check("agent/a", version).is_ok(), passes, "{version}");
         }
     }
 
     #[test]
     fn a_refusal_names_the_process_and_the_step() {
-        let server = ServerVersion {
-            git_version: "v1.33.0+skiff.0.2.0".into(),
-        };
+        let server = ServerVersion { git_version: "v1.33.0+skiff.0.2.0".into() };
         let message = check("server/a", server.number()).unwrap_err().to_string();
-        assert!(
-            message.starts_with("server/a has version 0.2.0"),
-            "{message}"
-        );
-        assert!(
-            message.contains("upgrade the whole cluster to 0.3.0 first"),
-            "{message}"
-        );
+        assert!(message.starts_with("server/a has version 0.2.0"), "{message}");
+        assert!(message.contains("upgrade the whole cluster to 0.3.0 first"), "{message}");
     }
 }

@@ -88,11 +88,7 @@ fn parse(head: &[u8], found: u64) -> Result<String, ElfError> {
 fn end(head: &[u8]) -> Option<u64> {
     // Each table has an offset, an entry size and an entry count.
     let table = |offset, size, count| {
-        Some((
-            number(head, offset, 8)?,
-            number(head, size, 2)?,
-            number(head, count, 2)?,
-        ))
+        Some((number(head, offset, 8)?, number(head, size, 2)?, number(head, count, 2)?))
     };
     let (programs, sections) = (table(32, 54, 56)?, table(40, 58, 60)?);
     let tables = [programs, sections].map(|(at, size, count)| at.saturating_add(size * count));

@@ -64,10 +64,6 @@ pub enum UpgradeError {
 impl UpgradeError {
     /// A function for `map_err` that turns an I/O error on `path` into an [`UpgradeError::File`].
     pub(crate) fn file(doing: &'static str, path: &Path) -> impl Fn(io::Error) -> Self + Copy {
-        move |source| Self::File {
-            doing,
-            path: path.to_owned(),
-            source,
-        }
+        move |source| Self::File { doing, path: path.to_owned(), source }
     }
 }

@@ -30,11 +30,7 @@ pub async fn start(seen_boot_id: &str) -> Result<(), UpgradeError> {
         return Ok(());
     };
     // systemd may refuse a second request during the shutdown.
-    let state = systemctl(
-        &["show", "--value", "--property", "SystemState"],
-        SYSTEMD_MAX,
-    )
-    .await;
+    let state = systemctl(&["show", "--value", "--property", "SystemState"], SYSTEMD_MAX).await;
     match state.as_deref() {
         Ok("stopping") => Ok(()),
         Ok(_) | Err(_) => Err(error),

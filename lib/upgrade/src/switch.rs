@@ -92,10 +92,7 @@ pub async fn start(role: Role, id: &str) -> Result<(), UpgradeError> {
     let (binary, name) = (binary.to_string_lossy(), role.to_string());
     let args = ["--collect", "--unit", &unit, &binary, SUBCOMMAND, &name, id];
     let started = program::run("systemd-run", &args, SYSTEMD_MAX).await;
-    started.map_err(|source| UpgradeError::Systemd {
-        doing: format!("start {unit}"),
-        source,
-    })?;
+    started.map_err(|source| UpgradeError::Systemd { doing: format!("start {unit}"), source })?;
     tracing::info!(from = own, to = id, "switching to another binary");
     Ok(())
 }
@@ -157,9 +154,7 @@ async fn try_build(role: Role, own: &str, id: &str) -> Result<(), UpgradeError> 
         }
         if trial.exists() {
             if started.elapsed() > REJOIN_MAX {
-                return Err(UpgradeError::NotReady(
-                    "it did not rejoin the cluster in time",
-                ));
+                return Err(UpgradeError::NotReady("it did not rejoin the cluster in time"));
             }
         } else if rejoined_at.get_or_insert_with(Instant::now).elapsed() >= STABLE_FOR {
             return Ok(());
@@ -209,8 +204,5 @@ async fn property(unit: &str, name: &str) -> Result<String, UpgradeError> {
 
 pub(crate) async fn systemctl(args: &[&str], limit: Duration) -> Result<String, UpgradeError> {
     let ran = program::run("systemctl", args, limit).await;
-    ran.map_err(|source| UpgradeError::Systemd {
-        doing: args.join(" "),
-        source,
-    })
+    ran.map_err(|source| UpgradeError::Systemd { doing: args.join(" "), source })
 }

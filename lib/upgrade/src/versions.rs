@@ -49,11 +49,7 @@ pub async fn receive(
     let path = layout::binary(id);
     publish(&partial.path, &path).map_err(UpgradeError::file("install", &path))?;
     prune(id);
-    tracing::info!(
-        build = id,
-        version = description.version,
-        "received a binary"
-    );
+    tracing::info!(build = id, version = description.version, "received a binary");
     Ok(description)
 }
 
@@ -76,9 +72,7 @@ impl Foreign {
         write(&partial.path, body).await?;
         check_hash(&partial.path, sha256).await?;
         let file = fs::File::open(&partial.path);
-        Ok(Self(
-            file.map_err(UpgradeError::file("read", &partial.path))?,
-        ))
+        Ok(Self(file.map_err(UpgradeError::file("read", &partial.path))?))
     }
 
     /// The path at which this process can open the file, each time with its own offset.
@@ -220,11 +214,7 @@ pub(crate) fn linked(link: &Path) -> Option<String> {
 /// Removes the binaries that no service runs or ran before, except `keep`.
 pub(crate) fn prune(keep: &str) {
     let links = Role::ALL.map(|role| [role.link(), role.previous_link()]);
-    let used: Vec<String> = links
-        .iter()
-        .flatten()
-        .filter_map(|link| linked(link))
-        .collect();
+    let used: Vec<String> = links.iter().flatten().filter_map(|link| linked(link)).collect();
     for id in list() {
         if id != keep
             && !used.contains(&id)
@@ -244,14 +234,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("skiff");
         let pieces = ["a", "bc"].map(|piece| Ok(Bytes::from(piece)));
-        write(&path, futures_util::stream::iter(pieces))
-            .await
-            .unwrap();
+        write(&path, futures_util::stream::iter(pieces)).await.unwrap();
         let error = check(&path, &"0".repeat(64)).await.unwrap_err();
-        assert!(
-            error.to_string().contains("hash is ba7816bf8f01"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("hash is ba7816bf8f01"), "{error}");
         let error = check(&path, "ba7816bf8f01").await.unwrap_err();
         assert!(matches!(error, UpgradeError::Elf(_)), "{error}");
     }

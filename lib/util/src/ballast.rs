@@ -31,16 +31,8 @@ pub async fn maintain(data_dir: PathBuf) {
 fn adjust(data_dir: &Path) -> io::Result<()> {
     let disk = statvfs(data_dir)?;
     // The blocks that are reserved for root serve it as a ballast already.
-    let blocks = if rustix::process::geteuid().is_root() {
-        disk.f_bfree
-    } else {
-        disk.f_bavail
-    };
-    let inodes = if disk.f_files == 0 {
-        u64::MAX
-    } else {
-        disk.f_ffree
-    };
+    let blocks = if rustix::process::geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
+    let inodes = if disk.f_files == 0 { u64::MAX } else { disk.f_ffree };
     // How many more ballasts would fit.
     let room = (blocks.saturating_mul(disk.f_frsize) / BYTES).min(inodes / FILES);
     let ballast = data_dir.join(DIRECTORY);

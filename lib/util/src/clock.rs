@@ -21,10 +21,7 @@ impl ClockReading {
     /// Reads both clocks.
     #[must_use]
     pub fn now() -> Self {
-        Self {
-            wall: SystemTime::now(),
-            monotonic: Instant::now(),
-        }
+        Self { wall: SystemTime::now(), monotonic: Instant::now() }
     }
 
     /// The monotonic time since this reading.
@@ -61,11 +58,7 @@ mod tests {
             ("set forward", reading.wall - hour, true),
             ("set back", reading.wall + hour, true),
         ] {
-            assert_eq!(
-                ClockReading { wall, ..reading }.has_stepped(),
-                expected,
-                "{name}"
-            );
+            assert_eq!(ClockReading { wall, ..reading }.has_stepped(), expected, "{name}");
         }
     }
 }

@@ -59,9 +59,7 @@ pub async fn within<T>(
     limit: Duration,
     step: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
-    tokio::time::timeout(limit, step)
-        .await
-        .map_err(|_| io::ErrorKind::TimedOut)?
+    tokio::time::timeout(limit, step).await.map_err(|_| io::ErrorKind::TimedOut)?
 }
 
 /// Opens a TCP connection without Nagle's algorithm, which would delay small requests.
@@ -130,13 +128,7 @@ mod tests {
 
     #[test]
     fn the_host_is_the_address_without_port_and_brackets() {
-        let hosts = [
-            "a.example:6443",
-            "10.0.0.1:6443",
-            "[fd00::1]:6443",
-            "a.example",
-        ]
-        .map(host_of);
+        let hosts = ["a.example:6443", "10.0.0.1:6443", "[fd00::1]:6443", "a.example"].map(host_of);
         assert_eq!(hosts, ["a.example", "10.0.0.1", "fd00::1", "a.example"]);
     }
 }

@@ -56,12 +56,7 @@ pub fn replace(
 ) -> io::Result<()> {
     let write = || {
         let mut options = OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(mode)
-            .open(draft)?;
+        let mut file = options.write(true).create(true).truncate(true).mode(mode).open(draft)?;
         file.write_all(bytes)?;
         if durability == Durability::Synced {
             file.sync_all()?;
@@ -91,18 +86,8 @@ mod tests {
         replace(&path, &draft, 0o644, Durability::Cached, b"one").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"one");
         replace(&path, &draft, 0o600, Durability::Synced, b"two").unwrap();
-        assert_eq!(
-            fs::metadata(&path).unwrap().permissions().mode() & 0o777,
-            0o600
-        );
-        replace(
-            &path.join("below"),
-            &draft,
-            0o600,
-            Durability::Synced,
-            b"three",
-        )
-        .unwrap_err();
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        replace(&path.join("below"), &draft, 0o600, Durability::Synced, b"three").unwrap_err();
         assert_eq!(fs::read(&path).unwrap(), b"two");
         assert!(!draft.exists());
     }

@@ -58,7 +58,5 @@ pub async fn receive<const N: usize>(stream: &UnixStream) -> io::Result<[OwnedFd
         Ok(sockets)
     };
     let sockets = stream.async_io(Interest::READABLE, receive).await?;
-    sockets
-        .try_into()
-        .map_err(|_| io::ErrorKind::UnexpectedEof.into())
+    sockets.try_into().map_err(|_| io::ErrorKind::UnexpectedEof.into())
 }

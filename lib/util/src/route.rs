@@ -21,10 +21,7 @@ pub fn to(destination: impl ToSocketAddrs) -> Option<Route> {
     ["0.0.0.0:0", "[::]:0"].into_iter().find_map(|any| {
         let socket = UdpSocket::bind(any).ok()?;
         socket.connect(&destination).ok()?;
-        Some(Route {
-            from: socket.local_addr().ok()?.ip(),
-            to: socket.peer_addr().ok()?,
-        })
+        Some(Route { from: socket.local_addr().ok()?.ip(), to: socket.peer_addr().ok()? })
     })
 }
 

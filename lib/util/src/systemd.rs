@@ -29,11 +29,8 @@ const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(30);
 const WATCHDOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Global, because the inherited file descriptors are.
-static SOCKETS: Mutex<Sockets> = Mutex::new(Sockets {
-    inherited: Vec::new(),
-    kept: Vec::new(),
-    has_inherited: false,
-});
+static SOCKETS: Mutex<Sockets> =
+    Mutex::new(Sockets { inherited: Vec::new(), kept: Vec::new(), has_inherited: false });
 
 struct Sockets {
     /// The previous process's sockets that [`listen`] has not returned yet.
@@ -75,10 +72,7 @@ pub fn keep_only(addresses: &[SocketAddr]) {
     drop(sockets);
     for (address, _) in &stale {
         tracing::info!(%address, "closing a listening socket that is no longer configured");
-        notify(
-            &format!("FDSTOREREMOVE=1\nFDNAME={}", store_name(*address)),
-            None,
-        );
+        notify(&format!("FDSTOREREMOVE=1\nFDNAME={}", store_name(*address)), None);
     }
     if !stale.is_empty()
         && let Err(error) = barrier()
@@ -143,10 +137,7 @@ pub fn ready() {
 
 /// The process sets the timeout, and not the unit: after a rollback, the unit may start a version that sends no sign of life.
 async fn feed_watchdog() {
-    notify(
-        &format!("WATCHDOG_USEC={}", WATCHDOG_TIMEOUT.as_micros()),
-        None,
-    );
+    notify(&format!("WATCHDOG_USEC={}", WATCHDOG_TIMEOUT.as_micros()), None);
     loop {
         next_tick(WATCHDOG_INTERVAL).await;
         notify("WATCHDOG=1", None);

@@ -36,13 +36,9 @@ mod tests {
     fn ticks_are_multiples_of_their_period() {
         let epoch = Instant::now();
         let at = |millis| epoch + Duration::from_millis(millis);
-        for (now, period, expected) in [
-            (0, 250, 0),
-            (999, 250, 750),
-            (1000, 250, 1000),
-            (7300, 5000, 5000),
-            (7, 0, 7),
-        ] {
+        for (now, period, expected) in
+            [(0, 250, 0), (999, 250, 750), (1000, 250, 1000), (7300, 5000, 5000), (7, 0, 7)]
+        {
             let found = previous(epoch, at(now), Duration::from_millis(period));
             assert_eq!(found, at(expected), "{now} {period}");
         }

@@ -104,10 +104,7 @@ impl AccessLog {
         std::thread::Builder::new()
             .name("gateway-log".to_owned())
             .spawn(move || write_all(&lines, to))?;
-        Ok(Self {
-            queue,
-            lost: AtomicU64::new(0),
-        })
+        Ok(Self { queue, lost: AtomicU64::new(0) })
     }
 
     pub(crate) fn write(&self, entry: Box<Entry>) {
@@ -227,10 +224,7 @@ mod tests {
         let until = |done: &dyn Fn() -> bool| {
             let begun = Instant::now();
             while !done() {
-                assert!(
-                    begun.elapsed() < Duration::from_secs(20),
-                    "it takes too long"
-                );
+                assert!(begun.elapsed() < Duration::from_secs(20), "it takes too long");
                 std::thread::yield_now();
             }
         };

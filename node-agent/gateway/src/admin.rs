@@ -25,10 +25,7 @@ use crate::metrics;
 use crate::serve::Shared;
 
 /// Connection limit: enough for a scraper, an operator and some spare. All clients count as unauthenticated.
-const LIMITS: Limits = Limits {
-    unauthenticated: 32,
-    authenticated: 0,
-};
+const LIMITS: Limits = Limits { unauthenticated: 32, authenticated: 0 };
 
 /// The idle timeout outlasts a typical scrape interval of one minute, so scrapers can reuse their connection.
 const TIMEOUTS: IdleTimeouts = IdleTimeouts {
@@ -87,9 +84,7 @@ fn answer(shared: &Shared, request: &Request<Incoming>) -> Response<Full<Bytes>>
     };
     let mut response = Response::new(Full::from(body));
     *response.status_mut() = code;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 

@@ -26,10 +26,7 @@ struct Tally {
 
 impl Default for Tally {
     fn default() -> Self {
-        Self {
-            errors: AtomicU64::new(0),
-            latency: [const { AtomicU64::new(0) }; BUCKETS as usize],
-        }
+        Self { errors: AtomicU64::new(0), latency: [const { AtomicU64::new(0) }; BUCKETS as usize] }
     }
 }
 

@@ -24,19 +24,14 @@ pub struct Listen {
 impl Default for Listen {
     fn default() -> Self {
         let all = std::net::Ipv4Addr::UNSPECIFIED;
-        Self {
-            http: (all, 80).into(),
-            https: Some((all, 443).into()),
-            adds_ipv6: true,
-        }
+        Self { http: (all, 80).into(), https: Some((all, 443).into()), adds_ipv6: true }
     }
 }
 
 impl Listen {
     /// The IPv6 address that is served beside `address`.
     pub(crate) fn beside(&self, address: SocketAddr) -> Option<SocketAddr> {
-        self.adds_ipv6
-            .then_some((Ipv6Addr::UNSPECIFIED, address.port()).into())
+        self.adds_ipv6.then_some((Ipv6Addr::UNSPECIFIED, address.port()).into())
     }
 }
 
@@ -151,10 +146,7 @@ mod tests {
         let cases = [
             ("", "0.0.0.0:80,0.0.0.0:443"),
             ("127.0.0.1:8080", "127.0.0.1:8080"),
-            (
-                "127.0.0.1:8080,127.0.0.1:8443",
-                "127.0.0.1:8080,127.0.0.1:8443",
-            ),
+            ("127.0.0.1:8080,127.0.0.1:8443", "127.0.0.1:8080,127.0.0.1:8443"),
             ("[::1]:80, [::]:443", "[::1]:80,[::]:443"),
         ];
         for (text, expected) in cases {

@@ -88,10 +88,10 @@ impl Gateway {
         };
         let log = match &config.access_log {
             None => None,
-            Some(path) => Some(AccessLog::open(path).map_err(|source| GatewayError::Log {
-                path: path.clone(),
-                source,
-            })?),
+            Some(path) => Some(
+                AccessLog::open(path)
+                    .map_err(|source| GatewayError::Log { path: path.clone(), source })?,
+            ),
         };
         let resolver = Arc::new(Resolver::default());
         let acceptor = tls::acceptor(Arc::clone(&resolver)).map_err(GatewayError::Tls)?;
@@ -144,15 +144,7 @@ impl Gateway {
         tasks.spawn(send_reports);
         let name = self.config.name.clone();
         tasks.spawn(sync::send_events(client, name, note_receiver));
-        let sources = Sources {
-            objects,
-            catalog,
-            notes,
-            applied,
-            challenges,
-            duties,
-            reports,
-        };
+        let sources = Sources { objects, catalog, notes, applied, challenges, duties, reports };
         self.serve(sources, stop).await
     }
 

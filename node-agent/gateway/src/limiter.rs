@@ -29,11 +29,7 @@ pub(crate) struct Limiter {
 
 impl Limiter {
     pub(crate) fn new(rate: Rate) -> Self {
-        Self {
-            rate,
-            hasher: RandomState::new(),
-            shards: Default::default(),
-        }
+        Self { rate, hasher: RandomState::new(), shards: Default::default() }
     }
 
     /// Admits a client's request, or returns how long the client should wait.
@@ -63,19 +59,13 @@ mod tests {
 
     #[test]
     fn a_flood_of_addresses_stays_within_bounds() {
-        let rate = Rate {
-            interval: Duration::from_secs(1),
-            burst: 1,
-        };
+        let rate = Rate { interval: Duration::from_secs(1), burst: 1 };
         let limiter = Limiter::new(rate);
         for number in 0..200_000_u32 {
             let client = ClientKey::of(number.to_be_bytes().into());
             limiter.pass(client, 1).unwrap();
         }
-        let sizes = limiter
-            .shards
-            .iter()
-            .map(|shard| shard.lock().unwrap().len());
+        let sizes = limiter.shards.iter().map(|shard| shard.lock().unwrap().len());
         assert!(sizes.max().unwrap() <= CLIENTS_MAX);
     }
 }

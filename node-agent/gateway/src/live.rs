@@ -101,10 +101,7 @@ fn by_destination(table: &Table) -> BTreeMap<Destination, Vec<&Route>> {
 impl LiveTable {
     /// Builds the state for a new table. Reuses the upstreams, counters and limiters that are still needed.
     pub(crate) fn next(&self, table: Table, catalog: &Catalog, workers: usize, now: Tick) -> Self {
-        let mut next = Self {
-            outcomes: self.next_outcomes(&table),
-            ..Self::default()
-        };
+        let mut next = Self { outcomes: self.next_outcomes(&table), ..Self::default() };
         let known = self.routes.iter().map(|live| &live.stats);
         let known: HashMap<_, _> = known.map(|stats| (&stats.label, stats)).collect();
         for route in &table.routes {
@@ -156,10 +153,7 @@ impl LiveTable {
     fn next_outcomes(&self, table: &Table) -> BTreeMap<Destination, Arc<Outcomes>> {
         let before = by_destination(&self.table);
         let all = by_destination(table).into_iter().map(|(to, routes)| {
-            let kept = self
-                .outcomes
-                .get(&to)
-                .filter(|_| before.get(&to) == Some(&routes));
+            let kept = self.outcomes.get(&to).filter(|_| before.get(&to) == Some(&routes));
             (to, kept.cloned().unwrap_or_default())
         });
         all.collect()
@@ -168,10 +162,9 @@ impl LiveTable {
     /// Forgets the outcomes of the requests to each backend of a route for which `has_changed` returns true.
     pub(crate) fn reset_outcomes(&self, has_changed: impl Fn(&Route, &Backend) -> bool) {
         for live in &self.routes {
-            for (version, upstream) in [
-                (Version::Stable, &live.stable),
-                (Version::Canary, &live.canary),
-            ] {
+            for (version, upstream) in
+                [(Version::Stable, &live.stable), (Version::Canary, &live.canary)]
+            {
                 if let Some(upstream) = upstream
                     && has_changed(&live.route, &upstream.backend)
                     && let Some(outcomes) = live.outcomes(version)
@@ -188,10 +181,7 @@ impl LiveTable {
         let failing = all.filter_map(|((ingress, service), of)| of.report(ingress, service, now));
         let mut failing = Vec::from_iter(failing);
         failing.sort_by_key(|record| {
-            (
-                record.last == RouteFault::Status(404),
-                Reverse(record.failures),
-            )
+            (record.last == RouteFault::Status(404), Reverse(record.failures))
         });
         failing.truncate(ROUTE_FAILURES_MAX);
         failing
@@ -201,15 +191,12 @@ impl LiveTable {
     pub(crate) fn responses(&self) -> BTreeMap<String, Responses> {
         let mut sums = BTreeMap::<_, Responses>::new();
         for live in &self.routes {
-            for (version, upstream) in [
-                (Version::Stable, &live.stable),
-                (Version::Canary, &live.canary),
-            ] {
+            for (version, upstream) in
+                [(Version::Stable, &live.stable), (Version::Canary, &live.canary)]
+            {
                 let counted = live.stats.of(version).responses();
                 if let Some(upstream) = upstream.as_ref().filter(|_| counted.requests > 0) {
-                    sums.entry(upstream.backend.service.to_string())
-                        .or_default()
-                        .add(counted);
+                    sums.entry(upstream.backend.service.to_string()).or_default().add(counted);
                 }
             }
         }

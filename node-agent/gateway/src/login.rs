@@ -74,11 +74,7 @@ impl Accounts {
                 None => unreadable.push(user.to_owned()),
             }
         }
-        let accounts = Self {
-            file: file.to_vec(),
-            users,
-            known: Mutex::default(),
-        };
+        let accounts = Self { file: file.to_vec(), users, known: Mutex::default() };
         (accounts, unreadable)
     }
 
@@ -179,10 +175,7 @@ mod tests {
         let (accounts, unreadable) = Accounts::read(file.as_bytes());
         assert_eq!(unreadable, ["bob", "eve"]);
         let (logins, name) = (Logins::default(), ("d".into(), "s".into()));
-        assert_eq!(
-            logins.check(&name, &basic("ann:secret:1")).await,
-            Err(Denied::NoAccounts)
-        );
+        assert_eq!(logins.check(&name, &basic("ann:secret:1")).await, Err(Denied::NoAccounts));
         logins.set(HashMap::from([(name.clone(), Arc::new(accounts))]));
         let cases = [
             (basic("ann:secret:1"), Ok(())),
@@ -205,9 +198,7 @@ mod tests {
             let (accounts, _) =
                 Accounts::read(format!("{start}ann:{hash}{end}bob:{hash}{end}").as_bytes());
             assert!(
-                ["ann", "bob"]
-                    .iter()
-                    .all(|user| accounts.users.contains_key(*user)),
+                ["ann", "bob"].iter().all(|user| accounts.users.contains_key(*user)),
                 "{start:?} {end:?}"
             );
         }

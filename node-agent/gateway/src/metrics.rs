@@ -110,17 +110,12 @@ impl Counts {
     }
 
     pub(crate) fn requests(&self) -> u64 {
-        self.codes
-            .iter()
-            .map(|code| code.load(Ordering::Relaxed))
-            .sum()
+        self.codes.iter().map(|code| code.load(Ordering::Relaxed)).sum()
     }
 
     /// Number of 5xx responses.
     pub(crate) fn errors(&self) -> u64 {
-        self.codes
-            .last()
-            .map_or(0, |code| code.load(Ordering::Relaxed))
+        self.codes.last().map_or(0, |code| code.load(Ordering::Relaxed))
     }
 
     pub(crate) fn responses(&self) -> Responses {
@@ -214,22 +209,15 @@ mod tests {
         let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
         let path =
             |path: &str, kind: &str| json!({"path": path, "pathType": kind, "backend": backend});
-        let paths = [
-            path("/", "Exact"),
-            path("/", "Prefix"),
-            path("/a", "Exact"),
-            path("/a", "Prefix"),
-        ];
+        let paths =
+            [path("/", "Exact"), path("/", "Prefix"), path("/a", "Exact"), path("/a", "Prefix")];
         let ingress: Ingress = serde_json::from_value(json!({
             "metadata": {"name": "a", "namespace": "d", "uid": "u"},
             "spec": {"rules": [{"http": {"paths": paths}}]},
         }))
         .unwrap();
         let (table, _) = crate::route::build(&[ingress], &[]);
-        let labels = table
-            .routes
-            .iter()
-            .map(|route| RouteStats::new(route).label);
+        let labels = table.routes.iter().map(|route| RouteStats::new(route).label);
         let labels: BTreeSet<_> = labels.collect();
         assert_eq!(labels.len(), 4, "{labels:?}");
     }

@@ -71,10 +71,7 @@ impl Outcomes {
             self.windows().map(|one| one.report(ingress, service, now));
         let is_nearly_all =
             |one: &RouteFailures| 10 * one.failures >= REJECTED_TENTHS * one.requests;
-        rejected
-            .filter(is_nearly_all)
-            .or(failed)
-            .or(missed.filter(is_nearly_all))
+        rejected.filter(is_nearly_all).or(failed).or(missed.filter(is_nearly_all))
     }
 }
 
@@ -147,9 +144,7 @@ impl Window {
             successes_since: u32::try_from(successes).ok()?,
             last: last.fault,
             last_millis_ago: u64::try_from(age.as_millis()).ok()?,
-            endpoint: last
-                .endpoint
-                .filter(|_| failed.all(|one| one.endpoint == last.endpoint)),
+            endpoint: last.endpoint.filter(|_| failed.all(|one| one.endpoint == last.endpoint)),
         })
     }
 }
@@ -160,11 +155,7 @@ mod tests {
 
     #[test]
     fn the_latest_requests_are_summed_up() {
-        let ingress = IngressRef {
-            namespace: "d".into(),
-            name: "i".into(),
-            uid: "u".into(),
-        };
+        let ingress = IngressRef { namespace: "d".into(), name: "i".into(), uid: "u".into() };
         // A dot is a success, `4` a 400, a letter a failure at that endpoint,
         // and `|` a reset after all requests have begun.
         // Expected are the requests, the failures, the successes since, and whether the endpoint is the same.
@@ -174,19 +165,11 @@ mod tests {
             ("two endpoints", "ab".to_owned(), Some((2, 2, 0, false))),
             ("rare", ".".repeat(99) + "a", Some((32, 1, 0, true))),
             ("down", "a".repeat(99), Some((32, 32, 0, true))),
-            (
-                "recovering",
-                format!("ab{}", ".".repeat(31)),
-                Some((32, 1, 31, true)),
-            ),
+            ("recovering", format!("ab{}", ".".repeat(31)), Some((32, 1, 31, true))),
             ("recovered", format!("a{}", ".".repeat(32)), None),
             ("all rejected", "4".repeat(9), Some((9, 9, 0, true))),
             ("a scanner", format!("....{}", "4".repeat(28)), None),
-            (
-                "a failure among rejections",
-                ".44a".to_owned(),
-                Some((4, 1, 0, true)),
-            ),
+            ("a failure among rejections", ".44a".to_owned(), Some((4, 1, 0, true))),
             ("changed", "a|a".to_owned(), None),
         ];
         for (name, steps, expected) in cases {
@@ -195,11 +178,7 @@ mod tests {
             let at = began + Duration::from_secs(1);
             for step in steps.bytes() {
                 let request = FailedRequest {
-                    fault: if step == b'4' {
-                        RouteFault::Status(400)
-                    } else {
-                        RouteFault::Connect
-                    },
+                    fault: if step == b'4' { RouteFault::Status(400) } else { RouteFault::Connect },
                     endpoint: Some([127, 0, 0, step].into()),
                     at,
                 };
@@ -210,14 +189,8 @@ mod tests {
                 }
             }
             let found = outcomes.report(&ingress, "s", at);
-            let found = found.map(|of| {
-                (
-                    of.requests,
-                    of.failures,
-                    of.successes_since,
-                    of.endpoint.is_some(),
-                )
-            });
+            let found = found
+                .map(|of| (of.requests, of.failures, of.successes_since, of.endpoint.is_some()));
             assert_eq!(found, expected, "{name}");
             assert_eq!(outcomes.report(&ingress, "s", at + EXPIRY), None, "{name}");
         }

@@ -75,11 +75,7 @@ pub(crate) async fn publish(shared: Arc<Shared>, published: watch::Sender<Arc<Ga
         };
         let failures = shared.live().failures(Instant::now());
         let services = shared.live().responses();
-        published.send_replace(Arc::new(GatewayReport {
-            report,
-            failures,
-            services,
-        }));
+        published.send_replace(Arc::new(GatewayReport { report, failures, services }));
         tokio::time::sleep(INTERVAL_MIN).await;
     }
 }

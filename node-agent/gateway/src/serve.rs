@@ -146,10 +146,7 @@ impl Worker {
         // Read the counter before the table. A concurrent update then causes only one redundant refresh.
         let changes = self.shared.changes.load(Ordering::SeqCst);
         if changes != seen.changes {
-            *seen = CachedTable {
-                changes,
-                live: self.shared.live(),
-            };
+            *seen = CachedTable { changes, live: self.shared.live() };
         }
         seen
     }
@@ -215,21 +212,12 @@ async fn client_behind(
         () = worker.close_idle.cancelled() => return None,
     };
     if let Err(error) = &header
-        && matches!(
-            error.kind(),
-            std::io::ErrorKind::Other | std::io::ErrorKind::InvalidData
-        )
-        && !worker
-            .shared
-            .has_missed_header
-            .swap(true, Ordering::Relaxed)
+        && matches!(error.kind(), std::io::ErrorKind::Other | std::io::ErrorKind::InvalidData)
+        && !worker.shared.has_missed_header.swap(true, Ordering::Relaxed)
     {
         tracing::warn!(%proxy, %error, "closing connections without a PROXY header; enable it in the proxy, or remove --gateway-proxy-protocol");
     }
-    let own = origin::Origin {
-        client: proxy,
-        is_tls: false,
-    };
+    let own = origin::Origin { client: proxy, is_tls: false };
     Some(header.ok()?.unwrap_or(own))
 }
 
@@ -267,9 +255,7 @@ async fn first_bytes(stream: &TcpStream) -> std::io::Result<bool> {
         if !PREFACE.starts_with(seen) {
             return Ok(false);
         }
-        peeks_left = peeks_left
-            .checked_sub(1)
-            .ok_or(std::io::ErrorKind::TimedOut)?;
+        peeks_left = peeks_left.checked_sub(1).ok_or(std::io::ErrorKind::TimedOut)?;
         tokio::time::sleep(PAUSE).await;
     }
 }

@@ -64,8 +64,7 @@ impl Objects {
     /// The htpasswd file of a route.
     fn passwords_of(&self, route: &route::Route) -> Option<&File> {
         let login = route.settings.extras.as_ref()?.login.as_ref()?;
-        self.passwords
-            .get(&(route.ingress.namespace.clone(), login.secret.clone()))
+        self.passwords.get(&(route.ingress.namespace.clone(), login.secret.clone()))
     }
 }
 

@@ -109,10 +109,8 @@ pub fn read_pair(chain: &[u8], key: &[u8]) -> Result<(CertifiedKey, ValidityPeri
     let first = chain.first().ok_or(BadSecret::Pem("tls.crt"))?;
     let (_, parsed) = X509Certificate::from_der(first).map_err(|_| BadSecret::Pem("tls.crt"))?;
     let life = parsed.validity();
-    let life = ValidityPeriod {
-        begin: life.not_before.timestamp(),
-        end: life.not_after.timestamp(),
-    };
+    let life =
+        ValidityPeriod { begin: life.not_before.timestamp(), end: life.not_after.timestamp() };
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| BadSecret::Pem("tls.key"))?;
     let key = CertifiedKey::from_der(chain, key, &ring::default_provider());
     Ok((key.map_err(BadSecret::Key)?, life))

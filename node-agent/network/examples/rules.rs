@@ -68,10 +68,7 @@ async fn measure() {
     let began = Instant::now();
     show.send_replace(Arc::new(catalog.clone()));
     done.wait_for(|now| *now == Revision(1)).await.unwrap();
-    println!(
-        "{SERVICES} services x {ENDPOINTS} endpoints, whole table: {:?}",
-        began.elapsed()
-    );
+    println!("{SERVICES} services x {ENDPOINTS} endpoints, whole table: {:?}", began.elapsed());
 
     let mut times = Vec::with_capacity(CHANGES);
     let before = cpu();
@@ -82,9 +79,7 @@ async fn measure() {
         let began = Instant::now();
         catalog.apply(Kind::EndpointSlice, Event::Applied(slice));
         show.send_replace(Arc::new(catalog.clone()));
-        done.wait_for(|now| *now == Revision(revision))
-            .await
-            .unwrap();
+        done.wait_for(|now| *now == Revision(revision)).await.unwrap();
         times.push(began.elapsed());
     }
     times.sort();

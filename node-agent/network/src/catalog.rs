@@ -41,10 +41,7 @@ impl ServiceKey {
     /// Creates a key from a namespace and a name.
     #[must_use]
     pub fn new(namespace: &str, name: &str) -> Self {
-        Self {
-            namespace: namespace.into(),
-            name: name.into(),
-        }
+        Self { namespace: namespace.into(), name: name.into() }
     }
 
     /// The namespace and name of an API object. A missing field is read as empty.
@@ -350,11 +347,7 @@ impl Catalog {
     /// The names of the nodes that differ from those in an earlier catalog.
     #[must_use]
     pub fn nodes_changed_since(&self, before: &Self) -> Vec<Arc<str>> {
-        before
-            .nodes
-            .diff(&self.nodes)
-            .map(|item| Arc::clone(changed_key(&item)))
-            .collect()
+        before.nodes.diff(&self.nodes).map(|item| Arc::clone(changed_key(&item))).collect()
     }
 
     /// Looks up a node.
@@ -371,10 +364,7 @@ impl Catalog {
         let slices = before.slices.diff(&self.slices);
         let slices = slices.map(|item| changed_key(&item).0.clone());
         let all = (self.cut_off != before.cut_off).then(|| self.services.keys().cloned());
-        services
-            .chain(slices)
-            .chain(all.into_iter().flatten())
-            .collect()
+        services.chain(slices).chain(all.into_iter().flatten()).collect()
     }
 
     pub(crate) fn is_cut_off(&self, endpoint: &Endpoint) -> bool {

@@ -52,10 +52,7 @@ pub fn subnets() -> io::Result<Vec<(Ipv4Addr, u8)>> {
 /// # Errors
 /// If the machine's links cannot be listed.
 pub fn own_addresses() -> io::Result<Vec<(String, Ipv4Addr)>> {
-    Ok(Machine::read()?
-        .on_links()
-        .map(|(own, _)| (own.link.clone(), own.address))
-        .collect())
+    Ok(Machine::read()?.on_links().map(|(own, _)| (own.link.clone(), own.address)).collect())
 }
 
 /// The sockets at which the machine's programs wait for clients.
@@ -63,12 +60,8 @@ pub fn own_addresses() -> io::Result<Vec<(String, Ipv4Addr)>> {
 /// # Errors
 /// If the kernel's tables cannot be read.
 pub fn listening() -> io::Result<Vec<(Protocol, SocketAddr)>> {
-    let tcp = listeners::tcp()?
-        .into_iter()
-        .map(|address| (Protocol::Tcp, address));
-    let udp = listeners::udp()?
-        .into_iter()
-        .map(|address| (Protocol::Udp, address));
+    let tcp = listeners::tcp()?.into_iter().map(|address| (Protocol::Tcp, address));
+    let udp = listeners::udp()?.into_iter().map(|address| (Protocol::Udp, address));
     Ok(tcp.chain(udp).collect())
 }
 
@@ -140,13 +133,8 @@ impl Floating {
     /// # Errors
     /// If the machine's links or sockets cannot be listed.
     pub async fn exchange(&self, request: Exchange) -> io::Result<ExchangeReply> {
-        let Exchange {
-            assignment,
-            witnesses,
-            ..
-        } = request;
-        self.witnesses
-            .send_replace(Some((tokio::time::Instant::now(), witnesses)));
+        let Exchange { assignment, witnesses, .. } = request;
+        self.witnesses.send_replace(Some((tokio::time::Instant::now(), witnesses)));
         let wanted = assignment.addresses.iter();
         let mut addresses: BTreeMap<_, _> = wanted.map(|address| (*address, None)).collect();
         let now = (self.settings.clock)();
@@ -193,10 +181,7 @@ impl Floating {
 fn label(overlay: Overlay, node: &str) -> String {
     const FNV_PRIME: u32 = 0x0100_0193;
     let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(FNV_PRIME);
-    format!(
-        "{FLOATING_LABEL}{:08x}",
-        node.bytes().fold(overlay.vni, mix)
-    )
+    format!("{FLOATING_LABEL}{:08x}", node.bytes().fold(overlay.vni, mix))
 }
 
 /// Whether an address is a floating address on this machine, and so must not be taken for the machine's own.

@@ -21,10 +21,7 @@ const QUEUE: usize = 256;
 pub async fn follow(client: Client, published: watch::Sender<Arc<Catalog>>) {
     let mut watches = Watches::start(&client, &KINDS, ClientError::is_unauthorized);
     let mut catalog = Catalog::default();
-    while watches
-        .next_batch(|kind, event| catalog.apply(kind, event))
-        .await
-    {
+    while watches.next_batch(|kind, event| catalog.apply(kind, event)).await {
         if watches.is_synced() {
             catalog.synced = true;
             published.send_modify(|current| {
@@ -54,11 +51,7 @@ impl Watches {
             let wrap = move |event| (kind, event);
             watch_kind(client.clone(), kind, wrap, sender.clone(), is_quiet)
         };
-        Self {
-            events,
-            unlisted: kinds.to_vec(),
-            _tasks: kinds.iter().map(watch).collect(),
-        }
+        Self { events, unlisted: kinds.to_vec(), _tasks: kinds.iter().map(watch).collect() }
     }
 
     /// Waits for an event, then passes all queued events to `apply`. Returns `false` if all watches have ended.

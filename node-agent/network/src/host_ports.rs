@@ -65,23 +65,11 @@ impl PortMapping {
 
 /// Creates a socket that is ready to be bound to `address`.
 fn open(protocol: Protocol, address: SocketAddr) -> Result<OwnedFd, Errno> {
-    let family = if address.is_ipv4() {
-        AddressFamily::INET
-    } else {
-        AddressFamily::INET6
-    };
+    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let is_tcp = protocol == Protocol::Tcp;
-    let kind = if is_tcp {
-        SocketType::STREAM
-    } else {
-        SocketType::DGRAM
-    };
-    let socket = rustix::net::socket_with(
-        family,
-        kind,
-        SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
-        None,
-    )?;
+    let kind = if is_tcp { SocketType::STREAM } else { SocketType::DGRAM };
+    let socket =
+        rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None)?;
     sockopt::set_socket_reuseaddr(&socket, is_tcp)?;
     if address.is_ipv6() {
         sockopt::set_ipv6_v6only(&socket, true)?;
@@ -111,10 +99,6 @@ impl Forward {
     pub(crate) fn allows(&self, client: IpAddr) -> bool {
         let contains = |range: &Cidr| range.contains(client);
         let matches = |one: &Clients| contains(&one.range) && !one.except.iter().any(contains);
-        client.is_loopback()
-            || self
-                .clients
-                .as_ref()
-                .is_none_or(|all| all.iter().any(matches))
+        client.is_loopback() || self.clients.as_ref().is_none_or(|all| all.iter().any(matches))
     }
 }

@@ -21,9 +21,8 @@ pub(crate) struct Reply {
 pub(crate) fn request(id: u16, sequence: u16, size: usize) -> Vec<u8> {
     let kind = u16::from_be_bytes([ECHO_REQUEST, 0]);
     // The payload is zeros, which add nothing to the one's complement sum.
-    let mut packet = [kind, checksum([kind, id, sequence]), id, sequence]
-        .map(u16::to_be_bytes)
-        .concat();
+    let mut packet =
+        [kind, checksum([kind, id, sequence]), id, sequence].map(u16::to_be_bytes).concat();
     packet.resize(size.saturating_sub(IP_HEADER).max(ICMP_HEADER), 0);
     packet
 }
@@ -45,11 +44,7 @@ pub(crate) fn reply(packet: &[u8]) -> Option<Reply> {
         _ => return None,
     };
     let [.., a, b, c, d] = *echo.first_chunk::<ICMP_HEADER>()?;
-    Some(Reply {
-        id: u16::from_be_bytes([a, b]),
-        sequence: u16::from_be_bytes([c, d]),
-        expired,
-    })
+    Some(Reply { id: u16::from_be_bytes([a, b]), sequence: u16::from_be_bytes([c, d]), expired })
 }
 
 fn payload(packet: &[u8]) -> Option<&[u8]> {

@@ -59,11 +59,7 @@ impl Linger {
             Socket::open(Some(SOCK_DIAG), 0)
         };
         let (namespace, diagnostics) = Namespace::open(enter).await?;
-        let mut linger = Self {
-            namespace,
-            diagnostics,
-            opened: Instant::now(),
-        };
+        let mut linger = Self { namespace, diagnostics, opened: Instant::now() };
         let is_done = linger.unsent().await?.is_empty();
         Ok((!is_done).then_some(linger))
     }
@@ -104,8 +100,7 @@ impl Linger {
 
     async fn reset(&mut self) -> io::Result<()> {
         for socket in self.unsent().await? {
-            self.diagnostics
-                .send(&message(DESTROY, REQUEST, &request(socket)))?;
+            self.diagnostics.send(&message(DESTROY, REQUEST, &request(socket)))?;
         }
         sleep(RESET_TIME).await;
         Ok(())
@@ -120,8 +115,7 @@ impl Linger {
 
     async fn unsent_of(&mut self, family: u8) -> io::Result<Vec<Unsent>> {
         let all = request((family, [0; ID_BYTES]));
-        self.diagnostics
-            .send(&message(BY_FAMILY, REQUEST | DUMP, &all))?;
+        self.diagnostics.send(&message(BY_FAMILY, REQUEST | DUMP, &all))?;
         let mut found = Vec::new();
         loop {
             for received in messages(self.diagnostics.receive().await?) {

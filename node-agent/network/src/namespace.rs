@@ -43,13 +43,7 @@ impl Namespace {
             let _entered = runtime.enter();
             let sockets = enter()?;
             let file = File::open("/proc/thread-self/ns/net")?;
-            Ok((
-                Self {
-                    file,
-                    netlink: netlink()?,
-                },
-                sockets,
-            ))
+            Ok((Self { file, netlink: netlink()? }, sockets))
         };
         // Use a dedicated thread: it stays in the namespace, so it must not return to a pool.
         std::thread::Builder::new().spawn(move || drop(sender.send(open())))?;
@@ -126,9 +120,7 @@ pub(crate) async fn detach(address: Ipv4Addr) -> io::Result<()> {
 pub(crate) async fn is_attached(address: Ipv4Addr) -> bool {
     let found = async { link(&netlink()?, &veth_name(address)).await };
     let is_master = |one: &LinkAttribute| matches!(one, LinkAttribute::Controller(_));
-    found
-        .await
-        .is_ok_and(|veth| veth.attributes.iter().any(is_master))
+    found.await.is_ok_and(|veth| veth.attributes.iter().any(is_master))
 }
 
 /// The name of the veth's host end. It starts with `veth`, like Docker's, so that network managers ignore it.

@@ -61,10 +61,7 @@ impl Socket {
             reason = "the replacement is unsafe; an OwnedFd meets the requirements of both"
         )]
         let fd = AsyncFd::new(fd)?;
-        Ok(Self {
-            fd,
-            buffer: vec![0; RECEIVED_BYTES_MAX],
-        })
+        Ok(Self { fd, buffer: vec![0; RECEIVED_BYTES_MAX] })
     }
 
     /// Receives one datagram, which may hold several messages.

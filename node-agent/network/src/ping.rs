@@ -66,9 +66,7 @@ mod tests {
 
     #[test]
     fn only_the_reply_to_our_request_counts() {
-        let header = [
-            0x45, 0, 0, 28, 0, 0, 0, 0, 64, 1, 0, 0, 10, 42, 1, 7, 10, 42, 2, 1,
-        ];
+        let header = [0x45, 0, 0, 28, 0, 0, 0, 0, 64, 1, 0, 0, 10, 42, 1, 7, 10, 42, 2, 1];
         let request = [&header[..], &icmp::request(7, 8, 0)].concat();
         let reply = [&header[..], &[0, 0, 0, 0, 0, 7, 0, 8]].concat();
         assert_eq!(sender(&reply, (7, 8)), Some([10, 42, 1, 7].into()));

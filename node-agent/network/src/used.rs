@@ -19,10 +19,7 @@ const METADATA: [&str; 8] = [
 /// # Errors
 /// The deserializer's message.
 pub fn parse<T: WireType>(mut object: Value) -> Result<T, String> {
-    for (part, used) in [
-        ("metadata", METADATA.as_slice()),
-        ("status", &["loadBalancer"]),
-    ] {
+    for (part, used) in [("metadata", METADATA.as_slice()), ("status", &["loadBalancer"])] {
         if let Some(Value::Object(fields)) = object.get_mut(part) {
             fields.retain(|name, _| used.contains(&name.as_str()));
         }

@@ -76,16 +76,9 @@ fn without_endpoints_a_connection_is_refused_at_once() {
         ("outside", world::NODE, 30080),
     ] {
         let answers = world.ask(from, to, port, 1);
-        assert_eq!(
-            answers,
-            [Err(ErrorKind::ConnectionRefused)],
-            "{from} to {to}:{port}"
-        );
+        assert_eq!(answers, [Err(ErrorKind::ConnectionRefused)], "{from} to {to}:{port}");
     }
-    assert_eq!(
-        world.ask_udp("client", CLUSTER_IP, 53),
-        Err(ErrorKind::ConnectionRefused)
-    );
+    assert_eq!(world.ask_udp("client", CLUSTER_IP, 53), Err(ErrorKind::ConnectionRefused));
 }
 
 #[test]
@@ -101,10 +94,7 @@ fn a_node_port_reaches_all_endpoints_through_the_node() {
     for seen in answers.iter().flatten() {
         // The source address is rewritten to the node's, because the external client would reject a reply sent
         // directly by the endpoint.
-        assert!(
-            ["10.42.0.1", world::NODE].contains(&&*seen.client),
-            "{seen:?}"
-        );
+        assert!(["10.42.0.1", world::NODE].contains(&&*seen.client), "{seen:?}");
     }
     let own = world.ask("host", world::NODE, 30080, 20);
     assert_eq!(askers(&own), BTreeSet::from(["a", "far"]));
@@ -132,10 +122,7 @@ fn a_local_external_policy_preserves_the_client_address_and_stays_on_the_node() 
     known.endpoints("cart", [endpoint(&world, "far")].into_iter());
     syncer.show(&known);
     assert_eq!(world.ask("outside", world::NODE, 30080, 1), TIMED_OUT);
-    assert_eq!(
-        askers(&world.ask("client", world::NODE, 30080, 2)),
-        BTreeSet::from(["far"])
-    );
+    assert_eq!(askers(&world.ask("client", world::NODE, 30080, 2)), BTreeSet::from(["far"]));
 }
 
 #[test]
@@ -143,16 +130,9 @@ fn a_local_internal_policy_stays_on_the_node() {
     let world = World::new("intl");
     world.serve(&["a", "far"]);
     let syncer = world.keep("n1");
-    let mut known = cart(
-        &world,
-        json!({"internalTrafficPolicy": "Local"}),
-        &["a", "far"],
-    );
+    let mut known = cart(&world, json!({"internalTrafficPolicy": "Local"}), &["a", "far"]);
     syncer.show(&known);
-    assert_eq!(
-        askers(&world.ask("client", CLUSTER_IP, 80, 20)),
-        BTreeSet::from(["a"])
-    );
+    assert_eq!(askers(&world.ask("client", CLUSTER_IP, 80, 20)), BTreeSet::from(["a"]));
     known.endpoints("cart", [endpoint(&world, "far")].into_iter());
     syncer.show(&known);
     assert_eq!(world.ask("client", CLUSTER_IP, 80, 1), TIMED_OUT);
@@ -163,11 +143,7 @@ fn a_client_stays_with_its_endpoint_while_others_come_and_go() {
     let world = World::new("kept");
     world.serve(&["a", "b", "far"]);
     let syncer = world.keep("n1");
-    let mut known = cart(
-        &world,
-        json!({"sessionAffinity": "ClientIP"}),
-        &["a", "far"],
-    );
+    let mut known = cart(&world, json!({"sessionAffinity": "ClientIP"}), &["a", "far"]);
     syncer.show(&known);
     let first = world.ask("client", CLUSTER_IP, 80, 1);
     let chosen = askers(&first);
@@ -192,10 +168,7 @@ fn a_pod_reaches_itself_through_its_service() {
     world.serve(&["a"]);
     let syncer = world.keep("n1");
     syncer.show(&cart(&world, json!({}), &["a"]));
-    assert_eq!(
-        askers(&world.ask("a", CLUSTER_IP, 80, 3)),
-        BTreeSet::from(["a"])
-    );
+    assert_eq!(askers(&world.ask("a", CLUSTER_IP, 80, 3)), BTreeSet::from(["a"]));
 }
 
 #[test]
@@ -249,16 +222,10 @@ fn rules_outlive_their_syncer_and_the_next_one_adopts_them() {
     let first = world.keep("n1");
     first.show(&cart(&world, json!({}), &["a"]));
     drop(first);
-    assert_eq!(
-        askers(&world.ask("client", CLUSTER_IP, 80, 5)),
-        BTreeSet::from(["a"])
-    );
+    assert_eq!(askers(&world.ask("client", CLUSTER_IP, 80, 5)), BTreeSet::from(["a"]));
     let second = world.keep("n1");
     second.show(&cart(&world, json!({}), &["b"]));
-    assert_eq!(
-        askers(&world.ask("client", CLUSTER_IP, 80, 5)),
-        BTreeSet::from(["b"])
-    );
+    assert_eq!(askers(&world.ask("client", CLUSTER_IP, 80, 5)), BTreeSet::from(["b"]));
     drop(second);
     // Retry the removal: a rule syncer that has not stopped yet restores the removed rules.
     world::until("removed", || {
@@ -288,11 +255,9 @@ fn two_nodes_on_one_machine_do_not_interfere() {
     other.table = "n3".into();
     let after = world.keep_as(other);
     after.show(&known);
-    for (from, to, port) in [
-        ("client", CLUSTER_IP, 80),
-        ("host", CLUSTER_IP, 80),
-        ("outside", world::NODE, 30080),
-    ] {
+    for (from, to, port) in
+        [("client", CLUSTER_IP, 80), ("host", CLUSTER_IP, 80), ("outside", world::NODE, 30080)]
+    {
         let answers = world.ask(from, to, port, 5);
         assert_eq!(askers(&answers), BTreeSet::from(["a"]), "{from} to {to}");
     }
@@ -323,11 +288,7 @@ fn policies_restrict_ingress_and_egress() {
             assert_eq!(direct, expected.contains(&from), "{from} to a");
         }
         let through = world.ask("client", CLUSTER_IP, 80, 1)[0].is_ok();
-        assert_eq!(
-            through,
-            expected.contains(&"client"),
-            "the client to a's service"
-        );
+        assert_eq!(through, expected.contains(&"client"), "the client to a's service");
     };
     a_is_served_to(&["a", "b", "client", "far", "host"]);
 
@@ -337,10 +298,7 @@ fn policies_restrict_ingress_and_egress() {
     let mut policies = known::policies(&world, &only, &["a", "b", "client"]);
     world.restrict(&syncer, &policies);
     a_is_served_to(&["a", "client", "far", "host"]);
-    assert!(
-        reaches("a", "b")[0].is_ok(),
-        "what goes out is not restricted"
-    );
+    assert!(reaches("a", "b")[0].is_ok(), "what goes out is not restricted");
 
     // A deleted pod's address loses its access, because it may be reused by another pod.
     let gone = json!({"type": "DELETE", "namespace": "shop", "name": "client"});
@@ -350,10 +308,7 @@ fn policies_restrict_ingress_and_egress() {
 
     let out = json!({"podSelector": {"matchLabels": {"app": "client"}},
         "policyTypes": ["Egress"], "egress": [{"to": [{"podSelector": {"matchLabels": {"app": "b"}}}]}]});
-    world.restrict(
-        &syncer,
-        &known::policies(&world, &out, &["a", "b", "client"]),
-    );
+    world.restrict(&syncer, &known::policies(&world, &out, &["a", "b", "client"]));
     assert!(reaches("client", "b")[0].is_ok());
     for to in ["a", "far", "outside"] {
         assert_eq!(reaches("client", to), TIMED_OUT, "the client to {to}");

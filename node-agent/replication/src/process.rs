@@ -41,21 +41,16 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Another process serves it, or the sockets cannot be created.
 pub fn run(dir: &Path) -> io::Result<()> {
     let mut pid = open_private(&dir.join("pid"))?;
-    pid.try_lock()
-        .map_err(|_| io::Error::other("another process serves this volume"))?;
+    pid.try_lock().map_err(|_| io::Error::other("another process serves this volume"))?;
     // Overwrite in place, and go on without it: a volume must also start on a full disk.
     let text = std::process::id().to_string();
-    pid.write_all(text.as_bytes())
-        .and_then(|()| pid.set_len(text.len() as u64))
-        .ok();
+    pid.write_all(text.as_bytes()).and_then(|()| pid.set_len(text.len() as u64)).ok();
     // The kernel frees memory by writing through this process, so it must not kill it or make it wait for those writes.
     fs::write("/proc/self/oom_score_adj", "-1000").ok();
     if let Err(error) = rustix::process::configure_io_flusher_behavior(true) {
         tracing::warn!(%error, "cannot set PR_SET_IO_FLUSHER; the volume may be restarted when memory runs out");
     }
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let deleted = async {
         while pid.metadata()?.nlink() > 0 {
             sleep(HEARTBEAT).await;
@@ -76,12 +71,7 @@ pub fn run(dir: &Path) -> io::Result<()> {
 fn open_private(path: &Path) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt as _;
     let mut options = File::options();
-    options
-        .read(true)
-        .write(true)
-        .create(true)
-        .mode(0o600)
-        .open(path)
+    options.read(true).write(true).create(true).mode(0o600).open(path)
 }
 
 fn listen(dir: &Path, name: &str) -> io::Result<UnixListener> {
@@ -91,11 +81,7 @@ fn listen(dir: &Path, name: &str) -> io::Result<UnixListener> {
 
 async fn serve(dir: &Path) -> io::Result<()> {
     let listener = listen(dir, CONTROL_SOCKET)?;
-    let mut process = Process {
-        dir: dir.into(),
-        build: None,
-        copy: None,
-    };
+    let mut process = Process { dir: dir.into(), build: None, copy: None };
     loop {
         if let Ok((agent, _)) = listener.accept().await {
             process.obey(agent).await.ok();
@@ -147,26 +133,11 @@ impl Process {
     }
 
     async fn reconcile(&mut self, desired: &Desired) -> Status {
-        let build = self
-            .build
-            .get_or_insert_with(|| desired.build.clone())
-            .clone();
-        let copy = self
-            .copy
-            .take()
-            .map_or_else(|| LocalCopy::start(&self.dir, desired), Ok);
-        let mut status = Status {
-            serial: desired.serial,
-            build,
-            ..Status::default()
-        };
+        let build = self.build.get_or_insert_with(|| desired.build.clone()).clone();
+        let copy = self.copy.take().map_or_else(|| LocalCopy::start(&self.dir, desired), Ok);
+        let mut status = Status { serial: desired.serial, build, ..Status::default() };
         match copy {
-            Ok(copy) => {
-                self.copy
-                    .insert(copy)
-                    .reconcile(&self.dir, desired, &mut status)
-                    .await
-            }
+            Ok(copy) => self.copy.insert(copy).reconcile(&self.dir, desired, &mut status).await,
             Err(error) => {
                 status.report.is_failed = true;
                 status.report.problem =
@@ -186,9 +157,8 @@ impl LocalCopy {
             Some(record) if record.describes(&desired.node, size_bytes) => record,
             // The image is new, was deleted or truncated, or has lost its record. With a new id it is not in sync.
             stored => {
-                let assignment = stored
-                    .map(|record| record.assignment)
-                    .or_else(|| desired.assignment.clone());
+                let assignment =
+                    stored.map(|record| record.assignment).or_else(|| desired.assignment.clone());
                 let assignment = assignment
                     .ok_or_else(|| io::Error::other("the leader has not assigned this volume"))?;
                 Record {
@@ -219,13 +189,7 @@ impl LocalCopy {
         let volume = Volume::start(replica, Arc::clone(&record))?;
         tokio::spawn(link::accept_all(peers, volume.clone()));
         tokio::spawn(probe::watch(dir.join("record"), volume.clone()));
-        Ok(Self {
-            volume,
-            files,
-            assignment,
-            record,
-            mount: None,
-        })
+        Ok(Self { volume, files, assignment, record, mount: None })
     }
 
     async fn reconcile(&mut self, dir: &Path, desired: &Desired, status: &mut Status) {
@@ -246,9 +210,8 @@ impl LocalCopy {
         let assignment = &self.assignment;
         self.volume.with(|core| {
             if desired.damaged.is_some() && desired.damaged == core.opened {
-                core.replica.fail(&io::Error::other(
-                    "its file system is damaged, and became read-only",
-                ));
+                core.replica
+                    .fail(&io::Error::other("its file system is damaged, and became read-only"));
             }
             core.credentials.update(&desired.key, assignment);
             core.replica.assign(assignment.placement.clone());
@@ -263,12 +226,10 @@ impl LocalCopy {
             status.report = core.replica.report();
             status.report.problem = status.report.problem.take().or(problem);
             if let Some(mount) = &self.mount {
-                status.opened = core
-                    .opened
-                    .map(|id| mount.opened(id, core.replica.placement().size_bytes));
-                let snapshot = core
-                    .hold_snapshot(desired.snapshot, dir)
-                    .map_err(|error| error.to_string());
+                status.opened =
+                    core.opened.map(|id| mount.opened(id, core.replica.placement().size_bytes));
+                let snapshot =
+                    core.hold_snapshot(desired.snapshot, dir).map_err(|error| error.to_string());
                 status.snapshot = desired.snapshot.map(|id| snapshot.map(|()| mount.path(id)));
             }
         });
@@ -294,9 +255,7 @@ impl LocalCopy {
             if wanted > reserved {
                 let files = Arc::clone(&self.files);
                 let synced = blocking(move || {
-                    files
-                        .reserve(reserved, wanted)
-                        .map(|()| files.data.sync_all())
+                    files.reserve(reserved, wanted).map(|()| files.data.sync_all())
                 })
                 .await?;
                 self.volume.with(|core| match synced {

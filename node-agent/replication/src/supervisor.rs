@@ -87,9 +87,7 @@ impl fmt::Debug for Snapshot {
 
 impl fmt::Debug for Supervisor {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        to.debug_tuple("Supervisor")
-            .field(&self.settings.root)
-            .finish()
+        to.debug_tuple("Supervisor").field(&self.settings.root).finish()
     }
 }
 
@@ -122,9 +120,7 @@ impl Supervisor {
         let mut state = self.state();
         if state.listener.is_empty() {
             let problem = state.listen_problem.clone();
-            state
-                .listener
-                .spawn(listener::serve(Arc::clone(&self.settings), problem));
+            state.listener.spawn(listener::serve(Arc::clone(&self.settings), problem));
         }
         let entry = state.copies.entry(name.into()).or_insert_with(|| {
             let desired = watch::Sender::new(Desired {
@@ -141,11 +137,7 @@ impl Supervisor {
                 changes: self.changes.clone(),
             };
             monitor.spawn(task.run());
-            Entry {
-                desired,
-                status,
-                monitor,
-            }
+            Entry { desired, status, monitor }
         });
         entry.desired.send_if_modified(|desired| {
             let is_changed = desired.assignment != assignment || desired.scrub != scrub;
@@ -168,21 +160,8 @@ impl Supervisor {
         };
         let changed = async { while is_reported() && changes.changed().await.is_ok() {} };
         // Writes may be waiting for a proposal whose answer went to an earlier leader.
-        let is_urgent = self
-            .state()
-            .reported
-            .values()
-            .any(|report| report.proposal.is_some());
-        timeout(
-            if is_urgent {
-                crate::protocol::TICK
-            } else {
-                POLL
-            },
-            changed,
-        )
-        .await
-        .ok();
+        let is_urgent = self.state().reported.values().any(|report| report.proposal.is_some());
+        timeout(if is_urgent { crate::protocol::TICK } else { POLL }, changed).await.ok();
         let mut state = self.state();
         state.reported = state.reports();
         state.reported.clone()
@@ -208,11 +187,7 @@ impl Supervisor {
             let is_in_sync = placement.can_serve(&self.settings.node, &report);
             Some((name, if is_in_sync { placement.version } else { 0 }))
         };
-        self.state()
-            .reports()
-            .into_iter()
-            .filter_map(version)
-            .collect()
+        self.state().reports().into_iter().filter_map(version).collect()
     }
 
     /// Fails this node's copy as after an error of its disk, so that the other copy takes over.
@@ -233,12 +208,8 @@ impl Supervisor {
         &self,
         name: &str,
     ) -> io::Result<(watch::Sender<Desired>, watch::Receiver<Option<Status>>)> {
-        let missing = || {
-            io::Error::new(
-                io::ErrorKind::NotFound,
-                "this node has no copy of the volume",
-            )
-        };
+        let missing =
+            || io::Error::new(io::ErrorKind::NotFound, "this node has no copy of the volume");
         let state = self.state();
         let entry = state.copies.get(name).ok_or_else(missing)?;
         Ok((entry.desired.clone(), entry.status.clone()))
@@ -261,13 +232,7 @@ impl Supervisor {
         let outcome = |status: &Option<Status>| {
             outcome(status.as_ref().filter(|status| status.serial >= serial)?)
         };
-        drop(
-            timeout(
-                REQUEST_TIMEOUT,
-                status.wait_for(|status| outcome(status).is_some()),
-            )
-            .await,
-        );
+        drop(timeout(REQUEST_TIMEOUT, status.wait_for(|status| outcome(status).is_some())).await);
         let status = status.borrow().clone();
         outcome(&status).ok_or_else(|| {
             let why = waiting_for(&self.settings.node, &status.unwrap_or_default().report);
@@ -280,12 +245,8 @@ impl Supervisor {
     /// # Errors
     /// The volume is not open after a few seconds. The error says what it waits for.
     pub async fn open(&self, name: &str) -> io::Result<Opened> {
-        self.request(
-            name,
-            |desired| desired.open = Some(true),
-            |status| status.opened.clone(),
-        )
-        .await
+        self.request(name, |desired| desired.open = Some(true), |status| status.opened.clone())
+            .await
     }
 
     /// Closes the volume. Its file must no longer be in use.
@@ -296,8 +257,7 @@ impl Supervisor {
         if !self.holds(name) {
             return Ok(());
         }
-        self.request(name, |desired| desired.open = Some(false), |_| Some(()))
-            .await
+        self.request(name, |desired| desired.open = Some(false), |_| Some(())).await
     }
 
     /// Takes a snapshot of this node's copy.
@@ -313,10 +273,7 @@ impl Supervisor {
                 "another backup is reading the volume",
             ));
         }
-        let mut snapshot = Snapshot {
-            file: PathBuf::new(),
-            desired,
-        };
+        let mut snapshot = Snapshot { file: PathBuf::new(), desired };
         let taken = self.request(name, |_| {}, |status| status.snapshot.clone());
         snapshot.file = taken.await?.map_err(io::Error::other)?;
         Ok(snapshot)
@@ -330,15 +287,8 @@ impl Supervisor {
         if !is_directory_name(name) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        if self.holds(name)
-            && self
-                .status(name)
-                .is_none_or(|status| status.opened.is_some())
-        {
-            return Err(io::Error::new(
-                io::ErrorKind::ResourceBusy,
-                "the volume is in use",
-            ));
+        if self.holds(name) && self.status(name).is_none_or(|status| status.opened.is_some()) {
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, "the volume is in use"));
         }
         let entry = {
             let mut state = self.state();
@@ -367,9 +317,7 @@ impl State {
     fn reports(&self) -> BTreeMap<String, Report> {
         let report = |(name, entry): (&String, &Entry)| {
             let mut report = entry.status.borrow().clone().unwrap_or_default().report;
-            report.problem = report
-                .problem
-                .or_else(|| self.listen_problem.borrow().clone());
+            report.problem = report.problem.or_else(|| self.listen_problem.borrow().clone());
             (name.clone(), report)
         };
         self.copies.iter().map(report).collect()
@@ -384,10 +332,7 @@ fn waiting_for(node: &str, report: &Report) -> String {
             "the copy on this node is not in sync".into()
         }
         (None, Some(placement)) if placement.primary != node => {
-            format!(
-                "waiting for node {} to hand over the volume",
-                placement.primary
-            )
+            format!("waiting for node {} to hand over the volume", placement.primary)
         }
         (None, Some(_)) => {
             "waiting for the leader to record this node as the volume's writer".into()

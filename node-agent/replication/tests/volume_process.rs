@@ -33,14 +33,8 @@ impl Node {
     fn new(name: &'static str, ip: &str) -> Self {
         let key = KeyPair::generate().unwrap();
         let hash = ring::digest::digest(&ring::digest::SHA256, &key.subject_public_key_info());
-        let address = std::net::TcpListener::bind((ip, 0))
-            .unwrap()
-            .local_addr()
-            .unwrap();
-        let peer = Peer {
-            address,
-            key_hash: hex::encode(hash),
-        };
+        let address = std::net::TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap();
+        let peer = Peer { address, key_hash: hex::encode(hash) };
         Self {
             name,
             root: tempfile::tempdir().unwrap(),
@@ -66,25 +60,16 @@ impl Node {
             command: Arc::new(command),
             build: build.into(),
         });
-        let (polled, peer) = (
-            supervisor.clone(),
-            (other.name.to_owned(), other.peer.clone()),
-        );
+        let (polled, peer) = (supervisor.clone(), (other.name.to_owned(), other.peer.clone()));
         let leader = tokio::spawn(async move {
             loop {
                 let (placement, peers) = (raft.borrow().clone(), [peer.clone()].into());
-                let assignment = Assignment {
-                    name: "v".into(),
-                    placement,
-                    reserve_bytes: 2 * SIZE,
-                    peers,
-                };
+                let assignment =
+                    Assignment { name: "v".into(), placement, reserve_bytes: 2 * SIZE, peers };
                 let reports = polled.exchange(vec![assignment.into()]).await;
                 REPORTED.notify_one();
                 raft.send_if_modified(|now| {
-                    now.after_report(name, &reports["v"])
-                        .map(|next| *now = next)
-                        .is_some()
+                    now.after_report(name, &reports["v"]).map(|next| *now = next).is_some()
                 });
             }
         });
@@ -115,15 +100,9 @@ impl Node {
     }
 
     async fn open(&self) -> File {
-        let opened = eventually("the volume opens", async || {
-            self.supervisor().open("v").await.ok()
-        })
-        .await;
-        File::options()
-            .read(true)
-            .write(true)
-            .open(opened.file)
-            .unwrap()
+        let opened =
+            eventually("the volume opens", async || self.supervisor().open("v").await.ok()).await;
+        File::options().read(true).write(true).open(opened.file).unwrap()
     }
 }
 
@@ -143,9 +122,7 @@ async fn eventually<T>(what: &str, probe: impl AsyncFn() -> Option<T>) -> T {
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(90), polling)
-        .await
-        .expect(what)
+    tokio::time::timeout(Duration::from_secs(90), polling).await.expect(what)
 }
 
 async fn until(what: &str, holds: impl Fn() -> bool) {
@@ -191,16 +168,11 @@ fn a_volume_survives_the_loss_of_either_copy() {
 
         file.write_all_at(b"x", SIZE).unwrap_err();
         raft.send_modify(|now| *now = now.grow(2 * SIZE, |_| b.report().reserved_bytes).unwrap());
-        until("the volume grows", || {
-            file.metadata().unwrap().len() == 2 * SIZE
-        })
-        .await;
+        until("the volume grows", || file.metadata().unwrap().len() == 2 * SIZE).await;
         file.write_all_at(b"x", SIZE).unwrap();
 
-        let snapshot = eventually("a snapshot", async || {
-            b.supervisor().snapshot("v").await.ok()
-        })
-        .await;
+        let snapshot =
+            eventually("a snapshot", async || b.supervisor().snapshot("v").await.ok()).await;
         commit(&file, 2, 1).unwrap();
         assert_eq!(first_byte(&File::open(&snapshot.file).unwrap()), 1);
         drop(snapshot);
@@ -225,10 +197,7 @@ fn a_volume_survives_the_loss_of_either_copy() {
         let supervisor = a.stop_agent().unwrap();
         supervisor.remove("v").await.unwrap();
         assert!(!a.path("").exists());
-        until("the port closes", || {
-            std::net::TcpStream::connect(a.peer.address).is_err()
-        })
-        .await;
+        until("the port closes", || std::net::TcpStream::connect(a.peer.address).is_err()).await;
     });
 }
 
@@ -236,10 +205,7 @@ fn a_volume_survives_the_loss_of_either_copy() {
 async fn damage_both(a: &Node, b: &Node, file: &File) {
     const AT: u64 = 5 << 20;
     let damage = |node: &Node| {
-        let image = File::options()
-            .write(true)
-            .open(node.path("image"))
-            .unwrap();
+        let image = File::options().write(true).open(node.path("image")).unwrap();
         image.write_all_at(b"damage", AT + 2000).unwrap();
     };
     let read = |file: &File| {
@@ -256,10 +222,7 @@ async fn damage_both(a: &Node, b: &Node, file: &File) {
 
     damage(b);
     let snapshot = b.supervisor().snapshot("v").await.unwrap();
-    assert_eq!(
-        read(&File::open(&snapshot.file).unwrap()).unwrap(),
-        expected
-    );
+    assert_eq!(read(&File::open(&snapshot.file).unwrap()).unwrap(), expected);
     drop(snapshot);
 
     damage(a);
@@ -283,10 +246,7 @@ async fn lose_the_secondary(a: &Node, b: &Node, raft: &watch::Sender<Placement>,
     let image = b.report().image;
     fs::remove_file(b.path("image")).unwrap();
     b.signal(Signal::KILL).unwrap();
-    until("b has a new image", || {
-        ![None, image].contains(&b.report().image)
-    })
-    .await;
+    until("b has a new image", || ![None, image].contains(&b.report().image)).await;
     identical(a, b, raft).await;
 }
 
@@ -299,15 +259,9 @@ async fn upgrade(a: &mut Node, b: &mut Node, raft: &watch::Sender<Placement>, fi
     identical(a, b, raft).await;
     assert_eq!([a.report().run, b.report().run], runs);
     drop(file);
-    eventually("the volume closes", async || {
-        a.supervisor().close("v").await.ok()
-    })
-    .await;
+    eventually("the volume closes", async || a.supervisor().close("v").await.ok()).await;
     for (node, run) in [&a, &b].into_iter().zip(runs) {
-        until("the process is replaced", || {
-            ![None, run].contains(&node.report().run)
-        })
-        .await;
+        until("the process is replaced", || ![None, run].contains(&node.report().run)).await;
     }
     let file = a.open().await;
     identical(a, b, raft).await;

@@ -76,11 +76,7 @@ pub(super) fn start(
             tracing::error!(error = %Chain(&error), "the gateway exited with an error");
         }
     });
-    Some(GatewayHandle {
-        applied,
-        task,
-        stop,
-    })
+    Some(GatewayHandle { applied, task, stop })
 }
 
 /// Forwards each synced catalog (nodes, services and endpoints) from the servers to the gateway. The gateway has its
@@ -138,8 +134,7 @@ impl Agent {
         gateway: watch::Receiver<Revision>,
     ) -> watch::Receiver<Revision> {
         let (sender, both) = watch::channel(Revision(0));
-        self.tasks
-            .spawn(publish_min_revision(rules, gateway, sender));
+        self.tasks.spawn(publish_min_revision(rules, gateway, sender));
         both
     }
 }

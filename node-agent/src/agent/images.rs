@@ -45,11 +45,7 @@ impl Agent {
             failures: Arc::new(Mutex::new(Failures::default())),
             wake: Arc::clone(wake),
         };
-        ImageHandles {
-            reclaimer,
-            loader,
-            status,
-        }
+        ImageHandles { reclaimer, loader, status }
     }
 
     fn start_copies(
@@ -60,9 +56,7 @@ impl Agent {
     ) -> Arc<Copies> {
         let copies = Arc::new(Copies {
             store: skiff_image::Store(
-                self.config
-                    .data_dir
-                    .join(crate::sync::pressure::disks::LOADED_IMAGES),
+                self.config.data_dir.join(crate::sync::pressure::disks::LOADED_IMAGES),
             ),
             runtime: Arc::clone(&self.runtime),
             client: self.client.clone(),
@@ -81,8 +75,7 @@ impl Agent {
             failing: Default::default(),
         };
         self.spawn_once_accepted(keeper.run());
-        self.tasks
-            .spawn(crate::images::report(Arc::clone(&copies), status));
+        self.tasks.spawn(crate::images::report(Arc::clone(&copies), status));
         copies
     }
 }

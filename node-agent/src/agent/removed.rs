@@ -22,10 +22,7 @@ impl ReconcilerHandle {
     /// Sets the desired pods to none and waits until all pods are gone.
     pub(super) async fn stop_all_pods(mut self) {
         tracing::info!("the node was removed from the cluster; stopping its pods");
-        self.desired.send_replace(Desired {
-            synced: true,
-            ..Desired::default()
-        });
+        self.desired.send_replace(Desired { synced: true, ..Desired::default() });
         let empty = self.view.wait_for(|view| {
             view.desired.synced && view.desired.pods.is_empty() && view.observed_pods.is_empty()
         });

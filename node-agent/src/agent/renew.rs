@@ -109,10 +109,7 @@ impl Renewal {
     /// fails.
     async fn rejoin(&mut self, node: &str, refused: Refused) -> Result<(), AgentError> {
         let Refused { why, .. } = refused;
-        let refusal = || AgentError::Refused {
-            node: node.to_owned(),
-            why,
-        };
+        let refusal = || AgentError::Refused { node: node.to_owned(), why };
         let token = super::token(&self.config).ok();
         let token = token.filter(|token| why != Refusal::OtherCa || self.has_different_ca(token));
         let held = validity(&self.known.borrow().pair);

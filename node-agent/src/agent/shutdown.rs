@@ -46,31 +46,16 @@ impl Agent {
         };
         skiff_util::systemd::extend_timeout(SHUTDOWN_MAX);
         // The reconciler must know first, or its statuses would undo the notice. Its stops wait for the Services.
-        pods.desired
-            .send_modify(|desired| desired.is_halting = true);
+        pods.desired.send_modify(|desired| desired.is_halting = true);
         if *self.accepted.borrow() {
             announce_shutdown(&self.client, &self.facts.name).await;
         }
-        let longest = pods
-            .desired
-            .borrow()
-            .pods
-            .values()
-            .map(|pod| pod.shutdown_grace())
-            .max();
+        let longest = pods.desired.borrow().pods.values().map(|pod| pod.shutdown_grace()).max();
         let limit = longest.unwrap_or_default() + STOP_SLACK;
-        if timeout(limit, pods.view.wait_for(has_halted))
-            .await
-            .is_err()
-        {
-            tracing::warn!(
-                ?limit,
-                "some pods have not stopped; they are left to Docker"
-            );
+        if timeout(limit, pods.view.wait_for(has_halted)).await.is_err() {
+            tracing::warn!(?limit, "some pods have not stopped; they are left to Docker");
         }
-        timeout(REPORT_MAX, pods.view.wait_for(has_reported))
-            .await
-            .ok();
+        timeout(REPORT_MAX, pods.view.wait_for(has_reported)).await.ok();
         let view = pods.view.borrow().clone();
         // Without the pods' specs, only Docker knows their grace periods.
         if let Some(record) = self.config.note.as_ref().filter(|_| !view.desired.synced)
@@ -90,9 +75,7 @@ impl Agent {
         if !announce_restart(&self.client, node, within).await {
             return;
         }
-        self.fence
-            .extend(Duration::from_secs(within.as_secs()))
-            .await;
+        self.fence.extend(Duration::from_secs(within.as_secs())).await;
         // Retry: if a server on this host is stopping too, the first request to ping the pods may have failed during
         // the leader election.
         if !is_probed && !await_baseline(&self.client, node).await {
@@ -105,18 +88,12 @@ impl Agent {
 
 /// Whether the reconciler has stopped all that it can.
 fn has_halted(view: &View) -> bool {
-    let mut running = view
-        .observed_pods
-        .values()
-        .flat_map(|pod| pod.running_ids());
+    let mut running = view.observed_pods.values().flat_map(|pod| pod.running_ids());
     view.is_docker_down
         || !view.desired.synced
         || (view.desired.is_halting && running.next().is_none())
 }
 
 fn has_reported(view: &View) -> bool {
-    view.desired
-        .pods
-        .values()
-        .all(|pod| pod.terminal || pod.restart != RestartPolicy::Never)
+    view.desired.pods.values().all(|pod| pod.terminal || pod.restart != RestartPolicy::Never)
 }

@@ -80,10 +80,8 @@ async fn annotate(
 
 /// Whether the init system is shutting the host down, which also stops the containers.
 pub async fn is_host_shutting_down() -> bool {
-    let (systemd, sysv) = tokio::join!(
-        output("systemctl", &["is-system-running"]),
-        output("runlevel", &[])
-    );
+    let (systemd, sysv) =
+        tokio::join!(output("systemctl", &["is-system-running"]), output("runlevel", &[]));
     let openrc = std::fs::read_to_string("/run/openrc/softlevel").unwrap_or_default();
     is_shutdown(&systemd, &sysv, &openrc)
 }

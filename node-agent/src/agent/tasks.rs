@@ -92,10 +92,7 @@ impl Agent {
         let wake = Arc::new(Notify::new());
         let (view, shown) = watch::channel(View::default());
         let (desired_sender, desired) = watch::channel(Desired::default());
-        self.pods = Some(ReconcilerHandle {
-            desired: desired_sender.clone(),
-            view: shown.clone(),
-        });
+        self.pods = Some(ReconcilerHandle { desired: desired_sender.clone(), view: shown.clone() });
         let (docker, docker_state) = watch::channel(DockerState::None);
         let (connected, links) = watch::channel(BTreeSet::new());
         let (network, applied, isolation) = self.start_network(&wake, links.clone(), key);
@@ -136,15 +133,11 @@ impl Agent {
             accepted: self.accepted.clone(),
         });
         self.tasks.spawn(Arc::clone(&tunnel).sample_limits());
-        self.tasks
-            .spawn(tunnel.maintain_all(self.servers.subscribe()));
-        self.tasks
-            .spawn(self.directory(servers_changed).run(links.clone()));
+        self.tasks.spawn(tunnel.maintain_all(self.servers.subscribe()));
+        self.tasks.spawn(self.directory(servers_changed).run(links.clone()));
         let syncer = self.node_syncer(docker_state, network, pressure, listed);
         // It ends before the other tasks, because its next write would remove the shutdown notice.
-        let syncing = stop
-            .clone()
-            .run_until_cancelled_owned(Box::pin(syncer.run(links)));
+        let syncing = stop.clone().run_until_cancelled_owned(Box::pin(syncer.run(links)));
         self.spawn_once_accepted(async move { syncing.await.unwrap_or_default() });
     }
 
@@ -184,11 +177,7 @@ impl Agent {
         wake: &Arc<Notify>,
         connected: watch::Receiver<BTreeSet<Server>>,
         wireguard_key: Option<PrivateKey>,
-    ) -> (
-        watch::Receiver<NetworkState>,
-        watch::Receiver<Revision>,
-        Isolation,
-    ) {
+    ) -> (watch::Receiver<NetworkState>, watch::Receiver<Revision>, Isolation) {
         let annotation = key_annotation(wireguard_key.as_ref());
         self.facts.network.extend([annotation]);
         let (isolation, enforcement) = Isolation::new();
@@ -292,8 +281,7 @@ impl Agent {
         let sender = Arc::clone(&servers);
         self.tasks.spawn(async move { statuses.send(sender).await });
         let node = self.facts.name.clone();
-        self.tasks
-            .spawn(async move { events::send(outbox, servers, &node).await });
+        self.tasks.spawn(async move { events::send(outbox, servers, &node).await });
         pressure
     }
 
@@ -330,10 +318,8 @@ impl Agent {
             free_min_percent: self.config.disk.free_min,
         };
         self.tasks.spawn(host.run());
-        self.tasks
-            .spawn(replicated::monitor(Arc::clone(tools), view.clone()));
-        self.tasks
-            .spawn(Fence::run(Arc::clone(tools), view.clone()));
+        self.tasks.spawn(replicated::monitor(Arc::clone(tools), view.clone()));
+        self.tasks.spawn(Fence::run(Arc::clone(tools), view.clone()));
     }
 
     /// Spawns `task` once a server has accepted this process as the node's agent. Every task that modifies the machine

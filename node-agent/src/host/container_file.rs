@@ -18,13 +18,7 @@ pub(crate) fn checksum(id: &str, pid: i32, path: &str) -> Option<u32> {
 
 fn checksum_below(root: &File, path: &str) -> Option<u32> {
     let confined = ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS;
-    let handle = openat2(
-        root,
-        path,
-        OFlags::PATH | OFlags::CLOEXEC,
-        Mode::empty(),
-        confined,
-    );
+    let handle = openat2(root, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), confined);
     let handle = File::from(handle.ok()?);
     let metadata = handle.metadata().ok()?;
     if !metadata.is_file() || metadata.len() > BYTES_MAX {
@@ -34,10 +28,7 @@ fn checksum_below(root: &File, path: &str) -> Option<u32> {
     let same = format!("/proc/self/fd/{}", handle.as_raw_fd());
     let file = open(same, OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty()).ok()?;
     let mut content = Vec::new();
-    File::from(file)
-        .take(metadata.len())
-        .read_to_end(&mut content)
-        .ok()?;
+    File::from(file).take(metadata.len()).read_to_end(&mut content).ok()?;
     Some(crc32fast::hash(&content))
 }
 

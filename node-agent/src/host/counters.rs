@@ -38,20 +38,13 @@ pub(crate) fn memory() -> Option<(u64, u64)> {
     let v2 = ["memory.max", "memory.current", "memory.stat", ""];
     let file = |name: &str| read(&format!("/sys/fs/cgroup/{name}"));
     let number = |name: &str| file(name)?.trim().parse::<u64>().ok();
-    let limited = [v1, v2]
-        .into_iter()
-        .find_map(|[limit, usage, stat, prefix]| {
-            let limit = number(limit).filter(|limit| *limit < total)?;
-            let stat = file(stat)?;
-            let cache = field(&stat, &format!("{prefix}active_file"))?
-                + field(&stat, &format!("{prefix}inactive_file"))?;
-            Some((
-                limit,
-                (limit + cache)
-                    .saturating_sub(number(usage)?)
-                    .min(available),
-            ))
-        });
+    let limited = [v1, v2].into_iter().find_map(|[limit, usage, stat, prefix]| {
+        let limit = number(limit).filter(|limit| *limit < total)?;
+        let stat = file(stat)?;
+        let cache = field(&stat, &format!("{prefix}active_file"))?
+            + field(&stat, &format!("{prefix}inactive_file"))?;
+        Some((limit, (limit + cache).saturating_sub(number(usage)?).min(available)))
+    });
     limited.or(Some((total, available)))
 }
 
@@ -86,18 +79,13 @@ pub(super) fn container_in(read: Read<'_>, id: &str, groups: &str) -> Option<Cou
             field(&file("", "memory.stat")?, "inactive_file")?,
         ),
     };
-    Some(Counters {
-        cpu_nanos,
-        memory_bytes: memory.saturating_sub(cache),
-    })
+    Some(Counters { cpu_nanos, memory_bytes: memory.saturating_sub(cache) })
 }
 
 /// The container's cgroup path for a controller; pass an empty name for cgroups v2. The process itself may be in a
 /// child cgroup.
 pub(super) fn group<'a>(groups: &'a str, controller: &str, id: &str) -> Option<&'a str> {
-    let mut lines = groups
-        .lines()
-        .filter_map(|line| line.split_once(':')?.1.split_once(':'));
+    let mut lines = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
     let (_, path) =
         lines.find(|(controllers, _)| controllers.split(',').any(|one| one == controller))?;
     let (_, rest) = path.split_once(id)?;
@@ -142,19 +130,12 @@ mod tests {
     fn counters_are_read_from_either_version_of_cgroups() {
         let pair = |found: Counters| (found.cpu_nanos, found.memory_bytes);
         for (groups, expected) in [
-            (
-                "4:memory:/docker/abc\n2:cpu,cpuacct:/docker/abc\n0::/",
-                Some((5, 70)),
-            ),
+            ("4:memory:/docker/abc\n2:cpu,cpuacct:/docker/abc\n0::/", Some((5, 70))),
             ("0::/s/docker-abc.scope", Some((7000, 150))),
             ("0::/s/docker-abc.scope/init.scope", Some((7000, 150))),
             ("0::/s/docker-other.scope", None),
         ] {
-            assert_eq!(
-                container_in(&file, "abc", groups).map(pair),
-                expected,
-                "{groups}"
-            );
+            assert_eq!(container_in(&file, "abc", groups).map(pair), expected, "{groups}");
         }
         assert_eq!(machine_in(&file).map(pair), Some((150_000_000, 3072)));
     }

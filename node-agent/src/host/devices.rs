@@ -55,10 +55,7 @@ impl FromStr for Device {
                 return Err("must name a path below /dev, or a GPU such as gpu:0");
             }
         };
-        Ok(Self {
-            resource: resource.to_owned(),
-            part,
-        })
+        Ok(Self { resource: resource.to_owned(), part })
     }
 }
 
@@ -96,9 +93,8 @@ pub fn choose(
 ) -> Result<Vec<Device>, String> {
     let mut chosen = Vec::new();
     for (resource, amount) in wanted {
-        let free = all
-            .iter()
-            .filter(|device| device.resource == **resource && !taken.contains(device));
+        let free =
+            all.iter().filter(|device| device.resource == **resource && !taken.contains(device));
         let free: Vec<&Device> = free.collect();
         if free.len() < *amount {
             return Err(format!(
@@ -117,9 +113,7 @@ mod tests {
     use super::*;
 
     fn devices(text: &str) -> Vec<Device> {
-        text.split_whitespace()
-            .map(|device| device.parse().expect("a device"))
-            .collect()
+        text.split_whitespace().map(|device| device.parse().expect("a device")).collect()
     }
 
     #[test]
@@ -148,30 +142,15 @@ mod tests {
         let cases = [
             // Columns: case name, devices already allocated, requested resources, devices chosen.
             ("nothing is wanted", "", vec![], Some("")),
-            (
-                "the first one",
-                "",
-                vec![("a.b/c", 1)],
-                Some("a.b/c=/dev/1"),
-            ),
-            (
-                "the next one",
-                "a.b/c=/dev/1",
-                vec![("a.b/c", 1)],
-                Some("a.b/c=/dev/2"),
-            ),
+            ("the first one", "", vec![("a.b/c", 1)], Some("a.b/c=/dev/1")),
+            ("the next one", "a.b/c=/dev/1", vec![("a.b/c", 1)], Some("a.b/c=/dev/2")),
             (
                 "two kinds",
                 "",
                 vec![("a.b/c", 2), ("a.b/d", 1)],
                 Some("a.b/c=/dev/1 a.b/c=/dev/2 a.b/d=/dev/3"),
             ),
-            (
-                "more than are free",
-                "a.b/c=/dev/1",
-                vec![("a.b/c", 2)],
-                None,
-            ),
+            ("more than are free", "a.b/c=/dev/1", vec![("a.b/c", 2)], None),
             ("what is not there", "", vec![("a.b/e", 1)], None),
         ];
         for (name, taken, wanted, expected) in cases {

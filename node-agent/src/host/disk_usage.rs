@@ -41,9 +41,7 @@ impl DiskUsage {
             }
             sum
         };
-        tokio::task::spawn_blocking(scan_all)
-            .await
-            .unwrap_or_default()
+        tokio::task::spawn_blocking(scan_all).await.unwrap_or_default()
     }
 
     /// The deleted files that a container holds open, in its writable layer or on the file system of `disk`.
@@ -53,9 +51,7 @@ impl DiskUsage {
             let device = disk.and_then(|path| Some(path.metadata().ok()?.dev()));
             Self::deleted(processes.map(|(_, pid)| pid), device)
         };
-        tokio::task::spawn_blocking(measure)
-            .await
-            .unwrap_or_default()
+        tokio::task::spawn_blocking(measure).await.unwrap_or_default()
     }
 
     fn deleted(pids: impl Iterator<Item = i32>, device: Option<u64>) -> Self {
@@ -143,23 +139,16 @@ impl DiskUsageScan {
         if matches!(name.to_bytes(), b"." | b"..") {
             return;
         }
-        let found = dir
-            .fd()
-            .and_then(|dir| statat(dir, name, AtFlags::SYMLINK_NOFOLLOW));
+        let found = dir.fd().and_then(|dir| statat(dir, name, AtFlags::SYMLINK_NOFOLLOW));
         let Ok(found) = found else { return };
         let is_dir = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
         // Divide by the link count, so that a hard-linked file counts once in total.
-        let names = if is_dir {
-            1
-        } else {
-            i64::try_from(found.st_nlink).unwrap_or(1).max(1)
-        };
+        let names = if is_dir { 1 } else { i64::try_from(found.st_nlink).unwrap_or(1).max(1) };
         let bytes = found.st_blocks.saturating_mul(BLOCK);
         self.bytes = self.bytes.saturating_add(bytes / names);
         self.inodes += 1;
         if is_dir && self.directories.len() < DIRECTORIES_MAX {
-            self.directories
-                .push(directory.join(OsStr::from_bytes(name.to_bytes())));
+            self.directories.push(directory.join(OsStr::from_bytes(name.to_bytes())));
         }
     }
 
@@ -184,12 +173,7 @@ mod tests {
         fs::write(&path, vec![1; 1 << 20]).expect("written");
         let open = || fs::File::open(&path).expect("opened");
         let mut holder = std::process::Command::new("sleep");
-        let mut holder = holder
-            .arg("60")
-            .stdin(open())
-            .stdout(open())
-            .spawn()
-            .expect("started");
+        let mut holder = holder.arg("60").stdin(open()).stdout(open()).spawn().expect("started");
         let device = dir.path().metadata().expect("a device").dev();
         let measure = || DiskUsage::deleted([holder.id().cast_signed()].into_iter(), Some(device));
         let before = measure();

@@ -119,17 +119,10 @@ mod tests {
     fn a_process_is_known_by_its_start() {
         let own = Process::own();
         assert!(own.runs());
-        let later = Process {
-            started: own.started + 1,
-            ..own
-        };
+        let later = Process { started: own.started + 1, ..own };
         assert!(!later.runs(), "another process with the same id");
         let rest = "5 1 6 0 -1 4194560 1 0 0 0 1 1 0 0 20 0 1 0 777 0 0";
-        let stat = Stat {
-            parent: 5,
-            session: 6,
-            started: 777,
-        };
+        let stat = Stat { parent: 5, session: 6, started: 777 };
         for (state, expected) in [("S", Some(stat)), ("Z", None)] {
             let stat = format!("7 (a ) b) {state} {rest}");
             assert_eq!(Stat::read(&stat), expected, "{stat}");

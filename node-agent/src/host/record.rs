@@ -86,25 +86,13 @@ impl AgentRecord {
         fs::set_permissions(dir, Permissions::from_mode(0o755))?;
         let path = dir.join(self.file());
         let draft = path.with_extension("new");
-        disk::replace(
-            &path,
-            &draft,
-            0o666,
-            Durability::Cached,
-            &serde_json::to_vec(self)?,
-        )
+        disk::replace(&path, &draft, 0o666, Durability::Cached, &serde_json::to_vec(self)?)
     }
 
     /// Adds the cluster's address ranges to the record. Call this before creating rules or routes for them.
     pub(crate) fn record_ranges(&self, pods: Cidr, services: Cidr) {
-        let ranges = Ranges {
-            pods: pods.to_string(),
-            services: services.to_string(),
-        };
-        let record = Self {
-            ranges: Some(ranges),
-            ..self.clone()
-        };
+        let ranges = Ranges { pods: pods.to_string(), services: services.to_string() };
+        let record = Self { ranges: Some(ranges), ..self.clone() };
         if let Err(error) = record.write() {
             tracing::debug!(%error, "cannot record the cluster's address ranges");
         }
@@ -169,19 +157,14 @@ mod tests {
     #[test]
     fn a_record_round_trips() {
         let dir = tempfile::tempdir().unwrap();
-        let whose = |node: &str| AgentId {
-            instance: "skiff-a1b2c3".into(),
-            node: node.into(),
-        };
+        let whose = |node: &str| AgentId { instance: "skiff-a1b2c3".into(), node: node.into() };
         let mut first = AgentRecord::own(whose("n1"), Path::new("/data"), "unix:///engine");
         let long = AgentRecord::own(whose(&"n".repeat(253)), Path::new("/data"), "");
         for note in [&first, &long] {
             note.write_to(dir.path()).unwrap();
         }
-        first.ranges = Some(Ranges {
-            pods: "10.42.0.0/16".into(),
-            services: "10.43.0.0/16".into(),
-        });
+        first.ranges =
+            Some(Ranges { pods: "10.42.0.0/16".into(), services: "10.43.0.0/16".into() });
         first.write_to(dir.path()).unwrap();
         fs::write(dir.path().join("odd.json"), "{").unwrap();
         assert_eq!(read(dir.path()), [first, long]);

@@ -169,10 +169,7 @@ pub fn group_by_agent(seen: &MachineScan) -> Vec<AgentResources> {
     }
     let mut all: Vec<AgentResources> = all.into_values().collect();
     for resources in &mut all {
-        let home = resources
-            .data_dir
-            .as_ref()
-            .and_then(|dir| seen.data_dirs.get(dir));
+        let home = resources.data_dir.as_ref().and_then(|dir| seen.data_dirs.get(dir));
         resources.can_restart = match home {
             Some(DataDirOwner::Of(agent)) => *agent == resources.agent,
             Some(DataDirOwner::Unreadable) => true,
@@ -184,10 +181,7 @@ pub fn group_by_agent(seen: &MachineScan) -> Vec<AgentResources> {
 }
 
 fn status(seen: &MachineScan, resources: &AgentResources) -> AgentStatus {
-    let note = seen
-        .notes
-        .iter()
-        .find(|(note, _)| note.whose == resources.agent);
+    let note = seen.notes.iter().find(|(note, _)| note.whose == resources.agent);
     match note {
         Some((note, true)) => return AgentStatus::Running(note.process.pid),
         Some((note, false)) if note.ends_with_process => return AgentStatus::Gone,

@@ -57,14 +57,10 @@ pub(crate) fn listeners(id: &str, pid: i32) -> Option<Listeners> {
     let mut found = Listeners::default();
     for sockets in std::iter::once(table("tcp")?).chain(table("tcp6")) {
         // The kernel lists listening sockets first, so the rest of a long table need not be read.
-        found
-            .tcp
-            .extend(sockets.take_while(|socket| socket.state == LISTENING));
+        found.tcp.extend(sockets.take_while(|socket| socket.state == LISTENING));
     }
     for sockets in std::iter::once(table("udp")?).chain(table("udp6")) {
-        found
-            .udp
-            .extend(sockets.filter(|socket| socket.state == UNCONNECTED));
+        found.udp.extend(sockets.filter(|socket| socket.state == UNCONNECTED));
     }
     super::counters::is_in_container(id, pid).then_some(found)
 }

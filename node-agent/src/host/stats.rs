@@ -139,12 +139,7 @@ fn interfaces(table: &str) -> BTreeMap<String, InterfaceStats> {
         let columns: Vec<u64> = columns.collect::<Option<_>>()?;
         let from = |first: usize| {
             let [bytes, packets, errors, dropped] = *columns.get(first..)?.first_chunk::<4>()?;
-            Some(PacketStats {
-                bytes,
-                packets,
-                errors,
-                dropped,
-            })
+            Some(PacketStats { bytes, packets, errors, dropped })
         };
         let (received, sent) = (from(0)?, from(8)?);
         Some((name.trim().to_owned(), InterfaceStats { received, sent }))
@@ -198,18 +193,12 @@ mod tests {
             oom_kills: Some(2),
         };
         for (groups, expected) in [
-            (
-                "4:memory:/docker/abc\n2:cpu,cpuacct:/docker/abc\n0::/",
-                Some(expected),
-            ),
+            ("4:memory:/docker/abc\n2:cpu,cpuacct:/docker/abc\n0::/", Some(expected)),
             ("0::/docker-abc.scope", Some(expected)),
             ("0::/docker-other.scope", None),
         ] {
             assert_eq!(resources(&file, "abc", groups), expected, "{groups}");
-            let limits = expected.map(|_| LimitCounters {
-                throttled_periods: 4,
-                oom_kills: 2,
-            });
+            let limits = expected.map(|_| LimitCounters { throttled_periods: 4, oom_kills: 2 });
             assert_eq!(limits_in(&file, "abc", groups), limits, "{groups}");
         }
     }

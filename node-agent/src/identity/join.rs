@@ -132,15 +132,9 @@ async fn attempt(
     key_and_csr: &KeyAndRequest,
 ) -> Result<Identity, JoinError> {
     let client = connect(servers, token).await?;
-    let request = CertificateRequest {
-        csr: key_and_csr.csr.clone(),
-        keeps_instance: true,
-        holds: None,
-    };
-    let body = JoinRequest {
-        node: node.to_owned(),
-        request,
-    };
+    let request =
+        CertificateRequest { csr: key_and_csr.csr.clone(), keeps_instance: true, holds: None };
+    let body = JoinRequest { node: node.to_owned(), request };
     let joined = post(&client, protocol::JOIN, &body).await;
     let joined = joined.map_err(|error| refusal(error, node))?;
     identity(joined, &key_and_csr.key)
@@ -164,9 +158,7 @@ async fn fetch_ca(servers: &[Server], token: &JoinToken) -> Result<String, JoinE
     let found = tls::certificates("the CA", &pem).map_err(JoinError::Answer)?;
     if !found.iter().all(|ca| token.matches_ca(ca)) {
         let names: Vec<String> = servers.iter().map(ToString::to_string).collect();
-        return Err(JoinError::WrongCa {
-            servers: names.join(", "),
-        });
+        return Err(JoinError::WrongCa { servers: names.join(", ") });
     }
     Ok(String::from_utf8_lossy(&pem).into_owned())
 }
@@ -174,10 +166,9 @@ async fn fetch_ca(servers: &[Server], token: &JoinToken) -> Result<String, JoinE
 fn refusal(error: ClientError, node: &str) -> JoinError {
     match error.status() {
         Some(status) if status.is(Reason::Unauthorized) => JoinError::TokenRefused(status.clone()),
-        Some(status) if status.code == 409 => JoinError::NameTaken {
-            node: node.to_owned(),
-            status: status.clone(),
-        },
+        Some(status) if status.code == 409 => {
+            JoinError::NameTaken { node: node.to_owned(), status: status.clone() }
+        }
         Some(status) if status.code < 500 => JoinError::Refused(status.clone()),
         Some(_) | None => JoinError::Ask(error),
     }
@@ -194,11 +185,7 @@ pub async fn renew(
     held: &Identity,
 ) -> Result<Identity, JoinError> {
     let KeyAndRequest { key, csr } = request(node, key)?;
-    let body = CertificateRequest {
-        csr,
-        keeps_instance: true,
-        holds: held.signer(),
-    };
+    let body = CertificateRequest { csr, keeps_instance: true, holds: held.signer() };
     let renewed = post(client, protocol::RENEW, &body).await;
     identity(renewed.map_err(JoinError::Ask)?, &key)
 }
@@ -224,10 +211,8 @@ mod tests {
     async fn a_dead_server_stops_nobody_from_joining() {
         let key_and_csr = rcgen::generate_simple_self_signed(["skiff".to_owned()]).expect("a CA");
         let ca = key_and_csr.cert.pem();
-        let token = format!(
-            "id.secret.{}",
-            crate::identity::token::sha256_hex(key_and_csr.cert.der())
-        );
+        let token =
+            format!("id.secret.{}", crate::identity::token::sha256_hex(key_and_csr.cert.der()));
         let token: JoinToken = token.parse().expect("a token");
         let (dead, ended) = fake::server(|_| (200, String::new())).await;
         drop(ended);
@@ -239,13 +224,8 @@ mod tests {
             }
         })
         .await;
-        let joined = join(
-            &[dead, live],
-            &token,
-            "n1",
-            key_and_csr.signing_key.serialize_pem(),
-        )
-        .await;
+        let joined =
+            join(&[dead, live], &token, "n1", key_and_csr.signing_key.serialize_pem()).await;
         assert!(
             matches!(joined, Err(JoinError::TokenRefused(_))),
             "the living server is asked for both, and its word counts"

@@ -88,23 +88,14 @@ mod tests {
         use Remedy::{Exit, Join, Wait};
         // Columns of `cases`: case name, rejection reason, whether the agent was accepted earlier in this run, whether
         // it has a join token, expected remedy.
-        let context = |has_token| RejectionContext {
-            has_token,
-            has_expired: true,
-        };
+        let context = |has_token| RejectionContext { has_token, has_expired: true };
         let cases = [
             ("removed while it ran", Removed, true, true, Exit),
             ("removed, started again", Removed, false, true, Join),
             ("removed, without a token", Removed, false, false, Exit),
             ("off for too long", Expired, false, true, Join),
             ("suspended for too long", Expired, true, true, Join),
-            (
-                "off for too long, without a token",
-                Expired,
-                false,
-                false,
-                Wait,
-            ),
+            ("off for too long, without a token", Expired, false, false, Wait),
             ("its name is another's", OtherKey, false, true, Exit),
             ("copied", Taken, false, true, Exit),
             ("of a CA that was replaced", OtherCa, true, true, Join),
@@ -115,20 +106,10 @@ mod tests {
             assert_eq!(remedy(refused, context(has_token)), expected, "{name}");
             assert!(message("n1", why).contains("n1"), "{name}");
         }
-        let mistaken = Refused {
-            why: Expired,
-            was_accepted: true,
-        };
+        let mistaken = Refused { why: Expired, was_accepted: true };
         for has_token in [true, false] {
-            let context = RejectionContext {
-                has_token,
-                has_expired: false,
-            };
-            assert_eq!(
-                remedy(mistaken, context),
-                Wait,
-                "the server's clock is wrong"
-            );
+            let context = RejectionContext { has_token, has_expired: false };
+            assert_eq!(remedy(mistaken, context), Wait, "the server's clock is wrong");
         }
     }
 }

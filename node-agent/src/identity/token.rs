@@ -58,11 +58,7 @@ impl FromStr for JoinToken {
         if id.is_empty() || secret.is_empty() || !is_hash {
             return Err(InvalidToken);
         }
-        Ok(Self {
-            text: text.to_owned(),
-            id: id.to_owned(),
-            ca_hash: hash.to_ascii_lowercase(),
-        })
+        Ok(Self { text: text.to_owned(), id: id.to_owned(), ca_hash: hash.to_ascii_lowercase() })
     }
 }
 

@@ -111,11 +111,7 @@ pub(super) fn next<'a>(
 
 impl Thresholds {
     /// Disables image removal and disk pressure. Meant for a developer's own machine.
-    pub const OFF: Self = Self {
-        high: 100,
-        low: 100,
-        free_min: 0,
-    };
+    pub const OFF: Self = Self { high: 100, low: 100, free_min: 0 };
 
     /// Lowers the thresholds to leave space for one more image of average size. The size counts twice, because Docker
     /// stores both the download and the unpacked layers.
@@ -129,9 +125,7 @@ impl Thresholds {
         // Also lower `high`, so that even preferred images are removed if the pull would exceed the high threshold.
         let high = match self.high {
             100 => 100,
-            high => high
-                .saturating_sub(percent.unwrap_or_default().min(MARGIN_MAX))
-                .max(low + 1),
+            high => high.saturating_sub(percent.unwrap_or_default().min(MARGIN_MAX)).max(low + 1),
         };
         Self { high, low, ..self }
     }
@@ -158,11 +152,7 @@ mod tests {
     /// A local image that was last used `minutes` ago.
     fn stored(id: &str, minutes: i64, need: Retention) -> LocalImage {
         LocalImage {
-            image: ImageSummary {
-                id: id.into(),
-                names: Vec::new(),
-                size_bytes: 0,
-            },
+            image: ImageSummary { id: id.into(), names: Vec::new(), size_bytes: 0 },
             seen: Millis(0),
             used: Millis(NOW.0 - minutes * 60_000),
             retention: need,
@@ -172,44 +162,16 @@ mod tests {
     #[test]
     fn the_least_recently_used_image_is_removed_first_and_wanted_images_last() {
         use Retention::{Preferred, Required, Unneeded};
-        let young = LocalImage {
-            seen: Millis(NOW.0 - 60_000),
-            ..stored("y", 9, Unneeded)
-        };
+        let young = LocalImage { seen: Millis(NOW.0 - 60_000), ..stored("y", 9, Unneeded) };
         let cases = [
             // Columns: case name, disk usage in percent, local images, the image to remove next.
             ("there is room", 80, vec![stored("a", 9, Unneeded)], None),
-            (
-                "below the lower threshold it ends",
-                79,
-                vec![stored("a", 9, Unneeded)],
-                None,
-            ),
-            (
-                "the oldest",
-                81,
-                vec![stored("a", 1, Unneeded), stored("b", 9, Unneeded)],
-                Some("b"),
-            ),
-            (
-                "what is in use stays",
-                99,
-                vec![stored("a", 9, Required)],
-                None,
-            ),
+            ("below the lower threshold it ends", 79, vec![stored("a", 9, Unneeded)], None),
+            ("the oldest", 81, vec![stored("a", 1, Unneeded), stored("b", 9, Unneeded)], Some("b")),
+            ("what is in use stays", 99, vec![stored("a", 9, Required)], None),
             ("what was just brought stays", 99, vec![young], None),
-            (
-                "a way back is kept",
-                84,
-                vec![stored("a", 9, Preferred)],
-                None,
-            ),
-            (
-                "unless there is real need",
-                85,
-                vec![stored("a", 9, Preferred)],
-                Some("a"),
-            ),
+            ("a way back is kept", 84, vec![stored("a", 9, Preferred)], None),
+            ("unless there is real need", 85, vec![stored("a", 9, Preferred)], Some("a")),
             (
                 "and then last",
                 85,
@@ -218,10 +180,7 @@ mod tests {
             ),
         ];
         for (name, percent, images, expected) in cases {
-            let disk = Disk {
-                total_bytes: 100,
-                free_bytes: 100 - percent,
-            };
+            let disk = Disk { total_bytes: 100, free_bytes: 100 - percent };
             let found = next(&images, &disk, &Thresholds::default(), NOW);
             assert_eq!(found.map(|found| &*found.image.id), expected, "{name}");
         }
@@ -237,19 +196,9 @@ mod tests {
             ("full", 85, Routine, true),
         ];
         for (name, percent, trigger, expected) in cases {
-            let disk = Disk {
-                total_bytes: 100,
-                free_bytes: 100 - percent,
-            };
-            assert_eq!(
-                Thresholds::default().is_due(&disk, trigger),
-                expected,
-                "{name}"
-            );
-            assert!(
-                !Thresholds::OFF.is_due(&disk, trigger),
-                "{name}, switched off"
-            );
+            let disk = Disk { total_bytes: 100, free_bytes: 100 - percent };
+            assert_eq!(Thresholds::default().is_due(&disk, trigger), expected, "{name}");
+            assert!(!Thresholds::OFF.is_due(&disk, trigger), "{name}, switched off");
         }
     }
 
@@ -263,14 +212,8 @@ mod tests {
             (30, 40, 75),
         ];
         for (size_bytes, low, high) in cases {
-            let disk = Disk {
-                total_bytes: 100,
-                free_bytes: 0,
-            };
-            let image = ImageSummary {
-                size_bytes,
-                ..stored("a", 0, Retention::Unneeded).image
-            };
+            let disk = Disk { total_bytes: 100, free_bytes: 0 };
+            let image = ImageSummary { size_bytes, ..stored("a", 0, Retention::Unneeded).image };
             let limits = Thresholds::default().for_one_more(&disk, &[image]);
             assert_eq!((limits.low, limits.high), (low, high), "{size_bytes} %");
         }
@@ -288,62 +231,23 @@ mod tests {
         };
         let digest = "shop/web@sha256:12";
         let cases: [(&str, &str, &[&str], Retention); 8] = [
-            (
-                "a container has it",
-                "run",
-                &["a:1", digest],
-                Retention::Required,
-            ),
-            (
-                "a pod asks for it",
-                "x",
-                &["shop/web:2", digest],
-                Retention::Required,
-            ),
-            (
-                "a workload can go back to it",
-                "x",
-                &["shop/web:1", digest],
-                Retention::Preferred,
-            ),
-            (
-                "nobody has it but this machine",
-                "x",
-                &["built:1"],
-                Retention::Required,
-            ),
+            ("a container has it", "run", &["a:1", digest], Retention::Required),
+            ("a pod asks for it", "x", &["shop/web:2", digest], Retention::Required),
+            ("a workload can go back to it", "x", &["shop/web:1", digest], Retention::Preferred),
+            ("nobody has it but this machine", "x", &["built:1"], Retention::Required),
             (
                 "somebody has loaded it",
                 "x",
                 &["built:1", "skiff.io/loaded:12ab"],
                 Retention::Preferred,
             ),
-            (
-                "a newer one has its name",
-                "x",
-                &["skiff.io/loaded:12ab"],
-                Retention::Unneeded,
-            ),
-            (
-                "a registry has it",
-                "x",
-                &["shop/web:0", digest],
-                Retention::Unneeded,
-            ),
-            (
-                "only its digest is left",
-                "x",
-                &[digest],
-                Retention::Unneeded,
-            ),
+            ("a newer one has its name", "x", &["skiff.io/loaded:12ab"], Retention::Unneeded),
+            ("a registry has it", "x", &["shop/web:0", digest], Retention::Unneeded),
+            ("only its digest is left", "x", &[digest], Retention::Unneeded),
         ];
         for (name, id, names, expected) in cases {
             let names = names.iter().map(|name| (*name).to_owned()).collect();
-            let image = ImageSummary {
-                id: id.into(),
-                names,
-                size_bytes: 1,
-            };
+            let image = ImageSummary { id: id.into(), names, size_bytes: 1 };
             assert_eq!(uses.retention(&image), expected, "{name}");
         }
     }

@@ -74,11 +74,7 @@ impl Copies {
     }
 
     async fn in_docker(&self, record: &Record) -> Result<Option<ImageSummary>, RuntimeError> {
-        let found = self
-            .runtime
-            .image(&record.name)
-            .await?
-            .map(|image| image.summary);
+        let found = self.runtime.image(&record.name).await?.map(|image| image.summary);
         Ok(found.filter(|image| layout::ids(record).iter().any(|id| *id == *image.id)))
     }
 
@@ -94,12 +90,8 @@ impl Copies {
     pub(crate) async fn put(&self, blob: &Blob, compressed: Chunks) -> io::Result<()> {
         let mut reader = BlockingArchiveReader::new(compressed);
         let owned = blob.clone();
-        self.on_disk(move |store| store.put(&owned, &mut reader))
-            .await?;
-        self.verified
-            .lock()
-            .await
-            .insert(blob.digest.clone(), Instant::now());
+        self.on_disk(move |store| store.put(&owned, &mut reader)).await?;
+        self.verified.lock().await.insert(blob.digest.clone(), Instant::now());
         Ok(())
     }
 
@@ -114,10 +106,7 @@ impl Copies {
     pub(super) async fn scrub(&self, blob: &Blob) -> io::Result<()> {
         let owned = blob.clone();
         if self.on_disk(move |store| store.scrub(&owned)).await? {
-            self.verified
-                .lock()
-                .await
-                .insert(blob.digest.clone(), Instant::now());
+            self.verified.lock().await.insert(blob.digest.clone(), Instant::now());
         } else {
             tracing::warn!(digest = %blob.digest, "deleted a damaged copy of an image's layer");
             self.changed.notify_one();
@@ -129,18 +118,12 @@ impl Copies {
     pub(crate) async fn fetch(&self, record: &Record) -> io::Result<()> {
         let _alone = self.lock(record).await;
         let present = self.on_disk(Store::blobs).await?;
-        let missing = BTreeSet::from_iter(
-            record
-                .blobs()
-                .filter(|blob| !present.contains(&blob.digest)),
-        );
+        let missing =
+            BTreeSet::from_iter(record.blobs().filter(|blob| !present.contains(&blob.digest)));
         if !missing.is_empty() {
             let request = Request::new(Method::POST, protocol::IMAGE_SOURCES)
                 .json("application/json", record);
-            let sources = self
-                .client
-                .json::<Sources>(request.map_err(io::Error::other)?)
-                .await;
+            let sources = self.client.json::<Sources>(request.map_err(io::Error::other)?).await;
             let sources = sources.map_err(io::Error::other)?;
             let mut failed = BTreeSet::new();
             for blob in missing {
@@ -182,15 +165,9 @@ impl Copies {
         let request = Request::get(protocol::IMAGE_BLOBS)
             .query("node", node)
             .query("digest", blob.digest.to_string());
-        let body = self
-            .client
-            .stream(request)
-            .await
-            .map_err(io::Error::other)?;
+        let body = self.client.stream(request).await.map_err(io::Error::other)?;
         let pieces = stream::try_unfold(body, async |mut body| {
-            let piece = timeout(STALL, body.next())
-                .await?
-                .map_err(io::Error::other)?;
+            let piece = timeout(STALL, body.next()).await?.map_err(io::Error::other)?;
             Ok(piece.map(|piece| (piece, body)))
         });
         self.put(blob, pieces.boxed()).await
@@ -208,14 +185,10 @@ impl Copies {
         // Until the next assignment, an earlier record must not take the name back.
         let is_outdated =
             |one: &Record| one.canonical() == record.canonical() && one.config != record.config;
-        self.assigned
-            .send_modify(|all| all.retain(|one| !is_outdated(one)));
+        self.assigned.send_modify(|all| all.retain(|one| !is_outdated(one)));
         self.reclaimer.reclaim_for(&record.name).await;
         self.fetch(record).await?;
-        let Err(error) = self
-            .load(record, self.layers_in_docker(record).await?)
-            .await
-        else {
+        let Err(error) = self.load(record, self.layers_in_docker(record).await?).await else {
             return Ok(());
         };
         // Docker may have lost a layer meanwhile, or the copy is damaged.
@@ -230,25 +203,14 @@ impl Copies {
     /// How many of the lowest layers Docker has, as part of any loaded image.
     async fn layers_in_docker(&self, record: &Record) -> io::Result<usize> {
         let shared = |other: &Record| {
-            other
-                .layers
-                .iter()
-                .zip(&record.layers)
-                .take_while(|(a, b)| a == b)
-                .count()
+            other.layers.iter().zip(&record.layers).take_while(|(a, b)| a == b).count()
         };
         let mut bases = self.on_disk(Store::images).await?;
         bases.retain(|base| shared(base) > 0);
         bases.sort_by_key(|base| std::cmp::Reverse(shared(base)));
         for base in bases.iter().take(BASES_MAX) {
             for id in layout::ids(base) {
-                if self
-                    .runtime
-                    .image(&id)
-                    .await
-                    .map_err(io::Error::other)?
-                    .is_some()
-                {
+                if self.runtime.image(&id).await.map_err(io::Error::other)?.is_some() {
                     return Ok(shared(base));
                 }
             }
@@ -258,12 +220,7 @@ impl Copies {
 
     async fn load(&self, record: &Record, present: usize) -> io::Result<()> {
         let _alone = self.lock(record).await;
-        if self
-            .in_docker(record)
-            .await
-            .map_err(io::Error::other)?
-            .is_some()
-        {
+        if self.in_docker(record).await.map_err(io::Error::other)?.is_some() {
             return Ok(());
         }
         let owned = record.clone();
@@ -271,14 +228,8 @@ impl Copies {
             .on_disk(move |store| layout::archive(&owned, present, &|blob| store.open(blob)))
             .await?;
         let loading = self.runtime.load_images(chunks(archive));
-        timeout(LOAD_TIMEOUT, loading)
-            .await?
-            .map_err(io::Error::other)?;
-        tracing::info!(
-            image = record.name,
-            reused_layers = present,
-            "loaded an image into Docker"
-        );
+        timeout(LOAD_TIMEOUT, loading).await?.map_err(io::Error::other)?;
+        tracing::info!(image = record.name, reused_layers = present, "loaded an image into Docker");
         self.changed.notify_one();
         Ok(())
     }
@@ -288,9 +239,7 @@ impl Copies {
         let image = self.runtime.image(name).await.map_err(io::Error::other)?;
         let bytes = image.ok_or(io::ErrorKind::NotFound)?.summary.size_bytes;
         // Docker makes a temporary copy too.
-        let file = self
-            .on_disk(move |store| store.temporary(bytes.saturating_mul(2)))
-            .await?;
+        let file = self.on_disk(move |store| store.temporary(bytes.saturating_mul(2))).await?;
         let file = spool(self.runtime.save_image(name), file.into_file()).await?;
         let record = self.on_disk(|store| store_archive(store, file)).await?;
         self.changed.notify_one();
@@ -320,18 +269,8 @@ impl Copies {
 
     /// The names of the images that Skiff has loaded into Docker, newest first.
     pub(crate) async fn loaded_names(&self) -> io::Result<Vec<String>> {
-        let all = self
-            .runtime
-            .images()
-            .await
-            .map_err(io::Error::other)?
-            .images;
-        Ok(all
-            .iter()
-            .filter(|image| is_loaded(image))
-            .flat_map(own_names)
-            .cloned()
-            .collect())
+        let all = self.runtime.images().await.map_err(io::Error::other)?.images;
+        Ok(all.iter().filter(|image| is_loaded(image)).flat_map(own_names).cloned().collect())
     }
 }
 
@@ -349,16 +288,10 @@ fn store_archive(store: &Store, file: std::fs::File) -> io::Result<Record> {
 }
 
 fn is_loaded(image: &ImageSummary) -> bool {
-    image
-        .names
-        .iter()
-        .any(|name| ImageName::parse(name).name == LOADED)
+    image.names.iter().any(|name| ImageName::parse(name).name == LOADED)
 }
 
 /// An image's tags, without the agent's marks.
 fn own_names(image: &ImageSummary) -> impl Iterator<Item = &String> {
-    image
-        .names
-        .iter()
-        .filter(|name| !name.starts_with(MARK_PREFIX) && !name.contains('@'))
+    image.names.iter().filter(|name| !name.starts_with(MARK_PREFIX) && !name.contains('@'))
 }

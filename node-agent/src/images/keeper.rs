@@ -57,15 +57,8 @@ impl Keeper {
     }
 
     async fn pass(&mut self) -> io::Result<()> {
-        let asked = self
-            .copies
-            .client
-            .json(Request::get(protocol::IMAGE_ASSIGNMENT))
-            .await;
-        let Assignment {
-            records,
-            is_complete,
-        } = asked.map_err(io::Error::other)?;
+        let asked = self.copies.client.json(Request::get(protocol::IMAGE_ASSIGNMENT)).await;
+        let Assignment { records, is_complete } = asked.map_err(io::Error::other)?;
         self.copies.assigned.send_replace(records.clone());
         let stored = self.copies.on_disk(Store::images).await?;
         let logged = std::mem::take(&mut self.failing);
@@ -86,27 +79,17 @@ impl Keeper {
 
     /// On a disk that fills up, only needed images are fetched, and at last the others are deleted.
     async fn affordable<'a>(&self, records: &'a [Record]) -> io::Result<Vec<&'a Record>> {
-        let disk = self
-            .copies
-            .on_disk(|store| Disk::of(store.0.parent().unwrap_or(&store.0)))
-            .await?;
+        let disk =
+            self.copies.on_disk(|store| Disk::of(store.0.parent().unwrap_or(&store.0))).await?;
         if disk.used_percent() <= self.limits.low {
             return Ok(records.iter().collect());
         }
         let names = Vec::from_iter(records.iter().map(|record| record.name.clone()));
-        let names = self
-            .copies
-            .client
-            .needed_images(&names)
-            .await
-            .map_err(io::Error::other)?;
+        let names = self.copies.client.needed_images(&names).await.map_err(io::Error::other)?;
         let needed = Vec::from_iter(records.iter().filter(|record| names.contains(&record.name)));
         let is_spare = |record: &&Record| needed.iter().all(|one| one.config != record.config);
         if disk.used_percent() >= self.limits.high {
-            let old = self
-                .copies
-                .on_disk(|store| store.images_older_than(NEW_FOR))
-                .await?;
+            let old = self.copies.on_disk(|store| store.images_older_than(NEW_FOR)).await?;
             for record in old.iter().filter(is_spare) {
                 self.copies.remove(record.clone()).await?;
             }
@@ -126,13 +109,7 @@ impl Keeper {
             }
         }
         let is_used = super::manager::of_pods(&self.desired.borrow()).contains(&record.canonical());
-        if is_used
-            && copies
-                .runtime
-                .image(&record.name)
-                .await
-                .map_err(io::Error::other)?
-                .is_none()
+        if is_used && copies.runtime.image(&record.name).await.map_err(io::Error::other)?.is_none()
         {
             copies.install(record).await?;
         }
@@ -140,29 +117,16 @@ impl Keeper {
     }
 
     async fn sweep(&mut self, records: &[Record]) -> io::Result<()> {
-        let used = BTreeSet::from_iter(
-            records
-                .iter()
-                .flat_map(Record::blobs)
-                .map(|blob| &blob.digest),
-        );
+        let used =
+            BTreeSet::from_iter(records.iter().flat_map(Record::blobs).map(|blob| &blob.digest));
         let mut blobs = self.copies.on_disk(Store::blobs).await?;
-        self.copies
-            .verified
-            .lock()
-            .await
-            .retain(|digest, _| blobs.contains(digest));
+        self.copies.verified.lock().await.retain(|digest, _| blobs.contains(digest));
         blobs.retain(|digest| !used.contains(digest));
         self.unused.retain(|digest, _| blobs.contains(digest));
         for digest in blobs {
-            let since = self
-                .unused
-                .entry(digest.clone())
-                .or_insert_with(Instant::now);
+            let since = self.unused.entry(digest.clone()).or_insert_with(Instant::now);
             if since.elapsed() > UNUSED_FOR {
-                self.copies
-                    .on_disk(move |store| store.remove_blob(&digest))
-                    .await?;
+                self.copies.on_disk(move |store| store.remove_blob(&digest)).await?;
             }
         }
         Ok(())
@@ -180,9 +144,7 @@ pub async fn report(copies: Arc<Copies>, status: watch::Sender<Option<Value>>) {
         let stored = copies.on_disk(Store::images).await.unwrap_or_default();
         let listed = Some(listing(&mut in_docker, &stored));
         status.send_if_modified(|old| std::mem::replace(old, listed.clone()) != listed);
-        timeout(REPORT_INTERVAL, copies.changed.notified())
-            .await
-            .ok();
+        timeout(REPORT_INTERVAL, copies.changed.notified()).await.ok();
     }
 }
 
@@ -190,12 +152,8 @@ pub async fn report(copies: Arc<Copies>, status: watch::Sender<Option<Value>>) {
 fn listing(in_docker: &mut [ImageSummary], stored: &[Record]) -> Value {
     in_docker.sort_by(|a, b| (b.size_bytes, &b.id).cmp(&(a.size_bytes, &a.id)));
     let entry = |image: &ImageSummary| {
-        let names = BTreeSet::from_iter(
-            image
-                .names
-                .iter()
-                .filter(|name| !name.starts_with(MARK_PREFIX)),
-        );
+        let names =
+            BTreeSet::from_iter(image.names.iter().filter(|name| !name.starts_with(MARK_PREFIX)));
         let names = Vec::from_iter(names.into_iter().take(NAMES_MAX));
         // The server drops a size of zero, after which the list would always differ.
         (!names.is_empty()).then(|| json!({"names": names, "sizeBytes": image.size_bytes.max(1)}))

@@ -35,9 +35,7 @@ impl Loader {
     /// Retries the pods that wait for an image.
     pub fn retry_pods(&self) {
         let failures = self.failures.lock();
-        failures
-            .unwrap_or_else(PoisonError::into_inner)
-            .clear_image_failures();
+        failures.unwrap_or_else(PoisonError::into_inner).clear_image_failures();
         self.wake.notify_one();
     }
 }

@@ -57,11 +57,7 @@ pub fn logins<'a>(image: &str, secrets: impl Iterator<Item = (&'a str, &'a Data)
                 continue;
             };
             let login = Login {
-                credentials: Credentials {
-                    username,
-                    password,
-                    server,
-                },
+                credentials: Credentials { username, password, server },
                 secret: secret.to_owned(),
             };
             found.push((exactness, login));
@@ -152,9 +148,7 @@ fn host_matches(pattern: &str, host: &str) -> bool {
     let (patterns, parts) = (pattern.split('.'), host.split('.'));
     wanted == port
         && patterns.clone().count() == parts.clone().count()
-        && patterns
-            .zip(parts)
-            .all(|(pattern, part)| label_matches(pattern, part))
+        && patterns.zip(parts).all(|(pattern, part)| label_matches(pattern, part))
 }
 
 /// Whether one label of a host name matches a pattern with any number of `*` wildcards.
@@ -163,9 +157,7 @@ fn label_matches(pattern: &str, part: &str) -> bool {
         return pattern == part;
     };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let between = part
-        .strip_prefix(first)
-        .and_then(|part| part.strip_suffix(last));
+    let between = part.strip_prefix(first).and_then(|part| part.strip_suffix(last));
     let Some(mut left) = between else {
         return false;
     };
@@ -201,33 +193,13 @@ mod tests {
             // Columns: case name, image, registry keys of the credentials, the matching keys in the order in which
             // they are tried.
             ("Docker's own", "shop/web:1", &[hub, "reg.local"], &[hub]),
-            (
-                "its official ones",
-                "web",
-                &["docker.io", "docker.io/shop"],
-                &["docker.io"],
-            ),
-            (
-                "a port",
-                "reg:5000/web",
-                &["reg", "reg:5000", "reg:5001"],
-                &["reg:5000"],
-            ),
-            (
-                "a scheme",
-                "reg.local/web",
-                &["http://reg.local"],
-                &["http://reg.local"],
-            ),
+            ("its official ones", "web", &["docker.io", "docker.io/shop"], &["docker.io"]),
+            ("a port", "reg:5000/web", &["reg", "reg:5000", "reg:5001"], &["reg:5000"]),
+            ("a scheme", "reg.local/web", &["http://reg.local"], &["http://reg.local"]),
             (
                 "the longest path first",
                 "reg.local/shop/web:1",
-                &[
-                    "reg.local",
-                    "reg.local/shop/web",
-                    "reg.local/bank",
-                    "reg.local/shop",
-                ],
+                &["reg.local", "reg.local/shop/web", "reg.local/bank", "reg.local/shop"],
                 &["reg.local/shop/web", "reg.local/shop", "reg.local"],
             ),
             (
@@ -245,29 +217,16 @@ mod tests {
             (
                 "wildcards within a part",
                 "my-good-reg.io/web",
-                &[
-                    "*-reg.io",
-                    "my-*-*g.io",
-                    "my-*bad*.io",
-                    "my-good-reg*reg.io",
-                ],
+                &["*-reg.io", "my-*-*g.io", "my-*bad*.io", "my-good-reg*reg.io"],
                 &["*-reg.io", "my-*-*g.io"],
             ),
-            (
-                "a wildcard is no port",
-                "reg:5000/web",
-                &["*", "re*:5000"],
-                &["re*:5000"],
-            ),
+            ("a wildcard is no port", "reg:5000/web", &["*", "re*:5000"], &["re*:5000"]),
         ];
         for (name, image, places, expected) in cases {
             // First put each credential in a separate Secret, because the order across Secrets matters too.
             let secrets: Vec<Data> = places.iter().map(|place| secret(&[place])).collect();
             let found = logins(image, places.iter().copied().zip(&secrets));
-            let found: Vec<&str> = found
-                .iter()
-                .map(|login| &*login.credentials.server)
-                .collect();
+            let found: Vec<&str> = found.iter().map(|login| &*login.credentials.server).collect();
             assert_eq!(found, *expected, "{name}");
             let together = secret(places);
             let found = logins(image, std::iter::once(("all", &together)));
@@ -279,11 +238,7 @@ mod tests {
     fn a_login_is_read_as_tools_write_it() {
         let encoded = STANDARD.encode("own:o:p");
         let cases = [
-            (
-                "both words",
-                json!({"username": "u", "password": "p"}),
-                Some(("u", "p")),
-            ),
+            ("both words", json!({"username": "u", "password": "p"}), Some(("u", "p"))),
             ("one text", json!({"auth": encoded}), Some(("own", "o:p"))),
             (
                 "without padding",
@@ -303,17 +258,13 @@ mod tests {
         let old = Data::from([(".dockercfg".into(), old.into_bytes())]);
         let found = logins("reg.local/web", std::iter::once(("old", &old)));
         let messages = found.first().map(ToString::to_string);
-        assert_eq!(
-            messages.as_deref(),
-            Some("the login for reg.local of secret \"old\"")
-        );
+        assert_eq!(messages.as_deref(), Some("the login for reg.local of secret \"old\""));
     }
 
     #[test]
     fn many_logins_do_not_make_endless_tries() {
-        let places: Vec<String> = (0..100)
-            .map(|n| format!("reg.local/{}", "a".repeat(n)))
-            .collect();
+        let places: Vec<String> =
+            (0..100).map(|n| format!("reg.local/{}", "a".repeat(n))).collect();
         let places: Vec<&str> = places.iter().map(String::as_str).collect();
         let all = secret(&places);
         let image = format!("reg.local/{}", "a".repeat(100));

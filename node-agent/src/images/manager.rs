@@ -96,13 +96,8 @@ impl ImageManager {
     pub fn new(deps: ImageManagerDeps) -> (Self, SpaceReclaimer) {
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
 
-        let manager = Self {
-            deps,
-            requests,
-            known: BTreeMap::new(),
-            fetched: BTreeSet::new(),
-            began: false,
-        };
+        let manager =
+            Self { deps, requests, known: BTreeMap::new(), fetched: BTreeSet::new(), began: false };
         (manager, SpaceReclaimer(sender))
     }
 
@@ -166,10 +161,8 @@ impl ImageManager {
             let mut names = image.names.iter();
             let is_fetched =
                 names.any(|name| self.fetched.remove(&ImageName::parse(name).canonical()));
-            let known = self.known.entry(Arc::clone(id)).or_insert(ImageTimes {
-                seen,
-                used: Millis(0),
-            });
+            let known =
+                self.known.entry(Arc::clone(id)).or_insert(ImageTimes { seen, used: Millis(0) });
             if is_fetched {
                 // The minimum age protects images that other programs have just pulled. This agent pulled this image,
                 // and keeps it for as long as a pod needs it, so treat it as old.
@@ -197,12 +190,7 @@ impl ImageManager {
         let uses = self.uses(&inventory, &desired).await;
         let stored = inventory.images.into_iter().filter_map(|image| {
             let ImageTimes { seen, used } = *self.known.get(&image.id)?;
-            Some(LocalImage {
-                retention: uses.retention(&image),
-                image,
-                seen,
-                used,
-            })
+            Some(LocalImage { retention: uses.retention(&image), image, seen, used })
         });
         let mut stored: Vec<LocalImage> = stored.collect();
         while let Some(chosen) = next(&stored, &disk, limits, clock()) {
@@ -237,11 +225,7 @@ impl ImageManager {
                 names.into_iter().collect()
             }
         };
-        ImageReferences {
-            by_containers: inventory.used.clone(),
-            by_pods,
-            by_workloads,
-        }
+        ImageReferences { by_containers: inventory.used.clone(), by_pods, by_workloads }
     }
 }
 

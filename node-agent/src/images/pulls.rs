@@ -42,9 +42,7 @@ mod tests {
     fn a_registry_that_hangs_holds_up_only_its_own() {
         let pulls = Pulls::default();
         let slot = |image: &str| pulls.acquire(image).now_or_never().flatten();
-        let mut hanging: Vec<_> = (0..PER_REGISTRY_MAX)
-            .map(|_| slot("slow.local/web"))
-            .collect();
+        let mut hanging: Vec<_> = (0..PER_REGISTRY_MAX).map(|_| slot("slow.local/web")).collect();
         assert!(hanging.iter().all(Option::is_some));
         assert!(slot("slow.local/other").is_none(), "its places are taken");
         assert!(slot("web").is_some(), "another registry's are not");

@@ -63,9 +63,9 @@ impl Chain {
     fn end(self, rules: &[&str]) -> usize {
         let is_end = |rule: &&str| match self {
             Self::DockerUser => *rule == "-j RETURN",
-            Self::Forward => ["-j DROP", "-j REJECT", "-j ufw-after-"]
-                .iter()
-                .any(|end| rule.starts_with(end)),
+            Self::Forward => {
+                ["-j DROP", "-j REJECT", "-j ufw-after-"].iter().any(|end| rule.starts_with(end))
+            }
             // Put Skiff's rules first, since it is unknown which of a firewall's chains drops packets.
             Self::Input => true,
             // Docker appends `-d CONTAINER/32 ! -i BRIDGE -j DROP`; 28.0 and 28.1 also name a port.
@@ -79,9 +79,7 @@ impl Chain {
     fn parse(self, listed: &str) -> Vec<&str> {
         let prefix = format!("-A {} ", self.name());
         let lines = listed.lines().map(str::trim);
-        lines
-            .filter_map(|line| line.strip_prefix(&prefix))
-            .collect()
+        lines.filter_map(|line| line.strip_prefix(&prefix)).collect()
     }
 }
 
@@ -180,30 +178,10 @@ mod tests {
             ("one is there", &[to, LAST], 1, &[to, from, LAST]),
             ("both are", &[from, to, LAST], 0, &[from, to, LAST]),
             ("without an end", &[USERS, to, from], 0, &[USERS, to, from]),
-            (
-                "an administrator's",
-                &[USERS, LAST],
-                2,
-                &[USERS, from, to, LAST],
-            ),
-            (
-                "ours are before an administrator's",
-                &[from, to, USERS],
-                4,
-                &[USERS, from, to],
-            ),
-            (
-                "one of them is",
-                &[from, USERS, to, LAST],
-                2,
-                &[USERS, to, from, LAST],
-            ),
-            (
-                "ours are behind the end",
-                &[USERS, LAST, from, to],
-                4,
-                &[USERS, from, to, LAST],
-            ),
+            ("an administrator's", &[USERS, LAST], 2, &[USERS, from, to, LAST]),
+            ("ours are before an administrator's", &[from, to, USERS], 4, &[USERS, from, to]),
+            ("one of them is", &[from, USERS, to, LAST], 2, &[USERS, to, from, LAST]),
+            ("ours are behind the end", &[USERS, LAST, from, to], 4, &[USERS, from, to, LAST]),
             (
                 "another cluster's may stand behind ours",
                 &[from, to, others],
@@ -246,10 +224,8 @@ mod tests {
             for step in steps(chain, &listed(chain, &rules), pods) {
                 take(&mut rules, &step);
             }
-            let mut seen: Vec<&str> = rules
-                .iter()
-                .map(|rule| if rule.contains(COMMENT) { OURS } else { rule })
-                .collect();
+            let mut seen: Vec<&str> =
+                rules.iter().map(|rule| if rule.contains(COMMENT) { OURS } else { rule }).collect();
             seen.dedup();
             assert_eq!(seen, expected, "{chain:?}");
             assert!(steps(chain, &listed(chain, &rules), pods).is_empty());

@@ -64,9 +64,7 @@ async fn create(network: &Network, range: Cidr) {
         match network.runtime.prepare(&spec).await {
             Ok(created) => {
                 tracing::info!(%range, mtu = created.mtu, bridge = created.bridge, "pod network is ready");
-                network
-                    .state
-                    .send_modify(|state| state.network = Some(created));
+                network.state.send_modify(|state| state.network = Some(created));
                 state::set_error(&network.state, NetworkComponent::Bridge, None);
                 network.wake.notify_one();
                 return;

@@ -107,11 +107,7 @@ async fn run(
             }
         };
         // Peers route a trial only to an announced probe.
-        publish(
-            network,
-            Some(probe.address),
-            checker.monitor.verdict(&context),
-        );
+        publish(network, Some(probe.address), checker.monitor.verdict(&context));
         loop {
             let next = Instant::now() + PERIOD;
             let is_connected = !network.connected.borrow().is_empty();
@@ -121,11 +117,7 @@ async fn run(
             }
             publish_cut_off(network, checker.monitor.cut_off());
             if is_connected {
-                publish(
-                    network,
-                    Some(probe.address),
-                    checker.monitor.verdict(&context),
-                );
+                publish(network, Some(probe.address), checker.monitor.verdict(&context));
                 checker.publish_paths();
                 checker.try_new_peers(&probe, next).await;
             }
@@ -165,8 +157,7 @@ impl Checker<'_> {
             return false;
         }
         let peers = self.peers().unwrap_or_default();
-        self.monitor
-            .record(&faults(&peers, &replies), diagnose_dns(replies.dns));
+        self.monitor.record(&faults(&peers, &replies), diagnose_dns(replies.dns));
         // Without a server, the node list does not show which peers are down, and no peer could follow a new route.
         if !is_connected {
             self.monitor.doubt();
@@ -174,9 +165,7 @@ impl Checker<'_> {
         }
         // If a route has changed during the round, it is unknown which one the packets took.
         let route = |peers: &PeerRoutes, node: &str| peers.get(node).map(|peer| peer.route);
-        replies
-            .peers
-            .retain(|node, _| route(&before, node) == route(&peers, node));
+        replies.peers.retain(|node, _| route(&before, node) == route(&peers, node));
         self.paths.record_checks(&peers, &replies.peers);
         self.paths.record_trials(&peers, &replies.trials);
         true
@@ -186,10 +175,7 @@ impl Checker<'_> {
     async fn try_new_peers(&mut self, probe: &Probe, next_round: Instant) {
         let paths = &self.paths;
         let has_new = |status: &RouteStatus| {
-            status
-                .peers
-                .as_ref()
-                .is_some_and(|peers| !paths.first_trials(peers).is_empty())
+            status.peers.as_ref().is_some_and(|peers| !paths.first_trials(peers).is_empty())
         };
         let appeared = timeout_at(next_round, self.routes.wait_for(has_new));
         if !appeared.await.is_ok_and(|status| status.is_ok()) {

@@ -112,10 +112,7 @@ impl DnsServerManager {
         self.isolation.until_installed(self.network.clone()).await;
         let mut failing = false;
         while let Some(address) = self.await_address().await {
-            self.shown.send_replace(Some(ClusterDns {
-                address,
-                domain: settings.domain.clone(),
-            }));
+            self.shown.send_replace(Some(ClusterDns { address, domain: settings.domain.clone() }));
             let config = self.config(address, &settings);
             let moved = async {
                 // Completes when the node gets a new pod CIDR, which changes the DNS server's address.
@@ -245,12 +242,7 @@ impl DnsServerManager {
             return;
         }
         let mut catalog = self.catalog.clone();
-        self.isolation
-            .policies
-            .clone()
-            .wait_for(|policies| policies.is_known())
-            .await
-            .ok();
+        self.isolation.policies.clone().wait_for(|policies| policies.is_known()).await.ok();
         if catalog.wait_for(|catalog| catalog.synced).await.is_err() {
             tracing::debug!("the agent is stopping before the DNS server was replaced");
         }
@@ -264,9 +256,7 @@ impl DnsServerManager {
         let mut relayed = None;
         loop {
             let current = Arc::clone(&policies.borrow_and_update());
-            let ports = current
-                .is_known()
-                .then(|| Line::HostPorts(current.forwards()));
+            let ports = current.is_known().then(|| Line::HostPorts(current.forwards()));
             if ports != relayed {
                 write(&mut stream, ports.as_slice()).await?;
                 relayed = ports;
@@ -305,9 +295,7 @@ async fn start_with(
 ) -> Result<(), DnsServerError> {
     child.start(config)?;
     let mut stream = child.await_hello(&config.hello()).await?;
-    write(&mut stream, lines)
-        .await
-        .map_err(DnsServerError::Update)
+    write(&mut stream, lines).await.map_err(DnsServerError::Update)
 }
 
 fn range_address(catalog: &Catalog, node: &str) -> Option<IpAddr> {

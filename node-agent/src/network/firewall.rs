@@ -68,9 +68,8 @@ fn diagnose(docker: &str, chains: &str) -> Option<&'static str> {
     let firewalld = tables.find(|table| table.starts_with("firewalld {"))?;
     // firewalld has chains only for the zones and policies in use. A forwarding policy or the `trusted` zone may admit
     // the other nodes, so report nothing if either exists.
-    let mut names = firewalld
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("chain filter_FWD_"));
+    let mut names =
+        firewalld.lines().filter_map(|line| line.trim().strip_prefix("chain filter_FWD_"));
     let is_open = names.any(|name| name.starts_with("policy_") || name.starts_with("trusted "));
     (firewalld.contains("chain filter_FWD_docker ") && !is_open).then_some(FIREWALLD)
 }
@@ -82,9 +81,7 @@ mod tests {
     #[test]
     fn only_known_drop_rules_are_reported() {
         let table = |name: &str, zones: &[&str]| {
-            let chains = zones
-                .iter()
-                .map(|zone| format!("\tchain filter_FWD_{zone} {{\n\t}}\n"));
+            let chains = zones.iter().map(|zone| format!("\tchain filter_FWD_{zone} {{\n\t}}\n"));
             format!("table inet {name} {{\n{}}}\n", chains.collect::<String>())
         };
         let firewalld = |zones: &[&str]| table("firewalld", zones) + &table("other", &["trusted"]);
@@ -93,36 +90,11 @@ mod tests {
         let cases = [
             ("no nftables", "", String::new(), None),
             ("a new network", unprotected, String::new(), None),
-            (
-                "an old network",
-                protected,
-                String::new(),
-                Some(OLD_NETWORK),
-            ),
-            (
-                "firewalld with Docker 26",
-                "",
-                firewalld(&["public", "docker"]),
-                Some(FIREWALLD),
-            ),
-            (
-                "with Docker 27",
-                "",
-                firewalld(&["docker", "policy_docker-forwarding"]),
-                None,
-            ),
-            (
-                "with a trusted interface",
-                "",
-                firewalld(&["docker", "trusted"]),
-                None,
-            ),
-            (
-                "another program's table",
-                "",
-                table("other", &["docker"]),
-                None,
-            ),
+            ("an old network", protected, String::new(), Some(OLD_NETWORK)),
+            ("firewalld with Docker 26", "", firewalld(&["public", "docker"]), Some(FIREWALLD)),
+            ("with Docker 27", "", firewalld(&["docker", "policy_docker-forwarding"]), None),
+            ("with a trusted interface", "", firewalld(&["docker", "trusted"]), None),
+            ("another program's table", "", table("other", &["docker"]), None),
         ];
         for (case, docker, chains, expected) in cases {
             assert_eq!(diagnose(docker, &chains), expected, "{case}");

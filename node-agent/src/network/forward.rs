@@ -84,10 +84,7 @@ async fn ensure_if_changed(
     };
     *verified = generation
         .filter(|_| error.is_none())
-        .map(|generation| Verified {
-            generation,
-            at: Instant::now(),
-        });
+        .map(|generation| Verified { generation, at: Instant::now() });
     error
 }
 
@@ -119,11 +116,7 @@ async fn is_filtered() -> bool {
 pub(crate) fn warn_missing_programs() {
     let needed = [
         ("nft", "nftables", "services and network policies"),
-        (
-            "iptables",
-            "iptables",
-            "connections between pods on different nodes",
-        ),
+        ("iptables", "iptables", "connections between pods on different nodes"),
     ];
     for (program, package, what) in needed {
         if find(program).is_none() {

@@ -71,13 +71,8 @@ impl Isolation {
             policies: policies_sender,
             enforced: enforced_sender,
         };
-        let isolation = Self {
-            own,
-            listed,
-            is_in_use: watch::Sender::new(false),
-            policies,
-            enforced,
-        };
+        let isolation =
+            Self { own, listed, is_in_use: watch::Sender::new(false), policies, enforced };
         (isolation, enforcement)
     }
 

@@ -126,10 +126,9 @@ impl LastState {
                 return;
             };
             let saved = |catalog: &Catalog| {
-                catalog.synced.then(|| SavedNetwork {
-                    settings: settings.clone(),
-                    catalog: catalog.into(),
-                })
+                catalog
+                    .synced
+                    .then(|| SavedNetwork { settings: settings.clone(), catalog: catalog.into() })
             };
             save_changes(&file, catalog, saved, &stop).await;
         });
@@ -190,12 +189,7 @@ async fn save_changes<T: PartialEq, S: Serialize + Send + 'static>(
         if is_last {
             return;
         }
-        if !is_failing
-            && matches!(
-                stop.run_until_cancelled(values.changed()).await,
-                Some(Err(_))
-            )
-        {
+        if !is_failing && matches!(stop.run_until_cancelled(values.changed()).await, Some(Err(_))) {
             return;
         }
         is_last = stop.is_cancelled();

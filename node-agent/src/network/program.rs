@@ -44,6 +44,5 @@ pub(super) async fn run(program: &Path, args: &[&str]) -> Result<String, Program
 pub(crate) fn find(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let dirs = std::env::split_paths(&path).chain(MORE_DIRS.map(PathBuf::from));
-    dirs.map(|dir| dir.join(program))
-        .find(|file| file.is_file())
+    dirs.map(|dir| dir.join(program)).find(|file| file.is_file())
 }

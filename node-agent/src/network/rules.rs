@@ -60,10 +60,7 @@ fn view(
     links: &[Link],
 ) -> NodeView {
     // The Docker network's name is unique to this node across all clusters, so it also names the table.
-    let table = pod_network
-        .name
-        .strip_prefix("skiff-")
-        .unwrap_or(&pod_network.name);
+    let table = pod_network.name.strip_prefix("skiff-").unwrap_or(&pod_network.name);
     NodeView {
         name: Arc::clone(&network.node),
         table: table.into(),

@@ -79,9 +79,7 @@ pub(super) async fn closing(client: &Client) {
 fn parse(object: &Value) -> Settings {
     let default = Settings::default();
     let range = |field: &str| object.get("data")?.get(field)?.as_str()?.parse().ok();
-    let domain = object
-        .pointer("/data/clusterDomain")
-        .and_then(Value::as_str);
+    let domain = object.pointer("/data/clusterDomain").and_then(Value::as_str);
     let domain = domain.filter(|domain| !domain.is_empty());
     Settings {
         pod_cidr: range("podCIDR").unwrap_or(default.pod_cidr),
@@ -101,16 +99,8 @@ mod tests {
     fn missing_settings_use_defaults() {
         let cases = [
             ("nothing", json!({}), "10.42.0.0/16"),
-            (
-                "another range",
-                json!({"data": {"podCIDR": "10.77.0.0/16"}}),
-                "10.77.0.0/16",
-            ),
-            (
-                "nonsense",
-                json!({"data": {"podCIDR": "pods"}}),
-                "10.42.0.0/16",
-            ),
+            ("another range", json!({"data": {"podCIDR": "10.77.0.0/16"}}), "10.77.0.0/16"),
+            ("nonsense", json!({"data": {"podCIDR": "pods"}}), "10.42.0.0/16"),
         ];
         for (case, object, expected) in cases {
             assert_eq!(parse(&object).pod_cidr.to_string(), expected, "{case}");

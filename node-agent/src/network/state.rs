@@ -74,14 +74,12 @@ impl NetworkState {
             "Clients cannot reach {address}: no machine answers ARP on the link {link}. Check its cable and switch port, or ask the provider."
         );
         match &self.verdict {
-            Verdict::Failed { reason, message } => Verdict::Failed {
-                reason,
-                message: format!("{message} {silent}"),
-            },
-            Verdict::Pending | Verdict::Passed | Verdict::Unavailable(_) => Verdict::Failed {
-                reason: "LinkSilent",
-                message: silent,
-            },
+            Verdict::Failed { reason, message } => {
+                Verdict::Failed { reason, message: format!("{message} {silent}") }
+            }
+            Verdict::Pending | Verdict::Passed | Verdict::Unavailable(_) => {
+                Verdict::Failed { reason: "LinkSilent", message: silent }
+            }
         }
     }
 
@@ -136,9 +134,7 @@ impl NetworkState {
             return;
         };
         let has_network = self.network.is_some();
-        let all = observed_pods
-            .values_mut()
-            .flat_map(|observed| &mut observed.sandboxes);
+        let all = observed_pods.values_mut().flat_map(|observed| &mut observed.sandboxes);
         for sandbox in all.filter(|sandbox| !sandbox.host_network) {
             let unreachable = match sandbox.ip {
                 Some(ip) => !range.contains(ip),

@@ -31,47 +31,14 @@ fn ready() -> NetworkState {
 #[test]
 fn the_condition_says_what_is_missing() {
     let waiting = NetworkState::default();
-    let making = NetworkState {
-        network: None,
-        ..ready()
-    };
+    let making = NetworkState { network: None, ..ready() };
     let cases = [
-        (
-            "no range yet",
-            waiting,
-            None,
-            "True PodNetworkMissing",
-            true,
-        ),
-        (
-            "being made",
-            making.clone(),
-            None,
-            "True PodNetworkMissing",
-            true,
-        ),
-        (
-            "refused",
-            making,
-            Some(NetworkComponent::Bridge),
-            "True PodNetworkMissing",
-            true,
-        ),
+        ("no range yet", waiting, None, "True PodNetworkMissing", true),
+        ("being made", making.clone(), None, "True PodNetworkMissing", true),
+        ("refused", making, Some(NetworkComponent::Bridge), "True PodNetworkMissing", true),
         ("ready", ready(), None, "False PodNetworkReady", false),
-        (
-            "no rules",
-            ready(),
-            Some(NetworkComponent::Rules),
-            "True RulesMissing",
-            false,
-        ),
-        (
-            "no routes",
-            ready(),
-            Some(NetworkComponent::Routes),
-            "True RoutesMissing",
-            false,
-        ),
+        ("no rules", ready(), Some(NetworkComponent::Rules), "True RulesMissing", false),
+        ("no routes", ready(), Some(NetworkComponent::Routes), "True RoutesMissing", false),
     ];
     for (case, state, part, expected, blocks) in cases {
         let state = watch::Sender::new(state);
@@ -83,53 +50,24 @@ fn the_condition_says_what_is_missing() {
         let status = if holds { "True" } else { "False" };
         assert_eq!(format!("{status} {reason}"), expected, "{case}");
         assert_eq!(state.blocked().is_some(), blocks, "{case}");
-        assert_eq!(
-            message.contains("because"),
-            part.is_some(),
-            "{case}: {message}"
-        );
+        assert_eq!(message.contains("because"), part.is_some(), "{case}: {message}");
     }
 }
 
 #[test]
 fn only_sandboxes_that_nobody_can_reach_are_given_up() {
-    let waiting = NetworkState {
-        network: None,
-        ..ready()
-    };
+    let waiting = NetworkState { network: None, ..ready() };
     let cases = [
         ("in the range", Some("10.42.3.7"), false, ready(), true),
-        (
-            "in a range of before",
-            Some("172.18.0.2"),
-            false,
-            ready(),
-            false,
-        ),
-        (
-            "in a range of before, none made",
-            Some("10.42.9.2"),
-            false,
-            waiting.clone(),
-            false,
-        ),
+        ("in a range of before", Some("172.18.0.2"), false, ready(), false),
+        ("in a range of before, none made", Some("10.42.9.2"), false, waiting.clone(), false),
         ("cut off", None, false, ready(), false),
         ("not listed with an address yet", None, false, waiting, true),
         ("on the machine's network", None, true, ready(), true),
-        (
-            "before a range is known",
-            Some("172.18.0.2"),
-            false,
-            NetworkState::default(),
-            true,
-        ),
+        ("before a range is known", Some("172.18.0.2"), false, NetworkState::default(), true),
     ];
     for (case, ip, host_network, state, lives) in cases {
-        let pod = PodRef {
-            namespace: "default".into(),
-            name: "p".into(),
-            uid: "u".into(),
-        };
+        let pod = PodRef { namespace: "default".into(), name: "p".into(), uid: "u".into() };
         let sandbox = ObservedSandbox {
             id: SandboxId(Arc::from("s")),
             pod,
@@ -139,10 +77,8 @@ fn only_sandboxes_that_nobody_can_reach_are_given_up() {
             host_network,
             created_at: Millis(0),
         };
-        let mut sights = group_by_pod(Observed {
-            sandboxes: vec![sandbox],
-            containers: Vec::new(),
-        });
+        let mut sights =
+            group_by_pod(Observed { sandboxes: vec![sandbox], containers: Vec::new() });
         state.invalidate_sandboxes(&mut sights);
         assert_eq!(sights["u"].sandbox().is_some(), lives, "{case}");
     }

@@ -107,21 +107,14 @@ mod tests {
         let cases: [(&str, String, bool, &[&str]); 5] = [
             ("missing", String::new(), true, &["-I"]),
             ("present", ours.clone(), true, &[]),
-            (
-                "another cluster's is not ours",
-                others.clone(),
-                true,
-                &["-I"],
-            ),
+            ("another cluster's is not ours", others.clone(), true, &["-I"]),
             ("another cluster's stays", others, false, &[]),
             ("duplicates go too", ours.repeat(2), false, &["-D", "-D"]),
         ];
         for (case, listed, is_open, verbs) in cases {
             let steps = port_steps(&listed, Overlay::of("skiff-a1b2c3"), is_open);
             let steps = Vec::from_iter(steps.iter().map(|step| step.join(" ")));
-            let expected = verbs
-                .iter()
-                .map(|verb| format!("{verb} {}", rule("a1b2c3")));
+            let expected = verbs.iter().map(|verb| format!("{verb} {}", rule("a1b2c3")));
             assert_eq!(steps, Vec::from_iter(expected), "{case}");
         }
     }

@@ -43,10 +43,7 @@ pub async fn address_changed(
     if config.node_ip.is_some() {
         return pending().await;
     }
-    let mut monitor = AddressMonitor {
-        current,
-        seen: None,
-    };
+    let mut monitor = AddressMonitor { current, seen: None };
     loop {
         next_tick(POLL_INTERVAL).await;
         let servers = known.borrow().given_first();
@@ -115,24 +112,9 @@ mod tests {
             ("seen once only", "10.0.0.1", "10.0.0.2 | 10.0.0.1", ""),
             ("two that differ", "10.0.0.1", "10.0.0.2 | 10.0.0.3", ""),
             ("the link is down", "10.0.0.1", " | | ", ""),
-            (
-                "down between two looks",
-                "10.0.0.1",
-                "10.0.0.2 | | 10.0.0.2",
-                "",
-            ),
-            (
-                "the loopback alone is left",
-                "10.0.0.1",
-                "127.0.0.1 | 127.0.0.1",
-                "",
-            ),
-            (
-                "began without a link",
-                "127.0.0.1",
-                "10.0.0.1 | 10.0.0.1",
-                "10.0.0.1",
-            ),
+            ("down between two looks", "10.0.0.1", "10.0.0.2 | | 10.0.0.2", ""),
+            ("the loopback alone is left", "10.0.0.1", "127.0.0.1 | 127.0.0.1", ""),
+            ("began without a link", "127.0.0.1", "10.0.0.1 | 10.0.0.1", "10.0.0.1"),
             ("began without any", "", "10.0.0.1 | 10.0.0.1", "10.0.0.1"),
             (
                 "it still leads to another server",
@@ -148,13 +130,8 @@ mod tests {
             ),
         ];
         for (name, current, looks, expected) in cases {
-            let mut monitor = AddressMonitor {
-                current: ips(current).first().copied(),
-                seen: None,
-            };
-            let found = looks
-                .split('|')
-                .find_map(|addresses| monitor.check(&ips(addresses)));
+            let mut monitor = AddressMonitor { current: ips(current).first().copied(), seen: None };
+            let found = looks.split('|').find_map(|addresses| monitor.check(&ips(addresses)));
             assert_eq!(found, ips(expected).first().copied(), "{name}");
         }
     }

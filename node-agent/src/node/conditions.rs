@@ -45,9 +45,7 @@ pub(super) fn conditions(health: &NodeHealth, found: &Value, now: Millis) -> Opt
         .chain(reached(health))
         .chain(skipped(health))
     {
-        let old = all
-            .iter_mut()
-            .find(|condition| Condition::of(condition).type_() == wanted.type_);
+        let old = all.iter_mut().find(|condition| Condition::of(condition).type_() == wanted.type_);
         let status = wanted.status;
         let since = match &old {
             Some(old) if *Condition::of(old).status_json() == status => {
@@ -100,12 +98,7 @@ fn reached(health: &NodeHealth) -> Option<DesiredCondition> {
 
 fn checked(health: &NodeHealth) -> Option<DesiredCondition> {
     let (status, reason, message) = network_check::wanted(&health.network.overall_verdict())?;
-    Some(DesiredCondition {
-        type_: network_check::CONDITION,
-        status,
-        reason,
-        message,
-    })
+    Some(DesiredCondition { type_: network_check::CONDITION, status, reason, message })
 }
 
 /// The reason and the message of a node that cannot run pods.
@@ -148,12 +141,7 @@ fn wanted(health: &NodeHealth) -> [DesiredCondition; 5] {
     };
     let ready = match obstacle(health) {
         Some((reason, why)) => wanted("Ready", false, reason, &why),
-        None => wanted(
-            "Ready",
-            true,
-            "KubeletReady",
-            "kubelet is posting ready status",
-        ),
+        None => wanted("Ready", true, "KubeletReady", "kubelet is posting ready status"),
     };
     let (no_network, network_reason, network) = health.network.unavailable();
     [

@@ -71,9 +71,7 @@ impl NodeFacts {
             rustix::process::geteuid().is_root() && missing_prerequisite().is_none();
         let devices = devices::count(&config.grants.devices).into_iter();
         Self {
-            devices: devices
-                .map(|(name, count)| (name.to_owned(), count))
-                .collect(),
+            devices: devices.map(|(name, count)| (name.to_owned(), count)).collect(),
             name: config.name.clone(),
             ip,
             external_ip: super::address::external(config, ip),
@@ -99,9 +97,7 @@ impl NodeFacts {
 
 /// The memory for the kernel, Docker and Skiff: a tenth, from 256 MiB to 1 GiB, but at most a quarter.
 fn default_reserve(memory_bytes: i64) -> i64 {
-    (memory_bytes / 10)
-        .clamp(256 << 20, 1 << 30)
-        .min(memory_bytes / 4)
+    (memory_bytes / 10).clamp(256 << 20, 1 << 30).min(memory_bytes / 4)
 }
 
 /// The node's labels from the agent's configuration. Labels that only an administrator may set are dropped with a

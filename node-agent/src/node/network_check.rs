@@ -28,9 +28,7 @@ pub(super) fn event(
     verdict: &Verdict,
     found: &Value,
 ) -> Option<(&'static str, &'static str, String)> {
-    let failed = found
-        .condition(CONDITION)
-        .filter(|old| old.status() == "True");
+    let failed = found.condition(CONDITION).filter(|old| old.status() == "True");
     match (verdict, failed) {
         (Verdict::Failed { message, .. }, Some(old)) if old.message() == message => None,
         (Verdict::Failed { reason, message }, _) => {

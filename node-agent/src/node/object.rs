@@ -34,10 +34,7 @@ fn annotations(facts: &NodeFacts, found: &Node) -> BTreeMap<String, Option<Strin
     annotations.insert(BACK_WITHIN.into(), None);
     annotations.insert(skiff_api::grace::STOPPING.into(), None);
     let devices = Vec::from_iter(devices(facts, found)).join(",");
-    annotations.insert(
-        DEVICES.into(),
-        Some(devices).filter(|list| !list.is_empty()),
-    );
+    annotations.insert(DEVICES.into(), Some(devices).filter(|list| !list.is_empty()));
     annotations
 }
 
@@ -45,9 +42,7 @@ fn annotations(facts: &NodeFacts, found: &Node) -> BTreeMap<String, Option<Strin
 fn devices<'a>(facts: &'a NodeFacts, found: &'a Node) -> BTreeSet<&'a str> {
     let earlier = annotation(found, DEVICES).split(',');
     let earlier = earlier.filter(|name| found.status().capacity().get(name).is_some());
-    earlier
-        .chain(facts.devices.keys().map(String::as_str))
-        .collect()
+    earlier.chain(facts.devices.keys().map(String::as_str)).collect()
 }
 
 /// The merge patch for the agent's labels and annotations; `None` if they are up to date. Those set by others are
@@ -57,16 +52,10 @@ pub fn changes(facts: &NodeFacts, found: &Value) -> Option<Value> {
     let differing = |field: &str, wanted: BTreeMap<String, Option<String>>| {
         let path = format!("/metadata/{field}");
         let found = found.pointer(&path).unwrap_or(&Value::Null);
-        let differing = wanted
-            .into_iter()
-            .filter(|(key, value)| found[key] != json!(value));
-        differing
-            .map(|(key, value)| (key, json!(value)))
-            .collect::<Map<_, _>>()
+        let differing = wanted.into_iter().filter(|(key, value)| found[key] != json!(value));
+        differing.map(|(key, value)| (key, json!(value))).collect::<Map<_, _>>()
     };
-    let labels = labels(facts)
-        .into_iter()
-        .map(|(key, value)| (key, Some(value)));
+    let labels = labels(facts).into_iter().map(|(key, value)| (key, Some(value)));
     let labels = differing("labels", labels.collect());
     let annotations = differing("annotations", annotations(facts, Node::of(found)));
     if labels.is_empty() && annotations.is_empty() {
@@ -87,11 +76,7 @@ pub(super) fn replication(facts: &NodeFacts, found: &Value) -> Option<Value> {
 pub fn status(facts: &NodeFacts, health: &NodeHealth, found: &Node, now: Millis) -> Option<Value> {
     let resources = resources(facts, found);
     let mut wanted = Map::new();
-    let handlers = facts
-        .docker
-        .handlers
-        .iter()
-        .map(|name| json!({"name": name}));
+    let handlers = facts.docker.handlers.iter().map(|name| json!({"name": name}));
     let handlers = Some(Vec::from_iter(handlers)).filter(|list| !list.is_empty());
     wanted.insert("runtimeHandlers".into(), json!(handlers));
     wanted.insert("addresses".into(), addresses(facts, health, found));
@@ -101,17 +86,13 @@ pub fn status(facts: &NodeFacts, health: &NodeHealth, found: &Node, now: Millis)
     let found = found.status();
     wanted.retain(|field, value| found[field.as_str()] != *value);
     let mut allocatable = resources.clone();
-    let memory_bytes = facts
-        .memory_bytes
-        .saturating_sub(facts.reserved_bytes)
-        .max(0);
+    let memory_bytes = facts.memory_bytes.saturating_sub(facts.reserved_bytes).max(0);
     allocatable.insert("memory".into(), kibibytes(memory_bytes).into());
     for (field, resources) in [("capacity", resources), ("allocatable", allocatable)] {
         // Send only the differences, so that a concurrent change of an extended resource is not overwritten.
         let stored = &found[field];
-        let mut patch: Map<_, _> = entries(stored, "")
-            .map(|(name, _)| (name.to_owned(), Value::Null))
-            .collect();
+        let mut patch: Map<_, _> =
+            entries(stored, "").map(|(name, _)| (name.to_owned(), Value::Null)).collect();
         patch.extend(resources);
         patch.retain(|name, amount| stored[name] != *amount);
         if !patch.is_empty() {
@@ -152,12 +133,9 @@ fn kibibytes(bytes: i64) -> String {
 }
 
 fn addresses(facts: &NodeFacts, health: &NodeHealth, found: &Node) -> Value {
-    let ip = facts
-        .ip
-        .map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));
-    let external = facts
-        .external_ip
-        .map(|ip| json!({"type": "ExternalIP", "address": ip.to_string()}));
+    let ip = facts.ip.map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));
+    let external =
+        facts.external_ip.map(|ip| json!({"type": "ExternalIP", "address": ip.to_string()}));
     let hostname = json!({"type": "Hostname", "address": facts.name});
     let probe = health.network.probe;
     let probe = probe
@@ -182,10 +160,9 @@ fn direct_peers(direct: &DirectPeers, found: &Node) -> Option<Value> {
         DirectPeers::Untested => None,
         // A new node has tested nothing. A node of an older agent has no entry, and keeps its direct routes.
         DirectPeers::Pending if published.is_empty() => Some(entry(&DirectRanges::default())),
-        DirectPeers::Pending => published
-            .iter()
-            .find(|one| one.type_() == type_)
-            .map(|one| one.0.clone()),
+        DirectPeers::Pending => {
+            published.iter().find(|one| one.type_() == type_).map(|one| one.0.clone())
+        }
     }
 }
 

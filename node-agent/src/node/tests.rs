@@ -41,10 +41,7 @@ fn object(facts: &NodeFacts) -> Value {
 }
 
 fn health(engine: Result<(), String>) -> NodeHealth {
-    NodeHealth {
-        docker: Some(engine),
-        ..NodeHealth::default()
-    }
+    NodeHealth { docker: Some(engine), ..NodeHealth::default() }
 }
 
 /// Applies a JSON merge patch, as the API server does.
@@ -80,13 +77,8 @@ fn the_status_is_written_once_and_when_it_changes() {
         "nothing has changed"
     );
 
-    let lost = status(
-        &facts(),
-        &down,
-        skiff_objects::Node::of(&node),
-        Millis(9000),
-    )
-    .expect("the engine is away");
+    let lost = status(&facts(), &down, skiff_objects::Node::of(&node), Millis(9000))
+        .expect("the engine is away");
     merge(&mut node, &lost);
     let ready = node["status"]["conditions"][3].clone();
     assert_eq!(ready["status"], "False");
@@ -96,10 +88,7 @@ fn the_status_is_written_once_and_when_it_changes() {
         "container runtime is down: list containers: the engine does not answer"
     );
     let memory = &node["status"]["conditions"][0];
-    assert_eq!(
-        memory["lastTransitionTime"], "1970-01-01T00:00:00Z",
-        "others stay as they were"
-    );
+    assert_eq!(memory["lastTransitionTime"], "1970-01-01T00:00:00Z", "others stay as they were");
 }
 
 #[test]
@@ -121,18 +110,12 @@ fn devices_are_offered_until_they_are_gone() {
     merge(&mut node, &first);
     let camera = "example.com/camera";
     assert_eq!(node["status"]["allocatable"][camera], "2");
-    let without = NodeFacts {
-        devices: BTreeMap::new(),
-        ..facts()
-    };
+    let without = NodeFacts { devices: BTreeMap::new(), ..facts() };
     let less = status(&without, &up, skiff_objects::Node::of(&node), Millis(0)).expect("less");
     merge(&mut node, &less);
     assert_eq!(node["status"]["allocatable"].get(camera), None);
     assert_eq!(node["status"]["capacity"]["cpu"], "2");
-    assert_eq!(
-        status(&without, &up, skiff_objects::Node::of(&node), Millis(0)),
-        None
-    );
+    assert_eq!(status(&without, &up, skiff_objects::Node::of(&node), Millis(0)), None);
 }
 
 #[test]
@@ -159,24 +142,15 @@ fn a_gateway_says_who_can_approve_it() {
         let labels = json!({"node-restriction.kubernetes.io/gateway": approved});
         json!({"metadata": {"name": "n1", "uid": "u", "labels": labels}})
     };
-    assert_eq!(
-        gateway::unapproved(&facts, &node("")),
-        None,
-        "there is none"
-    );
+    assert_eq!(gateway::unapproved(&facts, &node("")), None, "there is none");
     let listens = Some("0.0.0.0:80".to_owned());
-    facts
-        .network
-        .insert("network.skiff.io/gateway".into(), listens);
+    facts.network.insert("network.skiff.io/gateway".into(), listens);
     assert_eq!(gateway::unapproved(&facts, &node("true")), None);
     let told = gateway::unapproved(&facts, &node("")).expect("nobody has approved it");
     let command = "skiff label node n1 node-restriction.kubernetes.io/gateway=true";
     assert!(told.ends_with(command), "{told}");
     let event = gateway::event(&facts, &node(""), &told, Millis(0));
-    assert_eq!(
-        skiff_api::Kind::Event.schema().conform(&mut event.clone()),
-        Ok(Vec::new())
-    );
+    assert_eq!(skiff_api::Kind::Event.schema().conform(&mut event.clone()), Ok(Vec::new()));
 }
 
 #[test]
@@ -219,10 +193,7 @@ fn labels_of_others_stay() {
 #[test]
 fn the_network_verdict_is_written_and_announced_only_when_it_changes() {
     use skiff_network::check::Verdict::{Failed, Passed, Pending, Unavailable};
-    let failed = |message: &str| Failed {
-        reason: "DNSBlocked",
-        message: message.to_owned(),
-    };
+    let failed = |message: &str| Failed { reason: "DNSBlocked", message: message.to_owned() };
     let steps = [
         (Passed, Some("False"), None),
         (Passed, None, None),
@@ -241,9 +212,7 @@ fn the_network_verdict_is_written_and_announced_only_when_it_changes() {
         assert_eq!(event.map(|(type_, ..)| type_), announced, "{verdict:?}");
         health.network.verdict = verdict;
         let patch = status(&facts(), &health, skiff_objects::Node::of(&node), Millis(0));
-        let condition = patch
-            .as_ref()
-            .map(|patch| &patch["status"]["conditions"][5]);
+        let condition = patch.as_ref().map(|patch| &patch["status"]["conditions"][5]);
         assert_eq!(condition.and_then(|one| one["status"].as_str()), written);
         merge(&mut node, &patch.unwrap_or(json!({})));
     }
@@ -254,29 +223,19 @@ fn extended_resources_of_others_are_kept_and_become_allocatable() {
     let (up, mut node) = (health(Ok(())), object(&facts()));
     let dongle = "example.com/dongle";
     for amount in [json!("4"), json!("2"), Value::Null] {
-        merge(
-            &mut node,
-            &json!({"status": {"capacity": {dongle: amount}}}),
-        );
+        merge(&mut node, &json!({"status": {"capacity": {dongle: amount}}}));
         let patch =
             status(&facts(), &up, skiff_objects::Node::of(&node), Millis(0)).expect("a change");
         assert_eq!(patch["status"]["capacity"].get(dongle), None);
         merge(&mut node, &patch);
         assert_eq!(node["status"]["allocatable"][dongle], amount);
-        assert_eq!(
-            status(&facts(), &up, skiff_objects::Node::of(&node), Millis(0)),
-            None
-        );
+        assert_eq!(status(&facts(), &up, skiff_objects::Node::of(&node), Millis(0)), None);
     }
 }
 
 #[test]
 fn reserved_memory_is_not_allocatable() {
-    let facts = NodeFacts {
-        memory_bytes: 4 << 30,
-        reserved_bytes: 1 << 30,
-        ..facts()
-    };
+    let facts = NodeFacts { memory_bytes: 4 << 30, reserved_bytes: 1 << 30, ..facts() };
     let patch = status(
         &facts,
         &health(Ok(())),

@@ -69,12 +69,7 @@ fn runtime(pod: &DesiredPod) -> Option<String> {
     let class = class.filter(|name| !name.is_empty())?;
     let annotations = pod.wire.metadata.annotations.as_ref();
     let handler = annotations.and_then(|all| all.get(skiff_api::runtime_class::HANDLER));
-    Some(
-        handler
-            .filter(|name| !name.is_empty())
-            .unwrap_or(class)
-            .clone(),
-    )
+    Some(handler.filter(|name| !name.is_empty()).unwrap_or(class).clone())
 }
 
 /// Whether a pod uses the host's user namespace: it sets `hostUsers`, or uses a host feature that Docker allows only in
@@ -94,8 +89,7 @@ fn sysctls(spec: &PodSpec) -> Vec<(String, String)> {
     let context = spec.security_context.iter();
     let all = context.flat_map(|context| context.sysctls.iter().flatten());
     // Sysctl names may use slashes, but Docker requires dots.
-    all.map(|sysctl| (sysctl.name.replace('/', "."), sysctl.value.clone()))
-        .collect()
+    all.map(|sysctl| (sysctl.name.replace('/', "."), sysctl.value.clone())).collect()
 }
 
 /// The PID namespace of a pod's containers.
@@ -118,11 +112,7 @@ pub fn container(
     inputs: ContainerInputs<'_>,
 ) -> Result<ContainerSpec, SecurityError> {
     let spec = pod.spec();
-    let id = Container {
-        pod: pod.pod.clone(),
-        name: wire.name.as_str().into(),
-        attempt,
-    };
+    let id = Container { pod: pod.pod.clone(), name: wire.name.as_str().into(), attempt };
     let expand_args = |list: &Option<Vec<String>>| {
         let list = list.as_ref().filter(|list| !list.is_empty())?;
         Some(expand(list, &inputs.env))
@@ -130,13 +120,8 @@ pub fn container(
     let image = wire.image.clone().unwrap_or_default();
     let lifecycle = wire.lifecycle.as_ref();
     let options = Options::of_container(&pod.wire, &wire.name);
-    let pids = [
-        inputs.policy.grants.pids_limit.0,
-        options.pids.filter(|pids| *pids > 0),
-    ];
-    let user = options
-        .user
-        .filter(|user| !user.is_empty() && !user.starts_with(':'));
+    let pids = [inputs.policy.grants.pids_limit.0, options.pids.filter(|pids| *pids > 0)];
+    let user = options.user.filter(|user| !user.is_empty() && !user.starts_with(':'));
     let mut defaults = inputs.image.clone();
     defaults.user = user.clone().unwrap_or(defaults.user);
     Ok(ContainerSpec {
@@ -165,10 +150,7 @@ pub fn container(
             (Some(true), _) => Stdin::Open,
             (Some(false) | None, _) => Stdin::Closed,
         },
-        spec_hash: pod
-            .part(&wire.name)
-            .map(|part| part.hash.to_string())
-            .unwrap_or_default(),
+        spec_hash: pod.part(&wire.name).map(|part| part.hash.to_string()).unwrap_or_default(),
         env: inputs.env,
         mounts: inputs.mounts,
         devices: inputs.devices,
@@ -181,18 +163,14 @@ pub(crate) fn host_ports(pod: &DesiredPod) -> Vec<PortMapping> {
     if pod.host_network() {
         return Vec::new();
     }
-    let all = pod
-        .containers()
-        .flat_map(|container| container.ports.iter().flatten());
+    let all = pod.containers().flat_map(|container| container.ports.iter().flatten());
     all.filter_map(port).collect()
 }
 
 fn port(port: &ContainerPort) -> Option<PortMapping> {
     Some(PortMapping {
         host_ip: port.host_ip.as_deref().and_then(|ip| ip.parse().ok()),
-        host_port: u16::try_from(port.host_port?)
-            .ok()
-            .filter(|port| *port != 0)?,
+        host_port: u16::try_from(port.host_port?).ok().filter(|port| *port != 0)?,
         container_port: u16::try_from(port.container_port).ok()?,
         protocol: protocol(port),
     })

@@ -55,17 +55,13 @@ pub fn field(path: &str, pod: &DesiredPod, node: &NodeContext) -> Result<String,
         "metadata.labels" => lines(pod.wire.metadata.labels.as_ref()),
         "metadata.annotations" => lines(pod.wire.metadata.annotations.as_ref()),
         "spec.nodeName" => node.node.clone(),
-        "spec.serviceAccountName" => pod
-            .spec()
-            .service_account_name
-            .clone()
-            .unwrap_or_else(|| "default".into()),
+        "spec.serviceAccountName" => {
+            pod.spec().service_account_name.clone().unwrap_or_else(|| "default".into())
+        }
         "status.hostIP" | "status.hostIPs" => ip(node.host_ip),
-        "status.podIP" | "status.podIPs" => ip(if pod.host_network() {
-            node.host_ip
-        } else {
-            node.pod_ip
-        }),
+        "status.podIP" | "status.podIPs" => {
+            ip(if pod.host_network() { node.host_ip } else { node.pod_ip })
+        }
         _ => return Err(FieldError::Field(path.to_owned())),
     })
 }
@@ -121,9 +117,7 @@ pub fn resource(
 ) -> Result<String, FieldError> {
     let name = selector.container_name.as_deref();
     let container = match name.filter(|name| !name.is_empty()) {
-        Some(name) => pod
-            .container(name)
-            .ok_or_else(|| FieldError::Container(name.into()))?,
+        Some(name) => pod.container(name).ok_or_else(|| FieldError::Container(name.into()))?,
         None => own.ok_or_else(|| FieldError::Container(String::new()))?,
     };
     let unknown = || FieldError::Resource(selector.resource.clone());
@@ -135,11 +129,7 @@ pub fn resource(
         _ => return Err(unknown()),
     };
     let amount = amounts.and_then(|amounts| amounts.get(name));
-    let parse = if name == "cpu" {
-        quantity::millicores
-    } else {
-        quantity::units
-    };
+    let parse = if name == "cpu" { quantity::millicores } else { quantity::units };
     let spare = match (list, name) {
         ("limits", "cpu") => node.cpu_millicores,
         ("limits", "memory") => node.memory_bytes,

@@ -108,13 +108,7 @@ pub fn build(
     node: &NodeContext,
     services: Vec<(String, String)>,
 ) -> Result<Vec<(String, String)>, EnvError> {
-    let mut builder = Builder {
-        container,
-        pod,
-        refs,
-        node,
-        env: Env::default(),
-    };
+    let mut builder = Builder { container, pod, refs, node, env: Env::default() };
     for (name, value) in services {
         builder.env.set(&name, value)?;
     }
@@ -157,11 +151,7 @@ pub fn expand_all(text: &str, env: &[(String, String)]) -> Result<String, Vec<St
     };
     let expanded = expand_with(text, &find, &mut { BYTES_MAX });
     let missing = missing.into_inner();
-    if missing.is_empty() {
-        Ok(expanded)
-    } else {
-        Err(missing.into_iter().collect())
-    }
+    if missing.is_empty() { Ok(expanded) } else { Err(missing.into_iter().collect()) }
 }
 
 /// Expands `$(NAME)` references in `text`, looking them up with `find`. `budget` limits the total bytes substituted.
@@ -174,9 +164,8 @@ fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>, budget: &mut u
         if let Some(escaped) = after.strip_prefix('$') {
             out.push('$');
             rest = escaped;
-        } else if let Some((name, behind)) = after
-            .strip_prefix('(')
-            .and_then(|open| open.split_once(')'))
+        } else if let Some((name, behind)) =
+            after.strip_prefix('(').and_then(|open| open.split_once(')'))
         {
             match (*budget > 0).then(|| find(name)).flatten() {
                 Some(value) => {
@@ -246,10 +235,7 @@ impl Builder<'_> {
                 if optional.unwrap_or(false) {
                     continue;
                 }
-                return Err(EnvError::Missing {
-                    kind,
-                    name: name.clone(),
-                });
+                return Err(EnvError::Missing { kind, name: name.clone() });
             };
             let prefix = source.prefix.as_deref().unwrap_or("");
             for (key, value) in data {
@@ -270,10 +256,7 @@ impl Builder<'_> {
     }
 
     fn resolve(&self, variable: &str, source: &EnvVarSource) -> Result<Option<String>, EnvError> {
-        let wrong = |source| EnvError::Field {
-            variable: variable.to_owned(),
-            source,
-        };
+        let wrong = |source| EnvError::Field { variable: variable.to_owned(), source };
         if let Some(field) = &source.field_ref {
             let value = downward_api::field(&field.field_path, self.pod, self.node);
             return value.map(Some).map_err(wrong);
@@ -288,9 +271,7 @@ impl Builder<'_> {
         if let Some(secret) = &source.secret_key_ref {
             return self.key(RefKind::Secret, &secret.name, &secret.key, secret.optional);
         }
-        Err(EnvError::NoSource {
-            variable: variable.to_owned(),
-        })
+        Err(EnvError::NoSource { variable: variable.to_owned() })
     }
 
     fn key(
@@ -304,10 +285,7 @@ impl Builder<'_> {
         match data.and_then(|data| data.get(key)) {
             Some(value) => text(kind, name, key, value).map(Some),
             None if optional.unwrap_or(false) => Ok(None),
-            None if data.is_none() => Err(EnvError::Missing {
-                kind,
-                name: name.to_owned(),
-            }),
+            None if data.is_none() => Err(EnvError::Missing { kind, name: name.to_owned() }),
             None => Err(EnvError::NoKey {
                 kind,
                 namespace: self.pod.pod.namespace.to_string(),

@@ -48,10 +48,7 @@ impl Hostname {
             let cluster = &cluster.ok_or(NoDnsServer)?.domain;
             Ok(format!("{subdomain}.{}.svc.{cluster}", pod.pod.namespace))
         };
-        Ok(Self {
-            short: hostname(pod),
-            domain: subdomain.map(domain).transpose()?,
-        })
+        Ok(Self { short: hostname(pod), domain: subdomain.map(domain).transpose()? })
     }
 
     /// The host name to set in the sandbox: the FQDN with `setHostnameAsFQDN`, otherwise the short name.

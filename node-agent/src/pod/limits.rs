@@ -34,11 +34,7 @@ impl PodLimit {
                 Role::Ephemeral => {}
             }
         }
-        Self {
-            amount: peak.max(steady),
-            is_set,
-            is_complete,
-        }
+        Self { amount: peak.max(steady), is_set, is_complete }
     }
 }
 

@@ -49,9 +49,7 @@ impl NodePolicy {
     pub fn refusal(&self, spec: &PodSpec) -> Option<(Rejection, String)> {
         let has = |name: &str| self.security.iter().any(|found| found == name);
         let context = spec.security_context.as_ref();
-        let mut sysctls = context
-            .into_iter()
-            .flat_map(|context| context.sysctls.iter().flatten());
+        let mut sysctls = context.into_iter().flat_map(|context| context.sysctls.iter().flatten());
         if let Some(sysctl) =
             sysctls.find(|sysctl| !allows_sysctl(&self.grants.sysctls, &sysctl.name))
         {
@@ -112,16 +110,8 @@ mod tests {
         let cases: [(&str, Value, &str); 10] = [
             ("a plain pod", json!({}), ""),
             ("a safe sysctl", sysctl("net.ipv4.tcp_syncookies"), ""),
-            (
-                "the same with slashes",
-                sysctl("net/ipv4/tcp_syncookies"),
-                "",
-            ),
-            (
-                "one that is allowed by its beginning",
-                sysctl("net.core.somaxconn"),
-                "",
-            ),
+            ("the same with slashes", sysctl("net/ipv4/tcp_syncookies"), ""),
+            ("one that is allowed by its beginning", sysctl("net.core.somaxconn"), ""),
             ("one that is allowed by name", sysctl("kernel.msgmax"), ""),
             (
                 "another one",
@@ -143,11 +133,7 @@ mod tests {
         ];
         for (name, spec, expected) in cases {
             let spec: PodSpec = serde_json::from_value(spec).expect("a spec");
-            assert_eq!(
-                allowance.refusal(&spec).unzip().1.unwrap_or_default(),
-                expected,
-                "{name}"
-            );
+            assert_eq!(allowance.refusal(&spec).unzip().1.unwrap_or_default(), expected, "{name}");
             let able = NodePolicy {
                 security: vec!["apparmor".into(), "userns".into()],
                 ..allowance.clone()

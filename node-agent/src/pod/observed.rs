@@ -49,9 +49,7 @@ impl ObservedPod {
     /// started.
     #[must_use]
     pub fn current_sandbox(&self) -> Option<&SandboxId> {
-        let started = self
-            .all()
-            .filter(|one| one.state != ContainerState::Created);
+        let started = self.all().filter(|one| one.state != ContainerState::Created);
         let last = || started.max_by_key(|one| one.created_at);
         let running = self.sandbox().map(|sandbox| &sandbox.id);
         running.or_else(|| last().map(|one| &one.sandbox))
@@ -75,16 +73,12 @@ impl ObservedPod {
     #[must_use]
     pub fn was_interrupted(&self, ended: &ObservedContainer) -> bool {
         self.interrupted.contains(&ended.id)
-            || self
-                .sandbox()
-                .is_none_or(|sandbox| sandbox.id != ended.sandbox)
+            || self.sandbox().is_none_or(|sandbox| sandbox.id != ended.sandbox)
     }
 
     /// The ids of the running containers.
     pub(crate) fn running_ids(&self) -> impl Iterator<Item = &str> {
-        self.all()
-            .filter(|one| is_running(one))
-            .map(|one| &*one.id.0)
+        self.all().filter(|one| is_running(one)).map(|one| &*one.id.0)
     }
 
     /// All attempts of all containers.
@@ -134,7 +128,5 @@ pub fn group_by_pod(observed: Observed) -> ObservedPods {
 }
 
 fn entry<'a>(observed_pods: &'a mut ObservedPods, pod: &PodRef) -> &'a mut ObservedPod {
-    observed_pods
-        .entry(Arc::clone(&pod.uid))
-        .or_insert_with(|| ObservedPod::empty(pod.clone()))
+    observed_pods.entry(Arc::clone(&pod.uid)).or_insert_with(|| ObservedPod::empty(pod.clone()))
 }

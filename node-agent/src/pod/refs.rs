@@ -116,9 +116,6 @@ fn held(kind: RefKind, object: &Value) -> ObjectData {
             data: read("data", |text| text.into()),
             binary: read("binaryData", encoded),
         },
-        RefKind::Secret => ObjectData {
-            data: read("data", encoded),
-            binary: Data::new(),
-        },
+        RefKind::Secret => ObjectData { data: read("data", encoded), binary: Data::new() },
     }
 }

@@ -50,9 +50,8 @@ pub fn admit(pods: &mut Pods, node: &NodeContext) {
         return;
     }
     let living = pods.iter().filter(|(_, pod)| !pod.terminal);
-    let mut given: BTreeMap<Arc<str>, Requests> = living
-        .map(|(uid, pod)| (Arc::clone(uid), requests(&granted(pod))))
-        .collect();
+    let mut given: BTreeMap<Arc<str>, Requests> =
+        living.map(|(uid, pod)| (Arc::clone(uid), requests(&granted(pod)))).collect();
     // Handle shrinking pods first, since they free resources for the growing ones.
     resized.sort_by_key(|pod| {
         let (wanted, had) = (requests(&pod.spec()), given.get(&pod.pod.uid));
@@ -100,10 +99,7 @@ fn check_fit<'a>(
     node: &NodeContext,
 ) -> Option<PendingResize> {
     let (cpu, memory) = others.fold((0_i64, 0_i64), |(cpu, memory), other| {
-        (
-            cpu.saturating_add(other.cpu_millicores),
-            memory.saturating_add(other.memory_bytes),
-        )
+        (cpu.saturating_add(other.cpu_millicores), memory.saturating_add(other.memory_bytes))
     });
     let amounts = [
         Amount {

@@ -63,19 +63,12 @@ fn of_cluster(
     cluster: Option<&ClusterDns>,
 ) -> Result<ResolvConf, NoDnsServer> {
     let ClusterDns { address, domain } = cluster.ok_or(NoDnsServer)?;
-    let mut searches = vec![
-        format!("{namespace}.svc.{domain}"),
-        format!("svc.{domain}"),
-        domain.clone(),
-    ];
+    let mut searches =
+        vec![format!("{namespace}.svc.{domain}"), format!("svc.{domain}"), domain.clone()];
     for search in &host.searches {
         push_new(&mut searches, search.clone());
     }
-    Ok(ResolvConf {
-        servers: vec![*address],
-        searches,
-        options: vec![NDOTS.to_owned()],
-    })
+    Ok(ResolvConf { servers: vec![*address], searches, options: vec![NDOTS.to_owned()] })
 }
 
 /// The host's `resolv.conf`, adapted for a pod. Loopback name servers are unreachable from the pod network, so they are

@@ -41,10 +41,7 @@ impl TokenSpec {
 pub(crate) fn wanted(pod: &DesiredPod) -> Vec<TokenSpec> {
     let projected = pod.volumes().filter_map(|volume| volume.projected.as_ref());
     let sources = projected.flat_map(|projected| projected.sources.iter().flatten());
-    sources
-        .filter_map(|source| source.service_account_token.as_ref())
-        .map(TokenSpec::of)
-        .collect()
+    sources.filter_map(|source| source.service_account_token.as_ref()).map(TokenSpec::of).collect()
 }
 
 /// Gives `token`, `ca.crt` and `namespace` to the containers that were stored without them, unless
@@ -57,10 +54,7 @@ pub(crate) fn automount(spec: &mut PodSpec) {
     let inits = spec.init_containers.iter_mut().flatten();
     for container in inits.chain(&mut spec.containers) {
         let mounts = container.volume_mounts.get_or_insert_default();
-        if !mounts
-            .iter()
-            .any(|mount| blocks_token_mount(&mount.mount_path))
-        {
+        if !mounts.iter().any(|mount| blocks_token_mount(&mount.mount_path)) {
             mounts.push(VolumeMount {
                 name: VOLUME.into(),
                 mount_path: TOKEN_PATH.into(),

@@ -144,9 +144,7 @@ impl Failures {
     /// Records a failure, and increments the count if the previous one was of the same kind.
     pub fn record(&mut self, uid: &Arc<str>, container: &Arc<str>, failure: Failure) {
         let pod = self.0.entry(Arc::clone(uid)).or_default();
-        let before = pod
-            .get(container)
-            .filter(|before| before.kind == failure.kind);
+        let before = pod.get(container).filter(|before| before.kind == failure.kind);
         let count = before.map_or(1, |before| before.count.saturating_add(1));
         pod.insert(Arc::clone(container), Failure { count, ..failure });
     }

@@ -18,11 +18,7 @@ pub(crate) struct BlockingArchiveReader {
 
 impl BlockingArchiveReader {
     pub(crate) fn new(archive: Archive) -> Self {
-        Self {
-            archive: archive.fuse().boxed(),
-            rest: Bytes::new(),
-            runtime: Handle::current(),
-        }
+        Self { archive: archive.fuse().boxed(), rest: Bytes::new(), runtime: Handle::current() }
     }
 }
 

@@ -112,11 +112,7 @@ impl DockerRuntime {
             docker: open(host)?,
             freezer: Freezer::new(host)?,
             socket: host.strip_prefix("unix://").unwrap_or(host).into(),
-            owner: Owner {
-                instance: config.instance,
-                node: config.node,
-                home: config.data_dir,
-            },
+            owner: Owner { instance: config.instance, node: config.node, home: config.data_dir },
             prerequisites: Arc::default(),
             details: list::InspectionCache::default(),
             addresses: addresses::Addresses::default(),
@@ -231,9 +227,7 @@ impl Runtime for DockerRuntime {
 
     fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> RuntimeFuture<'a, NodeNetwork> {
         Box::pin(async {
-            let prepared = self
-                .prerequisites
-                .prepare(&self.docker, &self.owner, *network);
+            let prepared = self.prerequisites.prepare(&self.docker, &self.owner, *network);
             prepared.await.map(|ready| ready.network)
         })
     }

@@ -204,9 +204,7 @@ impl Runtime for SimRuntime {
     }
 
     fn run_sandbox<'a>(&'a self, spec: &'a SandboxSpec) -> RuntimeFuture<'a, SandboxId> {
-        self.call(Step::CreateSandbox, |world, now| {
-            world.run_sandbox(spec, now)
-        })
+        self.call(Step::CreateSandbox, |world, now| world.run_sandbox(spec, now))
     }
 
     fn sandbox_ip<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, Option<IpAddr>> {
@@ -226,9 +224,7 @@ impl Runtime for SimRuntime {
         id: &'a ContainerId,
         resources: &'a Resources,
     ) -> RuntimeFuture<'a, ()> {
-        self.call(Step::ResizeContainer, |world, _| {
-            world.resize(id, resources)
-        })
+        self.call(Step::ResizeContainer, |world, _| world.resize(id, resources))
     }
 
     /// Does not wait for the grace period. A container that ignores SIGTERM is killed immediately, with its exit time
@@ -245,9 +241,7 @@ impl Runtime for SimRuntime {
         id: &'a ContainerId,
         signal: &'a str,
     ) -> RuntimeFuture<'a, ()> {
-        self.call(Step::StopContainer, |world, now| {
-            world.signal(id, signal, now)
-        })
+        self.call(Step::StopContainer, |world, now| world.signal(id, signal, now))
     }
 
     fn remove_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()> {
@@ -286,9 +280,7 @@ impl Runtime for SimRuntime {
         credentials: Option<&'a Credentials>,
         _progress: &'a Progress,
     ) -> RuntimeFuture<'a, ImageInfo> {
-        self.call(Step::PullImage, move |world, _| {
-            world.images.pull(image, credentials)
-        })
+        self.call(Step::PullImage, move |world, _| world.images.pull(image, credentials))
     }
 
     /// A simulated archive is text with one image name per line.
@@ -303,9 +295,8 @@ impl Runtime for SimRuntime {
                 text.extend_from_slice(&piece);
             }
             let text = String::from_utf8_lossy(&text).into_owned();
-            let load = self.call(Step::LoadImages, move |world, _| {
-                Ok(world.images.load(text.lines()))
-            });
+            let load =
+                self.call(Step::LoadImages, move |world, _| Ok(world.images.load(text.lines())));
             load.await
         })
     }
@@ -329,10 +320,7 @@ impl Runtime for SimRuntime {
 
     fn disk_use<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, super::DiskUsage> {
         self.call(Step::List, |world, _| {
-            Ok(super::DiskUsage {
-                bytes: world.disk_use(id),
-                inodes: 0,
-            })
+            Ok(super::DiskUsage { bytes: world.disk_use(id), inodes: 0 })
         })
     }
 

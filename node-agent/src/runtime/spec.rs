@@ -296,11 +296,7 @@ impl Resources {
     /// Keeps only the limits that can be changed on a running container.
     #[must_use]
     pub const fn changeable(self) -> Self {
-        Self {
-            pids: None,
-            oom_score_adj: None,
-            ..self
-        }
+        Self { pids: None, oom_score_adj: None, ..self }
     }
 }
 

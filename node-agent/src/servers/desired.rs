@@ -95,14 +95,8 @@ fn without_records(mut pod: Value) -> Value {
     if let Some(fields) = pod.pointer_mut("/metadata/managedFields") {
         fields.take();
     }
-    let conditions = pod
-        .pointer_mut("/status/conditions")
-        .and_then(Value::as_array_mut);
-    for condition in conditions
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_object_mut)
-    {
+    let conditions = pod.pointer_mut("/status/conditions").and_then(Value::as_array_mut);
+    for condition in conditions.into_iter().flatten().filter_map(Value::as_object_mut) {
         condition.retain(|field, _| !field.ends_with("Time"));
     }
     pod
@@ -114,9 +108,7 @@ pub(crate) fn read(value: Value) -> Option<(Arc<str>, Arc<DesiredPod>)> {
         .or_else(|_| skiff_api::typed(&without_records(value.clone())))
     {
         Ok(mut pod) => {
-            pod.spec
-                .iter_mut()
-                .for_each(crate::pod::service_account::automount);
+            pod.spec.iter_mut().for_each(crate::pod::service_account::automount);
             let mut pod = DesiredPod::read(pod)?;
             let spec = value.get("spec").unwrap_or(&Value::Null);
             pod.unmet = skiff_api::unmet(spec, "spec");
@@ -141,10 +133,7 @@ mod tests {
         let pod =
             |uid: &str| json!({"metadata": {"name": uid, "uid": uid}, "spec": {"containers": []}});
         let mut desired = Desired::default();
-        apply(
-            &mut desired,
-            Event::Restarted(vec![pod("a"), pod("b"), pod("c")]),
-        );
+        apply(&mut desired, Event::Restarted(vec![pod("a"), pod("b"), pod("c")]));
         apply(&mut desired, Event::Deleted(pod("a")));
         apply(&mut desired, Event::Deleted(pod("never seen")));
         // Pod `c` is missing from the relist but is not killed: how it was deleted is unknown, and the list may come

@@ -140,9 +140,7 @@ fn read(response: &ServerList) -> Result<Vec<Server>, DiscoveryError> {
         server.tls().then_some(server).ok_or_else(plain)
     };
     let addresses = response.servers.iter().map(over_tls);
-    addresses
-        .collect::<Result<_, _>>()
-        .map_err(DiscoveryError::Address)
+    addresses.collect::<Result<_, _>>().map_err(DiscoveryError::Address)
 }
 
 /// The task that keeps the server list up to date.

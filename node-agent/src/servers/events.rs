@@ -90,14 +90,8 @@ impl Outbox {
 #[must_use]
 pub fn channel() -> (Events, Outbox) {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    let events = Events {
-        queue: sender,
-        fault: None,
-    };
-    let outbox = Outbox {
-        queue: receiver,
-        waiting: VecDeque::new(),
-    };
+    let events = Events { queue: sender, fault: None };
+    let outbox = Outbox { queue: receiver, waiting: VecDeque::new() };
     (events, outbox)
 }
 
@@ -164,9 +158,7 @@ impl Events {
 
 fn truncate(mut message: String) -> String {
     if message.len() > MESSAGE_MAX {
-        let end = (0..=MESSAGE_MAX - 3)
-            .rev()
-            .find(|end| message.is_char_boundary(*end));
+        let end = (0..=MESSAGE_MAX - 3).rev().find(|end| message.is_char_boundary(*end));
         message.truncate(end.unwrap_or(0));
         message.push_str("...");
     }
@@ -186,10 +178,8 @@ pub async fn send(mut outbox: Outbox, servers: Arc<dyn Servers>, node: &str) {
     let mut known: BTreeMap<PodEvent, SentEvent> = BTreeMap::new();
     while let Some((pod_event, count)) = outbox.next().await {
         let now = wall_clock();
-        let before = known
-            .get(&pod_event)
-            .filter(|known| now.since(known.last) < DEDUP_WINDOW)
-            .cloned();
+        let before =
+            known.get(&pod_event).filter(|known| now.since(known.last) < DEDUP_WINDOW).cloned();
         let sent = match before {
             Some(before) => repeat(&*servers, &pod_event, before, count, now).await,
             None => None,
@@ -221,15 +211,8 @@ async fn repeat(
     let count = before.count.saturating_add(more);
     let key = Key::new(Kind::Event, &pod_event.pod.namespace, &before.name);
     let patch = json!({"count": count, "lastTimestamp": now.rfc3339()});
-    match servers
-        .patch_event(&key, with_code(patch, pod_event.fault.as_ref()))
-        .await
-    {
-        Ok(Presence::Known) => Some(SentEvent {
-            count,
-            last: now,
-            ..before
-        }),
+    match servers.patch_event(&key, with_code(patch, pod_event.fault.as_ref())).await {
+        Ok(Presence::Known) => Some(SentEvent { count, last: now, ..before }),
         Ok(Presence::Gone) => None,
         Err(error) => {
             tracing::debug!(error = %Chain(&error), "cannot update the count of an Event");
@@ -249,11 +232,7 @@ async fn first(
     let event = object(pod_event, &name, node, count, now);
     let event = with_code(event, pod_event.fault.as_ref());
     match servers.create_event(&pod_event.pod.namespace, event).await {
-        Ok(()) => Some(SentEvent {
-            name,
-            count,
-            last: now,
-        }),
+        Ok(()) => Some(SentEvent { name, count, last: now }),
         Err(error) => {
             tracing::debug!(error = %Chain(&error), "cannot create an Event");
             None
@@ -264,9 +243,7 @@ async fn first(
 /// Adds the code of a fault to an Event, or to a patch for one.
 fn with_code(mut body: Value, fault: Option<&Fault>) -> Value {
     if let Some(fault) = fault {
-        body.metadata_mut()
-            .annotations_mut()
-            .insert(fault::ANNOTATION, fault.encode());
+        body.metadata_mut().annotations_mut().insert(fault::ANNOTATION, fault.encode());
     }
     body
 }
@@ -294,9 +271,7 @@ fn object(pod_event: &PodEvent, name: &str, node: &str, count: u32, now: Millis)
         "lastTimestamp": at,
         "count": count,
     });
-    let object = event
-        .pointer_mut("/involvedObject")
-        .and_then(Value::as_object_mut);
+    let object = event.pointer_mut("/involvedObject").and_then(Value::as_object_mut);
     if let Some(object) = object.filter(|_| !pod_event.field_path.is_empty()) {
         object.insert("fieldPath".into(), json!(pod_event.field_path));
     }
@@ -317,11 +292,7 @@ mod tests {
     #[tokio::test]
     async fn a_rare_event_is_sent_although_repeats_come_faster_than_they_are_sent() {
         let (events, mut outbox) = channel();
-        let pod = PodRef {
-            namespace: "d".into(),
-            name: "p".into(),
-            uid: "u".into(),
-        };
+        let pod = PodRef { namespace: "d".into(), name: "p".into(), uid: "u".into() };
         let flood = || (0..400).for_each(|_| events.warn(&pod, "Unhealthy", String::new()));
         flood();
         assert_eq!(outbox.next().await.unwrap().1, 400);

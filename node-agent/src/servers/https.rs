@@ -43,9 +43,7 @@ pub(crate) async fn await_first_bytes(
     server: &Server,
 ) -> Result<(), DialError> {
     let first = dial::within(HANDSHAKE_TIMEOUT, stream.fill_buf()).await;
-    first
-        .map(drop)
-        .map_err(|err| DialError::Tls(server.authority(), err))
+    first.map(drop).map_err(|err| DialError::Tls(server.authority(), err))
 }
 
 /// Sends one HTTP/1.1 request over an open stream. Reads at most `limit` bytes of the response body and discards the

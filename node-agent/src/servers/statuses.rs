@@ -50,14 +50,12 @@ impl Statuses {
     pub fn enqueue(&self, pod: &DesiredPod, status: PodStatus) {
         let known = pod.wire.status.as_ref() == Some(&status);
         let mut pods = self.lock();
-        let entry = pods
-            .entry(Arc::clone(&pod.pod.uid))
-            .or_insert_with(|| Entry {
-                pod: pod.pod.clone(),
-                waiting: None,
-                sent: None,
-                in_flight: false,
-            });
+        let entry = pods.entry(Arc::clone(&pod.pod.uid)).or_insert_with(|| Entry {
+            pod: pod.pod.clone(),
+            waiting: None,
+            sent: None,
+            in_flight: false,
+        });
         let recently_sent = entry
             .sent
             .as_ref()
@@ -122,9 +120,7 @@ impl Statuses {
     /// Takes the next status to send and marks it as in flight.
     fn take(&self) -> Option<(PodRef, PodStatus)> {
         let mut pods = self.lock();
-        let entry = pods
-            .values_mut()
-            .find(|e| e.waiting.is_some() && !e.in_flight)?;
+        let entry = pods.values_mut().find(|e| e.waiting.is_some() && !e.in_flight)?;
         let status = entry.waiting.take()?;
         entry.sent = Some((status.clone(), Instant::now()));
         entry.in_flight = true;
@@ -177,13 +173,8 @@ fn null_missing_texts(of: &mut Value) {
 }
 
 /// The condition types that the agent sets and never removes.
-const PERMANENT_TYPES: [&str; 5] = [
-    "Initialized",
-    "Ready",
-    "ContainersReady",
-    "PodScheduled",
-    skiff_api::gateway::FIRST_ANSWER,
-];
+const PERMANENT_TYPES: [&str; 5] =
+    ["Initialized", "Ready", "ContainersReady", "PodScheduled", skiff_api::gateway::FIRST_ANSWER];
 
 /// The condition types that exist only while a resize is pending or in progress.
 pub(crate) const RESIZE_TYPES: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];

@@ -150,18 +150,14 @@ pub fn next_actions(inputs: &ActionInputs<'_>) -> BTreeMap<Arc<str>, PodActions>
         let observed = inputs.observed_pods.get(uid).unwrap_or(&missing);
         (Arc::clone(uid), next_pod_actions(inputs, pod, observed))
     });
-    let orphans = inputs
-        .observed_pods
-        .iter()
-        .filter(|(uid, _)| !inputs.desired.contains_key(*uid))
-        .map(|(uid, observed)| {
-            let grace = orphan_grace(inputs.killed, uid);
-            (Arc::clone(uid), orphan(observed, grace))
-        });
-    desired
-        .chain(orphans)
-        .filter(|(_, actions)| *actions != PodActions::default())
-        .collect()
+    let orphans =
+        inputs.observed_pods.iter().filter(|(uid, _)| !inputs.desired.contains_key(*uid)).map(
+            |(uid, observed)| {
+                let grace = orphan_grace(inputs.killed, uid);
+                (Arc::clone(uid), orphan(observed, grace))
+            },
+        );
+    desired.chain(orphans).filter(|(_, actions)| *actions != PodActions::default()).collect()
 }
 
 /// Computes the actions for one pod that is bound to this node.
@@ -212,10 +208,7 @@ pub fn has_failed_init(pod: &DesiredPod, observed: &ObservedPod) -> bool {
 /// Whether init containers that cannot run again have prepared a sandbox that is gone, with its network and memory.
 fn has_lost_init(pod: &DesiredPod, observed: &ObservedPod) -> bool {
     let has_run = |role: Role| {
-        let mut own = pod
-            .parts
-            .iter()
-            .filter(|part| part.role == role && pod.runs_once(part));
+        let mut own = pod.parts.iter().filter(|part| part.role == role && pod.runs_once(part));
         own.any(|part| completion::has_run(observed, part))
     };
     observed.sandbox().is_none() && has_run(Role::Init) && !has_run(Role::Main)
@@ -244,9 +237,7 @@ fn finalize(pod: &DesiredPod, observed: &ObservedPod, now: Millis) -> PodActions
         return PodActions::of(actions);
     }
     actions.extend(remove_sandboxes(observed));
-    let created = observed
-        .all()
-        .filter(|container| container.state == ContainerState::Created);
+    let created = observed.all().filter(|container| container.state == ContainerState::Created);
     actions.extend(created.map(|container| Action::RemoveContainer(container.id.clone())));
     PodActions::of(actions)
 }
@@ -273,12 +264,7 @@ fn is_report_overdue(pod: &DesiredPod, observed: &ObservedPod, now: Millis) -> b
 
 /// Stops a pod for a shutdown of the host. Without its sandbox, it later starts with its init containers.
 fn halt(pod: &DesiredPod, observed: &ObservedPod) -> PodActions {
-    let mut actions = stop_all(
-        Some(pod),
-        observed,
-        pod.shutdown_grace(),
-        &StopReason::Deleted,
-    );
+    let mut actions = stop_all(Some(pod), observed, pod.shutdown_grace(), &StopReason::Deleted);
     actions.extend(remove_sandboxes(observed));
     PodActions::of(actions)
 }
@@ -307,11 +293,7 @@ fn orphan(observed: &ObservedPod, grace: Duration) -> PodActions {
 /// The grace period of a pod that no longer exists in the API: zero if it was force-deleted.
 #[must_use]
 pub fn orphan_grace(killed: &BTreeSet<Arc<str>>, uid: &str) -> Duration {
-    if killed.contains(uid) {
-        Duration::ZERO
-    } else {
-        ORPHAN_GRACE
-    }
+    if killed.contains(uid) { Duration::ZERO } else { ORPHAN_GRACE }
 }
 
 /// Stops all non-sidecar containers together, then the sidecars one by one in reverse start order.
@@ -323,8 +305,7 @@ fn stop_all(
 ) -> Vec<Action> {
     let role = |container: &ObservedContainer| {
         let name = &container.container.name;
-        pod.and_then(|pod| pod.part(name))
-            .map_or(Role::Main, |part| part.role)
+        pod.and_then(|pod| pod.part(name)).map_or(Role::Main, |part| part.role)
     };
     let stop = |container: &ObservedContainer| Stop {
         id: container.id.clone(),
@@ -333,33 +314,22 @@ fn stop_all(
         why: why.clone(),
     };
     let running = || observed.all().filter(|container| is_running(container));
-    let first: Vec<Stop> = running()
-        .filter(|c| role(c) != Role::Sidecar)
-        .map(stop)
-        .collect();
+    let first: Vec<Stop> = running().filter(|c| role(c) != Role::Sidecar).map(stop).collect();
     let order = |name: &str| pod.and_then(|pod| pod.parts.iter().position(|p| &*p.name == name));
     let mut sidecars: Vec<&ObservedContainer> =
         running().filter(|c| role(c) == Role::Sidecar).collect();
     sidecars.sort_by_key(|container| std::cmp::Reverse(order(&container.container.name)));
     let first = (!first.is_empty()).then_some(Action::Stop(first));
-    first
-        .into_iter()
-        .chain(sidecars.into_iter().map(|c| Action::Stop(vec![stop(c)])))
-        .collect()
+    first.into_iter().chain(sidecars.into_iter().map(|c| Action::Stop(vec![stop(c)]))).collect()
 }
 
 fn remove_all(observed: &ObservedPod) -> Vec<Action> {
-    let containers = observed
-        .all()
-        .map(|container| Action::RemoveContainer(container.id.clone()));
+    let containers = observed.all().map(|container| Action::RemoveContainer(container.id.clone()));
     containers.chain(remove_sandboxes(observed)).collect()
 }
 
 fn remove_sandboxes(observed: &ObservedPod) -> impl Iterator<Item = Action> {
-    observed
-        .sandboxes
-        .iter()
-        .map(|sandbox| Action::RemoveSandbox(sandbox.id.clone()))
+    observed.sandboxes.iter().map(|sandbox| Action::RemoveSandbox(sandbox.id.clone()))
 }
 
 /// Removes the non-running attempts that are older than the newest `ATTEMPTS_KEPT`.

@@ -31,9 +31,7 @@ const UNSEEN_MAX: Duration = Duration::from_secs(120);
 #[must_use]
 pub fn is_fenced(pod: &DesiredPod) -> bool {
     let annotations = pod.wire.metadata.annotations.as_ref();
-    annotations
-        .and_then(|all| all.get(FENCED))
-        .is_some_and(|word| word == "true")
+    annotations.and_then(|all| all.get(FENCED)).is_some_and(|word| word == "true")
 }
 
 /// The leases of a node, and the containers that depend on them.
@@ -54,19 +52,11 @@ impl Fence {
     /// Creates the fencing state of a starting agent. The previous agent extended the leases to cover its restart; this
     /// revokes that extension in the watchdog. Longer leases are cut too, until the leader renews them.
     pub(crate) async fn take_over(config: &AgentConfig) -> Self {
-        let watchdog = Watchdog {
-            program: config.program.clone(),
-            socket: config.data_dir.join("watchdog"),
-        };
+        let watchdog =
+            Watchdog { program: config.program.clone(), socket: config.data_dir.join("watchdog") };
         // Errors are ignored: usually no watchdog is running.
-        watchdog
-            .send(&WatchdogCommand::Shorten(now() + LEASE))
-            .await
-            .ok();
-        Self {
-            watchdog,
-            ..Self::default()
-        }
+        watchdog.send(&WatchdogCommand::Shorten(now() + LEASE)).await.ok();
+        Self { watchdog, ..Self::default() }
     }
 
     /// The `skiff` binary that runs helper processes.
@@ -85,10 +75,7 @@ impl Fence {
     }
 
     fn has_expired(&self, pod: &str) -> bool {
-        self.leases
-            .borrow()
-            .end(pod)
-            .is_some_and(|end| end <= now())
+        self.leases.borrow().end(pod).is_some_and(|end| end <= now())
     }
 
     /// Whether a pod's lease has expired, or had until a moment ago. That explains the exit of its containers.
@@ -126,9 +113,7 @@ impl Fence {
         let ends = held
             .iter()
             .filter_map(|(id, (pod, _))| Some((id.to_string(), self.leases.borrow().end(pod)?)));
-        self.watchdog
-            .send_or_start(&WatchdogCommand::Hold(ends.collect()))
-            .await
+        self.watchdog.send_or_start(&WatchdogCommand::Hold(ends.collect())).await
     }
 
     /// Keeps the watchdog up to date, and kills containers whose lease has expired. Runs until dropped.
@@ -172,8 +157,7 @@ fn track_containers(held: &mut FencedContainers, view: &View) {
     for (uid, _) in view.desired.pods.iter().filter(|(_, pod)| is_fenced(pod)) {
         let observed = view.observed_pods.get(uid).into_iter();
         for container in observed.flat_map(|observed| observed.all()) {
-            held.entry(container.id.clone())
-                .or_insert_with(|| (Arc::clone(uid), now()));
+            held.entry(container.id.clone()).or_insert_with(|| (Arc::clone(uid), now()));
         }
     }
     held.retain(|id, (pod, since)| {

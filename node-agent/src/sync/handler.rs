@@ -104,9 +104,7 @@ pub struct Target {
 
 impl Target {
     fn address(&self, port: u16) -> Result<SocketAddr, HandlerError> {
-        let ip = self
-            .ip
-            .ok_or_else(|| HandlerError::other("the pod has no IP address".into()))?;
+        let ip = self.ip.ok_or_else(|| HandlerError::other("the pod has no IP address".into()))?;
         Ok(SocketAddr::new(ip, port))
     }
 
@@ -158,11 +156,7 @@ impl Handler {
 
     fn http(action: &HTTPGetAction, container: &Container, wanted: SuccessCriterion) -> Self {
         let path = action.path.as_deref().unwrap_or("/");
-        let path = if path.starts_with('/') {
-            path.to_owned()
-        } else {
-            format!("/{path}")
-        };
+        let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
         let headers = action.http_headers.iter().flatten();
         match port(&action.port, container) {
             Ok(port) => Self::Http(Get {
@@ -179,10 +173,7 @@ impl Handler {
 
     fn grpc(action: &GRPCAction, container: &Container) -> Self {
         match port(&IntOrString::Int(action.port), container) {
-            Ok(port) => Self::Grpc {
-                port,
-                service: action.service.clone().unwrap_or_default(),
-            },
+            Ok(port) => Self::Grpc { port, service: action.service.clone().unwrap_or_default() },
             Err(why) => Self::Invalid(why),
         }
     }
@@ -290,11 +281,7 @@ mod tests {
         let cases = [
             ("a number", IntOrString::Int(80), Some(80)),
             ("a name", IntOrString::String("web".into()), Some(8080)),
-            (
-                "a number as text",
-                IntOrString::String("81".into()),
-                Some(81),
-            ),
+            ("a number as text", IntOrString::String("81".into()), Some(81)),
             ("an unknown name", IntOrString::String("db".into()), None),
             ("zero", IntOrString::Int(0), None),
             ("too large", IntOrString::Int(70_000), None),

@@ -157,9 +157,8 @@ impl HostMonitor {
         loop {
             let all = disks.borrow().clone().into_iter();
             let all = all.flat_map(|disk| [Resource::Space(disk.clone()), Resource::Inodes(disk)]);
-            trackers = all
-                .map(|one| (one.clone(), trackers.remove(&one).unwrap_or_default()))
-                .collect();
+            trackers =
+                all.map(|one| (one.clone(), trackers.remove(&one).unwrap_or_default())).collect();
             let mut message = None;
             let mut is_full = false;
             for (resource, tracker) in &mut trackers {
@@ -214,10 +213,8 @@ impl HostMonitor {
     async fn survey(&self, resource: &Resource, tracker: &mut Tracker) {
         let began = Instant::now();
         let gauge = self.gauge(resource);
-        let is_outdated = tracker
-            .baseline
-            .as_ref()
-            .is_none_or(|baseline| baseline.is_outdated(gauge));
+        let is_outdated =
+            tracker.baseline.as_ref().is_none_or(|baseline| baseline.is_outdated(gauge));
         if !(gauge.is_low() || is_outdated)
             || tracker.next_survey > Some(began)
             || !self.view.borrow().desired.synced
@@ -236,11 +233,7 @@ impl HostMonitor {
             let message = self.describe(resource, gauge, &view, &pods).await;
             tracker.shortage = Some((Instant::now(), message));
         }
-        if tracker
-            .baseline
-            .as_ref()
-            .is_none_or(|baseline| baseline.is_outdated(gauge))
-        {
+        if tracker.baseline.as_ref().is_none_or(|baseline| baseline.is_outdated(gauge)) {
             tracker.baseline = Some(Baseline::new(gauge, &pods));
         }
         let gap = match resource {
@@ -263,11 +256,7 @@ impl HostMonitor {
             tracing::warn!(pod = %observed.pod, "removing the containers of a finished pod that has filled the disk");
             for container in Vec::from_iter(observed.all()) {
                 // After a failure, the next survey finds the pod again.
-                self.tools
-                    .runtime
-                    .remove_container(&container.id)
-                    .await
-                    .ok();
+                self.tools.runtime.remove_container(&container.id).await.ok();
             }
             return;
         }
@@ -280,13 +269,8 @@ impl HostMonitor {
         let running = self.tools.runs.running(uid, &view.observed_pods);
         signal_containers(running.iter().map(|id| &**id), Signal::KILL);
         tracing::warn!(pod = %pod.pod, resource = resource.name(), "evicting a pod");
-        let fault = Fault::Shortage {
-            resource: resource.requested_as().into(),
-        };
-        self.tools
-            .events
-            .coded(Some(fault))
-            .warn(&pod.pod, EVICTED, why);
+        let fault = Fault::Shortage { resource: resource.requested_as().into() };
+        self.tools.events.coded(Some(fault)).warn(&pod.pod, EVICTED, why);
         self.wake.notify_one();
     }
 }

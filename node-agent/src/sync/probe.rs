@@ -28,11 +28,8 @@ use results::ProbeResultStore;
 
 /// Retry delays after the first failures of a new container's readiness probe. Most programs start listening within
 /// moments and should not wait a full period. Kubernetes also probes unready containers early.
-const INITIAL_RETRY_DELAYS: [Duration; 3] = [
-    Duration::from_millis(100),
-    Duration::from_millis(200),
-    Duration::from_millis(400),
-];
+const INITIAL_RETRY_DELAYS: [Duration; 3] =
+    [Duration::from_millis(100), Duration::from_millis(200), Duration::from_millis(400)];
 
 /// The delay after a failed health check of a Compose service that has not passed one yet. Docker's `interval` is meant
 /// for monitoring, and would be downtime here. The delay grows with the container's `age`, in case it never passes.
@@ -106,18 +103,13 @@ impl Prober {
         let may_be_ready = self.apply_compose_options().await;
         if let (Some(probe), false) = (&self.container.startup_probe, known.started) {
             // Early failures count towards the threshold, which is ample for a Compose service.
-            let pauses: &[Duration] = if is_service(&self.pod.wire) {
-                &INITIAL_RETRY_DELAYS
-            } else {
-                &[]
-            };
-            self.watch(ProbeKind::Startup, probe, pauses, Tally::default())
-                .await;
+            let pauses: &[Duration] =
+                if is_service(&self.pod.wire) { &INITIAL_RETRY_DELAYS } else { &[] };
+            self.watch(ProbeKind::Startup, probe, pauses, Tally::default()).await;
         }
         let liveness = async {
             if let Some(probe) = &self.container.liveness_probe {
-                self.watch(ProbeKind::Liveness, probe, &[], Tally::default())
-                    .await;
+                self.watch(ProbeKind::Liveness, probe, &[], Tally::default()).await;
             }
         };
         let readiness = async {
@@ -125,8 +117,7 @@ impl Prober {
             match &self.container.readiness_probe {
                 Some(probe) => self.watch_readiness(probe, known.ready).await,
                 None => loop {
-                    self.results
-                        .change(&self.target.id, |verdict| verdict.ready = may_be_ready);
+                    self.results.change(&self.target.id, |verdict| verdict.ready = may_be_ready);
                     self.recheck.notified().await;
                 },
             }
@@ -195,9 +186,7 @@ impl Prober {
             if let Some((reason, fault, what)) = event {
                 let message = format!("{} probe {what}", name(kind));
                 let subject = (&*self.pod, self.container.name.as_str());
-                self.events
-                    .coded(fault)
-                    .container(subject, EventType::Warning, reason, message);
+                self.events.coded(fault).container(subject, EventType::Warning, reason, message);
             }
             let Some(healthy) = tally.count(result.is_ok(), settings.thresholds) else {
                 continue;
@@ -234,14 +223,13 @@ impl Prober {
             .into(),
             grace: probe.termination_grace_period_seconds.map(seconds),
         };
-        self.results
-            .change(&self.target.id, |verdict| match (kind, healthy) {
-                (ProbeKind::Startup, true) => verdict.started = true,
-                (ProbeKind::Liveness, true) => {}
-                (ProbeKind::Startup | ProbeKind::Liveness, false) => {
-                    verdict.failure = Some(failure());
-                }
-                (ProbeKind::Readiness, healthy) => verdict.ready = healthy,
-            });
+        self.results.change(&self.target.id, |verdict| match (kind, healthy) {
+            (ProbeKind::Startup, true) => verdict.started = true,
+            (ProbeKind::Liveness, true) => {}
+            (ProbeKind::Startup | ProbeKind::Liveness, false) => {
+                verdict.failure = Some(failure());
+            }
+            (ProbeKind::Readiness, healthy) => verdict.ready = healthy,
+        });
     }
 }

@@ -127,9 +127,7 @@ impl Reconciler {
                     DOCKER_RETRY
                 }
             };
-            let next = state
-                .next_recheck(began)
-                .map_or(next, |recheck| next.min(recheck));
+            let next = state.next_recheck(began).map_or(next, |recheck| next.min(recheck));
             let gap = (began.elapsed() * PASS_GAP_FACTOR).clamp(PASS_GAP, PASS_GAP_MAX);
             let was_starting = state.tasks.is_any_starting();
             tokio::select! {
@@ -166,21 +164,12 @@ impl Reconciler {
         if desired.synced {
             self.tools.runs.observe(&desired.pods, &observed_pods);
             let busy = |uid: &str| state.tasks.is_running(uid);
-            self.tools
-                .isolation
-                .publish_pods(&desired.pods, &observed_pods, busy);
+            self.tools.isolation.publish_pods(&desired.pods, &observed_pods, busy);
         }
-        self.probes
-            .sync(&desired.pods, &observed_pods, self.tools.node.host_ip, now);
-        state
-            .terminations
-            .gather(&self.tools, &desired, &observed_pods, now)
-            .await;
-        let wake_at = if desired.synced {
-            self.work(state, &desired, &observed_pods, now)
-        } else {
-            None
-        };
+        self.probes.sync(&desired.pods, &observed_pods, self.tools.node.host_ip, now);
+        state.terminations.gather(&self.tools, &desired, &observed_pods, now).await;
+        let wake_at =
+            if desired.synced { self.work(state, &desired, &observed_pods, now) } else { None };
         self.report(state, &desired, &observed_pods, now);
         self.record_deadline_events(state, &desired, now);
         if desired.synced {
@@ -256,9 +245,7 @@ impl Reconciler {
             };
             state.repeats.begun(&uid, &pod_actions.actions, at);
             let grace = longest_grace(&pod_actions.actions, end);
-            state
-                .tasks
-                .begin(uid, grace, work.execute(pod_actions.actions));
+            state.tasks.begin(uid, grace, work.execute(pod_actions.actions));
         }
         wake_at
     }
@@ -299,11 +286,8 @@ impl Reconciler {
             let missing = ObservedPod::empty(pod.pod.clone());
             let observed = observed_pods.get(&pod.pod.uid).unwrap_or(&missing);
             // Without containers, a pod that is deleted or that the servers rejected has no status to report.
-            let was_rejected = pod.terminal
-                && pod
-                    .parts
-                    .iter()
-                    .all(|part| pod.known_status(&part.name).is_none());
+            let was_rejected =
+                pod.terminal && pod.parts.iter().all(|part| pod.known_status(&part.name).is_none());
             if (pod.deletion.is_some() || was_rejected) && observed.is_empty() {
                 return None;
             }
@@ -337,9 +321,7 @@ impl Reconciler {
 
     /// Drops the state kept for pods that no longer exist.
     fn forget(&self, state: &mut LoopState, desired: &Desired, observed_pods: &ObservedPods) {
-        self.tools
-            .failures()
-            .retain(|uid| desired.pods.contains_key(uid));
+        self.tools.failures().retain(|uid| desired.pods.contains_key(uid));
         state.confirmed.retain(|uid| desired.pods.contains_key(uid));
         if state.refreshed.is_some_and(|last| last.elapsed() < REFRESH) {
             return;
@@ -352,10 +334,9 @@ impl Reconciler {
             {
                 let tools = Arc::clone(&self.tools);
                 let uid = Arc::<str>::from(uid);
-                state.tasks.background(
-                    &uid.clone(),
-                    async move { tools.remove_old_volumes(uid).await },
-                );
+                state
+                    .tasks
+                    .background(&uid.clone(), async move { tools.remove_old_volumes(uid).await });
             }
         }
     }
@@ -462,10 +443,8 @@ impl LoopState {
                 self.repeats.stuck(&ended.uid);
             }
         }
-        let confirmed = finished
-            .into_iter()
-            .filter(|finished| finished.outcome == Some(Outcome::Confirmed));
-        self.confirmed
-            .extend(confirmed.map(|finished| finished.uid));
+        let confirmed =
+            finished.into_iter().filter(|finished| finished.outcome == Some(Outcome::Confirmed));
+        self.confirmed.extend(confirmed.map(|finished| finished.uid));
     }
 }

@@ -74,19 +74,13 @@ fn may_start(view: &View, uid: &str, asked: Instant) -> bool {
 /// Whether a pod has a running container, or may start one.
 fn may_run(view: &View, uid: &str, asked: Instant) -> bool {
     may_start(view, uid, asked)
-        || view
-            .observed_pods
-            .get(uid)
-            .is_some_and(|pod| pod.all().any(is_running))
+        || view.observed_pods.get(uid).is_some_and(|pod| pod.all().any(is_running))
 }
 
 fn must_abandon(view: &View, volume: &Attachment) -> bool {
     view.is_docker_down
         && !volume.is_closed
-        && !volume
-            .pods
-            .iter()
-            .any(|(uid, asked)| may_start(view, uid, *asked))
+        && !volume.pods.iter().any(|(uid, asked)| may_start(view, uid, *asked))
 }
 
 /// Runs until it is dropped. Each step has its own task, which holds the volume's lock.
@@ -108,9 +102,7 @@ pub(crate) async fn monitor(tools: Arc<PodServices>, mut view: watch::Receiver<V
                 supervisor.report_damage(&volume.name, damaged);
             }
             let abandon = must_abandon(&view, &volume).then_some(Step::Abandon);
-            let is_due = volume
-                .synced_at
-                .is_some_and(|at| at.elapsed() >= SYNC_INTERVAL);
+            let is_due = volume.synced_at.is_some_and(|at| at.elapsed() >= SYNC_INTERVAL);
             let sync = (is_due && opened.flatten().is_some()).then_some(Step::Sync);
             let Some(step) = next_step(&volume, opened.or(absent)).or(abandon).or(sync) else {
                 continue;
@@ -157,29 +149,21 @@ async fn execute(tools: &PodServices, view: &View, volume: Locked, step: Step) -
         }
         Step::Recover => {
             kill_users(tools, view, &volume).await?;
-            with_volume(volume, move |volume| volume.unmount(&space))
-                .await
-                .map(drop)
+            with_volume(volume, move |volume| volume.unmount(&space)).await.map(drop)
         }
         Step::Abandon => {
             end_processes(view, &volume, ABANDON_GRACE).await;
             tools.volumes.replicated()?.detach(volume, space).await
         }
         Step::Detach => tools.volumes.replicated()?.detach(volume, space).await,
-        Step::Sync => with_volume(volume, move |volume| volume.sync(&space))
-            .await
-            .map(drop),
+        Step::Sync => with_volume(volume, move |volume| volume.sync(&space)).await.map(drop),
         Step::Grow => {
             let status = tools.volumes.replicated()?.supervisor.status(&name);
             let Some(opened) = status.and_then(|status| status.opened) else {
                 return Ok(());
             };
-            let pods = Vec::from_iter(
-                volume
-                    .pods
-                    .keys()
-                    .filter_map(|uid| view.desired.pods.get(&**uid)),
-            );
+            let pods =
+                Vec::from_iter(volume.pods.keys().filter_map(|uid| view.desired.pods.get(&**uid)));
             let grown = with_volume(volume, move |volume| volume.grow(&opened, &space)).await;
             grown.map(drop).inspect_err(|error| {
                 for pod in pods {
@@ -211,29 +195,18 @@ async fn kill_users(tools: &PodServices, view: &View, volume: &Attachment) -> io
 }
 
 fn add_recorded_pods(volumes: &Volumes, volume: &mut Attachment) {
-    let recorded = volumes
-        .stored()
-        .into_iter()
-        .filter(|uid| volumes.has_claim(uid, &volume.name));
-    volume
-        .pods
-        .extend(recorded.map(|uid| (uid, Instant::now())));
+    let recorded = volumes.stored().into_iter().filter(|uid| volumes.has_claim(uid, &volume.name));
+    volume.pods.extend(recorded.map(|uid| (uid, Instant::now())));
 }
 
 fn pods_of<'a>(view: &'a View, volume: &'a Attachment) -> impl Iterator<Item = &'a ObservedPod> {
-    volume
-        .pods
-        .keys()
-        .filter_map(|uid| view.observed_pods.get(&**uid))
+    volume.pods.keys().filter_map(|uid| view.observed_pods.get(&**uid))
 }
 
 /// Ends the processes of a volume's pods without Docker.
 async fn end_processes(view: &View, volume: &Attachment, grace: Duration) {
     let send = |signal: Signal| {
-        signal_containers(
-            pods_of(view, volume).flat_map(ObservedPod::running_ids),
-            signal,
-        )
+        signal_containers(pods_of(view, volume).flat_map(ObservedPod::running_ids), signal)
     };
     let until = Instant::now() + grace;
     send(Signal::TERM);
@@ -256,17 +229,10 @@ async fn kill_pods(runtime: &dyn Runtime, volume: &Attachment) -> io::Result<()>
                 .map(|one| runtime.stop_container(&one.id, Duration::ZERO)),
         );
     }
-    join_all(stops)
-        .await
-        .into_iter()
-        .collect::<Result<(), _>>()
-        .map_err(io::Error::other)?;
+    join_all(stops).await.into_iter().collect::<Result<(), _>>().map_err(io::Error::other)?;
     for pod in &pods {
         for sandbox in pod.sandboxes.iter().filter(|sandbox| sandbox.running) {
-            runtime
-                .remove_sandbox(&sandbox.id)
-                .await
-                .map_err(io::Error::other)?;
+            runtime.remove_sandbox(&sandbox.id).await.map_err(io::Error::other)?;
         }
     }
     Ok(())
@@ -303,63 +269,23 @@ mod tests {
     fn pods_are_stopped_only_when_their_file_is_known_to_have_failed() {
         let opened = |name: &str, size_bytes| {
             let file = format!("/proc/1/fd/3/{name}").into();
-            Some(Some(Opened {
-                file,
-                id: 0,
-                size_bytes,
-            }))
+            Some(Some(Opened { file, id: 0, size_bytes }))
         };
         let cases = [
             ("in use", Some("a"), true, opened("a", 0), None),
-            (
-                "the process has not answered yet",
-                Some("a"),
-                true,
-                None,
-                None,
-            ),
+            ("the process has not answered yet", Some("a"), true, None, None),
             ("demoted", Some("a"), true, Some(None), Some(Step::Recover)),
-            (
-                "opened again",
-                Some("a"),
-                true,
-                opened("b", 0),
-                Some(Step::Recover),
-            ),
-            (
-                "expanded",
-                Some("a"),
-                true,
-                opened("a", 9),
-                Some(Step::Grow),
-            ),
-            (
-                "the last pod stopped",
-                Some("a"),
-                false,
-                opened("a", 9),
-                Some(Step::Detach),
-            ),
+            ("opened again", Some("a"), true, opened("b", 0), Some(Step::Recover)),
+            ("expanded", Some("a"), true, opened("a", 9), Some(Step::Grow)),
+            ("the last pod stopped", Some("a"), false, opened("a", 9), Some(Step::Detach)),
             ("a pod waits", None, true, Some(None), None),
-            (
-                "the waiting pod is gone",
-                None,
-                false,
-                Some(None),
-                Some(Step::Detach),
-            ),
+            ("the waiting pod is gone", None, false, Some(None), Some(Step::Detach)),
         ];
         for (name, mounted, has_pod, opened, expected) in cases {
             let mut volume = Attachment::default();
             (volume.is_adopted, volume.mounted) = (true, mounted.map(Into::into));
-            volume
-                .pods
-                .extend(has_pod.then(|| ("uid".into(), Instant::now())));
-            assert_eq!(
-                next_step(&volume, opened.as_ref().map(Option::as_ref)),
-                expected,
-                "{name}"
-            );
+            volume.pods.extend(has_pod.then(|| ("uid".into(), Instant::now())));
+            assert_eq!(next_step(&volume, opened.as_ref().map(Option::as_ref)), expected, "{name}");
         }
     }
 }

@@ -54,16 +54,11 @@ pub fn status(inputs: &StatusInputs<'_>) -> PodStatus {
     let old = inputs.pod.wire.status.clone().unwrap_or_default();
     let reported = containers::report(inputs);
     let (phase, cause) = phase::of(inputs, &reported);
-    let (ephemeral, reported): (Vec<_>, Vec<_>) = reported
-        .into_iter()
-        .partition(|one| one.role == Role::Ephemeral);
-    let (inits, mains): (Vec<_>, Vec<_>) = reported
-        .into_iter()
-        .partition(|container| container.role != Role::Main);
-    let serving = inits
-        .iter()
-        .chain(&mains)
-        .filter(|one| one.role != Role::Init);
+    let (ephemeral, reported): (Vec<_>, Vec<_>) =
+        reported.into_iter().partition(|one| one.role == Role::Ephemeral);
+    let (inits, mains): (Vec<_>, Vec<_>) =
+        reported.into_iter().partition(|container| container.role != Role::Main);
+    let serving = inits.iter().chain(&mains).filter(|one| one.role != Role::Init);
     let unready = names(serving.filter(|one| !one.status.ready));
     let is_being_resized = |part| containers::is_being_resized(inputs, part);
     let progress = PodProgress {
@@ -74,11 +69,7 @@ pub fn status(inputs: &StatusInputs<'_>) -> PodStatus {
     };
     let conditions = conditions::conditions(inputs, progress);
     // As in Kubernetes, so that clients show the pod's reason and not that of a container that never existed.
-    let is_rejected = cause
-        .reason
-        .as_deref()
-        .and_then(Rejection::of_reason)
-        .is_some();
+    let is_rejected = cause.reason.as_deref().and_then(Rejection::of_reason).is_some();
     let statuses = |list: Vec<containers::ContainerReport>| {
         (!list.is_empty() && !is_rejected)
             .then(|| list.into_iter().map(|container| container.status).collect())
@@ -126,11 +117,7 @@ fn names<'a>(containers: impl Iterator<Item = &'a containers::ContainerReport>) 
 
 fn pod_ip(inputs: &StatusInputs<'_>) -> Option<String> {
     let sandbox = inputs.observed.sandbox()?;
-    let ip = if sandbox.host_network {
-        inputs.node_ip
-    } else {
-        sandbox.ip
-    };
+    let ip = if sandbox.host_network { inputs.node_ip } else { sandbox.ip };
     ip.map(|ip| ip.to_string())
 }
 

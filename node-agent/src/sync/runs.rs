@@ -45,19 +45,13 @@ impl Runs {
     pub fn load(volumes: Volumes) -> Self {
         let mut known = KnownRuns::default();
         for uid in volumes.stored() {
-            let files = fs::read_dir(volumes.shared_file(&uid, DIRECTORY))
-                .into_iter()
-                .flatten()
-                .flatten();
+            let files =
+                fs::read_dir(volumes.shared_file(&uid, DIRECTORY)).into_iter().flatten().flatten();
             for (name, run) in files.filter_map(|file| parse(file.file_name().to_str()?)) {
                 known.learn((uid.as_str().into(), name), run);
             }
         }
-        Self {
-            volumes,
-            known: known.into(),
-            started: Mutex::default(),
-        }
+        Self { volumes, known: known.into(), started: Mutex::default() }
     }
 
     /// Take this before Docker's list, which then has every container of these runs that still exists.
@@ -74,31 +68,17 @@ impl Runs {
 
     /// The containers of a pod that may be running.
     pub(crate) fn running(&self, uid: &str, observed: &ObservedPods) -> BTreeSet<Arc<str>> {
-        let listed = observed
-            .get(uid)
-            .into_iter()
-            .flat_map(ObservedPod::running_ids);
+        let listed = observed.get(uid).into_iter().flat_map(ObservedPod::running_ids);
         let started = self.lock_started();
-        let started = started
-            .iter()
-            .filter(|(container, _)| *container.pod.uid == *uid);
-        listed
-            .map(Arc::from)
-            .chain(started.map(|(_, id)| Arc::clone(&id.0)))
-            .collect()
+        let started = started.iter().filter(|(container, _)| *container.pod.uid == *uid);
+        listed.map(Arc::from).chain(started.map(|(_, id)| Arc::clone(&id.0))).collect()
     }
 
     /// Records durably that a created container is about to start.
     pub(crate) async fn begin(&self, container: &Container) -> io::Result<()> {
         let file = self.file(container, None);
         spawn_blocking(move || create(&file)).await??;
-        self.lock().learn(
-            key(container),
-            Run {
-                attempt: container.attempt,
-                exit: None,
-            },
-        );
+        self.lock().learn(key(container), Run { attempt: container.attempt, exit: None });
         Ok(())
     }
 
@@ -106,32 +86,23 @@ impl Runs {
     pub(crate) async fn cancel(&self, container: &Container) {
         self.lock().0.remove(&key(container));
         // If the file stays, a later agent fails the pod instead of starting it.
-        tokio::fs::remove_file(self.file(container, None))
-            .await
-            .ok();
+        tokio::fs::remove_file(self.file(container, None)).await.ok();
     }
 
     /// Records the runs that Docker shows, and forgets those of pods that are gone.
     pub(crate) fn observe(&self, pods: &Pods, observed: &ObservedPods) {
-        self.lock_started()
-            .retain(|(container, _)| pods.contains_key(&container.pod.uid));
+        self.lock_started().retain(|(container, _)| pods.contains_key(&container.pod.uid));
         let mut known = self.lock();
         known.0.retain(|(uid, _), _| pods.contains_key(uid));
         for (uid, pod) in pods {
-            let started = pod
-                .parts
-                .iter()
-                .filter_map(|part| observed.get(uid)?.started(&part.name)[0]);
+            let started =
+                pod.parts.iter().filter_map(|part| observed.get(uid)?.started(&part.name)[0]);
             let can_finish =
                 pod.restart != RestartPolicy::Always && !pod.terminal && pod.deletion.is_none();
             for one in started {
-                let run = Run {
-                    attempt: one.container.attempt,
-                    exit: exit_code(one),
-                };
-                let is_final = run
-                    .exit
-                    .is_some_and(|code| code == 0 || pod.restart == RestartPolicy::Never);
+                let run = Run { attempt: one.container.attempt, exit: exit_code(one) };
+                let is_final =
+                    run.exit.is_some_and(|code| code == 0 || pod.restart == RestartPolicy::Never);
                 if known.learn(key(&one.container), run) && can_finish && is_final {
                     let file = self.file(&one.container, run.exit);
                     // The pod's status is the other copy of this fact, so a pass does not wait for the disk.
@@ -204,7 +175,5 @@ fn create(file: &Path) -> io::Result<()> {
         return Err(error);
     }
     File::create(file)?;
-    file.ancestors()
-        .take(4)
-        .try_for_each(|path| File::open(path)?.sync_all())
+    file.ancestors().take(4).try_for_each(|path| File::open(path)?.sync_all())
 }

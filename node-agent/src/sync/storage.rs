@@ -150,13 +150,7 @@ mod tests {
         };
         let cases = [
             // Columns: case name, first container, volumes, disk usage, expected eviction message (empty if none).
-            (
-                "no limits",
-                free(),
-                volume(json!({})),
-                used(9999, 9999, 9999),
-                "",
-            ),
+            ("no limits", free(), volume(json!({})), used(9999, 9999, 9999), ""),
             ("a full volume", free(), small(), used(1024, 0, 0), ""),
             (
                 "more than that",
@@ -185,15 +179,9 @@ mod tests {
             let found = found.map(|(_, message)| message);
             assert_eq!(found.unwrap_or_default(), expected, "{name}");
         }
-        let written = StorageUsage {
-            files: 1025,
-            ..StorageUsage::default()
-        };
+        let written = StorageUsage { files: 1025, ..StorageUsage::default() };
         let one = pod(json!([limited("a", "1Ki")]), json!([]));
-        assert!(
-            exceeded_limit(&one, &written).is_some(),
-            "a long last message"
-        );
+        assert!(exceeded_limit(&one, &written).is_some(), "a long last message");
         let both = pod(json!([limited("a", "1Ki"), limited("b", "1Mi")]), json!([]));
         assert_eq!(
             exceeded_limit(&both, &used(0, 1025, 0)).unwrap(),

@@ -306,10 +306,7 @@ impl PodWorker {
         let Some(desired) = &self.desired else {
             return false;
         };
-        let events = self
-            .tools
-            .events
-            .coded(fault::of_step(desired, kind, fault));
+        let events = self.tools.events.coded(fault::of_step(desired, kind, fault));
         let Action::StartContainer { name, .. } = action else {
             self.record_failure(&Arc::from(WHOLE_POD), kind, &message);
             events.warn(&self.pod, event_reason(kind), message);
@@ -334,18 +331,14 @@ impl PodWorker {
         };
         let subject = (&**desired, &**name);
         events.container(subject, EventType::Warning, event_reason(kind), message);
-        desired
-            .part(name)
-            .is_some_and(|part| matches!(part.role, Role::Main | Role::Ephemeral))
+        desired.part(name).is_some_and(|part| matches!(part.role, Role::Main | Role::Ephemeral))
     }
 
     /// Whether an action removes something of a deleted pod that can no longer run. A disk that refuses this must not
     /// hold up the deletion; the removal is repeated afterwards.
     fn is_only_cleanup(&self, action: &Action) -> bool {
-        let has_ended = self
-            .observed
-            .all()
-            .all(|one| crate::sync::actions::exit_code(one).is_some());
+        let has_ended =
+            self.observed.all().all(|one| crate::sync::actions::exit_code(one).is_some());
         !self.should_keep_running()
             && has_ended
             && !matches!(action, Action::KeepVolumes | Action::ConfirmDeletion)
@@ -359,12 +352,7 @@ impl PodWorker {
     }
 
     fn record_failure(&self, name: &Arc<str>, kind: FailureKind, message: &str) {
-        let failure = Failure {
-            kind,
-            message: message.into(),
-            at: (self.tools.clock)(),
-            count: 1,
-        };
+        let failure = Failure { kind, message: message.into(), at: (self.tools.clock)(), count: 1 };
         self.tools.failures().record(&self.pod.uid, name, failure);
     }
 }

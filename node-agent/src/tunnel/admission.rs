@@ -25,10 +25,7 @@ pub(super) struct Admission {
 impl Admission {
     /// The initial state, before the server has decided.
     pub(super) fn of(server: &Server) -> Self {
-        Self {
-            server: server.to_string(),
-            ..Self::default()
-        }
+        Self { server: server.to_string(), ..Self::default() }
     }
 
     /// Records that the server accepted the agent, which it signals by requesting heartbeats.
@@ -60,19 +57,13 @@ impl Redial {
         self.was_accepted |= admission.was_accepted();
         let Some(why) = admission.refusal.get() else {
             if admission.was_accepted() {
-                *self = Self {
-                    was_accepted: true,
-                    ..Self::new()
-                };
+                *self = Self { was_accepted: true, ..Self::new() };
             }
             return None;
         };
         let may_be_temporary =
             *why == Refusal::Taken && now - *self.taken.get_or_insert(now) < PREDECESSOR_TIMEOUT;
-        (!may_be_temporary).then_some(Refused {
-            why: *why,
-            was_accepted: self.was_accepted,
-        })
+        (!may_be_temporary).then_some(Refused { why: *why, was_accepted: self.was_accepted })
     }
 }
 
@@ -115,10 +106,7 @@ mod tests {
         let first = redial.wait(1.0);
         let second = redial.wait(1.0);
         assert!(second > first);
-        assert_eq!(
-            redial.record_outcome(&Admission::default(), Instant::now()),
-            None
-        );
+        assert_eq!(redial.record_outcome(&Admission::default(), Instant::now()), None);
         assert!(redial.wait(1.0) > second, "it closed without a word");
         let admission = Admission::default();
         admission.accept();

@@ -42,23 +42,14 @@ impl Tunnel {
         path: &[&str],
         body: Incoming,
     ) -> Result<TunnelResponse, Status> {
-        let unknown = || {
-            bad_request(format!(
-                "the agent has no endpoint /backup/{}",
-                path.join("/")
-            ))
-        };
+        let unknown =
+            || bad_request(format!("the agent has no endpoint /backup/{}", path.join("/")));
         let (name, task) = match *path {
             [_, name, ..] if !is_directory_name(name) => return Err(unknown()),
             ["volumes", name, "read"] => (name, Task::Read { pause_max: None }),
             ["volumes", name, "read", millis] => {
                 let millis = millis.parse::<u32>().map_err(|_| unknown())?;
-                (
-                    name,
-                    Task::Read {
-                        pause_max: Some(Duration::from_millis(millis.into())),
-                    },
-                )
+                (name, Task::Read { pause_max: Some(Duration::from_millis(millis.into())) })
             }
             ["volumes", name, "write"] => (name, Task::Write),
             ["images", name, "read"] => (name, Task::ReadImages),
@@ -127,9 +118,7 @@ impl Tunnel {
         let (source, managed) = (self.volumes.open_for_reading(name)?, self.volumes.managed());
         // The volumes may be on a larger disk than the rest of the data directory.
         let scratch = source.dir().parent().filter(|_| !source.is_snapshot());
-        let scratch = scratch
-            .or(self.volumes.data_dir())
-            .ok_or(io::ErrorKind::NotFound)?;
+        let scratch = scratch.or(self.volumes.data_dir()).ok_or(io::ErrorKind::NotFound)?;
         let mut reader = Reader::start(source.dir(), scratch, from)?;
         let paused = match pause_max.filter(|_| !source.is_snapshot()) {
             None => in_background(|| reader.send_all(to)).map(|()| Duration::ZERO)?,
@@ -168,15 +157,12 @@ impl Tunnel {
     }
 
     fn write_volume(&self, name: &str, from: &mut dyn Read, to: &mut dyn Write) -> io::Result<()> {
-        self.volumes
-            .fill(name, |dir, space| volume::unpack(from, dir, space))?;
+        self.volumes.fill(name, |dir, space| volume::unpack(from, dir, space))?;
         volume::confirm(to)
     }
 }
 
 /// Reads a JSON array, and no byte after it.
 fn read_records(from: &mut dyn Read) -> io::Result<Vec<skiff_api::image::record::Record>> {
-    Ok(serde::Deserialize::deserialize(
-        &mut serde_json::Deserializer::from_reader(from),
-    )?)
+    Ok(serde::Deserialize::deserialize(&mut serde_json::Deserializer::from_reader(from))?)
 }

@@ -51,20 +51,17 @@ impl Tunnel {
         let rest = stream::poll_fn(move |context| pieces.poll_recv(context));
         let end = stream::once(async { packing.await?.map(|()| Bytes::new()) });
         let pieces = stream::iter([first]).chain(rest).map(Ok).chain(end);
-        let frames = pieces
-            .map_ok(Frame::data)
-            .map_err(|error| RuntimeError::Refused {
-                step: Step::Disk,
-                message: error.to_string(),
-            });
+        let frames = pieces.map_ok(Frame::data).map_err(|error| RuntimeError::Refused {
+            step: Step::Disk,
+            message: error.to_string(),
+        });
         Ok(TunnelResponse::new(StreamBody::new(frames).boxed_unsync()))
     }
 
     /// Why the volume's last export has failed, unless that of another volume has failed since.
     pub(super) fn take_export_failure(&self, name: &str) -> Option<String> {
         let mut taken = None;
-        self.failed_export
-            .send_modify(|last| taken = last.take_if(|(volume, _)| volume == name));
+        self.failed_export.send_modify(|last| taken = last.take_if(|(volume, _)| volume == name));
         taken.map(|(_, message)| message)
     }
 
@@ -75,10 +72,8 @@ impl Tunnel {
         sender: &mpsc::Sender<Bytes>,
     ) -> io::Result<()> {
         let volume = self.volumes.open_for_reading(name)?;
-        let (dir, to) = (
-            volume.dir(),
-            BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender.clone())),
-        );
+        let (dir, to) =
+            (volume.dir(), BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender.clone())));
         let idle = Consistency::Paused(Duration::ZERO);
         if volume.is_snapshot() {
             return pack(dir, wall_clock(), to, || idle);
@@ -101,9 +96,9 @@ impl Tunnel {
         } else {
             match self.stage(name, dir, pause_max, &|| sender.is_closed()) {
                 Ok((spool, paused)) => spool.pack(wall_clock(), paused, to)?,
-                Err(error) => pack(dir, wall_clock(), to, || {
-                    Consistency::Failed(explain(&error, pause_max))
-                })?,
+                Err(error) => {
+                    pack(dir, wall_clock(), to, || Consistency::Failed(explain(&error, pause_max)))?
+                }
             }
         }
         // Fail if the volume was removed meanwhile. Removal renames the directory before it deletes any file.
@@ -141,8 +136,7 @@ pub(super) struct ChunkWriter(pub(super) mpsc::Sender<Bytes>);
 impl Write for ChunkWriter {
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
         let sent = self.0.blocking_send(Bytes::copy_from_slice(piece));
-        sent.map(|()| piece.len())
-            .map_err(|_| io::ErrorKind::BrokenPipe.into())
+        sent.map(|()| piece.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
     fn flush(&mut self) -> io::Result<()> {

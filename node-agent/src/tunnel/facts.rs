@@ -36,21 +36,12 @@ impl Tunnel {
     ) -> Result<TunnelResponse, Status> {
         let facts = timeout(TIMEOUT, Box::pin(self.read_facts(uid, name))).await;
         let facts = facts.map_err(unavailable)??;
-        Ok(json_response(
-            serde_json::to_vec(&facts).unwrap_or_default(),
-        ))
+        Ok(json_response(serde_json::to_vec(&facts).unwrap_or_default()))
     }
 
     async fn read_facts(&self, uid: &str, name: &str) -> Result<ContainerFacts, Status> {
         let missing = || Status::failure(Reason::NotFound, "the container is not on this node");
-        let pod = self
-            .view
-            .borrow()
-            .desired
-            .pods
-            .get(uid)
-            .cloned()
-            .ok_or_else(missing)?;
+        let pod = self.view.borrow().desired.pods.get(uid).cloned().ok_or_else(missing)?;
         let observed = Arc::clone(&self.view.borrow().observed_pods);
         let container = observed.get(uid).and_then(|pod| pod.latest(name));
         let container = container.cloned().ok_or_else(missing)?;
@@ -63,9 +54,7 @@ impl Tunnel {
         let read = move || {
             let _permit = permit;
             facts.sub_paths = sub_paths(&*runtime, &pod, &container);
-            facts.volumes = space
-                .enter(|| Ok(file_systems(&volumes, &pod)))
-                .unwrap_or_default();
+            facts.volumes = space.enter(|| Ok(file_systems(&volumes, &pod))).unwrap_or_default();
             facts
         };
         tokio::task::spawn_blocking(read).await.map_err(unavailable)
@@ -86,9 +75,7 @@ fn sub_paths(
     let mounts = wire.and_then(|wire| wire.volume_mounts.as_deref());
     let files = mounts.unwrap_or_default().iter().filter(|mount| {
         (mount.sub_path.is_some() || mount.sub_path_expr.is_some())
-            && pod
-                .volumes()
-                .any(|volume| volume.name == mount.name && holds_files(volume))
+            && pod.volumes().any(|volume| volume.name == mount.name && holds_files(volume))
     });
     let checksums = files.take(SUB_PATHS_MAX).filter_map(|mount| {
         let checksum = runtime.file_checksum(&container.id, &mount.mount_path)?;

@@ -51,10 +51,8 @@ impl Tunnel {
     }
 
     pub(super) async fn health(&self) -> TunnelResponse {
-        let space = |disk: Disk| DiskSpace {
-            total_bytes: disk.total_bytes,
-            free_bytes: disk.free_bytes,
-        };
+        let space =
+            |disk: Disk| DiskSpace { total_bytes: disk.total_bytes, free_bytes: disk.free_bytes };
         let disks = Disks {
             data: self.volumes.managed().disk().map(space),
             docker: self.docker_disk().await.map(space),
@@ -102,44 +100,31 @@ impl Tunnel {
         let samples = Arc::clone(&self.meter.health);
         let runtime = Arc::clone(&self.runtime);
         let sample = move || samples.take(&*runtime, &pods);
-        tokio::task::spawn_blocking(sample)
-            .await
-            .unwrap_or_default()
+        tokio::task::spawn_blocking(sample).await.unwrap_or_default()
     }
 }
 
 /// The running containers that have a CPU or memory limit, with their ages.
 fn with_limits(pods: &ObservedPods) -> impl Iterator<Item = (&ObservedContainer, Duration)> {
     let now = wall_clock();
-    pods.values()
-        .flat_map(ObservedPod::all)
-        .filter_map(move |one| {
-            let ContainerState::Running { started_at } = one.state else {
-                return None;
-            };
-            let has_limit =
-                |of: &Resources| of.cpu_quota_micros.is_some() || of.memory_bytes.is_some();
-            one.resources
-                .as_ref()
-                .is_none_or(has_limit)
-                .then(|| (one, now.since(started_at)))
-        })
+    pods.values().flat_map(ObservedPod::all).filter_map(move |one| {
+        let ContainerState::Running { started_at } = one.state else {
+            return None;
+        };
+        let has_limit = |of: &Resources| of.cpu_quota_micros.is_some() || of.memory_bytes.is_some();
+        one.resources.as_ref().is_none_or(has_limit).then(|| (one, now.since(started_at)))
+    })
 }
 
 impl Samples {
     /// Reads the counters, and returns the containers that have reached a limit, worst first.
     fn take(&self, runtime: &dyn Runtime, pods: &ObservedPods) -> Vec<Limited> {
-        let mut histories = self
-            .containers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut histories = self.containers.lock().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *histories);
         let mut limited = Vec::new();
         for (one, age) in with_limits(pods) {
             let now = Instant::now();
-            let history = before
-                .remove(&one.id)
-                .unwrap_or_else(|| History::new(now, age));
+            let history = before.remove(&one.id).unwrap_or_else(|| History::new(now, age));
             let history = histories.entry(one.id.clone()).or_insert(history);
             let Some(counters) = runtime.limit_counters(&one.id) else {
                 continue;
@@ -166,9 +151,7 @@ struct History(VecDeque<(Instant, LimitCounters)>);
 impl History {
     /// Begins with the container's start, when its counters were zero.
     fn new(now: Instant, age: Duration) -> Self {
-        let start = now
-            .checked_sub(age)
-            .map(|at| (at, LimitCounters::default()));
+        let start = now.checked_sub(age).map(|at| (at, LimitCounters::default()));
         Self(start.into_iter().collect())
     }
 
@@ -180,18 +163,13 @@ impl History {
     }
 
     fn throttled_percent(&self, now: Instant, counters: LimitCounters) -> u8 {
-        let Some((at, earlier)) = self
-            .0
-            .iter()
-            .rfind(|(at, _)| now - *at >= THROTTLING_WINDOW)
+        let Some((at, earlier)) = self.0.iter().rfind(|(at, _)| now - *at >= THROTTLING_WINDOW)
         else {
             return 0;
         };
         // The kernel's own count of periods leaves out the idle ones.
         let periods = (now - *at).as_micros() / u128::from(CPU_PERIOD_MICROS);
-        let throttled = counters
-            .throttled_periods
-            .saturating_sub(earlier.throttled_periods);
+        let throttled = counters.throttled_periods.saturating_sub(earlier.throttled_periods);
         let percent = u128::from(throttled) * 100 / periods;
         u8::try_from(percent.min(100)).unwrap_or(100)
     }
@@ -216,12 +194,7 @@ mod tests {
             ("only at its start", &[[10, 100, 0], [30, 100, 0]], 0, 0),
             ("an old kill", &[[10, 0, 1], [200, 0, 3], [305, 0, 3]], 0, 2),
             ("older than the agent", &[[900, 9000, 7]], 0, 0),
-            (
-                "and sampled since",
-                &[[900, 9000, 7], [920, 9100, 8]],
-                50,
-                1,
-            ),
+            ("and sampled since", &[[900, 9000, 7], [920, 9100, 8]], 50, 1),
         ];
         for (name, samples, percent, kills) in cases {
             let start = Instant::now();
@@ -229,15 +202,10 @@ mod tests {
             let mut found = None;
             for &[age, throttled_periods, oom_kills] in samples {
                 let now = start + Duration::from_secs(age);
-                let counters = LimitCounters {
-                    throttled_periods,
-                    oom_kills,
-                };
+                let counters = LimitCounters { throttled_periods, oom_kills };
                 history.add(now, counters);
-                found = Some((
-                    history.throttled_percent(now, counters),
-                    history.oom_kills(counters),
-                ));
+                found =
+                    Some((history.throttled_percent(now, counters), history.oom_kills(counters)));
             }
             assert_eq!(found, Some((percent, kills)), "{name}");
         }

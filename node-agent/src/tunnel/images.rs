@@ -30,33 +30,22 @@ impl Tunnel {
             ("GET", ["blobs", digest]) => self.send_blob(digest).await,
             ("GET", [name]) => self.has_image(name).await.map(respond),
             ("POST", []) => self.load_archive(request.into_body()).await.map(respond),
-            ("POST", ["blobs", digest, size]) => self
-                .receive_blob(digest, size, request.into_body())
-                .await
-                .map(respond),
-            ("POST", [verb]) => self
-                .image_call(verb, request.into_body())
-                .await
-                .map(respond),
+            ("POST", ["blobs", digest, size]) => {
+                self.receive_blob(digest, size, request.into_body()).await.map(respond)
+            }
+            ("POST", [verb]) => self.image_call(verb, request.into_body()).await.map(respond),
             _ => Err(io::ErrorKind::Unsupported.into()),
         };
         result.map_err(|error| {
             let is_unsupported = error.kind() == io::ErrorKind::Unsupported;
-            let reason = if is_unsupported {
-                Reason::MethodNotAllowed
-            } else {
-                Reason::InternalError
-            };
+            let reason =
+                if is_unsupported { Reason::MethodNotAllowed } else { Reason::InternalError };
             Status::failure(reason, Chain(&error).to_string())
         })
     }
 
     pub(super) fn copies(&self) -> io::Result<&Copies> {
-        Ok(self
-            .images
-            .copies
-            .as_deref()
-            .ok_or(io::ErrorKind::Unsupported)?)
+        Ok(self.images.copies.as_deref().ok_or(io::ErrorKind::Unsupported)?)
     }
 
     /// Whether Docker has an image, whose name is given in hexadecimal.
@@ -67,11 +56,7 @@ impl Tunnel {
     }
 
     async fn load_archive(&self, body: Incoming) -> io::Result<Value> {
-        let names = self
-            .images
-            .load(chunks(body))
-            .await
-            .map_err(io::Error::other)?;
+        let names = self.images.load(chunks(body)).await.map_err(io::Error::other)?;
         Ok(json!(Outcome::Images(names)))
     }
 
@@ -86,10 +71,7 @@ impl Tunnel {
     }
 
     async fn receive_blob(&self, digest: &str, size: &str, body: Incoming) -> io::Result<Value> {
-        let blob = Blob {
-            digest: parse(digest)?,
-            size: size.parse().map_err(io::Error::other)?,
-        };
+        let blob = Blob { digest: parse(digest)?, size: size.parse().map_err(io::Error::other)? };
         self.copies()?.put(&blob, chunks(body)).await?;
         Ok(json!(Outcome::Images(Vec::new())))
     }
@@ -105,10 +87,7 @@ impl Tunnel {
                 let answer = Box::pin(self.inspect(copies, serde_json::from_slice(&body)?));
                 Ok(json!(answer.await?))
             }
-            "volumes" => Ok(json!(
-                self.anonymous_volumes(serde_json::from_slice(&body)?)
-                    .await?
-            )),
+            "volumes" => Ok(json!(self.anonymous_volumes(serde_json::from_slice(&body)?).await?)),
             "capture" => Ok(json!(copies.capture(serde_json::from_slice(&body)?).await?)),
             "present" => {
                 let record = record()?;

@@ -17,10 +17,7 @@ use crate::volumes::anonymous::has_files;
 fn named_data(secret: &Secret) -> (String, Data) {
     let entries = secret.data.iter().flatten();
     let data = entries.map(|(key, value)| (key.clone(), value.0.clone()));
-    (
-        secret.metadata.name.clone().unwrap_or_default(),
-        data.collect(),
-    )
+    (secret.metadata.name.clone().unwrap_or_default(), data.collect())
 }
 
 impl Tunnel {
@@ -60,21 +57,12 @@ impl Tunnel {
                 other => return other.map(Ok),
             }
         }
-        Ok(Err(images::pull_error_message(
-            image,
-            &refused,
-            !secrets.is_empty(),
-        )))
+        Ok(Err(images::pull_error_message(image, &refused, !secrets.is_empty())))
     }
 
     async fn facts_of(&self, image: &str, found: ImageInfo) -> io::Result<Facts> {
         // Only the list tells a registry's digests from those that the containerd store gives every image.
-        let listed = self
-            .runtime
-            .images()
-            .await
-            .map_err(io::Error::other)?
-            .images;
+        let listed = self.runtime.images().await.map_err(io::Error::other)?.images;
         let own = listed.iter().filter(|one| one.id == found.summary.id);
         let wanted = ImageName::parse(image);
         let digests = own.flat_map(|one| &one.names).filter_map(|name| {
@@ -83,10 +71,7 @@ impl Tunnel {
                 name.registry() == wanted.registry() && name.repository() == wanted.repository();
             name.digest.filter(|_| is_same).map(str::to_owned)
         });
-        Ok(Facts {
-            digests: digests.collect(),
-            volumes: found.volumes,
-        })
+        Ok(Facts { digests: digests.collect(), volumes: found.volumes })
     }
 
     /// The paths of those anonymous volumes of a pod that hold files and are no claims.

@@ -50,11 +50,7 @@ impl LogRequest {
     /// # Errors
     /// A 400 `Status` for an invalid parameter.
     pub(super) fn parse(name: &str, uid: &str, query: &str) -> Result<Self, Status> {
-        let mut request = Self {
-            name: decode(name),
-            uid: decode(uid),
-            ..Self::default()
-        };
+        let mut request = Self { name: decode(name), uid: decode(uid), ..Self::default() };
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
             let value = decode(value);
@@ -210,18 +206,13 @@ impl Tunnel {
         let (view, options) = (self.view.borrow().clone(), request.options(wall_clock()));
         let attempt = request.attempt.or_else(|| request.removed_attempt(&view));
         if let (Some(container), Some(restart_count)) = (&request.container, attempt) {
-            let run = KeptRun {
-                container: container.clone(),
-                restart_count,
-            };
+            let run = KeptRun { container: container.clone(), restart_count };
             let logs = self.kept_logs.clone();
             let (namespace, uid, wanted) = (decode(namespace), request.uid.clone(), run.clone());
             let kept = spawn_blocking(move || logs.find(&namespace, &uid, &wanted)).await;
             return match kept.unwrap_or_default() {
                 Some(file) => Ok(read_log_file(file, options)),
-                None => Ok(self
-                    .runtime
-                    .logs(&request.choose_run(&view, &run)?, options)),
+                None => Ok(self.runtime.logs(&request.choose_run(&view, &run)?, options)),
             };
         }
         let pod = view.desired.pods.get(&*request.uid);

@@ -22,24 +22,14 @@ impl Tunnel {
         let data_dir = self.volumes.data_dir().ok_or(io::ErrorKind::NotFound)?;
         let turn = freezer.turn(volume).await?;
         let writers = self.writers(volume).await?;
-        freezer
-            .pause(turn, writers, limit, self.fence.program(), data_dir)
-            .await
+        freezer.pause(turn, writers, limit, self.fence.program(), data_dir).await
     }
 
     async fn writers(&self, volume: &str) -> io::Result<Vec<ContainerId>> {
-        let mut containers = self
-            .runtime
-            .list()
-            .await
-            .map_err(io::Error::other)?
-            .containers;
+        let mut containers = self.runtime.list().await.map_err(io::Error::other)?.containers;
         containers.retain(|one| !matches!(one.state, ContainerState::Exited { .. }));
-        let (volumes, view, volume) = (
-            self.volumes.clone(),
-            self.view.borrow().clone(),
-            volume.to_owned(),
-        );
+        let (volumes, view, volume) =
+            (self.volumes.clone(), self.view.borrow().clone(), volume.to_owned());
         let writes = move |ObservedContainer { container, .. }: &ObservedContainer| {
             let pod = view.desired.pods.get(&container.pod.uid);
             // The spec of a force-deleted pod is unknown, so all of its containers count.
@@ -51,16 +41,10 @@ impl Tunnel {
                 })
             };
             let claims = volumes.writable(&container.pod.uid);
-            claims
-                .get(&volume)
-                .is_some_and(|names| names.iter().any(mounts))
+            claims.get(&volume).is_some_and(|names| names.iter().any(mounts))
         };
         Ok(spawn_blocking(move || {
-            containers
-                .into_iter()
-                .filter(writes)
-                .map(|one| one.id)
-                .collect()
+            containers.into_iter().filter(writes).map(|one| one.id).collect()
         })
         .await?)
     }

@@ -34,13 +34,8 @@ impl Tunnel {
         query: Option<&str>,
     ) -> Result<TunnelResponse, Status> {
         let sandbox = self.sandbox(uid)?;
-        let port = port
-            .parse()
-            .map_err(|_| bad_request(format!("invalid port {port:?}")))?;
-        let is_passive = query
-            .unwrap_or_default()
-            .split('&')
-            .any(|pair| pair == "passive=true");
+        let port = port.parse().map_err(|_| bad_request(format!("invalid port {port:?}")))?;
+        let is_passive = query.unwrap_or_default().split('&').any(|pair| pair == "passive=true");
         let ip = match sandbox.host_network {
             true => self.reported_ip(uid).or(Some(Ipv4Addr::LOCALHOST.into())),
             false => sandbox.ip,
@@ -54,18 +49,13 @@ impl Tunnel {
             {
                 return Ok(());
             }
-            timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
-                .await?
-                .map(drop)
+            timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await?.map(drop)
         };
         let (connected, listeners) = tokio::join!(connect, listing.clone());
         let list = |sockets: &[Socket]| addresses(sockets, port, sandbox.host_network);
         let test = PortTest {
             error: connected.err().map(|error| error.to_string()),
-            listening: listeners
-                .as_ref()
-                .map(|all| list(&all.tcp))
-                .unwrap_or_default(),
+            listening: listeners.as_ref().map(|all| list(&all.tcp)).unwrap_or_default(),
             listening_udp: listeners.map(|all| list(&all.udp)),
         };
         Ok(json_response(serde_json::to_vec(&test).unwrap_or_default()))
@@ -86,10 +76,7 @@ impl Tunnel {
             let mut running = pods.get(&uid)?.all().filter(|one| is_running(one));
             running.find_map(|one| runtime.listeners(&one.id))
         });
-        timeout(PASSIVE_TIMEOUT + CONNECT_TIMEOUT, read)
-            .await
-            .ok()?
-            .ok()?
+        timeout(PASSIVE_TIMEOUT + CONNECT_TIMEOUT, read).await.ok()?.ok()?
     }
 }
 

@@ -23,10 +23,8 @@ impl Tunnel {
         let assignments = body.and_then(|body| serde_json::from_slice(&body.to_bytes()).ok());
         let assignments = assignments
             .ok_or_else(|| bad_request("expected a list of volume assignments".into()))?;
-        let replicated = self
-            .volumes
-            .replicated()
-            .map_err(|error| bad_request(error.to_string()))?;
+        let replicated =
+            self.volumes.replicated().map_err(|error| bad_request(error.to_string()))?;
         let reports = replicated.supervisor.exchange(assignments).await;
         Ok(json_response(json!(reports).to_string()))
     }
@@ -46,9 +44,7 @@ impl Tunnel {
                 let status = replicated.supervisor.status(name);
                 let known = status.and_then(|status| status.report.placement);
                 if Ok(known.map_or(0, |known| known.version)) != version.parse() {
-                    return Err(io::Error::other(
-                        "the copy has changed since its last report",
-                    ));
+                    return Err(io::Error::other("the copy has changed since its last report"));
                 }
                 "remove"
             }
@@ -63,10 +59,7 @@ impl Tunnel {
             "sync" => replicated.sync(name, space.await).await?,
             "remove" => {
                 replicated.remove(name).await?;
-                tracing::info!(
-                    volume = name,
-                    "removed this node's copy of a replicated volume"
-                );
+                tracing::info!(volume = name, "removed this node's copy of a replicated volume");
             }
             _ => return Ok(None),
         }

@@ -96,9 +96,7 @@ impl Tunnel {
     }
 
     fn mark_accepted(&self) {
-        let is_first = self
-            .accepted
-            .send_if_modified(|welcome| !std::mem::replace(welcome, true));
+        let is_first = self.accepted.send_if_modified(|welcome| !std::mem::replace(welcome, true));
         if is_first {
             skiff_upgrade::switch::rejoined(skiff_upgrade::Role::Agent);
         }
@@ -122,9 +120,7 @@ impl Tunnel {
 
 fn note_refusal(admission: &Admission, why: &str) {
     // Ignore an unknown reason from a newer server, and keep reconnecting.
-    Refusal::parse(why)
-        .into_iter()
-        .for_each(|why| admission.refuse(why));
+    Refusal::parse(why).into_iter().for_each(|why| admission.refuse(why));
 }
 
 /// Pings addresses on behalf of the leader, and responds with those that replied.

@@ -46,12 +46,7 @@ impl Tunnel {
         let mut stall_timeout = Duration::MAX;
         let process = match target.map_err(|err| bad_request(err.to_string()))? {
             Target::Port(port) => self.port(uid, port).await?,
-            Target::Process {
-                container,
-                command,
-                stdio,
-                overrides,
-            } => match command {
+            Target::Process { container, command, stdio, overrides } => match command {
                 None if self.options(uid, &container).attached => self.streams(uid, &container)?,
                 command => {
                     let id = self.running(uid, &container)?;
@@ -77,8 +72,7 @@ impl Tunnel {
     fn options(&self, uid: &str, name: &str) -> Options {
         let view = self.view.borrow();
         let pod = view.desired.pods.get(uid);
-        pod.map(|pod| Options::of_container(&pod.wire, name))
-            .unwrap_or_default()
+        pod.map(|pod| Options::of_container(&pod.wire, name)).unwrap_or_default()
     }
 
     /// The streams of a container since its start. It may have exited.
@@ -87,9 +81,7 @@ impl Tunnel {
         let latest = view.observed_pods.get(uid).and_then(|pod| pod.latest(name));
         let streams = latest.and_then(|container| self.runtime.take_streams(&container.id));
         streams.ok_or_else(|| {
-            bad_request(format!(
-                "the streams of container {name:?} are no longer available"
-            ))
+            bad_request(format!("the streams of container {name:?} are no longer available"))
         })
     }
 
@@ -131,9 +123,7 @@ impl Tunnel {
             Ok(socket) => socket,
             // Fall back to the pod's IP address: the program may not listen on loopback, or the agent may be unable to
             // enter the pod's network namespace.
-            Err(err) => connect::dial(&sandbox, port)
-                .await
-                .map_err(|_| unavailable(&err))?,
+            Err(err) => connect::dial(&sandbox, port).await.map_err(|_| unavailable(&err))?,
         };
         drop(socket.set_nodelay(true));
         let (from, to) = socket.into_split();
@@ -160,12 +150,7 @@ async fn relay(
     to: mpsc::Sender<Bytes>,
     stall_timeout: Duration,
 ) {
-    let Process {
-        mut input,
-        mut output,
-        terminal,
-        exit,
-    } = process;
+    let Process { mut input, mut output, terminal, exit } = process;
     let tail = to.try_reserve_many(TAIL);
     let exit = async {
         exit.await;

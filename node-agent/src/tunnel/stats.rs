@@ -60,11 +60,7 @@ fn node(
     oom_kills.retain(|uid, _| view.observed_pods.contains_key(uid));
     let pods = view.observed_pods.iter().filter_map(|(uid, observed)| {
         let desired = view.desired.pods.get(uid)?;
-        let mut found = pod(
-            runtime,
-            observed,
-            oom_kills.entry(Arc::clone(uid)).or_default(),
-        );
+        let mut found = pod(runtime, observed, oom_kills.entry(Arc::clone(uid)).or_default());
         if desired.host_network() {
             found.interfaces.clear();
         }
@@ -94,13 +90,7 @@ fn pod(
         let name = &one.container.name;
         let read = is_running(one).then(|| runtime.stats(&one.id)).flatten();
         let mut resources = read.as_ref().map(|read| read.resources).unwrap_or_default();
-        let was_killed = matches!(
-            one.state,
-            ContainerState::Exited {
-                oom_killed: true,
-                ..
-            }
-        );
+        let was_killed = matches!(one.state, ContainerState::Exited { oom_killed: true, .. });
         let kills = resources.oom_kills.unwrap_or(u64::from(was_killed));
         let count = oom_kills.entry(Arc::clone(name)).or_default();
         resources.oom_kills = Some(count.observe(one.container.attempt, kills));

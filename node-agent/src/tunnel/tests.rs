@@ -50,52 +50,30 @@ async fn agent_of(
     delay: Option<Duration>,
 ) -> SendRequest<Full<Bytes>> {
     let info = Arc::new(SimRuntime::machine(2, 1 << 30));
-    let sim = Arc::new(SimRuntime::new("n1", info, Images::All, || {
-        skiff_api::Millis(1000)
-    }));
+    let sim = Arc::new(SimRuntime::new("n1", info, Images::All, || skiff_api::Millis(1000)));
     let wire = json!({
         "metadata": {"namespace": "shop", "name": "front", "uid": "u"},
         "spec": {"containers": [{"name": "web"}]},
     });
     let pod = DesiredPod::read(serde_json::from_value(wire).unwrap()).unwrap();
     let sandbox = sim
-        .run_sandbox(&SandboxSpec {
-            host_network: true,
-            ..SandboxSpec::new(pod.pod.clone())
-        })
+        .run_sandbox(&SandboxSpec { host_network: true, ..SandboxSpec::new(pod.pod.clone()) })
         .await
         .unwrap();
-    let container = Container {
-        pod: pod.pod.clone(),
-        name: "web".into(),
-        attempt: 0,
-    };
-    let id = sim
-        .create_container(&ContainerSpec::new(container, sandbox, "shop:1"))
-        .await
-        .unwrap();
+    let container = Container { pod: pod.pod.clone(), name: "web".into(), attempt: 0 };
+    let id = sim.create_container(&ContainerSpec::new(container, sandbox, "shop:1")).await.unwrap();
     sim.start_container(&id).await.unwrap();
     // No request may wait for Docker to measure its disk.
     sim.hold(crate::runtime::Step::Disk);
     sim.write(&id, LogStream::Stdout, "one\ntwo\n");
     let pods = [(Arc::clone(&pod.pod.uid), Arc::new(pod))].into();
-    let sights = Arc::new(crate::pod::observed::group_by_pod(
-        sim.list().await.unwrap(),
-    ));
+    let sights = Arc::new(crate::pod::observed::group_by_pod(sim.list().await.unwrap()));
     let view = View {
         is_docker_down: false,
-        desired: Desired {
-            synced: true,
-            pods,
-            ..Desired::default()
-        },
+        desired: Desired { synced: true, pods, ..Desired::default() },
         observed_pods: sights,
     };
-    let identity = Identity {
-        pair: String::new(),
-        ca: String::new(),
-        instance: String::new(),
-    };
+    let identity = Identity { pair: String::new(), ca: String::new(), instance: String::new() };
     let tunnel = Arc::new(Tunnel {
         failed_export: watch::Sender::new(None),
         fence: Arc::default(),
@@ -132,11 +110,7 @@ async fn agent_of(
 
 async fn ask(sender: &mut SendRequest<Full<Bytes>>, method: Method, path: &str) -> (u16, String) {
     let uri = format!("http://agent{path}");
-    let request = Request::builder()
-        .method(method)
-        .uri(uri)
-        .body(Full::default())
-        .unwrap();
+    let request = Request::builder().method(method).uri(uri).body(Full::default()).unwrap();
     let answer = sender.send_request(request).await.unwrap();
     let code = answer.status().as_u16();
     let body = answer.into_body().collect().await.unwrap().to_bytes();
@@ -151,39 +125,14 @@ async fn requests_are_answered() {
         ("health", "/healthz".to_owned(), 200, "ok"),
         ("limits", "/disks".into(), 200, r#""limited":[]"#),
         ("no port", "/pods/u/ports/x".into(), 400, "invalid port"),
-        (
-            "no facts",
-            "/pods/u/containers/x".into(),
-            404,
-            "not on this node",
-        ),
+        ("no facts", "/pods/u/containers/x".into(), 404, "not on this node"),
         ("a log", log.to_owned(), 200, "one\ntwo\n"),
         ("its last line", format!("{log}?tailLines=1"), 200, "two\n"),
-        (
-            "its first bytes",
-            format!("{log}?limitBytes=5"),
-            200,
-            "one\nt",
-        ),
-        (
-            "another pod of the name",
-            "/pods/shop/front/v/log".into(),
-            404,
-            "\"NotFound\"",
-        ),
-        (
-            "an unknown container",
-            format!("{log}?container=x"),
-            400,
-            "container x is not valid",
-        ),
+        ("its first bytes", format!("{log}?limitBytes=5"), 200, "one\nt"),
+        ("another pod of the name", "/pods/shop/front/v/log".into(), 404, "\"NotFound\""),
+        ("an unknown container", format!("{log}?container=x"), 400, "container x is not valid"),
         ("nonsense", format!("{log}?tailLines=x"), 400, "tailLines"),
-        (
-            "nothing",
-            "/nothing".into(),
-            404,
-            "the agent has no endpoint /nothing",
-        ),
+        ("nothing", "/nothing".into(), 404, "the agent has no endpoint /nothing"),
     ];
     for (name, path, code, words) in cases {
         let (found, body) = ask(&mut sender, Method::GET, &path).await;
@@ -199,18 +148,13 @@ async fn requests_are_answered() {
 async fn heartbeats_are_sent_at_once_and_every_second() {
     let mut sender = agent().await;
     let began = Instant::now();
-    let request = Request::get("http://agent/heartbeats")
-        .body(Full::default())
-        .unwrap();
+    let request = Request::get("http://agent/heartbeats").body(Full::default()).unwrap();
     let mut body = sender.send_request(request).await.unwrap().into_body();
     for seq in 0..3_u32 {
         let line = body.frame().await.unwrap().unwrap().into_data().unwrap();
         let beat: Value = serde_json::from_slice(&line).unwrap();
         let sent = beat["sentMillis"].as_u64().unwrap();
-        assert_eq!(
-            beat,
-            json!({"agentId": "id", "pods": 0, "seq": seq, "sentMillis": sent})
-        );
+        assert_eq!(beat, json!({"agentId": "id", "pods": 0, "seq": seq, "sentMillis": sent}));
         assert!(line.ends_with(b"\n"));
         assert_eq!(began.elapsed().as_secs(), u64::from(seq), "beat {seq}");
     }
@@ -242,9 +186,7 @@ async fn endpoint_revisions_are_reported_promptly_but_coalesced() {
     let (apply, applied) = watch::channel(Revision(0));
     let mut sender = agent_that(applied).await;
     let began = Instant::now();
-    let request = Request::get("http://agent/heartbeats")
-        .body(Full::default())
-        .unwrap();
+    let request = Request::get("http://agent/heartbeats").body(Full::default()).unwrap();
     let mut body = sender.send_request(request).await.unwrap().into_body();
     let mut line = async || {
         let line = body.frame().await.unwrap().unwrap().into_data().unwrap();
@@ -266,10 +208,7 @@ async fn endpoint_revisions_are_reported_promptly_but_coalesced() {
 async fn a_passive_port_test_connects_if_the_sockets_are_unknown() {
     let mut sender = agent().await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let path = format!(
-        "/pods/u/ports/{}?passive=true",
-        listener.local_addr().unwrap().port()
-    );
+    let path = format!("/pods/u/ports/{}?passive=true", listener.local_addr().unwrap().port());
     let (_, body) = ask(&mut sender, Method::GET, &path).await;
     assert_eq!(body, r#"{"error":null,"listening":[],"listeningUdp":null}"#);
     drop(listener);

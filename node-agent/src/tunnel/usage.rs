@@ -71,10 +71,7 @@ impl Meter {
 }
 
 fn sample(runtime: &dyn Runtime, observed_pods: &ObservedPods) -> Sample {
-    let running = observed_pods
-        .values()
-        .flat_map(ObservedPod::all)
-        .filter(|one| is_running(one));
+    let running = observed_pods.values().flat_map(ObservedPod::all).filter(|one| is_running(one));
     Sample {
         at: Instant::now(),
         node: counters::machine(),
@@ -89,10 +86,7 @@ fn between(first: &Sample, last: &Sample, observed_pods: &ObservedPods, now: Mil
     let window = last.at.duration_since(first.at);
     let mut found = NodeUsage {
         window_millis: window.as_millis().try_into().unwrap_or(u32::MAX),
-        node: first
-            .node
-            .zip(last.node)
-            .map(|(first, last)| last.since(first.cpu_nanos, window)),
+        node: first.node.zip(last.node).map(|(first, last)| last.since(first.cpu_nanos, window)),
         pods: BTreeMap::new(),
     };
     for one in observed_pods.values().flat_map(ObservedPod::all) {

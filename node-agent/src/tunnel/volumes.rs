@@ -80,13 +80,12 @@ impl Tunnel {
                 let pause_max = Duration::from_millis(pause_millis.parse().unwrap_or(0));
                 Ok(self.export((*name).into(), pause_max).await?)
             }
-            ("POST", ["volumes", name, "export-failure"]) => Ok(json_response(
-                json!({"message": self.take_export_failure(name)}).to_string(),
-            )),
+            ("POST", ["volumes", name, "export-failure"]) => {
+                Ok(json_response(json!({"message": self.take_export_failure(name)}).to_string()))
+            }
             ("POST", ["volumes"]) => Ok(self.inventory(request.into_body()).await?),
             ("POST", ["volumes", name, operation]) if is_directory_name(name) => {
-                self.act((*name).into(), operation, request.into_body())
-                    .await
+                self.act((*name).into(), operation, request.into_body()).await
             }
             ("POST", ["docker-volumes", name, "remove"]) => {
                 self.runtime.remove_volume(name).await?;
@@ -142,14 +141,9 @@ impl Tunnel {
     }
 
     async fn inventory(&self, body: Incoming) -> io::Result<TunnelResponse> {
-        let body = Limited::new(body, inventory::BYTES_MAX)
-            .collect()
-            .await
-            .map_err(io::Error::other)?;
-        let (labels, volumes) = (
-            serde_json::from_slice(&body.to_bytes())?,
-            self.volumes.clone(),
-        );
+        let body =
+            Limited::new(body, inventory::BYTES_MAX).collect().await.map_err(io::Error::other)?;
+        let (labels, volumes) = (serde_json::from_slice(&body.to_bytes())?, self.volumes.clone());
         let mut answer = health::Inventory::default();
         answer.report = spawn_blocking(move || volumes.inventory(&labels)).await??;
         if let Ok(replicated) = self.volumes.replicated() {
@@ -174,15 +168,8 @@ mod tests {
     #[test]
     fn only_a_missing_directory_has_the_code_of_a_missing_volume() {
         let code = |error: io::Error| Status::from(VolumeRouteError::from(error)).code;
-        assert_eq!(
-            code(io::Error::new(io::ErrorKind::NotFound, Unusable::Missing)),
-            410
-        );
-        assert_eq!(
-            code(io::ErrorKind::NotFound.into()),
-            500,
-            "a file has vanished"
-        );
+        assert_eq!(code(io::Error::new(io::ErrorKind::NotFound, Unusable::Missing)), 410);
+        assert_eq!(code(io::ErrorKind::NotFound.into()), 500, "a file has vanished");
         let named_alike = format!("cannot read the file {:?}", Unusable::Missing.to_string());
         assert_eq!(code(io::Error::other(named_alike)), 500);
     }

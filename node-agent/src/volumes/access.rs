@@ -43,17 +43,15 @@ impl Volumes {
 
     /// The node's replicated volumes, if `name` is one of them.
     pub(crate) fn replicating(&self, name: &str) -> Option<&Arc<Replicated>> {
-        self.replicated
-            .as_ref()
-            .filter(|all| all.supervisor.holds(name))
+        self.replicated.as_ref().filter(|all| all.supervisor.holds(name))
     }
 
     /// Opens a volume's directory, or a snapshot of this node's copy of a replicated volume.
     pub(crate) fn open_for_reading(&self, name: &str) -> io::Result<Readable> {
         let (dir, snapshot) = match self.replicating(name) {
-            Some(replicated) => replicated
-                .mount_snapshot(name)
-                .map(|(dir, mount)| (dir, Some(mount)))?,
+            Some(replicated) => {
+                replicated.mount_snapshot(name).map(|(dir, mount)| (dir, Some(mount)))?
+            }
             None => (self.managed.existing(name)?, None),
         };
         Ok(Readable { dir, snapshot })

@@ -28,14 +28,8 @@ impl Volumes {
     /// The `emptyDir` volumes that stand for a Compose service's anonymous ones, by their paths in its container.
     pub(crate) fn anonymous_dirs(&self, pod: &DesiredPod) -> BTreeMap<String, PathBuf> {
         let options = Options::of(&pod.wire);
-        let first = pod
-            .wire
-            .spec
-            .iter()
-            .flat_map(|spec| spec.containers.first());
-        let mounts = first
-            .flat_map(|container| &container.volume_mounts)
-            .flatten();
+        let first = pod.wire.spec.iter().flat_map(|spec| spec.containers.first());
+        let mounts = first.flat_map(|container| &container.volume_mounts).flatten();
         let found = mounts.filter_map(|mount| {
             let volume = pod.volumes().find(|volume| volume.name == mount.name)?;
             let is_anonymous =

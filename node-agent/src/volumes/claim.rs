@@ -86,19 +86,12 @@ impl ResolvedVolume {
             Source::Host(field("/hostPath/path"), field("/hostPath/type"))
         } else if spec.get("nfs").is_some() {
             let options = spec.mount_options().iter().map(str::to_owned).collect();
-            Source::Nfs(Export {
-                server: field("/nfs/server"),
-                path: field("/nfs/path"),
-                options,
-            })
+            Source::Nfs(Export { server: field("/nfs/server"), path: field("/nfs/path"), options })
         } else if spec.csi().driver() == skiff_api::volume::DOCKER {
             let name = at(spec, "/csi/volumeAttributes/driver").as_str();
             let name = name.unwrap_or("local").into();
-            let options = spec
-                .csi()
-                .volume_attributes()
-                .entries()
-                .filter(|(key, _)| *key != "driver");
+            let options =
+                spec.csi().volume_attributes().entries().filter(|(key, _)| *key != "driver");
             let options = options
                 .filter_map(|(key, value)| Some((key.into(), value.as_str()?.into())))
                 .collect();
@@ -110,11 +103,7 @@ impl ResolvedVolume {
         let asked = claim.and_then(|source| source.read_only);
         let read_only = asked == Some(true) || spec.nfs().read_only() || spec.csi().read_only();
         let is_new = skiff_api::volume::used(persistent).is_none();
-        Some(Self {
-            source,
-            read_only,
-            is_new,
-        })
+        Some(Self { source, read_only, is_new })
     }
 }
 
@@ -132,11 +121,8 @@ impl Volumes {
         volume: &Volume,
     ) -> Result<Option<ResolvedVolume>, VolumeError> {
         if let Some(nfs) = volume.nfs.clone() {
-            let source = Source::Nfs(Export {
-                server: nfs.server,
-                path: nfs.path,
-                options: Vec::new(),
-            });
+            let source =
+                Source::Nfs(Export { server: nfs.server, path: nfs.path, options: Vec::new() });
             return Ok(Some(ResolvedVolume {
                 source,
                 read_only: nfs.read_only == Some(true),
@@ -158,10 +144,9 @@ impl Volumes {
     ) -> (PathBuf, Option<Driver>) {
         match claimed.source {
             Source::Managed(name) => (self.managed.dir(&name), None),
-            Source::Replicated(name) => (
-                replicated::pod_dir(self.data_dir().unwrap_or(&self.root), &name),
-                None,
-            ),
+            Source::Replicated(name) => {
+                (replicated::pod_dir(self.data_dir().unwrap_or(&self.root), &name), None)
+            }
             Source::Local(path) => (path, None),
             Source::Host(path, _) => (path.into(), None),
             Source::Nfs(_) => (mount_points::of_pod(&pod.pod.uid).join(&volume.name), None),
@@ -195,10 +180,8 @@ impl Volumes {
         if read(&record).is_ok() {
             return Ok(());
         }
-        if matches!(
-            claimed.source,
-            Source::Managed(_) | Source::Replicated(_) | Source::Local(_)
-        ) && !claimed.read_only
+        if matches!(claimed.source, Source::Managed(_) | Source::Replicated(_) | Source::Local(_))
+            && !claimed.read_only
         {
             let is_used = matches!(&claimed.source, Source::Managed(name) | Source::Replicated(name) if self.is_attached(name, |_| true));
             let applied = match claimed.replicated() {
@@ -220,18 +203,13 @@ impl Volumes {
     /// The managed directories that a pod may write to, each with its names among the pod's volumes.
     pub(crate) fn writable(&self, uid: &str) -> BTreeMap<String, Vec<String>> {
         let mut found = BTreeMap::<_, Vec<_>>::new();
-        for record in fs::read_dir(self.root.join(uid).join(RECORDS))
-            .into_iter()
-            .flatten()
-            .flatten()
+        for record in
+            fs::read_dir(self.root.join(uid).join(RECORDS)).into_iter().flatten().flatten()
         {
             if let Ok(claimed) = read(&record.path())
                 && let (Source::Managed(directory), false) = (claimed.source, claimed.read_only)
             {
-                found
-                    .entry(directory)
-                    .or_default()
-                    .extend(record.file_name().into_string());
+                found.entry(directory).or_default().extend(record.file_name().into_string());
             }
         }
         found
@@ -250,17 +228,13 @@ impl Volumes {
     /// Whether the managed volume `directory` is attached to any pod. Only pods whose uid passes the `counts` filter
     /// are considered.
     pub(crate) fn is_attached(&self, directory: &str, counts: impl Fn(&str) -> bool) -> bool {
-        self.stored()
-            .iter()
-            .any(|uid| counts(uid) && self.has_claim(uid, directory))
+        self.stored().iter().any(|uid| counts(uid) && self.has_claim(uid, directory))
     }
 
     /// Whether a managed or replicated volume has been attached to a pod.
     pub(crate) fn has_claim(&self, uid: &str, directory: &str) -> bool {
-        let records = fs::read_dir(self.root.join(uid).join(RECORDS))
-            .into_iter()
-            .flatten()
-            .flatten();
+        let records =
+            fs::read_dir(self.root.join(uid).join(RECORDS)).into_iter().flatten().flatten();
         let mut claims = records.flat_map(|record| read(&record.path()));
         claims.any(|claimed| matches!(claimed.source, Source::Managed(name) | Source::Replicated(name) if name == directory))
     }

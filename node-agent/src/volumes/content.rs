@@ -151,9 +151,7 @@ pub(super) fn of(
                 add(&mut content, &source.path, mode, token.clone().into_bytes())?;
             }
             if source.cluster_trust_bundle.is_some() {
-                return Err(ContentError::Unsupported {
-                    kind: "clusterTrustBundle",
-                });
+                return Err(ContentError::Unsupported { kind: "clusterTrustBundle" });
             }
             if let Some(downward) = &source.downward_api {
                 add_fields(&mut content, downward.items.as_deref(), mode, pod, node)?;
@@ -218,10 +216,7 @@ fn add_object(
         if source.optional {
             return Ok(());
         }
-        return Err(ContentError::Missing {
-            kind: source.kind,
-            name: source.name.to_owned(),
-        });
+        return Err(ContentError::Missing { kind: source.kind, name: source.name.to_owned() });
     };
     let Some(items) = source.items else {
         for (key, bytes) in data {
@@ -256,10 +251,7 @@ fn add_fields(
     node: &NodeContext,
 ) -> Result<(), ContentError> {
     for file in files.unwrap_or_default() {
-        let wrong = |source| ContentError::Field {
-            path: file.path.clone(),
-            source,
-        };
+        let wrong = |source| ContentError::Field { path: file.path.clone(), source };
         let value = match (&file.field_ref, &file.resource_field_ref) {
             (Some(field), _) => downward_api::field(&field.field_path, pod, node).map_err(wrong)?,
             (None, Some(resource)) => {
@@ -278,9 +270,7 @@ fn add(content: &mut Gathered, path: &str, mode: i32, bytes: Vec<u8>) -> Result<
     let plain = parts.all(|part| matches!(part, Component::Normal(_)));
     // Names starting with `..` are reserved for the volume's version directories.
     if path.is_empty() || !plain || path.starts_with("..") {
-        return Err(ContentError::Path {
-            path: path.to_owned(),
-        });
+        return Err(ContentError::Path { path: path.to_owned() });
     }
     let mode = u32::try_from(mode).unwrap_or(0o644) & 0o777;
     content.bytes += bytes.len();

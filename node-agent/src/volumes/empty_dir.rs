@@ -71,16 +71,11 @@ fn in_memory(dir: &Path, size: i64, group: Option<u32>, options: VolumeOptions) 
     // Without a size, a tmpfs can use half of the machine's memory.
     let size = (size > 0).then(|| format!("size={size},"));
     let owner = group.map(|group| format!("gid={group},"));
-    let owner = owner.or(options
-        .owner
-        .map(|(user, group)| format!("uid={user},gid={group},")));
+    let owner = owner.or(options.owner.map(|(user, group)| format!("uid={user},gid={group},")));
     let (size, owner) = (size.unwrap_or_default(), owner.unwrap_or_default());
     let mode = options.mode.unwrap_or(mode(group));
     let mut flags = MountFlags::empty();
-    flags.set(
-        MountFlags::NOEXEC | MountFlags::NOSUID | MountFlags::NODEV,
-        options.noexec,
-    );
+    flags.set(MountFlags::NOEXEC | MountFlags::NOSUID | MountFlags::NODEV, options.noexec);
     let data = CString::new(format!("{size}{owner}mode={mode:o}"))?;
     mount("tmpfs", dir, "tmpfs", flags, Some(&*data))?;
     Ok(())
@@ -106,30 +101,15 @@ mod tests {
         let limit = |bytes: &str| json!({"name": "c", "resources": {"limits": {"memory": bytes}}});
         let cases = [
             ("the node's memory", json!([{"name": "c"}]), json!({}), 1000),
-            (
-                "its own",
-                json!([{"name": "c"}]),
-                json!({"sizeLimit": "10"}),
-                10,
-            ),
-            (
-                "the pod's",
-                json!([limit("30"), limit("20")]),
-                json!({"sizeLimit": "70"}),
-                50,
-            ),
+            ("its own", json!([{"name": "c"}]), json!({"sizeLimit": "10"}), 10),
+            ("the pod's", json!([limit("30"), limit("20")]), json!({"sizeLimit": "70"}), 50),
             (
                 "not the pod's if a container has none",
                 json!([limit("30"), {"name": "d"}]),
                 json!({"sizeLimit": "70"}),
                 70,
             ),
-            (
-                "nothing is no limit",
-                json!([{"name": "c"}]),
-                json!({"sizeLimit": "0"}),
-                1000,
-            ),
+            ("nothing is no limit", json!([{"name": "c"}]), json!({"sizeLimit": "0"}), 1000),
         ];
         for (name, containers, source, expected) in cases {
             let wire = json!({

@@ -67,9 +67,7 @@ fn layout<'a>(
         };
         let up = shown.components().skip(1).map(|_| "..");
         let target = up.collect::<PathBuf>().join(DATA).join(shown);
-        entries
-            .entry(shown.to_owned())
-            .or_insert(Entry::Link(target));
+        entries.entry(shown.to_owned()).or_insert(Entry::Link(target));
     }
     entries
 }
@@ -92,10 +90,8 @@ pub(super) fn arrange(dir: &Path, new: Option<MountPoint<'_>>) -> io::Result<()>
         match at(&dir.join(path))? {
             Some(there) if there == *entry => {}
             Some(Entry::Own(_)) => {
-                let why = format!(
-                    "{} is already a mount point of a different file type",
-                    path.display()
-                );
+                let why =
+                    format!("{} is already a mount point of a different file type", path.display());
                 return Err(io::Error::other(why));
             }
             Some(Entry::Link(_)) | None => put(dir, path, &wanted)?,
@@ -148,10 +144,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 /// The entries that are not symlinks.
 fn own(entries: &Entries) -> impl Iterator<Item = MountPoint<'_>> {
     entries.iter().filter_map(|(path, entry)| match entry {
-        Entry::Own(shape) => Some(MountPoint {
-            path,
-            shape: *shape,
-        }),
+        Entry::Own(shape) => Some(MountPoint { path, shape: *shape }),
         Entry::Link(_) => None,
     })
 }
@@ -199,24 +192,14 @@ mod tests {
             // Columns: case name, files, mount points (directories end with a slash), expected directory entries.
             ("files alone", "a b/c", "", "a>..data/a b>..data/b"),
             ("a folder beside them", "a", "rules/", "a>..data/a rules/"),
-            (
-                "a file in a folder of its own",
-                "a",
-                "x/y",
-                "a>..data/a x/ x/y",
-            ),
+            ("a file in a folder of its own", "a", "x/y", "a>..data/a x/ x/y"),
             (
                 "in a folder of the volume",
                 "b/c b/d/e",
                 "b/rules/",
                 "b/ b/c>../..data/b/c b/d>../..data/b/d b/rules/",
             ),
-            (
-                "over a folder of the volume",
-                "b/c",
-                "b/",
-                "b/ b/c>../..data/b/c",
-            ),
+            ("over a folder of the volume", "b/c", "b/", "b/ b/c>../..data/b/c"),
             ("over a file of the volume", "a b", "a", "a b>..data/b"),
             ("a folder over a file", "a", "a/", "a/"),
         ];

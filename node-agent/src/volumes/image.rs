@@ -16,14 +16,8 @@ use crate::pod::DesiredPod;
 
 /// The directories and files that Docker adds to every container if the image lacks them.
 const ADDED_DIRECTORIES: [&str; 6] = ["dev", "dev/pts", "dev/shm", "etc", "proc", "sys"];
-const ADDED_FILES: [&str; 6] = [
-    ".dockerenv",
-    "dev/console",
-    "etc/hostname",
-    "etc/hosts",
-    "etc/mtab",
-    "etc/resolv.conf",
-];
+const ADDED_FILES: [&str; 6] =
+    [".dockerenv", "dev/console", "etc/hostname", "etc/hosts", "etc/mtab", "etc/resolv.conf"];
 
 impl Volumes {
     /// Unpacks the export of a container that was created from the volume's image. The volume's directory appears only
@@ -133,9 +127,7 @@ mod tests {
         let names = |path: &str| {
             let entries = fs::read_dir(dir.join(path)).expect("a folder");
             let names = entries.map(|entry| entry.expect("read").file_name());
-            let mut names: Vec<_> = names
-                .map(|name| name.into_string().expect("text"))
-                .collect();
+            let mut names: Vec<_> = names.map(|name| name.into_string().expect("text")).collect();
             names.sort();
             names.join(" ")
         };
@@ -144,11 +136,7 @@ mod tests {
         assert_eq!(names("etc"), "hosts");
         let tool = fs::metadata(dir.join("bin/tool")).expect("there");
         assert_eq!((tool.mode() & 0o7777, tool.nlink()), (0o755, 2));
-        assert_eq!(
-            fs::read_dir(home.path()).expect("read").count(),
-            1,
-            "no draft"
-        );
+        assert_eq!(fs::read_dir(home.path()).expect("read").count(), 1, "no draft");
     }
 
     /// Tar entries as (path, entry type, link target or file content).
@@ -164,24 +152,12 @@ mod tests {
         let place = outside.to_str().expect("text");
         let secret = format!("{place}/secret");
         let cases: [(&str, Entries<'_>); 6] = [
-            (
-                "through a link",
-                &[("a", Symlink, place), ("a/new", Regular, "x")],
-            ),
-            (
-                "a folder behind a link",
-                &[("a", Symlink, place), ("a/b/", Directory, "")],
-            ),
-            (
-                "over a link to a file",
-                &[("a", Symlink, &secret), ("a", Regular, "x")],
-            ),
+            ("through a link", &[("a", Symlink, place), ("a/new", Regular, "x")]),
+            ("a folder behind a link", &[("a", Symlink, place), ("a/b/", Directory, "")]),
+            ("over a link to a file", &[("a", Symlink, &secret), ("a", Regular, "x")]),
             ("by steps up", &[("../outside/new", Regular, "x")]),
             ("from the root", &[(&secret, Regular, "x")]),
-            (
-                "a file of the machine",
-                &[("a", Link, &secret), ("a", Regular, "x")],
-            ),
+            ("a file of the machine", &[("a", Link, &secret), ("a", Regular, "x")]),
         ];
         for (name, entries) in cases {
             let dir = home.path().join("v");

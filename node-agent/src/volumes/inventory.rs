@@ -54,20 +54,15 @@ impl Volumes {
 
 /// The volumes in `dir`, with their labels from `root`.
 fn list(root: &Path, dir: &Path) -> io::Result<Labels> {
-    let found = names(dir)?
-        .into_iter()
-        .filter(|name| is_directory_name(name) && dir.join(name).is_dir());
-    Ok(found
-        .map(|name| (name.clone(), read(root, &name)))
-        .collect())
+    let found =
+        names(dir)?.into_iter().filter(|name| is_directory_name(name) && dir.join(name).is_dir());
+    Ok(found.map(|name| (name.clone(), read(root, &name))).collect())
 }
 
 fn names(dir: &Path) -> io::Result<Vec<String>> {
     match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        entries => entries?
-            .map(|entry| Ok(entry?.file_name().to_string_lossy().into()))
-            .collect(),
+        entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into())).collect(),
     }
 }
 
@@ -90,10 +85,7 @@ fn store(root: &Path, labels: &Labels, held: &Report) -> io::Result<()> {
             disk::replace(&path, &draft, 0o666, Durability::Synced, line.as_bytes())?;
         }
         if label.role == Role::Live && held.directories.contains_key(name) {
-            links.insert(
-                format!("{LIVE}{}", label.claim.replace('/', ".")),
-                Path::new(name),
-            );
+            links.insert(format!("{LIVE}{}", label.claim.replace('/', ".")), Path::new(name));
         }
     }
     for name in names(root)? {
@@ -101,9 +93,7 @@ fn store(root: &Path, labels: &Labels, held: &Report) -> io::Result<()> {
         let is_stale = match (fs::read_link(&path), name.strip_suffix(".json")) {
             (Ok(target), _) => name.starts_with(LIVE) && links.get(&name) != Some(&&*target),
             (Err(_), Some(of)) => {
-                [labels, &held.directories, &held.images]
-                    .iter()
-                    .all(|all| !all.contains_key(of))
+                [labels, &held.directories, &held.images].iter().all(|all| !all.contains_key(of))
                     && !read(root, of).volume.is_empty()
             }
             (Err(_), None) => false,
@@ -130,21 +120,14 @@ mod tests {
         for path in ["volumes/a", "volumes/b", "volumes/c.draft", "replicated/r"] {
             fs::create_dir_all(dir.path().join(path)).unwrap();
         }
-        let label = |role| Label {
-            role,
-            claim: "shop/db".into(),
-            volume: "v".into(),
-            ..Label::default()
-        };
+        let label =
+            |role| Label { role, claim: "shop/db".into(), volume: "v".into(), ..Label::default() };
         for (live, copy) in [("a", "b"), ("b", "a")] {
             let labels = [(live, Role::Live), (copy, Role::Copy), ("../x", Role::Live)];
             volumes
                 .inventory(&labels.map(|(name, role)| (name.into(), label(role))).into())
                 .unwrap();
-            assert_eq!(
-                fs::read_link(root.join("live.shop.db")).unwrap(),
-                Path::new(live)
-            );
+            assert_eq!(fs::read_link(root.join("live.shop.db")).unwrap(), Path::new(live));
         }
         assert!(!dir.path().join("x.json").exists());
         fs::remove_dir(root.join("a")).unwrap();

@@ -19,9 +19,7 @@ pub struct ManagedVolumes {
 
 impl ManagedVolumes {
     pub(super) fn new(data_dir: &Path) -> Self {
-        Self {
-            root: data_dir.join(FOLDER),
-        }
+        Self { root: data_dir.join(FOLDER) }
     }
 
     pub(super) fn dir(&self, name: &str) -> PathBuf {
@@ -59,17 +57,12 @@ impl ManagedVolumes {
     /// Creates a world-writable volume directory, so that containers can run as any user. Its private parent keeps the
     /// host's users out.
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.root)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.root)?;
         fs::create_dir(dir)?;
         fs::set_permissions(dir, Permissions::from_mode(0o777))?;
         // Sync the parent directories too: a database in the volume syncs its own files, but has no access to the
         // directories above the volume.
-        dir.ancestors()
-            .take(3)
-            .try_for_each(|dir| File::open(dir)?.sync_all())
+        dir.ancestors().take(3).try_for_each(|dir| File::open(dir)?.sync_all())
     }
 
     /// Creates a volume with the files that `write` adds. The directory gets its final name only after everything is

@@ -37,9 +37,7 @@ impl Volumes {
         let own_user = rustix::process::geteuid().as_raw();
         // Any user can create a name in `/dev/shm`.
         let is_own_directory = |entry: fs::DirEntry| {
-            entry
-                .metadata()
-                .is_ok_and(|found| found.is_dir() && found.uid() == own_user)
+            entry.metadata().is_ok_and(|found| found.is_dir() && found.uid() == own_user)
         };
         self.stored()
             .iter()

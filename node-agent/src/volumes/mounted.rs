@@ -65,19 +65,15 @@ fn below(table: &[u8], dir: &Path) -> Vec<MountEntry> {
     let all = lines.filter_map(|line| {
         let mut fields = line.split(|byte| *byte == b' ').skip(4);
         let (mount_point, options) = (fields.next()?, fields.next()?);
-        let has = |name: &str| {
-            options
-                .split(|byte| *byte == b',')
-                .any(|one| one == name.as_bytes())
-        };
+        let has =
+            |name: &str| options.split(|byte| *byte == b',').any(|one| one == name.as_bytes());
         let found = OPTIONS.iter().filter(|(name, _)| has(name));
         Some(MountEntry {
             mount_point: unescape(mount_point).into(),
             options: found.map(|(_, flag)| *flag).collect(),
         })
     });
-    all.filter(|mounted| mounted.mount_point.starts_with(dir))
-        .collect()
+    all.filter(|mounted| mounted.mount_point.starts_with(dir)).collect()
 }
 
 /// Decodes the octal escapes, such as `\040`, that the kernel uses for whitespace in paths.
@@ -111,10 +107,8 @@ mod tests {
             40 22 0:5 / /d/u/a\\040b rw,nosuid,relatime shared:1 - tmpfs tmpfs rw\n\
             41 40 8:1 /x /d/u/a\\040b/in rw - ext4 /dev/sda1 rw\n\
             42 22 8:1 / /d/uu rw - ext4 /dev/sda1 rw\n";
-        let mounted = |mount_point: &str, options| MountEntry {
-            mount_point: mount_point.into(),
-            options,
-        };
+        let mounted =
+            |mount_point: &str, options| MountEntry { mount_point: mount_point.into(), options };
         let expected = [
             mounted("/d/u/a b", MountFlags::NOSUID | MountFlags::RELATIME),
             mounted("/d/u/a b/in", MountFlags::empty()),

@@ -82,11 +82,7 @@ impl Volumes {
         for mount in files {
             if found.iter().all(|other| other.mount.target != mount.target) {
                 let (shape, parent) = (MountPointType::File, None);
-                found.push(ResolvedMount {
-                    mount,
-                    shape,
-                    parent,
-                });
+                found.push(ResolvedMount { mount, shape, parent });
             }
         }
         for (parent, point) in points(&found) {
@@ -115,9 +111,7 @@ impl Volumes {
         stage: &mut Option<StagingDir>,
     ) -> Result<ResolvedMount, VolumeError> {
         let volume = start.pod.volumes().find(|volume| volume.name == mount.name);
-        let volume = volume.ok_or_else(|| VolumeError::Unknown {
-            volume: mount.name.clone(),
-        })?;
+        let volume = volume.ok_or_else(|| VolumeError::Unknown { volume: mount.name.clone() })?;
         let holds_files = content::holds_files(volume);
         let claimed = self.claimed(start.pod, volume)?;
         let read_only =
@@ -144,11 +138,7 @@ impl Volumes {
         let (source, shape) = if below.is_empty() {
             // If the agent cannot stat the path, assume that it is a directory.
             let is_file = fs::metadata(&dir).is_ok_and(|meta| !meta.is_dir());
-            let shape = if is_file {
-                MountPointType::File
-            } else {
-                MountPointType::Directory
-            };
+            let shape = if is_file { MountPointType::File } else { MountPointType::Directory };
             let source = match mount.recursive_read_only.as_deref() {
                 None | Some("Disabled") => dir.clone(),
                 Some(_) => stage_read_only(start, (volume, &dir), stage)?,
@@ -157,20 +147,13 @@ impl Volumes {
         } else {
             stage_sub_path(start, (volume, &dir), &below, stage)?
         };
-        let parent = holds_files.then(|| MountPointParent {
-            volume: dir,
-            below: below.into(),
-        });
+        let parent = holds_files.then(|| MountPointParent { volume: dir, below: below.into() });
         let mount = Mount {
             read_only: read_only || holds_files || volume.image.is_some(),
             propagation,
             ..Mount::new(source, absolute(&mount.mount_path))
         };
-        Ok(ResolvedMount {
-            mount,
-            shape,
-            parent,
-        })
+        Ok(ResolvedMount { mount, shape, parent })
     }
 }
 
@@ -195,13 +178,7 @@ fn of_driver(
         && propagation(asked, "")? == Propagation::None
         && asked.recursive_read_only.as_deref() != Some("Enabled");
     let (shape, parent, volume) = (MountPointType::Directory, None, asked.name.clone());
-    is_plain
-        .then_some(ResolvedMount {
-            mount,
-            shape,
-            parent,
-        })
-        .ok_or(VolumeError::Driver { volume })
+    is_plain.then_some(ResolvedMount { mount, shape, parent }).ok_or(VolumeError::Driver { volume })
 }
 
 /// Resolves a `subPath` now and bind-mounts it in the staging directory. Returns the path to give to Docker.
@@ -219,21 +196,12 @@ fn stage_sub_path(
         disk_error(&volume.name, "mount", &dir.join(path))(source)
     };
     let holds_files = content::holds_files(volume);
-    let root = if holds_files {
-        dir.join(DATA)
-    } else {
-        dir.to_owned()
-    };
+    let root = if holds_files { dir.join(DATA) } else { dir.to_owned() };
     let is_whole = holds_files && !content::is_optional(volume);
-    let missing = if is_whole || volume.image.is_some() {
-        IfMissing::Fail
-    } else {
-        IfMissing::Create
-    };
+    let missing =
+        if is_whole || volume.image.is_some() { IfMissing::Fail } else { IfMissing::Create };
     let stage = opened(stage, start).map_err(failed)?;
-    stage
-        .add_sub_path(&root, Path::new(path), missing)
-        .map_err(failed)
+    stage.add_sub_path(&root, Path::new(path), missing).map_err(failed)
 }
 
 /// Bind-mounts a volume in the staging directory, recursively read-only. Returns the path to give to Docker.
@@ -261,9 +229,8 @@ fn opened<'s>(
 fn sub_path(mount: &VolumeMount, env: &[(String, String)]) -> Result<String, VolumeError> {
     let path = match (&mount.sub_path, &mount.sub_path_expr) {
         (Some(path), _) if !path.is_empty() => path.clone(),
-        (_, Some(path)) => env::expand_all(path, env).map_err(|names| VolumeError::NoValue {
-            names: names.join(", "),
-        })?,
+        (_, Some(path)) => env::expand_all(path, env)
+            .map_err(|names| VolumeError::NoValue { names: names.join(", ") })?,
         (_, None) => String::new(),
     };
     if path.starts_with('/') {
@@ -307,9 +274,7 @@ pub(crate) fn absolute(path: &str) -> String {
 /// The mount points to create: one for each mount whose closest enclosing mount is a ConfigMap, Secret, downward API or
 /// projected volume.
 fn points(found: &[ResolvedMount]) -> Vec<(&MountPointParent, MountPoint<'_>)> {
-    let all = found
-        .iter()
-        .map(|one| (Path::new(&one.mount.target), one.shape));
+    let all = found.iter().map(|one| (Path::new(&one.mount.target), one.shape));
     let all = all.chain(STANDARD_FILES.map(|path| (Path::new(path), MountPointType::File)));
     all.filter_map(|(target, shape)| {
         let around = found.iter().filter_map(|outer| {
@@ -338,11 +303,7 @@ mod tests {
             ("a volume inside", ":/a /a/b/c", "b/c/ in /a"),
             ("a file inside", ":/a /a/x", "x in /a"),
             ("in a volume of another kind", "/a /a/b", ""),
-            (
-                "one in the other",
-                ":/a :/a/b /a/b/c",
-                "b/ in /a, c/ in /a/b",
-            ),
+            ("one in the other", ":/a :/a/b /a/b/c", "b/ in /a, c/ in /a/b"),
             ("with a folder in between", ":/a /a/b /a/b/c", "b/ in /a"),
             (
                 "what every container gets",
@@ -354,11 +315,7 @@ mod tests {
         for (name, mounts, expected) in cases {
             let found: Vec<ResolvedMount> = mounts.split(' ').map(found).collect();
             let shown = points(&found).into_iter().map(|(parent, point)| {
-                let slash = if point.shape == MountPointType::Directory {
-                    "/"
-                } else {
-                    ""
-                };
+                let slash = if point.shape == MountPointType::Directory { "/" } else { "" };
                 let (path, volume) = (point.path.display(), parent.volume.display());
                 format!("{path}{slash} in {volume}")
             });
@@ -371,15 +328,10 @@ mod tests {
         let is_file = target.ends_with('x');
         ResolvedMount {
             mount: Mount::new(PathBuf::new(), target),
-            shape: if is_file {
-                MountPointType::File
-            } else {
-                MountPointType::Directory
-            },
-            parent: mount.starts_with(':').then(|| MountPointParent {
-                volume: target.into(),
-                below: PathBuf::new(),
-            }),
+            shape: if is_file { MountPointType::File } else { MountPointType::Directory },
+            parent: mount
+                .starts_with(':')
+                .then(|| MountPointParent { volume: target.into(), below: PathBuf::new() }),
         }
     }
 

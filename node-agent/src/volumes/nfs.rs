@@ -29,9 +29,7 @@ impl Export {
         read_only: bool,
         space: &MountNamespace,
     ) -> io::Result<()> {
-        let address = (self.server.trim_matches(['[', ']']), 0)
-            .to_socket_addrs()?
-            .next();
+        let address = (self.server.trim_matches(['[', ']']), 0).to_socket_addrs()?.next();
         let address = address.ok_or(io::ErrorKind::AddrNotAvailable)?.ip();
         let (source, mut flags, data) = self.arguments(address);
         if read_only {
@@ -80,18 +78,11 @@ mod tests {
     fn options_become_flags_or_data() {
         let cases = [
             ("hard", "addr=10.0.0.1,hard,vers=4.1", MountFlags::empty()),
-            (
-                "noatime,nfsvers=3",
-                "addr=10.0.0.1,nfsvers=3",
-                MountFlags::NOATIME,
-            ),
+            ("noatime,nfsvers=3", "addr=10.0.0.1,nfsvers=3", MountFlags::NOATIME),
         ];
         for (options, data, flag) in cases {
-            let export = Export {
-                server: "s".into(),
-                path: "/e".into(),
-                options: vec![options.into()],
-            };
+            let export =
+                Export { server: "s".into(), path: "/e".into(), options: vec![options.into()] };
             let flags = flag | MountFlags::NOSUID | MountFlags::NODEV;
             assert_eq!(
                 export.arguments([10, 0, 0, 1].into()),

@@ -54,28 +54,16 @@ impl Volumes {
         };
         let created = create().map_err(disk_error(&volume.name, "create", &path))?;
         let volume = volume.name.clone();
-        Ok(created.map(|()| Draft {
-            path,
-            volume,
-            destination,
-        }))
+        Ok(created.map(|()| Draft { path, volume, destination }))
     }
 }
 
 impl Draft {
     /// Moves the files into the volume if they are complete, and removes the draft.
     pub(crate) fn finish(self, is_complete: bool) -> Result<(), VolumeError> {
-        let moved = if is_complete {
-            self.move_files()
-        } else {
-            Ok(())
-        };
+        let moved = if is_complete { self.move_files() } else { Ok(()) };
         let done = moved.and(fs::remove_dir_all(&self.path));
-        done.map_err(disk_error(
-            &self.volume,
-            "copy the image's files to",
-            &self.destination,
-        ))
+        done.map_err(disk_error(&self.volume, "copy the image's files to", &self.destination))
     }
 
     fn move_files(&self) -> io::Result<()> {

@@ -115,9 +115,7 @@ async fn on_thread<T: Send + 'static>(
 
 async fn bounded<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let why = "the volume is being checked, filled or unmounted, or waits for its other copy; see `skiff volume ls`";
-    timeout(WAIT_MAX, work)
-        .await
-        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, why))?
+    timeout(WAIT_MAX, work).await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, why))?
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -153,10 +151,7 @@ impl Replicated {
             ..Attachment::default()
         };
         let mut all = locked(&self.attachments);
-        Arc::clone(
-            all.entry(name.into())
-                .or_insert_with(|| Arc::new(new().into())),
-        )
+        Arc::clone(all.entry(name.into()).or_insert_with(|| Arc::new(new().into())))
     }
 
     /// The names of the volumes that may be open. Forgets the others.
@@ -222,10 +217,7 @@ impl Replicated {
 
     /// Unmounts and closes a volume, so that another node can take over without a resync.
     pub(crate) async fn detach(&self, volume: Locked, space: MountNamespace) -> io::Result<()> {
-        let opened = self
-            .supervisor
-            .status(&volume.name)
-            .and_then(|status| status.opened);
+        let opened = self.supervisor.status(&volume.name).and_then(|status| status.opened);
         let mut volume = with_volume(volume, move |volume| {
             volume.unmount(&space)?;
             // The data is synced, and whatever still has the file system open gets errors from now on.
@@ -278,9 +270,7 @@ impl Attachment {
     pub(crate) fn inspect(&mut self, space: &MountNamespace) -> io::Result<()> {
         let device = space.enter(|| device::mounted_at(&self.mount_point))?;
         self.device.clone_from(&device);
-        self.synced_at = device
-            .as_ref()
-            .map(|_| self.synced_at.unwrap_or_else(Instant::now));
+        self.synced_at = device.as_ref().map(|_| self.synced_at.unwrap_or_else(Instant::now));
         self.mounted = device.map(|device| device::backing_file(&device).unwrap_or(device));
         Ok(())
     }
@@ -295,13 +285,10 @@ impl Attachment {
                 return Err(io::Error::new(io::ErrorKind::ResourceBusy, why));
             }
             None => {
-                let kept = self
-                    .unmounted
-                    .take()
-                    .filter(|kept| device::presents(&kept.path, &opened.file));
-                let device = self
-                    .unmounted
-                    .insert(kept.map_or_else(|| Device::attach(&opened.file), Ok)?);
+                let kept =
+                    self.unmounted.take().filter(|kept| device::presents(&kept.path, &opened.file));
+                let device =
+                    self.unmounted.insert(kept.map_or_else(|| Device::attach(&opened.file), Ok)?);
                 prepare(device, scratch).map_err(|failure| {
                     let device = device.path.clone();
                     io::Error::other(Unusable::NotRepaired { failure, device })
@@ -312,11 +299,7 @@ impl Attachment {
                 self.synced_at = Some(Instant::now());
                 self.unmounted = None;
                 self.mounted = opened.file.file_name().map(PathBuf::from);
-                self.size_bytes = if ext4::can_grow_online() {
-                    0
-                } else {
-                    opened.size_bytes
-                };
+                self.size_bytes = if ext4::can_grow_online() { 0 } else { opened.size_bytes };
             }
         }
         space.enter(|| ext4::data_dir(&self.mount_point)).map(drop)

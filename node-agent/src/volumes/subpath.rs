@@ -121,11 +121,7 @@ mod tests {
             let found = fs::metadata(volume.join(path)).expect("there");
             found.permissions().mode()
         };
-        assert_eq!(
-            mode("new/er"),
-            mode(""),
-            "what is made is as open as the volume"
-        );
+        assert_eq!(mode("new/er"), mode(""), "what is made is as open as the volume");
     }
 
     /// Another thread keeps swapping a directory for a symlink while the `subPath` is resolved.

@@ -18,44 +18,25 @@ fn pod(volumes: Value) -> DesiredPod {
 
 fn refs(map: Value) -> Refs {
     let mut refs = Refs::default();
-    let name = |kind, name: &str| Ref {
-        kind,
-        name: name.to_owned(),
-    };
+    let name = |kind, name: &str| Ref { kind, name: name.to_owned() };
     refs.insert(
         name(RefKind::ConfigMap, "settings"),
         Some(&json!({ "data": map, "binaryData": {"raw": "AAEC"} })),
     );
-    refs.insert(
-        name(RefKind::Secret, "login"),
-        Some(&json!({"data": {"password": "aHVudGVy"}})),
-    );
+    refs.insert(name(RefKind::Secret, "login"), Some(&json!({"data": {"password": "aHVudGVy"}})));
     refs
 }
 
 fn prepare(volumes: &Volumes, pod: &DesiredPod, refs: &Refs) -> Result<(), VolumeError> {
     let (place, space) = (&NodeContext::default(), &MountNamespace::own());
-    volumes.prepare(
-        pod,
-        &VolumeInputs {
-            refs,
-            node: place,
-            space,
-        },
-    )
+    volumes.prepare(pod, &VolumeInputs { refs, node: place, space })
 }
 
 /// The files of a volume, as `name=content`.
 fn files(dir: &Path) -> String {
     let mut found: Vec<String> = fs::read_dir(dir)
         .expect("a directory")
-        .map(|entry| {
-            entry
-                .expect("an entry")
-                .file_name()
-                .into_string()
-                .expect("text")
-        })
+        .map(|entry| entry.expect("an entry").file_name().into_string().expect("text"))
         .filter(|name| !name.starts_with(".."))
         .map(|name| {
             let path = dir.join(&name);
@@ -82,11 +63,7 @@ fn volumes_hold_what_they_should() {
             json!({"configMap": {"name": "settings", "items": [{"key": "host", "path": "a/b"}]}}),
             "a/(b=db)",
         ),
-        (
-            "a Secret",
-            json!({"secret": {"secretName": "login"}}),
-            "password=hunter",
-        ),
+        ("a Secret", json!({"secret": {"secretName": "login"}}), "password=hunter"),
         (
             "an optional one that is not there",
             json!({"secret": {"secretName": "none", "optional": true}}),
@@ -114,11 +91,7 @@ fn volumes_hold_what_they_should() {
         let pod = pod(json!([volume]));
         let refs = refs(json!({"host": "db", "port": "5432"}));
         prepare(&volumes, &pod, &refs).expect(name);
-        assert_eq!(
-            files(&dir.path().join("pods/u/volumes/v")),
-            expected,
-            "{name}"
-        );
+        assert_eq!(files(&dir.path().join("pods/u/volumes/v")), expected, "{name}");
     }
 }
 
@@ -132,11 +105,7 @@ fn changes_replace_all_files_at_once() {
     prepare(json!({"a": "1", "b": "1"}));
     let before = fs::read_link(root.join("..data")).expect("a link");
     prepare(json!({"a": "1", "b": "1"}));
-    assert_eq!(
-        fs::read_link(root.join("..data")).expect("a link"),
-        before,
-        "nothing has changed"
-    );
+    assert_eq!(fs::read_link(root.join("..data")).expect("a link"), before, "nothing has changed");
     prepare(json!({"a": "2", "c": "2"}));
     assert_eq!(files(&root), "a=2 c=2 raw=\0\u{1}\u{2}");
     assert!(!root.join(before).exists(), "the old version is gone");
@@ -157,10 +126,7 @@ fn one_value_under_many_names_does_not_fill_the_agent() {
     let refs = refs(json!({"big": "x".repeat(1 << 20)}));
     let refused = prepare(&Volumes::new(dir.path()), &pod, &refs).expect_err("too large");
     let said = skiff_util::Chain(&refused).to_string();
-    assert_eq!(
-        said,
-        "cannot populate volume \"v\": the volume's files exceed 32 MiB in total"
-    );
+    assert_eq!(said, "cannot populate volume \"v\": the volume's files exceed 32 MiB in total");
 }
 
 #[test]
@@ -262,10 +228,7 @@ fn mounts_that_lead_nowhere_say_why() {
     let pod = pod(json!([{"name": "v", "emptyDir": {}}]));
     let cases = [
         (json!({"name": "w"}), "volume \"w\" is not defined"),
-        (
-            json!({"name": "v", "subPathExpr": "$(POD)/$(HOST)"}),
-            "missing value for HOST, POD",
-        ),
+        (json!({"name": "v", "subPathExpr": "$(POD)/$(HOST)"}), "missing value for HOST, POD"),
         (
             json!({"name": "v", "subPathExpr": "$(UP)"}),
             "unable to provision SubPath `../x`: must not contain '..'",
@@ -301,35 +264,16 @@ fn mounts_lead_to_their_volumes() {
         {"name": "scratch", "mountPath": "/view", "readOnly": true},
         {"name": "settings", "mountPath": "etc//settings/"},
     ]});
-    let Mounts {
-        list: mounts,
-        stage,
-    } = start(&volumes, &pod, container).expect("mounts");
+    let Mounts { list: mounts, stage } = start(&volumes, &pod, container).expect("mounts");
     let space = MountNamespace::own();
     assert!(stage.is_none(), "whole volumes are found where they are");
     let shown: Vec<String> = mounts
         .iter()
-        .map(|mount| {
-            format!(
-                "{}{}",
-                mount.target,
-                if mount.read_only { " ro" } else { "" }
-            )
-        })
+        .map(|mount| format!("{}{}", mount.target, if mount.read_only { " ro" } else { "" }))
         .collect();
-    assert_eq!(
-        shown,
-        [
-            "/tmp",
-            "/view ro",
-            "/etc/settings ro",
-            "/dev/termination-log"
-        ]
-    );
+    assert_eq!(shown, ["/tmp", "/view ro", "/etc/settings ro", "/dev/termination-log"]);
     assert!(mounts.iter().all(|mount| mount.source.exists()));
     volumes.remove("u", &space).expect("removed");
     assert_eq!(volumes.stored(), Vec::<String>::new());
-    volumes
-        .remove("u", &space)
-        .expect("removing again does no harm");
+    volumes.remove("u", &space).expect("removing again does no harm");
 }

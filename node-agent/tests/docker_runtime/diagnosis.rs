@@ -9,24 +9,12 @@ use crate::rig::Rig;
 async fn failed_starts_have_codes() {
     type Mistake = fn(&mut ContainerSpec);
     let cases: [(StartFault, Mistake); 6] = [
-        (StartFault::CommandNotFound, |spec| {
-            spec.entrypoint = Some(vec!["none".into()])
-        }),
-        (StartFault::CommandNotFound, |spec| {
-            spec.entrypoint = Some(vec!["/none".into()])
-        }),
-        (StartFault::NotExecutable, |spec| {
-            spec.entrypoint = Some(vec!["/bin".into()])
-        }),
-        (StartFault::NotExecutable, |spec| {
-            spec.entrypoint = Some(vec!["/etc/hosts".into()])
-        }),
-        (StartFault::MemoryTooLow, |spec| {
-            spec.resources.memory_bytes = Some(1 << 20)
-        }),
-        (StartFault::MountPoint, |spec| {
-            spec.mounts[0].target = "/bin/busybox".into()
-        }),
+        (StartFault::CommandNotFound, |spec| spec.entrypoint = Some(vec!["none".into()])),
+        (StartFault::CommandNotFound, |spec| spec.entrypoint = Some(vec!["/none".into()])),
+        (StartFault::NotExecutable, |spec| spec.entrypoint = Some(vec!["/bin".into()])),
+        (StartFault::NotExecutable, |spec| spec.entrypoint = Some(vec!["/etc/hosts".into()])),
+        (StartFault::MemoryTooLow, |spec| spec.resources.memory_bytes = Some(1 << 20)),
+        (StartFault::MountPoint, |spec| spec.mounts[0].target = "/bin/busybox".into()),
     ];
     let dir = tempfile::tempdir().unwrap();
     let rig = Rig::new("codes").await;
@@ -51,8 +39,7 @@ async fn a_container_is_observed_and_its_facts_outlast_it() {
     let script = "tail /dev/zero; busybox httpd -p 127.0.0.1:8080; while :; do :; done";
     let mut spec = rig.script(&rig.sandbox().await, "web", script);
     spec.env.push(("MODE".into(), "a=b".into()));
-    spec.mounts
-        .push(Mount::new(file.path().to_owned(), "/conf"));
+    spec.mounts.push(Mount::new(file.path().to_owned(), "/conf"));
     spec.resources.memory_bytes = Some(16 << 20);
     spec.resources.cpu_quota_micros = Some(5000);
     let id = rig.run(&spec).await;
@@ -67,10 +54,7 @@ async fn a_container_is_observed_and_its_facts_outlast_it() {
     let listeners = runtime.listeners(&id).unwrap();
     assert_eq!(listeners.tcp[0].address.to_string(), "127.0.0.1:8080");
     assert_eq!(listeners.udp, []);
-    assert_eq!(
-        runtime.file_checksum(&id, "/conf"),
-        Some(crc32fast::hash(b"old"))
-    );
+    assert_eq!(runtime.file_checksum(&id, "/conf"), Some(crc32fast::hash(b"old")));
 
     runtime.signal_container(&id, "SIGKILL").await.unwrap();
     rig.ended(&id).await;

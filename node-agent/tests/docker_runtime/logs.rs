@@ -16,13 +16,9 @@ async fn a_long_line_has_one_time() {
         spec.tty = tty;
         let id = rig.run(&spec).await;
         rig.ended(&id).await;
-        let options = LogOptions {
-            timestamps: true,
-            ..LogOptions::default()
-        };
-        let (out, _) = tokio::time::timeout(Duration::from_secs(30), rig.log(&id, options))
-            .await
-            .unwrap();
+        let options = LogOptions { timestamps: true, ..LogOptions::default() };
+        let (out, _) =
+            tokio::time::timeout(Duration::from_secs(30), rig.log(&id, options)).await.unwrap();
         let mut lines = out.lines();
         let (stamp, long) = lines.next().unwrap().split_once(' ').unwrap();
         assert!(stamp.ends_with('Z'), "{stamp}");

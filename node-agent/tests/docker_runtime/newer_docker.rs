@@ -33,11 +33,7 @@ const DROPPED: [(&str, Option<&str>, &[&str]); 7] = [
             "SecondaryIPv6Addresses",
         ],
     ),
-    (
-        "/containers/",
-        Some("HostConfig"),
-        &["KernelMemory", "KernelMemoryTCP"],
-    ),
+    ("/containers/", Some("HostConfig"), &["KernelMemory", "KernelMemoryTCP"]),
     ("/containers/", Some("Config"), &["MacAddress", "OnBuild"]),
     (
         "/images/",
@@ -103,10 +99,7 @@ async fn exchange(client: UnixStream) -> std::io::Result<()> {
         let refusal = r#"{"message":"client version is too old"}"#;
         let head =
             "HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close";
-        let text = format!(
-            "{head}\r\nContent-Length: {}\r\n\r\n{refusal}",
-            refusal.len()
-        );
+        let text = format!("{head}\r\nContent-Length: {}\r\n\r\n{refusal}", refusal.len());
         return answer.write_all(text.as_bytes()).await;
     }
     // Downgrade to HTTP/1.0, so that the response is not chunked and ends when the connection closes.

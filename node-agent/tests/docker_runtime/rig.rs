@@ -44,19 +44,13 @@ pub(crate) struct Rig {
 fn network() -> NetworkSpec {
     let [second, third] = rand::random::<[u8; 2]>();
     let subnet = format!("10.{}.{third}.0/24", 200 + second % 48);
-    NetworkSpec {
-        subnet: subnet.parse().unwrap(),
-        mtu: 1400,
-    }
+    NetworkSpec { subnet: subnet.parse().unwrap(), mtu: 1400 }
 }
 
 impl Rig {
     /// Panics without Docker or BusyBox. `cargo xtask test` installs both, or reports these tests as not run.
     pub(crate) async fn new(test: &str) -> Self {
-        assert!(
-            Path::new(SOCKET).exists(),
-            "Docker is not running: run `cargo xtask test`"
-        );
+        assert!(Path::new(SOCKET).exists(), "Docker is not running: run `cargo xtask test`");
         // `cargo xtask test` puts a static one first.
         let path = std::env::var_os("PATH").unwrap_or_default();
         let mut files = std::env::split_paths(&path).map(|folder| folder.join("busybox"));
@@ -65,12 +59,7 @@ impl Rig {
         let instance = format!("skiff-test-{test}-{:08x}", rand::random::<u32>());
         let image = format!("{instance}:1");
         let runtime = Self::connect(&instance, "n1");
-        let rig = Self {
-            runtime,
-            image,
-            network: network(),
-            instance,
-        };
+        let rig = Self { runtime, image, network: network(), instance };
         import(&busybox, &rig.instance).await;
         rig.runtime.prepare(&rig.network).await.unwrap();
         rig
@@ -92,20 +81,13 @@ impl Rig {
     }
 
     fn connect(instance: &str, node: &str) -> DockerRuntime {
-        let config = DockerConfig {
-            instance: instance.to_owned(),
-            ..DockerConfig::new(node)
-        };
+        let config = DockerConfig { instance: instance.to_owned(), ..DockerConfig::new(node) };
         DockerRuntime::connect(config).unwrap()
     }
 
     /// The spec of a container that runs a shell script in the given sandbox.
     pub(crate) fn script(&self, sandbox: &SandboxId, name: &str, script: &str) -> ContainerSpec {
-        let container = Container {
-            pod: pod(),
-            name: name.into(),
-            attempt: 0,
-        };
+        let container = Container { pod: pod(), name: name.into(), attempt: 0 };
         let mut spec = ContainerSpec::new(container, sandbox.clone(), &self.image);
         spec.entrypoint = Some(vec!["/bin/sh".into(), "-c".into(), script.into()]);
         spec.spec_hash = format!("hash-of-{name}");
@@ -114,10 +96,7 @@ impl Rig {
 
     /// Starts the sandbox of the default test pod.
     pub(crate) async fn sandbox(&self) -> SandboxId {
-        self.runtime
-            .run_sandbox(&SandboxSpec::new(pod()))
-            .await
-            .unwrap()
+        self.runtime.run_sandbox(&SandboxSpec::new(pod())).await.unwrap()
     }
 
     /// Creates and starts a container.
@@ -136,10 +115,7 @@ impl Rig {
             if fact(&observed) {
                 return observed;
             }
-            assert!(
-                begun.elapsed() < TIMEOUT,
-                "{what} did not come true: {observed:#?}"
-            );
+            assert!(begun.elapsed() < TIMEOUT, "{what} did not come true: {observed:#?}");
             if let Ok(woken) = tokio::time::timeout(RESYNC, events.next()).await {
                 woken.expect("the event stream ended").unwrap();
             }
@@ -158,9 +134,7 @@ impl Rig {
         let chunks: Vec<_> = self.runtime.logs(id, options).try_collect().await.unwrap();
         let text = |stream: LogStream| {
             let chunks = chunks.iter().filter(|chunk| chunk.stream == stream);
-            chunks
-                .map(|chunk| String::from_utf8_lossy(&chunk.bytes).into_owned())
-                .collect()
+            chunks.map(|chunk| String::from_utf8_lossy(&chunk.bytes).into_owned()).collect()
         };
         (text(LogStream::Stdout), text(LogStream::Stderr))
     }
@@ -168,10 +142,7 @@ impl Rig {
     /// Runs a command in a container and returns its exit code and output.
     pub(crate) async fn exec(&self, id: &ContainerId, command: &[&str]) -> (i64, String) {
         let command = command.iter().map(|&word| word.to_owned()).collect();
-        let exec = ExecSpec {
-            command,
-            timeout: TIMEOUT,
-        };
+        let exec = ExecSpec { command, timeout: TIMEOUT };
         match self.runtime.exec(id, &exec).await.unwrap() {
             ExecOutcome::Exited { code, output } => {
                 (code, String::from_utf8_lossy(&output).into_owned())
@@ -191,10 +162,7 @@ pub(crate) fn pod() -> PodRef {
 }
 
 pub(crate) fn find<'a>(observed: &'a Observed, id: &ContainerId) -> Option<&'a ObservedContainer> {
-    observed
-        .containers
-        .iter()
-        .find(|container| container.id == *id)
+    observed.containers.iter().find(|container| container.id == *id)
 }
 
 fn docker() -> Docker {
@@ -208,16 +176,10 @@ async fn import(busybox: &Path, name: &str) {
         let mut link = tar::Header::new_gnu();
         link.set_entry_type(tar::EntryType::Symlink);
         link.set_size(0);
-        layer
-            .append_link(&mut link, format!("bin/{applet}"), "busybox")
-            .unwrap();
+        layer.append_link(&mut link, format!("bin/{applet}"), "busybox").unwrap();
     }
     let body = bollard::body_full(layer.into_inner().unwrap().into());
-    let options = CreateImageOptionsBuilder::default()
-        .from_src("-")
-        .repo(name)
-        .tag("1")
-        .build();
+    let options = CreateImageOptionsBuilder::default().from_src("-").repo(name).tag("1").build();
     docker()
         .create_image(Some(options), Some(body), None)
         .try_for_each(|_| async { Ok(()) })
@@ -232,44 +194,24 @@ impl Drop for Rig {
         // Use a separate thread and runtime. The test's Tokio runtime may be shutting down, and cleanup must finish
         // before `drop` returns.
         let cleaner = std::thread::spawn(move || {
-            let tokio = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .unwrap();
+            let tokio = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             tokio.block_on(clean(&instance, &image));
         });
-        assert!(
-            cleaner.join().is_ok() || std::thread::panicking(),
-            "the clean-up failed"
-        );
+        assert!(cleaner.join().is_ok() || std::thread::panicking(), "the clean-up failed");
     }
 }
 
 async fn clean(instance: &str, image: &str) {
     let docker = docker();
     let filters = HashMap::from([("label", vec![format!("io.skiff.instance={instance}")])]);
-    let all = ListContainersOptionsBuilder::default()
-        .all(true)
-        .filters(&filters)
-        .build();
+    let all = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
     for container in docker.list_containers(Some(all)).await.unwrap() {
-        let force = RemoveContainerOptionsBuilder::default()
-            .force(true)
-            .v(true)
-            .build();
-        docker
-            .remove_container(&container.id.unwrap(), Some(force))
-            .await
-            .unwrap();
+        let force = RemoveContainerOptionsBuilder::default().force(true).v(true).build();
+        docker.remove_container(&container.id.unwrap(), Some(force)).await.unwrap();
     }
-    let networks = ListNetworksOptionsBuilder::default()
-        .filters(&filters)
-        .build();
+    let networks = ListNetworksOptionsBuilder::default().filters(&filters).build();
     for network in docker.list_networks(Some(networks)).await.unwrap() {
         docker.remove_network(&network.id.unwrap()).await.unwrap();
     }
-    docker
-        .remove_image(image, None::<RemoveImageOptions>, None)
-        .await
-        .unwrap();
+    docker.remove_image(image, None::<RemoveImageOptions>, None).await.unwrap();
 }

@@ -51,12 +51,7 @@ impl Volume {
             space: &MountNamespace::own(),
         };
         volumes.prepare(&pod, &given).unwrap();
-        Self {
-            dir,
-            volumes,
-            pod,
-            uid,
-        }
+        Self { dir, volumes, pod, uid }
     }
 
     /// The host path of the volume's root directory.

@@ -1,9 +1,6 @@
 //! Tests of volumes as seen from inside real containers.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "the tests' own helpers: what fails here fails the test"
-)]
+#![expect(clippy::unwrap_used, reason = "the tests' own helpers: what fails here fails the test")]
 
 use std::fs::{self};
 use std::path::Path;
@@ -38,12 +35,7 @@ impl Fixture {
         let pod = DesiredPod::read(serde_json::from_value(wire).unwrap()).unwrap();
         let space = rig.runtime.mount_space().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
-        Self {
-            rig,
-            dir,
-            space,
-            pod,
-        }
+        Self { rig, dir, space, pod }
     }
 
     fn volumes(&self) -> Volumes {
@@ -56,11 +48,7 @@ impl Fixture {
         let (kind, name) = (RefKind::ConfigMap, "settings".to_owned());
         let object = json!({"data": {"main": text, "over": text, "sub": text}});
         refs.insert(Ref { kind, name }, Some(&object));
-        let given = VolumeInputs {
-            refs: &refs,
-            node: &NodeContext::default(),
-            space: &self.space,
-        };
+        let given = VolumeInputs { refs: &refs, node: &NodeContext::default(), space: &self.space };
         self.volumes().prepare(&self.pod, &given).unwrap();
     }
 
@@ -146,12 +134,7 @@ async fn volumes_take_no_more_and_remove_no_more_than_their_own() {
     let uid = &*fixture.pod.pod.uid;
     let others = tempfile::tempdir().unwrap();
     fs::write(others.path().join("file"), "").unwrap();
-    let volume = fixture
-        .dir
-        .path()
-        .join("pods")
-        .join(uid)
-        .join("volumes/disk");
+    let volume = fixture.dir.path().join("pods").join(uid).join("volumes/disk");
     mount_bind(others.path(), &volume).unwrap();
     fixture.remove();
     assert!(others.path().join("file").exists());
@@ -168,11 +151,7 @@ async fn an_image_is_a_volume_that_nobody_can_write() {
     let volumes = json!([{"name": "v", "image": {"reference": "the rig's"}}]);
     let fixture = Fixture::new("image-volume", mounts, volumes).await;
     let (rig, pod) = (&fixture.rig, &fixture.pod);
-    let container = Container {
-        pod: crate::rig::pod(),
-        name: "v.files".into(),
-        attempt: 0,
-    };
+    let container = Container { pod: crate::rig::pod(), name: "v.files".into(), attempt: 0 };
     // Leave the first helper container behind, as a killed agent would.
     let left = rig.runtime.image_files(&container, &rig.image).await;
     drop(left.unwrap());
@@ -181,9 +160,7 @@ async fn an_image_is_a_volume_that_nobody_can_write() {
     let archive: Vec<_> = archive.try_collect().await.unwrap();
     rig.runtime.remove_container(&id).await.unwrap();
     let volume = pod.spec().volumes.as_ref().unwrap()[0].clone();
-    let unpacked = fixture
-        .volumes()
-        .unpack(pod, &volume, archive.concat().as_slice());
+    let unpacked = fixture.volumes().unpack(pod, &volume, archive.concat().as_slice());
     unpacked.unwrap();
     fixture.prepare("");
     let id = fixture.start().await;

@@ -49,10 +49,7 @@ pub fn read(namespace: &str, config: &ConfigMap) -> Result<Drill, Error> {
 pub async fn settings(session: &Session, namespace: &str) -> Result<Settings, Error> {
     match session.client.get_opt(&drill::key(namespace)).await? {
         Some(config) => Ok(read(namespace, &config)?.settings),
-        None => Ok(Settings {
-            timeout_seconds: TIMEOUT.as_secs(),
-            ..Settings::default()
-        }),
+        None => Ok(Settings { timeout_seconds: TIMEOUT.as_secs(), ..Settings::default() }),
     }
 }
 
@@ -82,21 +79,14 @@ pub async fn run(
         let result = Some(outcome.clone());
         let patch = Patch::Merge(json!({"data": Drill { settings, result }.data()}));
         let options = WriteOptions::default();
-        session
-            .client
-            .patch::<Value>(&key, None, &patch, &options)
-            .await?;
+        session.client.patch::<Value>(&key, None, &patch, &options).await?;
     }
     Ok(outcome)
 }
 
 async fn perform(session: &Session, clone: &Request, settings: &Settings) -> Outcome {
-    let mut outcome = Outcome {
-        ended: String::new(),
-        backup: None,
-        failure: None,
-        untested: Vec::new(),
-    };
+    let mut outcome =
+        Outcome { ended: String::new(), backup: None, failure: None, untested: Vec::new() };
     outcome.failure = match Box::pin(clone.create(session, Purpose::Drill)).await {
         Err(Error::Data(data::Failure::Drill(failure))) => Some(failure),
         Err(error) => Some(Failure::Restore(error.to_string())),
@@ -108,17 +98,12 @@ async fn perform(session: &Session, clone: &Request, settings: &Settings) -> Out
             }
             match report.errors.into_iter().next() {
                 Some(error) => Some(Failure::Restore(error)),
-                None => test(session, &clone.new, &report.expectation, settings)
-                    .await
-                    .err(),
+                None => test(session, &clone.new, &report.expectation, settings).await.err(),
             }
         }
     };
     if let Err(error) = clone.remove(session).await {
-        session.warn(format!(
-            "namespace {} stays until it expires: {error}",
-            clone.new
-        ));
+        session.warn(format!("namespace {} stays until it expires: {error}", clone.new));
     }
     outcome.ended = now().rfc3339();
     outcome
@@ -139,9 +124,7 @@ async fn test(
     };
     let all = &expected.workloads;
     match &settings.check {
-        None => ready::until(client, all, limit, observer)
-            .await
-            .map_err(not_ready)?,
+        None => ready::until(client, all, limit, observer).await.map_err(not_ready)?,
         Some(check) => {
             if let Err(failure) = Box::pin(repeat(session, namespace, check, deadline)).await {
                 // This says why a pod does not start, before the evidence is deleted.
@@ -152,9 +135,7 @@ async fn test(
         }
     }
     for openers in &expected.openers {
-        until_one_is_ready(session, openers, deadline)
-            .await
-            .map_err(not_ready)?;
+        until_one_is_ready(session, openers, deadline).await.map_err(not_ready)?;
     }
     Ok(())
 }
@@ -227,14 +208,9 @@ async fn pod_of(session: &Session, namespace: &str, target: &str) -> Result<Valu
     }
     let no_pod = || NotRun::NoPod(target.to_owned());
     let options = ListOptions::labels(
-        pods::selector(kind, Workload::of(&object))
-            .ok_or_else(no_pod)?
-            .to_string(),
+        pods::selector(kind, Workload::of(&object)).ok_or_else(no_pod)?.to_string(),
     );
-    let all = client
-        .list(Kind::Pod, Some(namespace), &options)
-        .await?
-        .items;
+    let all = client.list(Kind::Pod, Some(namespace), &options).await?.items;
     pods::best(client, &all).await.cloned().ok_or_else(no_pod)
 }
 
@@ -242,17 +218,9 @@ async fn pod_of(session: &Session, namespace: &str, target: &str) -> Result<Valu
 async fn attempt(session: &Session, namespace: &str, check: &Check) -> Result<u8, NotRun> {
     let pod = pod_of(session, namespace, &check.target).await?;
     let container = pods::default_container(Pod::of(&pod)).unwrap_or_default();
-    let request = pods::session(
-        &json::key(Kind::Pod, &pod),
-        container,
-        &check.command,
-        false,
-        false,
-    );
-    let socket = session
-        .client
-        .websocket(&request, V5, &websocket::key())
-        .await?;
+    let request =
+        pods::session(&json::key(Kind::Pod, &pod), container, &check.command, false, false);
+    let socket = session.client.websocket(&request, V5, &websocket::key()).await?;
     let mut server = Side::Client.open(socket);
     let mut reader = Side::Client.reader(&mut server.from, &server.to);
     while let Ok(Some(message)) = reader.on_channel().await {
@@ -265,7 +233,5 @@ async fn attempt(session: &Session, namespace: &str, check: &Check) -> Result<u8
             None => {}
         }
     }
-    Err(NotRun::Session(
-        "the connection to the server was lost".to_owned(),
-    ))
+    Err(NotRun::Session("the connection to the server was lost".to_owned()))
 }

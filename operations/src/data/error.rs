@@ -102,12 +102,7 @@ pub enum Failure {
         size(*room),
         super::space::RESERVE_PERCENT
     )]
-    NoSpace {
-        node: String,
-        purpose: &'static str,
-        needed: u64,
-        room: u64,
-    },
+    NoSpace { node: String, purpose: &'static str, needed: u64, room: u64 },
     #[error(transparent)]
     Drill(drill::Failure),
     /// The claim, and the list of its other restore points.

@@ -17,16 +17,9 @@ impl Session {
             return Ok(());
         };
         let own = ListOptions::labels(format!("{COMPOSE_PROJECT}={project}"));
-        for pod in self
-            .client
-            .list::<Pod>(Kind::Pod, Some(&claim.namespace), &own)
-            .await?
-            .items
-        {
+        for pod in self.client.list::<Pod>(Kind::Pod, Some(&claim.namespace), &own).await?.items {
             if pod.status().phase() == "Succeeded" && pod.metadata().owner_references().is_empty() {
-                self.client
-                    .delete(&json::key(Kind::Pod, &pod), &DeleteOptions::default())
-                    .await?;
+                self.client.delete(&json::key(Kind::Pod, &pod), &DeleteOptions::default()).await?;
             }
         }
         Ok(())

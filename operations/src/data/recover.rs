@@ -74,10 +74,7 @@ impl Recovery {
             restarts_pods: self.restarts_pods,
             ..Options::default()
         };
-        let scope = Scope::Claim {
-            from: self.claim.clone(),
-            to: self.claim.clone(),
-        };
+        let scope = Scope::Claim { from: self.claim.clone(), to: self.claim.clone() };
         restore::run(&repository, &scope, &options).await
     }
 
@@ -91,16 +88,12 @@ impl Recovery {
         };
         let answer = send(session, &operation).await?;
         session.forget_migrations(claim).await?;
-        session.done(format!(
-            "{} is restored from {}",
-            claim.name,
-            describe(source)
-        ));
+        session.done(format!("{} is restored from {}", claim.name, describe(source)));
         match text(&answer, "/volume") {
             "" => {}
-            replaced => session.done(format!(
-                "The data that it replaces is in the trash as pv/{replaced}"
-            )),
+            replaced => {
+                session.done(format!("The data that it replaces is in the trash as pv/{replaced}"))
+            }
         }
         Ok(())
     }
@@ -129,10 +122,7 @@ impl Recovery {
         let mut staged = None;
         let copy = if self.restarts_pods {
             restore::check_users(session, &self.claim, true, &[]).await?;
-            staged
-                .insert(claim.stage(self.node.clone()).await?)
-                .volume
-                .clone()
+            staged.insert(claim.stage(self.node.clone()).await?).volume.clone()
         } else {
             claim.reserve(self.node.clone(), Purpose::Restore).await?
         };
@@ -186,9 +176,7 @@ impl Claim {
             taken => format!("is {} old ({taken})", age_of(taken)),
         };
         let name = &self.key.name;
-        session.done(format!(
-            "{name} is restored on node {node} from {from}; the backup {age}"
-        ));
+        session.done(format!("{name} is restored on node {node} from {from}; the backup {age}"));
         let recorded = annotation(source, BACKUP_WARNING);
         match copied.warning.as_deref().unwrap_or(recorded) {
             "" => {}
@@ -210,8 +198,7 @@ impl Claim {
         };
         if is_rival(&source) {
             for rival in self.volumes().await?.iter().filter(is_rival) {
-                self.annotate(json::name(rival), FORMER_ROLE, "copy")
-                    .await?;
+                self.annotate(json::name(rival), FORMER_ROLE, "copy").await?;
             }
         }
         Ok(())
@@ -219,9 +206,7 @@ impl Claim {
 }
 
 fn default_source(name: &str, own: &[Point], prefers_trash: bool) -> Result<String, Error> {
-    let eligible = own
-        .iter()
-        .filter(|point| point.standing == Standing::Eligible);
+    let eligible = own.iter().filter(|point| point.standing == Standing::Eligible);
     let newest = eligible.min_by_key(|point| prefers_trash && !point.role.is_trash());
     let none = || Failure::NoPoint(name.to_owned(), offers(own));
     Ok(newest.ok_or_else(none)?.location.clone())
@@ -234,14 +219,10 @@ fn mention_others(session: &Session, own: &[Point], from: &str) {
         let shown = describe(point);
         if Some(index) == chosen {
             if point.standing == Standing::Outdated {
-                session.warn(format!(
-                    "restoring from {shown}; another node had a newer image"
-                ));
+                session.warn(format!("restoring from {shown}; another node had a newer image"));
             }
         } else if point.role == Role::Deleted {
-            session.note(format!(
-                "The trash also has {shown}; choose it with --from."
-            ));
+            session.note(format!("The trash also has {shown}; choose it with --from."));
         } else if point.role == Role::Unknown {
             session.note(format!("A node also has {shown}; choose it with --from."));
         } else if point.role == Role::Backup && Some(index) < chosen {
@@ -255,9 +236,7 @@ fn mention_others(session: &Session, own: &[Point], from: &str) {
 /// # Errors
 /// If it has none, or several.
 pub async fn in_trash(session: &Session, claim: &Key) -> Result<String, Error> {
-    let mut own = catalog::read(&session.client, Some(&claim.namespace))
-        .await?
-        .points;
+    let mut own = catalog::read(&session.client, Some(&claim.namespace)).await?.points;
     own.retain(|one| one.claim == name_of(claim) && one.role.is_trash());
     match own.as_slice() {
         [one] => Ok(volume_name(one)),

@@ -46,10 +46,7 @@ impl Repository {
         };
         Ok(Self {
             session: session.clone(),
-            access: Access {
-                repository: view.status.repository,
-                password,
-            },
+            access: Access { repository: view.status.repository, password },
             schedule: Some(view.name),
         })
     }
@@ -59,10 +56,7 @@ impl Repository {
     /// # Errors
     /// If it fails.
     pub async fn call<T: DeserializeOwned>(&self, operation: Operation) -> Result<T, Error> {
-        let call = Call {
-            access: self.access.clone(),
-            operation,
-        };
+        let call = Call { access: self.access.clone(), operation };
         let request = Request::new(Method::POST, protocol::BACKUP_REPOSITORY);
         let request = request.json("application/json", &call)?;
         self.session.perform(request).await
@@ -172,10 +166,7 @@ impl Session {
         mut data: Value,
         dry_run: bool,
     ) -> Result<Value, ClientError> {
-        let options = WriteOptions {
-            dry_run,
-            ..WriteOptions::default()
-        };
+        let options = WriteOptions { dry_run, ..WriteOptions::default() };
         let patch = Patch::Merge(json!({"data": data}));
         match self.client.patch(key, None, &patch, &options).await {
             Err(error) if error.is_not_found() => {
@@ -184,9 +175,7 @@ impl Session {
                 }
                 let object = json!({"metadata": {"name": key.name}, "data": data});
                 let namespace = Some(&*key.namespace);
-                self.client
-                    .create(key.kind, namespace, &object, &options)
-                    .await
+                self.client.create(key.kind, namespace, &object, &options).await
             }
             patched => patched,
         }

@@ -192,9 +192,7 @@ impl Restore<'_> {
         if self.args.takes_newest && catalog.items.iter().any(is_own) {
             catalog.items.retain(is_own);
         }
-        let backup = self
-            .choose(&catalog, repository.schedule.as_deref())?
-            .clone();
+        let backup = self.choose(&catalog, repository.schedule.as_deref())?.clone();
         let snapshot = backup.objects.clone().unwrap_or_default().snapshot;
         let list: String = repository.call(Operation::Objects(snapshot)).await?;
         Ok(Source {
@@ -235,8 +233,7 @@ impl Restore<'_> {
             return Err(Failure::NotInBackup(id.clone(), self.scope.describe()).into());
         }
         let age = age_of(time);
-        self.session
-            .note(format!("Using backup {id}, which is {age} old ({time})"));
+        self.session.note(format!("Using backup {id}, which is {age} old ({time})"));
         Ok(backup)
     }
 
@@ -275,13 +272,9 @@ impl Restore<'_> {
             record.filled.clear();
         }
         let fills = || plan.items.iter().filter_map(|item| item.fill.as_ref());
-        record.earlier = fills()
-            .filter_map(|fill| Some(fill.source?.0.to_owned()))
-            .collect();
+        record.earlier = fills().filter_map(|fill| Some(fill.source?.0.to_owned())).collect();
         let old: BTreeSet<&str> = fills().filter_map(|fill| fill.node.as_deref()).collect();
-        let Nodes {
-            ready, open, map, ..
-        } = self.nodes;
+        let Nodes { ready, open, map, .. } = self.nodes;
         let mut usable = ready.clone();
         usable.retain(|node| open.is_empty() || open.contains(node) || old.contains(node.as_str()));
         record.nodes.retain(|_, node| ready.contains(node));
@@ -321,10 +314,7 @@ impl Restore<'_> {
         let observer = &self.session.observer;
         match ready::until(self.client, &awaited, self.args.timeout, observer).await {
             Ok(()) => self.report.restarted = awaited.iter().map(ready::name).collect(),
-            Err(error) => self
-                .report
-                .errors
-                .push(format!("all is restored, but {error}")),
+            Err(error) => self.report.errors.push(format!("all is restored, but {error}")),
         }
         Ok(())
     }
@@ -333,9 +323,7 @@ impl Restore<'_> {
         self.record.updated = now().rfc3339();
         let data = json!({"record": json!(self.record).to_string()});
         let session = self.session;
-        session
-            .merge(&self.record_key, data, self.args.dry_run)
-            .await?;
+        session.merge(&self.record_key, data, self.args.dry_run).await?;
         Ok(())
     }
 }

@@ -50,12 +50,9 @@ pub async fn check(
     let node = node.to_owned();
     match summary.node.fs.room() {
         None => Err(Failure::UnknownSpace(node).into()),
-        Some(room) if needed > room => Err(Error::Data(Failure::NoSpace {
-            node,
-            purpose,
-            needed,
-            room,
-        })),
+        Some(room) if needed > room => {
+            Err(Error::Data(Failure::NoSpace { node, purpose, needed, room }))
+        }
         Some(_) => Ok(()),
     }
 }
@@ -65,10 +62,7 @@ mod tests {
     #[test]
     fn a_tenth_of_the_disk_stays_free() {
         for (available, expected) in [(Some(300), Some(200)), (Some(50), Some(0)), (None, None)] {
-            let disk = super::Disk {
-                available_bytes: available,
-                capacity_bytes: Some(1000),
-            };
+            let disk = super::Disk { available_bytes: available, capacity_bytes: Some(1000) };
             assert_eq!(disk.room(), expected, "{available:?}");
         }
     }

@@ -24,10 +24,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// A request for the data of a volume, without its source and its target.
 #[must_use]
 pub fn request() -> Request {
-    Request {
-        timeout: RESPONSE_TIMEOUT,
-        ..Request::new(Method::POST, protocol::VOLUME_DATA)
-    }
+    Request { timeout: RESPONSE_TIMEOUT, ..Request::new(Method::POST, protocol::VOLUME_DATA) }
 }
 
 /// The next chunk of a long response.
@@ -46,10 +43,7 @@ impl Session {
     /// If the copy fails.
     pub async fn copy(&self, from: &str, to: &str) -> Result<Written, Error> {
         let request = request().query("to", to).query("from", from);
-        let stream = self
-            .client
-            .stream(request.query("progress", "true"))
-            .await?;
+        let stream = self.client.stream(request.query("progress", "true")).await?;
         let result = self.follow(stream, "taken").await?;
         Ok(serde_json::from_value(result).map_err(ClientError::Decode)?)
     }

@@ -77,10 +77,7 @@ pub async fn until_gone(
             break;
         }
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            return Err(Error::NotDeleted {
-                key: key.clone(),
-                finalizers: metadata.finalizers,
-            });
+            return Err(Error::NotDeleted { key: key.clone(), finalizers: metadata.finalizers });
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -17,9 +17,7 @@ pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration
 pub fn last_applied(manifest: &Value) -> String {
     let mut manifest = manifest.clone();
     if let Some(meta) = json::map_at(&mut manifest, "metadata") {
-        let annotations = meta
-            .entry("annotations")
-            .or_insert_with(|| Map::new().into());
+        let annotations = meta.entry("annotations").or_insert_with(|| Map::new().into());
         if let Some(annotations) = annotations.as_object_mut() {
             annotations.remove(LAST_APPLIED);
         }

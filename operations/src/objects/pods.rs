@@ -39,23 +39,16 @@ async fn unready_nodes(client: &Client) -> BTreeSet<String> {
     let nodes = listed.map(|list| list.items).unwrap_or_default();
     nodes
         .iter()
-        .filter(|node| {
-            node.condition("Ready")
-                .is_some_and(|ready| ready.status() != "True")
-        })
+        .filter(|node| node.condition("Ready").is_some_and(|ready| ready.status() != "True"))
         .map(|node| node.metadata().name().to_owned())
         .collect()
 }
 
 fn best_of<'a>(pods: &'a [Value], broken: &BTreeSet<String>) -> Option<&'a Value> {
-    let running = pods
-        .iter()
-        .filter(|pod| Pod::of(pod).status().phase() == "Running");
+    let running = pods.iter().filter(|pod| Pod::of(pod).status().phase() == "Running");
     running.min_by_key(|pod| {
         let pod = Pod::of(pod);
-        let ready = pod
-            .condition("Ready")
-            .filter(|ready| ready.status() == "True");
+        let ready = pod.condition("Ready").filter(|ready| ready.status() == "True");
         let is_leaving = pod.metadata().has_deletion_timestamp();
         let ready_since = ready.map(|ready| ready.last_transition_time_text());
         let is_stranded = broken.contains(pod.spec().node_name());
@@ -86,12 +79,7 @@ pub fn session(
         false => Subresource::Exec,
     };
     let mut request = Request::get(object_path(pod, Some(part))).query("container", container);
-    let flags = [
-        ("stdin", stdin),
-        ("stdout", true),
-        ("stderr", !tty),
-        ("tty", tty),
-    ];
+    let flags = [("stdin", stdin), ("stdout", true), ("stderr", !tty), ("tty", tty)];
     let flags = flags.map(|(name, is_set)| (name, is_set.to_string()));
     request.query.extend(flags);
     for word in command {

@@ -43,33 +43,23 @@ fn deployment(object: &Workload) -> State {
         .condition("Progressing")
         .is_some_and(|found| found.reason() == "ProgressDeadlineExceeded")
     {
-        return State::Failed(format!(
-            "deployment {name:?} exceeded its progress deadline"
-        ));
+        return State::Failed(format!("deployment {name:?} exceeded its progress deadline"));
     }
     let wanted = object.spec().replicas_opt().unwrap_or(1);
-    let PodCounts {
-        updated, available, ..
-    } = object.pod_counts(Kind::Deployment);
+    let PodCounts { updated, available, .. } = object.pod_counts(Kind::Deployment);
     let all = object.status().replicas();
     let waiting = |what: String| {
-        State::Waiting(format!(
-            "Waiting for deployment {name:?} rollout to finish: {what}..."
-        ))
+        State::Waiting(format!("Waiting for deployment {name:?} rollout to finish: {what}..."))
     };
     if updated < wanted {
-        return waiting(format!(
-            "{updated} out of {wanted} new replicas have been updated"
-        ));
+        return waiting(format!("{updated} out of {wanted} new replicas have been updated"));
     }
     if all > updated {
         let old = all - updated;
         return waiting(format!("{old} old replicas are pending termination"));
     }
     if available < updated {
-        return waiting(format!(
-            "{available} of {updated} updated replicas are available"
-        ));
+        return waiting(format!("{available} of {updated} updated replicas are available"));
     }
     State::Done(format!("deployment {name:?} successfully rolled out"))
 }
@@ -87,12 +77,7 @@ fn is_status_stale(object: &Workload) -> bool {
 /// The state of a StatefulSet or DaemonSet.
 fn rolling(kind: Kind, object: &Workload) -> State {
     let name = format!("{} {:?}", kind.info().singular, json::name(object));
-    let PodCounts {
-        wanted,
-        updated,
-        available,
-        ..
-    } = object.pod_counts(kind);
+    let PodCounts { wanted, updated, available, .. } = object.pod_counts(kind);
     let to_update = match object.spec().update_strategy().type_() {
         "OnDelete" => 0,
         _ => wanted - object.spec().update_strategy().rolling_update().partition(),
@@ -116,11 +101,7 @@ fn rolling(kind: Kind, object: &Workload) -> State {
 
 fn job(object: &Value) -> State {
     let name = json::name(object);
-    let holds = |kind| {
-        object
-            .condition(kind)
-            .filter(|found| found.status() == "True")
-    };
+    let holds = |kind| object.condition(kind).filter(|found| found.status() == "True");
     match (holds("Failed"), holds("Complete").or(holds("Suspended"))) {
         (Some(failed), _) => {
             State::Failed(format!("job {name:?} has failed: {}", failed.message()))
@@ -187,10 +168,7 @@ mod tests {
                 (1, 1, 3, 3, 3, 3, "NewReplicaSetAvailable"),
                 "done: deployment \"web\" successfully rolled out",
             ),
-            (
-                (1, 1, 0, 0, 0, 0, ""),
-                "done: deployment \"web\" successfully rolled out",
-            ),
+            ((1, 1, 0, 0, 0, 0, ""), "done: deployment \"web\" successfully rolled out"),
             (
                 (1, 1, 3, 1, 3, 4, "ProgressDeadlineExceeded"),
                 "failed: deployment \"web\" exceeded its progress deadline",

@@ -105,12 +105,7 @@ impl Desired {
     /// An object without a check.
     #[must_use]
     pub const fn new(key: Key, value: Value, form: Form) -> Self {
-        Self {
-            key,
-            value,
-            form,
-            first_answer: None,
-        }
+        Self { key, value, form, first_answer: None }
     }
 
     /// The manifest that the object will have in its annotation.
@@ -236,9 +231,7 @@ impl Desired {
             false => Patch::Strategic(patch),
         };
         let after: Value = client.patch(key, None, &patch, &options).await?;
-        Ok(change(
-            reach != Reach::Store || revision(&after) != revision(&live),
-        ))
+        Ok(change(reach != Reach::Store || revision(&after) != revision(&live)))
     }
 }
 

@@ -154,11 +154,7 @@ impl Attempt {
             migrate: inherited.map(|one| one.migrate.clone()).unwrap_or_default(),
             ..Release::default()
         };
-        let attempt = Self {
-            held,
-            basis,
-            release,
-        };
+        let attempt = Self { held, basis, release };
         if let Err(error) = attempt.save().await {
             attempt.held.free().await;
             return Err(error);
@@ -299,16 +295,9 @@ impl Attempt {
         let mut images = self.basis.images();
         images.retain(|name, _| exists(name));
         images.append(&mut self.release.images);
-        let once = target
-            .services
-            .iter()
-            .filter(|one| one.role != super::Role::Lasting);
+        let once = target.services.iter().filter(|one| one.role != super::Role::Lasting);
         let once = Vec::from_iter(once.filter_map(|one| Some(&one.workload()?.key)));
-        let lasting = self
-            .basis
-            .live
-            .iter()
-            .filter(|(key, _)| !once.contains(&key));
+        let lasting = self.basis.live.iter().filter(|(key, _)| !once.contains(&key));
         let snapshot = Snapshot::of(&Vec::from_iter(lasting.cloned()));
         self.release.content = self.project().save_snapshot(&snapshot).await?;
         self.release.images = images;
@@ -377,10 +366,7 @@ impl Attempt {
 
     pub(super) async fn begin_migration(&mut self, name: &str) -> Result<(), Error> {
         self.release.step = Step::Migrate;
-        self.release.migrations.push(Migration {
-            name: name.to_owned(),
-            ..Migration::default()
-        });
+        self.release.migrations.push(Migration { name: name.to_owned(), ..Migration::default() });
         self.save().await
     }
 

@@ -79,10 +79,7 @@ pub(super) fn choose(basis: &Basis, goal: Goal) -> Result<Return, Refusal> {
         },
     };
     if found.namespace != basis.namespace {
-        return Err(Refusal::OtherNamespace(
-            found.number,
-            found.namespace.clone(),
-        ));
+        return Err(Refusal::OtherNamespace(found.number, found.namespace.clone()));
     }
     Ok(Return::To(found.number))
 }
@@ -127,9 +124,7 @@ pub(super) fn replicas_after<'a>(
     let has_acted = |one: &&Release| one.outcome != Outcome::TakenBack;
     let later = releases.rev().take_while(|one| one.number != number);
     let changes = later.filter(has_acted);
-    changes
-        .flat_map(|one| one.replicas_before.clone())
-        .collect()
+    changes.flat_map(|one| one.replicas_before.clone()).collect()
 }
 
 /// What brings a snapshot back.
@@ -152,10 +147,7 @@ impl Restoration<'_> {
             let is_login = Secret::of(object).type_() == LOGIN && find(self.live, &key).is_some();
             match service_of(object) {
                 Some(service) if self.kept.contains(&service) => {}
-                Some(service) => own
-                    .entry(service)
-                    .or_default()
-                    .push(self.desired(key, object)),
+                Some(service) => own.entry(service).or_default().push(self.desired(key, object)),
                 None if is_login || is_config(&key) && needed.objects.contains_key(&id(&key)) => {}
                 None => target.shared.push(self.desired(key, object)),
             }
@@ -167,12 +159,7 @@ impl Restoration<'_> {
                 target.shared.extend(objects);
                 continue;
             }
-            target.services.push(Service {
-                name,
-                objects,
-                after: Vec::new(),
-                role: Role::Lasting,
-            });
+            target.services.push(Service { name, objects, after: Vec::new(), role: Role::Lasting });
         }
         let leaving = self.live.iter().filter(|one| self.is_leaving(one));
         target.leaving = leaving.map(|(key, _)| key.clone()).collect();
@@ -188,9 +175,7 @@ impl Restoration<'_> {
         };
         let mut target = self.target();
         target.shared.retain(differs);
-        target
-            .services
-            .retain(|service| service.objects.iter().any(differs));
+        target.services.retain(|service| service.objects.iter().any(differs));
         target
     }
 
@@ -209,10 +194,7 @@ impl Restoration<'_> {
         let mut value = object.clone();
         let recorded = || {
             let is_missing = self.lasting(&key).is_none();
-            self.snapshot
-                .replicas
-                .get(&*key.name)
-                .filter(|_| is_missing)
+            self.snapshot.replicas.get(&*key.name).filter(|_| is_missing)
         };
         if key.kind == Kind::Deployment
             && let Some(replicas) = self.replicas.get(&*key.name).or_else(recorded)

@@ -91,19 +91,13 @@ fn choose(
             };
             let mut unsettled = later.clone().filter(|one| !is_settled(one));
             let first = unsettled.find(|one| has_changed_data(points, one));
-            first
-                .or_else(|| later.rfind(is_touched))
-                .ok_or(Refusal::NoDataChange)?
+            first.or_else(|| later.rfind(is_touched)).ok_or(Refusal::NoDataChange)?
         }
     };
     if !is_restored && !has_point(points, source) {
         return Err(Refusal::NoRestorePoint(source.number));
     }
-    Ok(Choice {
-        to,
-        point: source.into(),
-        is_restored,
-    })
+    Ok(Choice { to, point: source.into(), is_restored })
 }
 
 /// What happens to the data, in sentences.
@@ -122,8 +116,7 @@ fn describe(basis: &Basis, point: &ReleasePoint, now: Millis) -> Vec<String> {
     for (_, workload) in basis.live.iter().filter(|(key, _)| is_workload(key)) {
         let data = Template::of(workload).data().into_values();
         others.extend(
-            data.filter(|one| !matches!(one, Data::Claim(_)))
-                .map(|one| format!("the {one}")),
+            data.filter(|one| !matches!(one, Data::Claim(_))).map(|one| format!("the {one}")),
         );
     }
     others.sort();
@@ -141,10 +134,7 @@ impl DataRollback {
     /// What to ask before it is carried out.
     #[must_use]
     pub fn question(&self, project: &str) -> String {
-        format!(
-            "Return the code and the data of {project} to release {}?",
-            self.choice.to
-        )
+        format!("Return the code and the data of {project} to release {}?", self.choice.to)
     }
 }
 
@@ -190,13 +180,9 @@ impl Project {
         timeout: Duration,
         force: bool,
     ) -> Result<String, Box<Failure>> {
-        let intent = Intent {
-            action: Action::Rollback,
-            ..Intent::default()
-        };
-        let mut attempt = Box::pin(Attempt::begin(self, intent, timeout))
-            .await
-            .map_err(unchanged)?;
+        let intent = Intent { action: Action::Rollback, ..Intent::default() };
+        let mut attempt =
+            Box::pin(Attempt::begin(self, intent, timeout)).await.map_err(unchanged)?;
         let options = Options {
             timeout,
             watch: Duration::ZERO,
@@ -237,12 +223,8 @@ impl Attempt {
         self.save().await?;
         if !choice.is_restored {
             let project = self.project();
-            project.tell(Progress::Waiting(
-                "Copying the data of the restore point...".to_owned(),
-            ));
-            project
-                .on_server::<()>(&ReleaseData::Stage(choice.point))
-                .await?;
+            project.tell(Progress::Waiting("Copying the data of the restore point...".to_owned()));
+            project.on_server::<()>(&ReleaseData::Stage(choice.point)).await?;
         }
         Ok(target)
     }
@@ -255,9 +237,7 @@ impl Attempt {
         timeout: Duration,
     ) -> Result<(), Error> {
         let project = self.project();
-        let Project {
-            client, observer, ..
-        } = project;
+        let Project { client, observer, .. } = project;
         let live = &self.basis().live;
         let leaving = Vec::from_iter(live.iter().filter(|one| target.deletes(one)));
         delete::all(client, &leaving, Instant::now() + timeout, observer).await?;
@@ -266,14 +246,10 @@ impl Attempt {
             written.map_err(|error| Error::writing(&wanted.key, error))?;
         }
         let by = (&self.release).into();
-        let replaced: Replaced = project
-            .on_server(&ReleaseData::Switch { point, by })
-            .await?;
+        let replaced: Replaced = project.on_server(&ReleaseData::Switch { point, by }).await?;
         project.tell(Progress::Note("The data is restored.".to_owned()));
         let session = project.session();
-        session
-            .until_replaced(&project.namespace, &replaced, timeout)
-            .await?;
+        session.until_replaced(&project.namespace, &replaced, timeout).await?;
         Ok(())
     }
 }
@@ -291,10 +267,8 @@ mod tests {
         let mut points = Vec::new();
         for (word, number) in words.split(' ').zip(1..) {
             let mut digits = word.chars().filter_map(|one| one.to_digit(10));
-            let migration = Migration {
-                succeeded: Some(word.contains('m')),
-                ..Migration::default()
-            };
+            let migration =
+                Migration { succeeded: Some(word.contains('m')), ..Migration::default() };
             let release = Release {
                 number,
                 outcome: match word.chars().next() {
@@ -309,10 +283,10 @@ mod tests {
                 data_before: digits.next(),
                 ..Release::default()
             };
-            points.extend(word.contains('p').then(|| ReleasePoint {
-                before: (&release).into(),
-                ..ReleasePoint::default()
-            }));
+            points.extend(
+                word.contains('p')
+                    .then(|| ReleasePoint { before: (&release).into(), ..ReleasePoint::default() }),
+            );
             record.items.push(release);
         }
         (record, points)

@@ -184,9 +184,7 @@ impl Basis {
             true => self.has_own_release(),
             false => is_unfinished || snapshot::is_config(&key),
         };
-        found
-            .objects
-            .retain(|id, _| snapshot::key(&self.namespace, id).is_some_and(may_lack));
+        found.objects.retain(|id, _| snapshot::key(&self.namespace, id).is_some_and(may_lack));
         let others = self.live.iter().filter(|(key, _)| !self.is_left(key));
         others.for_each(|one| found.add(one));
         found.drop_unused();

@@ -30,9 +30,8 @@ pub(super) fn keep_mounted(wanted: &mut Value, running: &Value, live: &[Stored])
     for (path, volume) in carried {
         if let Some(container) = pod.containers_mut().first_mut() {
             container.retain_volume_mounts(|mount| mount.mount_path() != path);
-            container.push_volume_mounts(VolumeMount(
-                json!({"name": volume.name(), "mountPath": path}),
-            ));
+            container
+                .push_volume_mounts(VolumeMount(json!({"name": volume.name(), "mountPath": path})));
         }
         pod.push_volumes(volume);
     }

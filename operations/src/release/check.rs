@@ -29,10 +29,9 @@ impl Basis {
         let running = self.record.current().map(|one| &one.source.repository);
         let own = &source.repository;
         match running.filter(|running| !running.is_empty() && !own.is_empty() && *running != own) {
-            Some(running) => Err(Refusal::OtherRepository {
-                running: running.clone(),
-                own: own.clone(),
-            }),
+            Some(running) => {
+                Err(Refusal::OtherRepository { running: running.clone(), own: own.clone() })
+            }
             None => Ok(()),
         }
     }
@@ -44,9 +43,7 @@ impl Basis {
     pub fn check_data(&self, target: &Target) -> Result<(), Refusal> {
         for service in &target.services {
             let recorded = self.object(Kind::Deployment, &service.name);
-            let running = service
-                .workload()
-                .and_then(|one| find(&self.live, &one.key));
+            let running = service.workload().and_then(|one| find(&self.live, &one.key));
             let before = running.or(recorded).unwrap_or(&Value::Null);
             let mut wanted = service.template().data();
             for (mount, before) in Template::of(before).data() {
@@ -91,10 +88,7 @@ pub(super) fn lacks_port(plan: &Plan, services: &[&Service]) -> Option<Refusal> 
     services.iter().find_map(|service| {
         let workload = (&service.workload()?.key).into();
         let taken = plan.ports_taken.iter().find(|one| one.object == workload)?;
-        Some(Refusal::PortTaken {
-            service: service.name.clone(),
-            reason: taken.message.clone(),
-        })
+        Some(Refusal::PortTaken { service: service.name.clone(), reason: taken.message.clone() })
     })
 }
 
@@ -107,10 +101,7 @@ fn all_addresses(basis: &Basis, target: &Target) -> Option<Desired> {
     };
     let mut missing = 0;
     let mut asking = None;
-    for wanted in target
-        .objects()
-        .filter(|wanted| wanted.key.kind == Kind::Service)
-    {
+    for wanted in target.objects().filter(|wanted| wanted.key.kind == Kind::Service) {
         let service = skiff_objects::Service::of(&wanted.value);
         if let Some(count) = replica_count(service) {
             missing += count.saturating_sub(held(wanted));
@@ -164,10 +155,7 @@ impl Project {
             running.any(|key| key.kind == Kind::Deployment && *key.name == *service.name)
                 && !service.starts_first()
         };
-        let starting = target
-            .services
-            .iter()
-            .filter(|one| one.starts_pods(&basis.live));
+        let starting = target.services.iter().filter(|one| one.starts_pods(&basis.live));
         let stopping = Vec::from_iter(starting.clone().filter(stops_first));
         let publishing = Vec::from_iter(starting.filter(|one| one.publishes_a_port()));
         if stopping.is_empty() && publishing.is_empty() {

@@ -37,9 +37,7 @@ pub fn waves(objects: &[Stored]) -> Vec<Vec<&Stored>> {
     while !rest.is_empty() {
         let names: BTreeSet<&str> = rest.iter().map(|(key, _)| &*key.name).collect();
         let waits = |(_, workload): &&Stored| {
-            links(workload)
-                .iter()
-                .any(|link| names.contains(&*link.name))
+            links(workload).iter().any(|link| names.contains(&*link.name))
         };
         let (later, free): (Vec<_>, Vec<_>) = rest.into_iter().partition(waits);
         if free.is_empty() {
@@ -65,10 +63,7 @@ pub fn add_dependencies(objects: &[Stored], names: &mut BTreeSet<String>) {
 /// Adds the services that depend on those in `names`, directly or not, through links that `count`.
 pub fn add_dependents(objects: &[Stored], names: &mut BTreeSet<String>, counts: fn(&Link) -> bool) {
     for (key, workload) in waves(objects).into_iter().flatten() {
-        if links(workload)
-            .iter()
-            .any(|link| counts(link) && names.contains(&link.name))
-        {
+        if links(workload).iter().any(|link| counts(link) && names.contains(&link.name)) {
             names.insert(key.name.to_string());
         }
     }
@@ -81,12 +76,7 @@ pub(super) fn deletion_order(
 ) -> Vec<Vec<&Stored>> {
     let mut groups = waves(objects);
     groups.reverse();
-    groups.push(
-        objects
-            .iter()
-            .filter(|(key, _)| !is_workload(key))
-            .collect(),
-    );
+    groups.push(objects.iter().filter(|(key, _)| !is_workload(key)).collect());
     for group in &mut groups {
         group.retain(|stored| is_leaving(stored));
     }
@@ -116,12 +106,7 @@ mod tests {
     fn dependents_are_deleted_first() {
         let cases = [
             ("a chain", "db web:api api:db", "", "web|api|db"),
-            (
-                "through one that stays",
-                "db web:api api:db",
-                "api",
-                "web|db",
-            ),
+            ("through one that stays", "db web:api api:db", "api", "web|db"),
             ("unrelated ones together", "a b c:gone", "", "a b c"),
             ("a cycle", "a:b b:a,db db", "", "a b|db"),
         ];
@@ -129,17 +114,10 @@ mod tests {
             let objects = project(services);
             let groups = deletion_order(&objects, |(key, _)| *key.name != *kept);
             let names = |group: &Vec<&Stored>| {
-                group
-                    .iter()
-                    .map(|(key, _)| &*key.name)
-                    .collect::<Vec<_>>()
-                    .join(" ")
+                group.iter().map(|(key, _)| &*key.name).collect::<Vec<_>>().join(" ")
             };
-            let groups: Vec<_> = groups
-                .iter()
-                .filter(|group| !group.is_empty())
-                .map(names)
-                .collect();
+            let groups: Vec<_> =
+                groups.iter().filter(|group| !group.is_empty()).map(names).collect();
             assert_eq!(groups.join("|"), expected, "{case}");
         }
     }

@@ -38,10 +38,7 @@ fn keep_hostname(wanted: &mut Pod, running: &Pod) {
     }
     if wanted.spec().has_hostname() || !is_default && running.spec().has_hostname() {
         wanted.spec_mut().set_hostname(hostname);
-        wanted
-            .metadata_mut()
-            .annotations_mut()
-            .insert(DEFAULT_HOSTNAME, hostname);
+        wanted.metadata_mut().annotations_mut().insert(DEFAULT_HOSTNAME, hostname);
     }
 }
 
@@ -59,43 +56,16 @@ mod tests {
                 pod.spec_mut().set_hostname(hostname);
             }
             if !default.is_empty() {
-                pod.metadata_mut()
-                    .annotations_mut()
-                    .insert(DEFAULT_HOSTNAME, default);
+                pod.metadata_mut().annotations_mut().insert(DEFAULT_HOSTNAME, default);
             }
             json!({"spec": {"template": pod}})
         };
         let cases = [
-            (
-                "one of version 0.3.0",
-                ("", ""),
-                ("now", "now"),
-                ("now", "now"),
-            ),
-            (
-                "one before an import",
-                ("old", "old"),
-                ("now", "now"),
-                ("now", "now"),
-            ),
-            (
-                "one that its file has named",
-                ("own", ""),
-                ("now", "now"),
-                ("own", ""),
-            ),
-            (
-                "the present file names one",
-                ("old", "old"),
-                ("own", ""),
-                ("old", "old"),
-            ),
-            (
-                "one with several replicas",
-                ("", "now"),
-                ("now", "now"),
-                ("", "now"),
-            ),
+            ("one of version 0.3.0", ("", ""), ("now", "now"), ("now", "now")),
+            ("one before an import", ("old", "old"), ("now", "now"), ("now", "now")),
+            ("one that its file has named", ("own", ""), ("now", "now"), ("own", "")),
+            ("the present file names one", ("old", "old"), ("own", ""), ("old", "old")),
+            ("one with several replicas", ("", "now"), ("now", "now"), ("", "now")),
         ];
         for (case, earlier, running, expected) in cases {
             let mut wanted = deployment(earlier);

@@ -99,10 +99,7 @@ impl Judge {
     /// Whether a service with another image is starting, or has just started.
     fn is_disturbed(&self, service: &str, now: Duration) -> bool {
         let own = self.changed.get(service);
-        let others = self
-            .changed
-            .iter()
-            .filter(|(_, program)| Some(*program) != own);
+        let others = self.changed.iter().filter(|(_, program)| Some(*program) != own);
         let mut histories = others.filter_map(|(name, _)| self.histories.get(name));
         histories.any(|other| match other.ready {
             Some((at, _)) => now.saturating_sub(at) < SETTLING_TIME,
@@ -128,7 +125,6 @@ impl History {
     }
 
     fn has_restarted(&self, seen: &Seen) -> bool {
-        self.ready
-            .is_some_and(|(_, restarts)| seen.restarts > restarts)
+        self.ready.is_some_and(|(_, restarts)| seen.restarts > restarts)
     }
 }

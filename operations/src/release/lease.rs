@@ -74,10 +74,7 @@ impl Clock {
             answer => answer?,
         };
         let own = || Millis(0).after(UNIX_EPOCH.elapsed().unwrap_or_default());
-        Ok(Self {
-            time: Millis::parse(&answer.time).unwrap_or_else(own),
-            read_at: Instant::now(),
-        })
+        Ok(Self { time: Millis::parse(&answer.time).unwrap_or_else(own), read_at: Instant::now() })
     }
 
     pub(super) fn now(self) -> Millis {
@@ -97,11 +94,7 @@ fn object(key: &Key, holder: &str, now: Millis) -> Value {
 impl Project {
     /// Whether a command is at work on the project. To a user who may not read leases, one always is.
     pub(super) async fn is_held(&self) -> Result<bool, ClientError> {
-        match self
-            .client
-            .get_opt::<Lease>(&self.own_key(Kind::Lease))
-            .await
-        {
+        match self.client.get_opt::<Lease>(&self.own_key(Kind::Lease)).await {
             Ok(Some(lease)) => Ok(lease.is_live(Clock::read(&self.client).await?.now())),
             Ok(None) => Ok(false),
             Err(error) if error.is(Reason::Forbidden) => Ok(true),
@@ -138,10 +131,7 @@ impl Project {
         let client = self.client.with_query(LEASE_PARAMETER, guard);
         let renewal = tokio::spawn(renew(client.clone(), key, holder));
         Ok(Held {
-            project: Self {
-                client,
-                ..self.clone()
-            },
+            project: Self { client, ..self.clone() },
             user,
             clock,
             revision,

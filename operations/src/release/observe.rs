@@ -52,13 +52,7 @@ fn container(pod: &Pod) -> Option<&ContainerStatus> {
 fn closed_port(pod: &Pod) -> Option<i64> {
     container(pod)
         .filter(|status| status.started_opt() == Some(false) && status.state().has_running())?;
-    pod.spec()
-        .containers()
-        .first()?
-        .startup_probe()
-        .tcp_socket()
-        .port()
-        .as_i64()
+    pod.spec().containers().first()?.startup_probe().tcp_socket().port().as_i64()
 }
 
 /// The exit code and the time of the end before a container's last start.
@@ -107,8 +101,7 @@ impl Observed {
 
     /// A service's pods that have exited with 0, for good.
     pub(super) fn succeeded_pods<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Pod> {
-        self.all_pods(service)
-            .filter(|pod| pod.status().phase() == "Succeeded")
+        self.all_pods(service).filter(|pod| pod.status().phase() == "Succeeded")
     }
 
     /// The name of one of a service's ready pods.
@@ -129,12 +122,8 @@ impl Observed {
                 && annotation(set, REVISION) == annotation(deployment, REVISION)
         };
         let newest = self.sets.iter().find(is_newest);
-        let hash = newest.and_then(|set| {
-            set.metadata()
-                .labels()
-                .get(TEMPLATE_HASH)
-                .map(str::to_owned)
-        });
+        let hash =
+            newest.and_then(|set| set.metadata().labels().get(TEMPLATE_HASH).map(str::to_owned));
         // Under `Recreate`, the revision changes only when the old pods are gone.
         let hash = hash.filter(|_| rollout::has_updated_pods(Workload::of(deployment)));
         let is_own = |pod: &&Pod| {
@@ -171,13 +160,9 @@ impl Observed {
         };
         let closed_port = pods.iter().find_map(|pod| closed_port(pod));
         let is_own = |event: &&Event| {
-            pods.iter()
-                .any(|pod| pod.metadata().uid() == event.involved_object().uid())
+            pods.iter().any(|pod| pod.metadata().uid() == event.involved_object().uid())
         };
-        match (
-            rollout::evaluate(kind, object),
-            self.events.iter().find(is_own),
-        ) {
+        match (rollout::evaluate(kind, object), self.events.iter().find(is_own)) {
             (State::Waiting(_), Some(event)) => {
                 State::Failed(format!("service {name}: {}", event.message()))
             }
@@ -191,9 +176,9 @@ impl Observed {
                 closed_port.unwrap_or_default()
             )),
             // kubectl's wording blames the old pods.
-            (State::Waiting(_), _) if view::starts_first(object) => State::Waiting(format!(
-                "Waiting for the new version of {name} to take over..."
-            )),
+            (State::Waiting(_), _) if view::starts_first(object) => {
+                State::Waiting(format!("Waiting for the new version of {name} to take over..."))
+            }
             (state, _) => state,
         }
     }
@@ -282,14 +267,10 @@ impl Project {
         };
         if let Some(found) = &mut explanation {
             // Its advice is to wait, which the command has done.
-            found
-                .problems
-                .retain(|one| one.cause != Cause::Starting && is_relevant(one));
+            found.problems.retain(|one| one.cause != Cause::Starting && is_relevant(one));
         }
         let explanation = explanation.filter(|found| !found.problems.is_empty());
-        let problem = explanation
-            .as_ref()
-            .and_then(|found| found.problems.first());
+        let problem = explanation.as_ref().and_then(|found| found.problems.first());
         let output = match pod.filter(|_| problem.is_none_or(|one| one.log.is_empty())) {
             Some(pod) => {
                 let name = pod.metadata().name().to_owned();
@@ -298,9 +279,6 @@ impl Project {
             }
             None => None,
         };
-        Diagnosis {
-            explanation,
-            output: output.filter(|(_, text)| !text.is_empty()),
-        }
+        Diagnosis { explanation, output: output.filter(|(_, text)| !text.is_empty()) }
     }
 }

@@ -48,11 +48,7 @@ pub(super) fn dependencies(
 }
 
 fn on(service: &Service, until: Until) -> Dependency {
-    Dependency {
-        name: service.name.clone(),
-        until,
-        is_required: true,
-    }
+    Dependency { name: service.name.clone(), until, is_required: true }
 }
 
 /// The given services, and all that they depend on.

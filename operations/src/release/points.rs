@@ -23,10 +23,7 @@ impl Project {
     /// Its connection and its observer.
     #[must_use]
     pub fn session(&self) -> Session {
-        Session {
-            client: self.client.clone(),
-            observer: self.observer.clone(),
-        }
+        Session { client: self.client.clone(), observer: self.observer.clone() }
     }
 
     pub(super) async fn on_server<T: DeserializeOwned>(
@@ -97,11 +94,8 @@ impl Attempt {
         let before = (&self.release).into();
         let step = ReleaseData::Take { before, claims };
         let began = Instant::now();
-        let taken = timeout(
-            limit,
-            Box::pin(project.on_server::<Option<ReleasePoint>>(&step)),
-        )
-        .await;
+        let taken =
+            timeout(limit, Box::pin(project.on_server::<Option<ReleasePoint>>(&step))).await;
         match taken.unwrap_or_else(|_| Err(Failure::Late(limit.as_secs()).into())) {
             Ok(None) => {}
             Ok(Some(point)) => project.tell(Progress::Note(format!(

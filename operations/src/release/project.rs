@@ -16,14 +16,8 @@ pub const LABEL_VERSION: &str = "compose.skiff.io/version";
 
 /// The kinds of a service's own objects, in deletion order. Workloads come first, so that their pods still have
 /// Services while they terminate.
-pub const SERVICE_KINDS: [Kind; 6] = [
-    Kind::CronJob,
-    Kind::Deployment,
-    Kind::Pod,
-    Kind::Ingress,
-    Kind::Service,
-    Kind::NetworkPolicy,
-];
+pub const SERVICE_KINDS: [Kind; 6] =
+    [Kind::CronJob, Kind::Deployment, Kind::Pod, Kind::Ingress, Kind::Service, Kind::NetworkPolicy];
 
 /// The kinds that services mount.
 const MOUNTED_KINDS: [Kind; 3] = [Kind::ConfigMap, Kind::Secret, Kind::PersistentVolumeClaim];
@@ -49,8 +43,7 @@ impl Project {
     /// # Errors
     /// If a request fails.
     pub async fn objects(&self) -> Result<Vec<Stored>, ClientError> {
-        self.of_kinds(&[&SERVICE_KINDS[..], &MOUNTED_KINDS].concat())
-            .await
+        self.of_kinds(&[&SERVICE_KINDS[..], &MOUNTED_KINDS].concat()).await
     }
 
     /// The workloads of its services.
@@ -58,8 +51,7 @@ impl Project {
     /// # Errors
     /// If a request fails.
     pub async fn workloads(&self) -> Result<Vec<Stored>, ClientError> {
-        self.of_kinds(&[Kind::Deployment, Kind::Pod, Kind::CronJob])
-            .await
+        self.of_kinds(&[Kind::Deployment, Kind::Pod, Kind::CronJob]).await
     }
 
     async fn of_kinds(&self, kinds: &[Kind]) -> Result<Vec<Stored>, ClientError> {

@@ -54,19 +54,12 @@ impl Parts {
         changes: impl Fn(&Service) -> bool,
     ) -> Self {
         let mut parts = Self::default();
-        let once = Vec::from_iter(
-            target
-                .services
-                .iter()
-                .filter(|one| one.role != Role::Lasting),
-        );
+        let once = Vec::from_iter(target.services.iter().filter(|one| one.role != Role::Lasting));
         let early = super::order::needed_by(&target.services, &once);
         for service in target.services.iter().filter(|one| !one.is_scheduled()) {
             let pod = service.workload().map(|one| view::pod(&one.value));
             if let Some(cause) = pod.and_then(|pod| shared(Pod::of(pod).spec())) {
-                parts
-                    .omitted
-                    .insert(service.name.clone(), cause.to_string());
+                parts.omitted.insert(service.name.clone(), cause.to_string());
                 continue;
             }
             let is_cloned = service
@@ -75,10 +68,7 @@ impl Parts {
             if is_cloned && service.role == Role::Lasting && !changes(service) {
                 continue;
             }
-            let objects = service
-                .objects
-                .iter()
-                .filter(|one| one.key.kind != Kind::Ingress);
+            let objects = service.objects.iter().filter(|one| one.key.kind != Kind::Ingress);
             let copy = Service {
                 objects: objects.map(|one| adapted(one, clone)).collect(),
                 ..service.clone()
@@ -134,12 +124,8 @@ impl Attempt {
         options: Options,
     ) -> Result<(), Error> {
         let project = self.project();
-        project.tell(Progress::Waiting(
-            "Cloning the project for a rehearsal...".to_owned(),
-        ));
-        let cloned = project
-            .on_server::<Rehearsal>(&ReleaseData::BeginRehearsal)
-            .await;
+        project.tell(Progress::Waiting("Cloning the project for a rehearsal...".to_owned()));
+        let cloned = project.on_server::<Rehearsal>(&ReleaseData::BeginRehearsal).await;
         let result = match cloned {
             Ok(clone) if clone.claims == 0 && self.basis().migrates(target) => {
                 Err(not_rehearsed(Failure::NothingToClone.into()))
@@ -177,31 +163,20 @@ impl Attempt {
     ) -> Result<(), Error> {
         let live = &self.basis().live;
         let existing = Vec::from_iter(clone.objects().await?.into_iter().map(|(key, _)| key));
-        let parts = Parts::of(target, &clone.namespace, &existing, |one| {
-            one.starts_pods(live)
-        });
+        let parts = Parts::of(target, &clone.namespace, &existing, |one| one.starts_pods(live));
         for (service, cause) in &parts.omitted {
-            clone.tell(Progress::Warning(format!(
-                "{service} is not rehearsed, because {cause}"
-            )));
+            clone.tell(Progress::Warning(format!("{service} is not rehearsed, because {cause}")));
         }
         let is_lasting = |key: &Key| matches!(key.kind, Kind::Deployment | Kind::Pod);
         let old = Vec::from_iter(existing.into_iter().filter(is_lasting));
         let started = ready::until(&clone.client, &old, options.timeout, &clone.observer).await;
         started.map_err(not_rehearsed)?;
         let mut checks = BTreeMap::new();
-        for service in target
-            .services
-            .iter()
-            .filter(|one| !parts.omitted.contains_key(&one.name))
-        {
+        for service in target.services.iter().filter(|one| !parts.omitted.contains_key(&one.name)) {
             let Some(mut check) = service.first_answer(live, Grade::NoAnswer) else {
                 continue;
             };
-            if service
-                .workload()
-                .is_some_and(|one| find(live, &one.key).is_some())
-            {
+            if service.workload().is_some_and(|one| find(live, &one.key).is_some()) {
                 check.former = clone.best_answer(service, &check, Grade::Answered).await?;
                 if check.former < Grade::Answered {
                     clone.tell(Progress::Warning(format!(
@@ -215,12 +190,7 @@ impl Attempt {
         }
         let mut attempt =
             Box::pin(Attempt::begin(clone, Intent::default(), options.timeout)).await?;
-        let mut trial = Trial {
-            attempt: &mut attempt,
-            clone,
-            checks,
-            options,
-        };
+        let mut trial = Trial { attempt: &mut attempt, clone, checks, options };
         let result = Box::pin(trial.run(&parts, &old)).await;
         attempt.end("").await;
         result.map_err(|error| Error::Rehearsal(Box::new(error)))
@@ -248,9 +218,7 @@ impl Trial<'_> {
         let names = Vec::from_iter(migrations.map(|one| one.name.clone())).join(", ");
         if !names.is_empty() {
             let seconds = began.elapsed().as_secs_f32();
-            self.tell(format!(
-                "{names} has succeeded on production's data, in {seconds:.1}s."
-            ));
+            self.tell(format!("{names} has succeeded on production's data, in {seconds:.1}s."));
             match self.harm_to_old_code(parts, old).await? {
                 None => self.tell("the old code works on the migrated data.".to_owned()),
                 Some(harm) => self.clone.tell(Progress::Warning(format!(
@@ -264,16 +232,12 @@ impl Trial<'_> {
     }
 
     fn tell(&self, what: String) {
-        self.clone
-            .tell(Progress::Note(format!("Rehearsal: {what}")));
+        self.clone.tell(Progress::Note(format!("Rehearsal: {what}")));
     }
 
     async fn write(&mut self, target: &Target) -> Result<(), Error> {
         self.attempt.refresh().await?;
-        let options = Options {
-            watch: Duration::ZERO,
-            ..self.options
-        };
+        let options = Options { watch: Duration::ZERO, ..self.options };
         let mut switch = Switch::prepare(self.attempt, target, options).await?;
         for service in target.services.iter().filter(|_| options.checks_answers) {
             if let Some((_, check)) = self.checks.get(service.name.as_str()) {
@@ -285,15 +249,11 @@ impl Trial<'_> {
 
     /// Starts the old code again, as a rollback would. Returns how it fails on the migrated data.
     async fn harm_to_old_code(&self, parts: &Parts, old: &[Key]) -> Result<Option<String>, Error> {
-        let Project {
-            client, observer, ..
-        } = self.clone;
+        let Project { client, observer, .. } = self.clone;
         let deadline = Some(Instant::now() + self.options.timeout);
         let observed = Observed::read(self.clone, &parts.code.services).await?;
-        let is_controlled = |one: &&Service| {
-            one.workload()
-                .is_some_and(|own| own.key.kind == Kind::Deployment)
-        };
+        let is_controlled =
+            |one: &&Service| one.workload().is_some_and(|own| own.key.kind == Kind::Deployment);
         let mut pods = Vec::new();
         for service in parts.code.services.iter().filter(is_controlled) {
             pods.extend(observed.all_pods(&service.name));
@@ -305,23 +265,14 @@ impl Trial<'_> {
             let key = self.clone.key(Kind::Pod, pod.metadata().name());
             delete::until_gone(client, &key, "", deadline).await?;
         }
-        match ready::until(
-            client,
-            old,
-            RESTART_TIME.min(self.options.timeout),
-            observer,
-        )
-        .await
-        {
+        match ready::until(client, old, RESTART_TIME.min(self.options.timeout), observer).await {
             Err(error @ (Error::NotReady { .. } | Error::WorkloadFailed(_))) => {
                 return Ok(Some(error.to_string()));
             }
             result => result?,
         }
-        for (service, check) in self
-            .checks
-            .values()
-            .filter(|(_, check)| check.former != Grade::NoAnswer)
+        for (service, check) in
+            self.checks.values().filter(|(_, check)| check.former != Grade::NoAnswer)
         {
             let answer = self.clone.best_answer(service, check, check.former).await?;
             if !answer.may_replace(check.former) {

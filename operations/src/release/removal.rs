@@ -34,9 +34,7 @@ impl Project {
         let own = self.of_kind(Kind::PersistentVolumeClaim).await?;
         let all = ListOptions::default();
         let namespace = Some(self.namespace.as_str());
-        let existing = self
-            .client
-            .list::<Value>(Kind::PersistentVolumeClaim, namespace, &all);
+        let existing = self.client.list::<Value>(Kind::PersistentVolumeClaim, namespace, &all);
         for claim in existing.await?.items {
             names.remove(json::name(&claim));
         }
@@ -56,21 +54,13 @@ impl Project {
     ) -> Result<BTreeSet<String>, Error> {
         let client = &self.client;
         let deadline = Some(Instant::now() + timeout);
-        let names = BTreeSet::from_iter(
-            claims
-                .iter()
-                .map(|name| format!("{}/{name}", self.namespace)),
-        );
+        let names =
+            BTreeSet::from_iter(claims.iter().map(|name| format!("{}/{name}", self.namespace)));
         self.on_server::<()>(&ReleaseData::Purge).await?;
         let found = catalog::read(client, Some(&self.namespace)).await?;
         let is_copy = |one: &&PersistentVolume| names.contains(annotation(one, volume::COPY_OF));
-        let copies = Vec::from_iter(
-            found
-                .volumes
-                .iter()
-                .filter(is_copy)
-                .map(|one| json::name(one)),
-        );
+        let copies =
+            Vec::from_iter(found.volumes.iter().filter(is_copy).map(|one| json::name(one)));
         for copy in &copies {
             match recover::purge(&self.session(), copy).await {
                 // That of a restore point may be gone by now.
@@ -83,14 +73,8 @@ impl Project {
         }
         let own = ListOptions::labels(format!("{LABEL}={}", self.name));
         for kind in [Kind::ConfigMap, Kind::Secret] {
-            for object in client
-                .list::<Value>(kind, Some(&self.namespace), &own)
-                .await?
-                .items
-            {
-                client
-                    .delete(&json::key(kind, &object), &DeleteOptions::default())
-                    .await?;
+            for object in client.list::<Value>(kind, Some(&self.namespace), &own).await?.items {
+                client.delete(&json::key(kind, &object), &DeleteOptions::default()).await?;
             }
         }
         let mut points = catalog::read(client, Some(&self.namespace)).await?.points;

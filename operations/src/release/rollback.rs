@@ -53,10 +53,7 @@ impl Project {
         let basis = Box::pin(self.preview()).await?;
         let mut rollback = Box::pin(self.plan_code(&basis, goal)).await?;
         if let Return::To(number) = rollback.to {
-            rollback
-                .plan
-                .notes
-                .extend(lasting_migrations(&basis, number));
+            rollback.plan.notes.extend(lasting_migrations(&basis, number));
             let is_later_with_data =
                 |one: &Release| one.number > number && one.data_before.is_some();
             if basis.record.current().is_some_and(is_later_with_data) {
@@ -120,12 +117,8 @@ impl Project {
                 ))
             }
             Return::Removal => {
-                Box::pin(self.remove(timeout, is_data))
-                    .await
-                    .map_err(unchanged)?;
-                Ok(format!(
-                    "The services of {name} are removed. Its data stays."
-                ))
+                Box::pin(self.remove(timeout, is_data)).await.map_err(unchanged)?;
+                Ok(format!("The services of {name} are removed. Its data stays."))
             }
             Return::Nothing => Ok(NOTHING.to_owned()),
         }
@@ -138,10 +131,7 @@ impl Project {
         timeout: Duration,
         force: bool,
     ) -> Result<u32, Box<Failure>> {
-        let intent = Intent {
-            action: Action::Rollback,
-            ..Intent::default()
-        };
+        let intent = Intent { action: Action::Rollback, ..Intent::default() };
         let begun = Box::pin(Attempt::begin(self, intent, timeout)).await;
         let mut attempt = begun.map_err(unchanged)?;
         let options = Options {
@@ -233,9 +223,7 @@ pub(super) async fn prepare(
 fn lasting_migrations(basis: &Basis, number: u32) -> Option<String> {
     let mut newest_first = basis.record.items.iter().rev();
     let is_restored = |one: &&Release| one.data_before.is_some() && one.returns_to <= Some(number);
-    let restored = newest_first
-        .find(is_restored)
-        .filter(|one| one.outcome == Outcome::Succeeded);
+    let restored = newest_first.find(is_restored).filter(|one| one.outcome == Outcome::Succeeded);
     let since = restored.map_or(number, |one| one.number.max(number));
     let later = basis.record.items.iter().filter(|one| one.number > since);
     let applied = later.flat_map(|release| {

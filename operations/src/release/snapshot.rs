@@ -86,15 +86,10 @@ impl Snapshot {
                 used.insert(Key::new(kind, "", json::text(pod, &pointer)));
             }
             let logins = Pod::of(pod).spec().image_pull_secrets();
-            used.extend(
-                logins
-                    .iter()
-                    .map(|login| Key::new(Kind::Secret, "", login.name())),
-            );
+            used.extend(logins.iter().map(|login| Key::new(Kind::Secret, "", login.name())));
         }
         let is_used = |key: Key| !is_config(&key) || used.contains(&key);
-        self.objects
-            .retain(|id, _| key("", id).is_some_and(is_used));
+        self.objects.retain(|id, _| key("", id).is_some_and(is_used));
     }
 
     /// The names of its services.

@@ -92,9 +92,7 @@ impl Project {
         let listed = self.client.list::<Value>(Kind::ConfigMap, None, &options);
         let records = listed.await.ok()?.items;
         let mut namespaces = records.iter().map(skiff_api::json::namespace);
-        namespaces
-            .find(|one| *one != self.namespace)
-            .map(str::to_owned)
+        namespaces.find(|one| *one != self.namespace).map(str::to_owned)
     }
 
     async fn record(&self) -> Result<Record, Error> {
@@ -137,10 +135,7 @@ impl Project {
     }
 
     fn damaged(&self, key: &Key) -> Error {
-        Error::Damaged {
-            key: key.clone(),
-            record: self.own_key(Kind::ConfigMap).name.to_string(),
-        }
+        Error::Damaged { key: key.clone(), record: self.own_key(Kind::ConfigMap).name.to_string() }
     }
 
     /// Stores the objects of a release. Returns the names of their Secrets.
@@ -181,14 +176,9 @@ impl Project {
     /// Deletes the Secrets of the releases that are no longer kept.
     pub(super) async fn collect(&self, record: &Record) -> Result<(), ClientError> {
         let options = ListOptions::labels(format!("{LABEL}={}", self.name));
-        let listed = self
-            .client
-            .list(Kind::Secret, Some(&self.namespace), &options);
+        let listed = self.client.list(Kind::Secret, Some(&self.namespace), &options);
         let secrets: Vec<Value> = listed.await?.items;
-        for name in secrets
-            .iter()
-            .map(|secret| secret.metadata().name().to_owned())
-        {
+        for name in secrets.iter().map(|secret| secret.metadata().name().to_owned()) {
             if record.items.iter().all(|one| !one.content.contains(&name)) {
                 let key = self.key(Kind::Secret, &name);
                 self.client.delete(&key, &DeleteOptions::default()).await?;

@@ -115,8 +115,7 @@ impl<'a> Switch<'a> {
         let program = service.template().program();
         self.judge.changed.insert(name.clone(), program);
         let pods = self.observed.all_pods(name);
-        self.former_pods
-            .extend(pods.map(|pod| pod.metadata().uid().to_owned()));
+        self.former_pods.extend(pods.map(|pod| pod.metadata().uid().to_owned()));
         let is_running = |(key, object): &Stored| {
             is_workload(key) && *key.name == **name && !Pod::of(object).has_ended()
         };
@@ -157,8 +156,7 @@ impl<'a> Switch<'a> {
         for service in &self.target.services {
             let check = grades.get(&service.name);
             let check = check.and_then(|grade| service.first_answer(&self.live, *grade));
-            self.checks
-                .extend(check.map(|check| (service.name.as_str(), check)));
+            self.checks.extend(check.map(|check| (service.name.as_str(), check)));
         }
     }
 
@@ -208,15 +206,12 @@ impl<'a> Switch<'a> {
     async fn write(&self, wanted: &Desired) -> Result<(), Error> {
         let written = persist(|| wanted.write(&self.project.client, Reach::Store)).await;
         let change = written.map_err(|error| Error::writing(&wanted.key, error))?;
-        self.project
-            .tell(Progress::Written(wanted.key.clone(), change));
+        self.project.tell(Progress::Written(wanted.key.clone(), change));
         Ok(())
     }
 
     async fn delete(&self, objects: Vec<&Stored>) -> Result<(), Error> {
-        let Project {
-            client, observer, ..
-        } = &self.project;
+        let Project { client, observer, .. } = &self.project;
         delete::all(client, &objects, self.deadline(), observer).await
     }
 
@@ -252,9 +247,7 @@ impl<'a> Switch<'a> {
             let seen = self.observed.see(service);
             let verdict = self.judge.judge(name, &seen, self.began.elapsed());
             if !matches!(verdict, Verdict::Waiting(_)) {
-                attempt
-                    .end_migration(name, verdict == Verdict::Ready)
-                    .await?;
+                attempt.end_migration(name, verdict == Verdict::Ready).await?;
             }
             self.verdicts.insert(name, verdict);
         }
@@ -318,12 +311,7 @@ impl<'a> Switch<'a> {
         if let Some(patch) = service.start_patch(&self.live).map(Patch::Merge) {
             let key = self.project.key(Kind::Deployment, name);
             let options = WriteOptions::default();
-            persist(|| {
-                self.project
-                    .client
-                    .patch::<Value>(&key, None, &patch, &options)
-            })
-            .await?;
+            persist(|| self.project.client.patch::<Value>(&key, None, &patch, &options)).await?;
         }
         self.run_again(service).await?;
         self.replace_held_pods(name, check).await

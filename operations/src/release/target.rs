@@ -99,14 +99,11 @@ impl Service {
     }
 
     pub(super) fn is_scheduled(&self) -> bool {
-        self.workload()
-            .is_some_and(|one| one.key.kind == Kind::CronJob)
+        self.workload().is_some_and(|one| one.key.kind == Kind::CronJob)
     }
 
     pub(super) fn ingresses(&self) -> impl Iterator<Item = &Desired> {
-        self.objects
-            .iter()
-            .filter(|one| one.key.kind == Kind::Ingress)
+        self.objects.iter().filter(|one| one.key.kind == Kind::Ingress)
     }
 
     /// The Ingress that leads to its pods. Another one may redirect to that.
@@ -144,10 +141,7 @@ impl Service {
         }
         if key.kind == Kind::Service {
             return (skiff_objects::Service::of(object).spec().cluster_ip() == "None")
-                != (skiff_objects::Service::of(&wanted.value)
-                    .spec()
-                    .cluster_ip()
-                    == "None");
+                != (skiff_objects::Service::of(&wanted.value).spec().cluster_ip() == "None");
         }
         let is_done = self.role == Role::PreStart && pod.status().phase() == "Succeeded";
         let has_changed = || annotation(object, LAST_APPLIED) != wanted.last_applied();
@@ -260,10 +254,7 @@ impl Target {
                 false => requests.extend(wanted.request(find(live, &wanted.key))),
             }
         }
-        let scenario = Scenario {
-            images: self.built.clone(),
-            ..Scenario::default()
-        };
+        let scenario = Scenario { images: self.built.clone(), ..Scenario::default() };
         (Question { requests, scenario }, recreated)
     }
 }

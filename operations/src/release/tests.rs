@@ -32,11 +32,7 @@ fn service(name: &str, image: &str, after: &[&str]) -> Service {
         pod["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
         pod["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "v"}}]);
     }
-    let strategy = if name == "web" {
-        "RollingUpdate"
-    } else {
-        "Recreate"
-    };
+    let strategy = if name == "web" { "RollingUpdate" } else { "Recreate" };
     let mut objects = vec![match name {
         "migrate" => workload(Kind::Pod, name, pod),
         _ => workload(
@@ -55,20 +51,13 @@ fn service(name: &str, image: &str, after: &[&str]) -> Service {
         name: name.to_owned(),
         objects,
         after: after.iter().map(dependency).collect(),
-        role: if name == "migrate" {
-            Role::OneTime
-        } else {
-            Role::Lasting
-        },
+        role: if name == "migrate" { Role::OneTime } else { Role::Lasting },
     }
 }
 
 fn version(image: &str) -> Target {
     let services = ["migrate", "web", "worker"].map(|name| service(name, image, &[]));
-    Target {
-        services: services.into(),
-        ..Target::default()
-    }
+    Target { services: services.into(), ..Target::default() }
 }
 
 /// A project, and the snapshots of its good releases by their content.
@@ -79,14 +68,8 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let basis = Basis {
-            namespace: NAMESPACE.into(),
-            ..Basis::default()
-        };
-        Self {
-            basis,
-            snapshots: Vec::new(),
-        }
+        let basis = Basis { namespace: NAMESPACE.into(), ..Basis::default() };
+        Self { basis, snapshots: Vec::new() }
     }
 
     /// What each command does first. Returns whether it has adopted something.
@@ -109,12 +92,7 @@ impl World {
     fn write(&mut self, target: &Target, count: usize) {
         let live = &mut self.basis.live;
         live.retain(|(key, _)| !target.leaving.contains(key));
-        for wanted in target
-            .services
-            .iter()
-            .take(count)
-            .flat_map(|one| &one.objects)
-        {
+        for wanted in target.services.iter().take(count).flat_map(|one| &one.objects) {
             let mut object = match wanted.form {
                 Form::Copy => wanted.value.clone(),
                 Form::Manifest | Form::Generated => merge::to_create(&wanted.value),
@@ -157,17 +135,9 @@ impl World {
         let Return::To(number) = to else {
             return Ok(to);
         };
-        let earlier = self
-            .basis
-            .record
-            .good()
-            .find(|one| one.number == number)
-            .unwrap();
-        let (_, snapshot) = self
-            .snapshots
-            .iter()
-            .find(|(content, _)| *content == earlier.content)
-            .unwrap();
+        let earlier = self.basis.record.good().find(|one| one.number == number).unwrap();
+        let (_, snapshot) =
+            self.snapshots.iter().find(|(content, _)| *content == earlier.content).unwrap();
         let restoration = Restoration {
             snapshot,
             namespace: NAMESPACE,
@@ -195,12 +165,7 @@ impl World {
     /// The images that an `up` without a build would use.
     fn kept_images(&mut self) -> Vec<String> {
         self.open();
-        let images = self
-            .basis
-            .record
-            .current()
-            .into_iter()
-            .flat_map(|one| one.images.values());
+        let images = self.basis.record.current().into_iter().flat_map(|one| one.images.values());
         images.map(|image| image.name.clone()).collect()
     }
 }
@@ -212,15 +177,9 @@ fn rollbacks_go_further_back_and_skip_what_is_the_same() {
         world.deploy(image, 3);
     }
     assert_eq!(world.roll_back(Goal::Previous), Ok(Return::To(3)));
-    assert_eq!(
-        world.roll_back(Goal::Before(4)),
-        Err(Refusal::Superseded(4))
-    );
+    assert_eq!(world.roll_back(Goal::Before(4)), Err(Refusal::Superseded(4)));
     assert_eq!(world.roll_back(Goal::Previous), Ok(Return::To(1)));
-    assert_eq!(
-        world.roll_back(Goal::Previous),
-        Err(Refusal::NoEarlierRelease)
-    );
+    assert_eq!(world.roll_back(Goal::Previous), Err(Refusal::NoEarlierRelease));
     assert_eq!(world.kept_images(), ["a"; 3]);
 }
 
@@ -302,11 +261,7 @@ fn a_database_that_has_run_keeps_its_new_image() {
     world.write(&target("16"), 2);
     let kept = |started: &[&str]| {
         let started = started.iter().map(|name| (*name).to_owned()).collect();
-        Vec::from_iter(back::kept(
-            &world.basis.snapshot,
-            &world.basis.live,
-            &started,
-        ))
+        Vec::from_iter(back::kept(&world.basis.snapshot, &world.basis.live, &started))
     };
     assert_eq!(kept(&["db", "worker"]), ["db"]);
     assert_eq!(kept(&["worker"]), [""; 0]);
@@ -328,15 +283,7 @@ fn running_services_wait_for_the_migration_and_the_first_answer() {
     let waits = waits.map(|all| Vec::from_iter(all.into_iter().map(|one| one.name)).join(" "));
     assert_eq!(
         Vec::from_iter(waits),
-        [
-            "",
-            "db",
-            "migrate",
-            "cache migrate",
-            "migrate",
-            "migrate web",
-            ""
-        ]
+        ["", "db", "migrate", "cache migrate", "migrate", "migrate web", ""]
     );
 }
 
@@ -344,10 +291,7 @@ fn running_services_wait_for_the_migration_and_the_first_answer() {
 fn a_command_is_found_by_its_revision() {
     let mut world = World::new();
     for revision in [10, 20, 30] {
-        let base = Release {
-            revision,
-            ..Release::default()
-        };
+        let base = Release { revision, ..Release::default() };
         world.release(&version("a"), 3, base);
     }
     let mut record = world.basis.record;

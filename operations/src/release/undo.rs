@@ -82,19 +82,10 @@ impl Undo {
         let record = Record::read(&stored).unwrap_or_default();
         let number = number_of(&record, command.id).ok_or(Refusal::NoEarlierRelease)?;
         // An undo by the server may also have written the record.
-        if !record
-            .items
-            .iter()
-            .any(|one| one.number == number && one.action == action)
-        {
+        if !record.items.iter().any(|one| one.number == number && one.action == action) {
             return Ok(Self::Journal);
         }
-        let name = stored
-            .metadata()
-            .labels()
-            .get(LABEL)
-            .map(str::to_owned)
-            .unwrap_or_default();
+        let name = stored.metadata().labels().get(LABEL).map(str::to_owned).unwrap_or_default();
         let project = Project {
             client: client.with_query(UNDOES_PARAMETER, command.id.to_string()),
             namespace: key.namespace.to_string(),
@@ -102,11 +93,7 @@ impl Undo {
             name,
             observer,
         };
-        Ok(Self::Release {
-            project,
-            goal: Goal::Before(number),
-            command: Box::new(command),
-        })
+        Ok(Self::Release { project, goal: Goal::Before(number), command: Box::new(command) })
     }
 }
 
@@ -129,9 +116,7 @@ async fn refused_command(
     let Some(id) = details.and_then(|details| details.name.parse::<u64>().ok()) else {
         return Ok(None);
     };
-    let all: Commands = client
-        .json(Request::get(protocol::JOURNAL_COMMANDS))
-        .await?;
+    let all: Commands = client.json(Request::get(protocol::JOURNAL_COMMANDS)).await?;
     Ok(all.items.into_iter().find(|one| one.id == id))
 }
 

@@ -33,11 +33,7 @@ pub fn starts_first(workload: &Value) -> bool {
 
 /// A Deployment's number of pods, if it has one.
 pub(super) fn replicas(deployment: &Value) -> Option<i32> {
-    Workload::of(deployment)
-        .spec()
-        .replicas_opt()?
-        .try_into()
-        .ok()
+    Workload::of(deployment).spec().replicas_opt()?.try_into().ok()
 }
 
 /// How a pod has answered its first request, if its node has asked.
@@ -52,16 +48,10 @@ pub fn service_of(object: &Value) -> Option<String> {
     let selectors = [
         Workload::of(object).spec().selector().match_labels(),
         Service::of(object).spec().selector(),
-        NetworkPolicy::of(object)
-            .spec()
-            .pod_selector()
-            .match_labels(),
+        NetworkPolicy::of(object).spec().pod_selector().match_labels(),
         object.metadata().labels(),
     ];
-    selectors
-        .into_iter()
-        .find_map(|labels| labels.get(APP))
-        .map(str::to_owned)
+    selectors.into_iter().find_map(|labels| labels.get(APP)).map(str::to_owned)
 }
 
 /// Whether an object is the Deployment, the pod or the CronJob of a service.
@@ -75,9 +65,7 @@ pub fn is_workload(key: &Key) -> bool {
 pub fn pod(workload: &Value) -> &Value {
     let kinds = [skiff_api::Kind::CronJob, skiff_api::Kind::Deployment];
     let mut templates = kinds.into_iter().filter_map(|kind| workload.pod(kind));
-    templates
-        .find(|template| template.exists())
-        .map_or(workload, |template| template)
+    templates.find(|template| template.exists()).map_or(workload, |template| template)
 }
 
 /// The patch that starts a Deployment again; `None` if it runs, or if its file gives it no pods.
@@ -88,12 +76,7 @@ pub fn start_patch(deployment: &Value) -> Option<Value> {
     }
     let annotations = deployment.metadata().annotations();
     let applied: Value = serde_json::from_str(annotations.text(LAST_APPLIED)).unwrap_or_default();
-    let count = annotations
-        .text(STOPPED)
-        .parse()
-        .ok()
-        .or(replicas(&applied))
-        .unwrap_or(1);
+    let count = annotations.text(STOPPED).parse().ok().or(replicas(&applied)).unwrap_or(1);
     let patch = serde_json::json!({"metadata": {"annotations": {STOPPED: null}}, "spec": {"replicas": count}});
     (count > 0).then_some(patch)
 }
@@ -124,30 +107,19 @@ impl Template {
     /// The service's container, which is empty if there is none.
     #[must_use]
     pub fn container(&self) -> &Container {
-        self.spec()
-            .containers()
-            .first()
-            .unwrap_or(Container::of(&Value::Null))
+        self.spec().containers().first().unwrap_or(Container::of(&Value::Null))
     }
 
     /// Its image.
     #[must_use]
     pub fn image(&self) -> Image {
-        let port = self
-            .container()
-            .ports()
-            .iter()
-            .find(|port| port.name() == PORT);
+        let port = self.container().ports().iter().find(|port| port.name() == PORT);
         Image {
             name: self.container().image().to_owned(),
             volumes: serde_json::from_str(self.annotations().text(IMAGE_VOLUMES))
                 .unwrap_or_default(),
             digest: self.annotations().get(IMAGE_DIGEST).map(str::to_owned),
-            arch: self
-                .spec()
-                .node_selector()
-                .get("kubernetes.io/arch")
-                .map(str::to_owned),
+            arch: self.spec().node_selector().get("kubernetes.io/arch").map(str::to_owned),
             port: port.and_then(|port| port.container_port().try_into().ok()),
         }
     }
@@ -166,10 +138,8 @@ impl Template {
         let configs = config_references(&self.0)
             .into_iter()
             .map(|(kind, at)| (kind, skiff_api::json::text(&self.0, &at).to_owned()));
-        let claims = self
-            .spec()
-            .claim_names()
-            .map(|name| (Kind::PersistentVolumeClaim, name.to_owned()));
+        let claims =
+            self.spec().claim_names().map(|name| (Kind::PersistentVolumeClaim, name.to_owned()));
         configs.chain(claims).collect()
     }
 
@@ -194,11 +164,8 @@ impl Template {
             .iter()
             .filter(|mount| mount.name().starts_with(anonymous::PREFIX))
             .filter_map(|mount| {
-                let volume = self
-                    .spec()
-                    .volumes()
-                    .iter()
-                    .find(|volume| volume.name() == mount.name())?;
+                let volume =
+                    self.spec().volumes().iter().find(|volume| volume.name() == mount.name())?;
                 Some((mount.mount_path().to_owned(), volume.clone()))
             })
             .collect()
@@ -238,9 +205,7 @@ impl Route {
     pub fn of(ingress: &Value) -> Self {
         let ingress = Ingress::of(ingress);
         let spec = ingress.spec();
-        let service = ingress
-            .backends()
-            .find_map(|backend| backend.service().name_opt());
+        let service = ingress.backends().find_map(|backend| backend.service().name_opt());
         Self {
             service: service.unwrap_or_default().to_owned(),
             hosts: spec

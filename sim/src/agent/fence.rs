@@ -29,10 +29,7 @@ pub(super) struct Watchdog {
 
 impl Watchdog {
     pub(super) const fn boot(now: Time) -> Self {
-        Self {
-            booted: now,
-            ends: BTreeMap::new(),
-        }
+        Self { booted: now, ends: BTreeMap::new() }
     }
 
     /// The time since the machine booted.
@@ -75,15 +72,12 @@ impl AgentStep<'_> {
     /// Arms the watchdog for a pod whose container is about to start. Returns whether the pod has a valid lease.
     pub(super) fn admit(&mut self, context: &mut Context, uid: &Arc<str>) -> bool {
         self.guard(context, uid);
-        self.process
-            .leases
-            .admits(uid, self.watchdog.clock(context))
+        self.process.leases.admits(uid, self.watchdog.clock(context))
     }
 
     fn guard(&mut self, context: &mut Context, uid: &Arc<str>) {
         if let Some(end) = self.process.leases.end(uid) {
-            self.watchdog
-                .hold(context, self.index, Arc::clone(uid), end);
+            self.watchdog.hold(context, self.index, Arc::clone(uid), end);
         }
     }
 }
@@ -92,24 +86,19 @@ impl Agent {
     /// Kills the containers whose lease has expired.
     pub(crate) fn watch(&mut self, context: &mut Context) {
         let now = self.watchdog.clock(context);
-        let (due, held) = std::mem::take(&mut self.watchdog.ends)
-            .into_iter()
-            .partition(|(_, end)| *end <= now);
+        let (due, held) =
+            std::mem::take(&mut self.watchdog.ends).into_iter().partition(|(_, end)| *end <= now);
         self.watchdog.ends = held;
         if due.is_empty() || context.has_mutation(Mutation::IgnoreLease) {
             return;
         }
         self.set_clock(context);
-        for (_, observed_pod) in self
-            .observed_pods()
-            .iter()
-            .filter(|(uid, _)| due.contains_key(*uid))
+        for (_, observed_pod) in
+            self.observed_pods().iter().filter(|(uid, _)| due.contains_key(*uid))
         {
             for container in observed_pod.all().filter(|one| is_running(one)) {
-                context.log(format_args!(
-                    "the watchdog of {} kills {}",
-                    self.name, observed_pod.pod
-                ));
+                context
+                    .log(format_args!("the watchdog of {} kills {}", self.name, observed_pod.pod));
                 self.runtime.exit(&container.id, KILLED, false);
             }
         }

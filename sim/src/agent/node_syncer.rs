@@ -72,11 +72,7 @@ impl AgentStep<'_> {
             return;
         }
         let key = Key::cluster(Kind::Node, self.name);
-        let patch = |patch, status| Call::Patch {
-            key: key.clone(),
-            patch,
-            status,
-        };
+        let patch = |patch, status| Call::Patch { key: key.clone(), patch, status };
         let call = match &syncer.found {
             None => {
                 let joined = json!({"apiVersion": "v1", "kind": "Node",

@@ -52,14 +52,7 @@ impl Agent {
             Millis(reading.load(Ordering::Relaxed))
         });
         let log = String::new();
-        runtime.program(
-            BATCH,
-            Program::Exit {
-                after: BATCH_RUNS,
-                code: 0,
-                log,
-            },
-        );
+        runtime.program(BATCH, Program::Exit { after: BATCH_RUNS, code: 0, log });
         let last = u8::try_from(index + 1).unwrap_or(u8::MAX);
         Self {
             index,
@@ -94,9 +87,7 @@ impl Agent {
 
     /// Makes the agent announce that its node can hold replicated volumes.
     pub(crate) fn offer_replication(&mut self) {
-        self.facts
-            .network
-            .insert(PORT_ANNOTATION.into(), Some(PORT.to_string()));
+        self.facts.network.insert(PORT_ANNOTATION.into(), Some(PORT.to_string()));
     }
 
     /// Starts the agent, and boots the machine if it is off.
@@ -146,11 +137,8 @@ impl Agent {
     pub(crate) fn end(&mut self, context: &mut Context) {
         if let Some(mut running) = self.running() {
             let patch = json!({"metadata": {"annotations": {BACK_WITHIN: format!("{GRACE:?}")}}});
-            let call = Call::Patch {
-                key: Key::cluster(Kind::Node, running.name),
-                patch,
-                status: false,
-            };
+            let call =
+                Call::Patch { key: Key::cluster(Kind::Node, running.name), patch, status: false };
             running.process.is_stopping = true;
             running.send_request(context, call, PendingCall::ShutdownNotice);
             context.after(SHUTDOWN_NOTICE_TIMEOUT, running.event(Task::End));

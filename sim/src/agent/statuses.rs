@@ -33,16 +33,13 @@ impl Statuses {
     /// Queues a pod's status, unless the servers already have it or it was sent recently.
     pub(super) fn enqueue(&mut self, now: Time, pod: &DesiredPod, status: PodStatus) {
         let known = pod.wire.status.as_ref() == Some(&status);
-        let entry = self
-            .0
-            .entry(Arc::clone(&pod.pod.uid))
-            .or_insert_with(|| Entry {
-                pod: pod.pod.clone(),
-                waiting: None,
-                sent: None,
-                under_way: false,
-                not_before: now,
-            });
+        let entry = self.0.entry(Arc::clone(&pod.pod.uid)).or_insert_with(|| Entry {
+            pod: pod.pod.clone(),
+            waiting: None,
+            sent: None,
+            under_way: false,
+            not_before: now,
+        });
         let is_sent = entry
             .sent
             .as_ref()

@@ -39,19 +39,12 @@ impl PodWork {
         actions: Vec<Action>,
     ) -> Self {
         let sandbox = observed.sandbox().map(|sandbox| sandbox.id.clone());
-        Self {
-            observed,
-            pod,
-            sandbox,
-            actions: actions.into(),
-        }
+        Self { observed, pod, sandbox, actions: actions.into() }
     }
 
     /// Whether one of the remaining actions starts a container.
     pub(super) fn is_starting(&self) -> bool {
-        self.actions
-            .iter()
-            .any(|action| matches!(action, Action::StartContainer { .. }))
+        self.actions.iter().any(|action| matches!(action, Action::StartContainer { .. }))
     }
 }
 

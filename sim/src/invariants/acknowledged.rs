@@ -24,9 +24,7 @@ pub(super) fn check(log: &Log, history: &[Operation]) -> CheckResult {
 }
 
 fn is_in_log(log: &Log, operation: &Operation, revision: u64) -> CheckResult {
-    let Operation {
-        key, act, client, ..
-    } = operation;
+    let Operation { key, act, client, .. } = operation;
     let told =
         format!("{act:?} of {key} was acknowledged to client {client} with revision {revision}");
     let Some(change) = log.at(Revision(revision)) else {
@@ -35,9 +33,7 @@ fn is_in_log(log: &Log, operation: &Operation, revision: u64) -> CheckResult {
     let found = change.now.as_ref().map(value_of);
     if *change.key().name != **key || found != act.writes() {
         let name = &change.key().name;
-        return Err(format!(
-            "{told}, but that revision sets {name} to {found:?}"
-        ));
+        return Err(format!("{told}, but that revision sets {name} to {found:?}"));
     }
     Ok(())
 }
@@ -73,11 +69,7 @@ mod tests {
         let cases = [
             ("one after the other", vec![at(2, 1, 1), at(4, 3, 2)], true),
             ("side by side", vec![at(4, 1, 2), at(3, 2, 1)], true),
-            (
-                "the later one came before",
-                vec![at(2, 1, 2), at(4, 3, 1)],
-                false,
-            ),
+            ("the later one came before", vec![at(2, 1, 2), at(4, 3, 1)], false),
         ];
         for (name, writes, expected) in cases {
             assert_eq!(in_order(writes).is_ok(), expected, "{name}");

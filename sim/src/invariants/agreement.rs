@@ -24,11 +24,7 @@ pub(super) struct Agreement {
 
 impl Agreement {
     pub(super) fn new(servers: usize) -> Self {
-        Self {
-            states: BTreeMap::new(),
-            indexes: BTreeMap::new(),
-            now: vec![0; servers],
-        }
+        Self { states: BTreeMap::new(), indexes: BTreeMap::new(), now: vec![0; servers] }
     }
 
     pub(super) fn applied(&mut self, server: usize, change: &Change) -> CheckResult {
@@ -36,18 +32,14 @@ impl Agreement {
             return Ok(());
         };
         let side = |object: &Option<Object>| object.as_ref().map_or(0, hash);
-        *now = now
-            .wrapping_sub(side(&change.was))
-            .wrapping_add(side(&change.now));
+        *now = now.wrapping_sub(side(&change.was)).wrapping_add(side(&change.now));
         let now = *now;
         self.agrees(server, change.revision, now)
     }
 
     /// Checks a state loaded from a checkpoint or snapshot, and continues from its hash.
     pub(super) fn recovered(&mut self, server: usize, state: &State) -> CheckResult {
-        let whole = state
-            .objects()
-            .fold(0_u64, |sum, object| sum.wrapping_add(hash(object)));
+        let whole = state.objects().fold(0_u64, |sum, object| sum.wrapping_add(hash(object)));
         if let Some(now) = self.now.get_mut(server) {
             *now = whole;
         }

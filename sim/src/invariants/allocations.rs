@@ -16,18 +16,9 @@ pub(super) fn check(objects: &Objects, change: &Change) -> CheckResult {
     if change.key().kind != Kind::Service {
         return Ok(());
     }
-    let services: Vec<_> = objects
-        .of_kind(Kind::Service)
-        .filter_map(Object::service)
-        .collect();
-    let addresses = services
-        .iter()
-        .flat_map(|one| &one.cluster_ips)
-        .map(ToString::to_string);
-    let ports = services
-        .iter()
-        .flat_map(|one| &one.node_ports)
-        .map(ToString::to_string);
+    let services: Vec<_> = objects.of_kind(Kind::Service).filter_map(Object::service).collect();
+    let addresses = services.iter().flat_map(|one| &one.cluster_ips).map(ToString::to_string);
+    let ports = services.iter().flat_map(|one| &one.node_ports).map(ToString::to_string);
     let mut seen = BTreeSet::new();
     if let Some(twice) = addresses.chain(ports).find(|one| !seen.insert(one.clone())) {
         return Err(format!(
@@ -37,10 +28,7 @@ pub(super) fn check(objects: &Objects, change: &Change) -> CheckResult {
     }
     let has_quota = objects.of_kind(Kind::ResourceQuota).next().is_some();
     if has_quota && change.was.is_none() && services.len() > SERVICES_MAX {
-        return Err(format!(
-            "{} exceeds the quota of {SERVICES_MAX}",
-            change.key()
-        ));
+        return Err(format!("{} exceeds the quota of {SERVICES_MAX}", change.key()));
     }
     Ok(())
 }

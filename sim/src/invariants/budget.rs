@@ -23,11 +23,7 @@ impl Budget {
         if key.kind == Kind::PodDisruptionBudget {
             self.0.clear();
         }
-        if !change
-            .was
-            .as_ref()
-            .is_some_and(|was| is_of(was, BULK) && is_healthy(was))
-        {
+        if !change.was.as_ref().is_some_and(|was| is_of(was, BULK) && is_healthy(was)) {
             return Ok(());
         }
         if !Deletion::of(change).is_some_and(|deletion| deletion.is_voluntary()) {

@@ -22,22 +22,17 @@ impl Claims {
             return Ok(());
         }
         let value = object.to_value();
-        let volume = objects.get(&Key::cluster(
-            Kind::PersistentVolume,
-            json::text(&value, "/spec/volumeName"),
-        ));
-        let named = volume.map_or(json::text(&value, "/spec/claimRef/uid"), |volume| {
-            volume.meta().uid.as_str()
-        });
+        let volume = objects
+            .get(&Key::cluster(Kind::PersistentVolume, json::text(&value, "/spec/volumeName")));
+        let named = volume
+            .map_or(json::text(&value, "/spec/claimRef/uid"), |volume| volume.meta().uid.as_str());
         if named.is_empty() {
             return Ok(());
         }
         let own = object.meta().uid.as_str();
         for (one, other) in [(own, named), (named, own)] {
-            if let Some(first) = self
-                .0
-                .insert(one.into(), other.into())
-                .filter(|first| first != other)
+            if let Some(first) =
+                self.0.insert(one.into(), other.into()).filter(|first| first != other)
             {
                 return Err(format!(
                     "{}: the claim or volume with UID {one} was bound to UID {first} and is now bound to UID {other}",

@@ -54,11 +54,8 @@ pub struct ObservedNode {
 /// Checks that the cluster has converged, and describes the first difference if not.
 pub(crate) fn check(servers: &[Option<ObservedServer>], nodes: &[ObservedNode]) -> CheckResult {
     let state = servers_agree(servers)?;
-    let live: BTreeSet<&str> = nodes
-        .iter()
-        .filter(|node| node.is_on)
-        .map(|node| node.name.as_str())
-        .collect();
+    let live: BTreeSet<&str> =
+        nodes.iter().filter(|node| node.is_on).map(|node| node.name.as_str()).collect();
     let wanted = jobs(state)
         .and_then(|()| workloads(state))
         .map_err(|why| format!("{why}; pods:{}", pods(state)))?;
@@ -67,10 +64,7 @@ pub(crate) fn check(servers: &[Option<ObservedServer>], nodes: &[ObservedNode]) 
     let has_ended = |pod: &Object| pod.pod().is_some_and(|view| view.phase.is_terminal());
     for pod in state.list(Kind::Pod, None).filter(|pod| !has_ended(pod)) {
         if let Some(node) = settled(pod, &live)? {
-            bound
-                .entry(node)
-                .or_default()
-                .insert(pod.meta().uid.as_str());
+            bound.entry(node).or_default().insert(pod.meta().uid.as_str());
             *counts.entry(workload_of(state, pod)?).or_default() += 1;
         }
     }
@@ -97,29 +91,18 @@ fn servers_agree(servers: &[Option<ObservedServer>]) -> Result<&State, String> {
     if leaders != 1 {
         return Err(format!("there are {leaders} leaders"));
     }
-    let ends: BTreeSet<(u64, u64)> = all
-        .iter()
-        .map(|one| (one.applied, one.last_index))
-        .collect();
+    let ends: BTreeSet<(u64, u64)> = all.iter().map(|one| (one.applied, one.last_index)).collect();
     match (ends.len(), all.first()) {
         (1, Some(first)) => Ok(&first.state),
-        _ => Err(format!(
-            "the servers differ in their (applied, last) Raft log indexes: {ends:?}"
-        )),
+        _ => Err(format!("the servers differ in their (applied, last) Raft log indexes: {ends:?}")),
     }
 }
 
 /// Checks that all Jobs have finished.
 fn jobs(state: &State) -> CheckResult {
-    let has_ended = |job: &Value| {
-        ["Complete", "Failed"]
-            .iter()
-            .any(|end| job.condition(end).is_some())
-    };
-    match state
-        .list(Kind::Job, None)
-        .find(|job| !has_ended(&job.to_value()))
-    {
+    let has_ended =
+        |job: &Value| ["Complete", "Failed"].iter().any(|end| job.condition(end).is_some());
+    match state.list(Kind::Job, None).find(|job| !has_ended(&job.to_value())) {
         Some(job) => Err(format!("{} has not finished", job.key())),
         None => Ok(()),
     }
@@ -128,10 +111,7 @@ fn jobs(state: &State) -> CheckResult {
 /// Returns the desired replicas of each Deployment and StatefulSet, after checking that its status reports them.
 fn workloads(state: &State) -> Result<BTreeMap<Uid, u64>, String> {
     let mut wanted = BTreeMap::new();
-    for workload in state
-        .list(Kind::Deployment, None)
-        .chain(state.list(Kind::StatefulSet, None))
-    {
+    for workload in state.list(Kind::Deployment, None).chain(state.list(Kind::StatefulSet, None)) {
         let value = workload.to_value();
         let number = |path: &str| value.pointer(path).and_then(Value::as_u64).unwrap_or(0);
         let replicas = number("/spec/replicas");
@@ -170,11 +150,7 @@ fn pods(state: &State) -> String {
             view.node.as_deref().unwrap_or("no node"),
             view.phase,
             if view.ready { "ready" } else { "not ready" },
-            if pod.meta().deletion.is_some() {
-                ", being deleted"
-            } else {
-                ""
-            },
+            if pod.meta().deletion.is_some() { ", being deleted" } else { "" },
             pod.revision()
         )
     });
@@ -238,8 +214,7 @@ fn runs_exactly(node: &ObservedNode, bound: Option<&BTreeSet<&str>>) -> CheckRes
     }
     let twice = node.pods.iter().find(|(_, observed)| {
         let each = observed.containers.values();
-        each.into_iter()
-            .any(|attempts| attempts.iter().filter(|one| is_running(one)).count() > 1)
+        each.into_iter().any(|attempts| attempts.iter().filter(|one| is_running(one)).count() > 1)
     });
     match twice {
         Some((uid, _)) => Err(format!("{name} runs a container of pod {uid} twice")),

@@ -37,9 +37,7 @@ struct NodeHeartbeats {
 impl NodeHeartbeats {
     /// The longest heartbeat gap of this node that could have caused an eviction committed at `now`.
     fn silence(&self, now: Time) -> Duration {
-        let ended = self
-            .before
-            .filter(|(end, _)| now.since(*end) < COMMIT_DELAY_MAX);
+        let ended = self.before.filter(|(end, _)| now.since(*end) < COMMIT_DELAY_MAX);
         let ended = ended.map_or(Duration::ZERO, |(_, length)| length);
         now.since(self.last).max(ended)
     }
@@ -122,10 +120,9 @@ fn check_replacement(state: &State, pod: &Object) -> CheckResult {
         counts(other) && original.is_some_and(|name| *name == *key.name)
     };
     match state.owned_by(&owner.uid).find(is_replacement) {
-        Some(other) => Err(format!(
-            "{key} was stopped in favour of its replacement {}",
-            other.key()
-        )),
+        Some(other) => {
+            Err(format!("{key} was stopped in favour of its replacement {}", other.key()))
+        }
         None => Ok(()),
     }
 }

@@ -29,16 +29,9 @@ impl Indexes {
             return Ok(());
         };
         if object.kind() == Kind::Job {
-            return self
-                .0
-                .entry(object.meta().uid.clone())
-                .or_default()
-                .counts(object);
+            return self.0.entry(object.meta().uid.clone()).or_default().counts(object);
         }
-        let index = object
-            .meta()
-            .labels
-            .get("batch.kubernetes.io/job-completion-index");
+        let index = object.meta().labels.get("batch.kubernetes.io/job-completion-index");
         let index = index.and_then(|index| index.parse().ok());
         let Some((index, owner)) = index.zip(object.meta().controller()) else {
             return Ok(());
@@ -50,10 +43,7 @@ impl Indexes {
                 object.key()
             ));
         }
-        if object
-            .pod()
-            .is_some_and(|view| view.phase == Phase::Succeeded)
-        {
+        if object.pod().is_some_and(|view| view.phase == Phase::Succeeded) {
             job.earned.insert(index);
         }
         Ok(())
@@ -66,10 +56,7 @@ impl Job {
         if value.spec().completion_mode() != "Indexed" {
             return Ok(());
         }
-        let (listed, succeeded) = (
-            value.status().completed_indexes(),
-            value.status().succeeded(),
-        );
+        let (listed, succeeded) = (value.status().completed_indexes(), value.status().succeeded());
         let ranges = listed.split(',').filter_map(|range| {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
             Some(first.parse().ok()?..=last.parse().ok()?)

@@ -17,11 +17,7 @@ impl Leaders {
         if known == server {
             return Ok(());
         }
-        Err(format!(
-            "s{} is the leader in term {term}, but so was s{}",
-            server + 1,
-            known + 1
-        ))
+        Err(format!("s{} is the leader in term {term}, but so was s{}", server + 1, known + 1))
     }
 }
 

@@ -39,12 +39,8 @@ impl Order {
         {
             return Err(format!("{key} was created before pod {lower} was ready"));
         }
-        let revision = |pod: &Object| {
-            pod.meta()
-                .labels
-                .get("controller-revision-hash")
-                .map(str::to_owned)
-        };
+        let revision =
+            |pod: &Object| pod.meta().labels.get("controller-revision-hash").map(str::to_owned);
         let goes_first = |pod: &&Object| ordinal(pod) > own && revision(pod) == revision(object);
         if Deletion::of(change).is_some_and(|one| one.reason.is_empty() && is_healthy(one.pod))
             && let Some(higher) = pods().find(goes_first)

@@ -44,10 +44,7 @@ impl Placement {
     }
 
     pub(super) fn runs(&mut self, node: &str, uid: &str) -> CheckResult {
-        let was = self
-            .ran
-            .entry(uid.to_owned())
-            .or_insert_with(|| node.to_owned());
+        let was = self.ran.entry(uid.to_owned()).or_insert_with(|| node.to_owned());
         if *was != node {
             return Err(format!("pod {uid} ran on {was} and now runs on {node}"));
         }

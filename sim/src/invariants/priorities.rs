@@ -17,9 +17,7 @@ pub(super) fn check(objects: &Objects, change: &Change) -> CheckResult {
         return Ok(());
     };
     let words: BTreeSet<&str> = deletion.message.split(' ').collect();
-    let by = objects
-        .pods()
-        .find(|pod| words.contains(pod.meta().uid.as_str()));
+    let by = objects.pods().find(|pod| words.contains(pod.meta().uid.as_str()));
     // The workload has only one PriorityClass, which ranks above pods without a class.
     let has_class = |pod: &Object| !pod.parse::<Pod>().spec().priority_class_name().is_empty();
     if by.is_some_and(has_class) && !has_class(deletion.pod) {

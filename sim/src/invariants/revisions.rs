@@ -42,10 +42,9 @@ impl Revisions {
 
     pub(super) fn check_state(&self, server: usize, at: Revision) -> CheckResult {
         match self.0.get(server) {
-            Some(last) if *last != at => Err(format!(
-                "s{} applied revision {last}, but its state is at {at}",
-                server + 1
-            )),
+            Some(last) if *last != at => {
+                Err(format!("s{} applied revision {last}, but its state is at {at}", server + 1))
+            }
             Some(_) | None => Ok(()),
         }
     }

@@ -20,8 +20,7 @@ impl Schedule {
             let cron_job = change.object().to_value();
             let restarted = Millis::parse(json::annotation(&cron_job, "skiff.io/rescheduled-at"));
             // The times after the restart of the schedule come again.
-            self.0
-                .retain(|time| restarted.is_none() || Millis::parse(time) <= restarted);
+            self.0.retain(|time| restarted.is_none() || Millis::parse(time) <= restarted);
         }
         if change.was.is_some() || change.key().kind != Kind::Job {
             return Ok(());

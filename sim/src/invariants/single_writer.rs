@@ -19,10 +19,7 @@ pub(super) fn check(nodes: &[ObservedNode]) -> CheckResult {
         }
     }
     if writers.len() > 1 {
-        return Err(format!(
-            "{} are running at the same time",
-            writers.join(" and ")
-        ));
+        return Err(format!("{} are running at the same time", writers.join(" and ")));
     }
     Ok(())
 }

@@ -35,12 +35,7 @@ pub enum DeliveredItem<'a> {
 
 /// Checks that a delivery is in order, matches the log, and skips no matching change.
 pub(super) fn check(log: &Log, seen: &Delivery<'_>) -> CheckResult {
-    let Delivery {
-        reader,
-        interest,
-        last,
-        shown,
-    } = *seen;
+    let Delivery { reader, interest, last, shown } = *seen;
     let up_to = match shown {
         DeliveredItem::Change(change) if change.revision <= last => {
             let revision = change.revision;
@@ -49,9 +44,7 @@ pub(super) fn check(log: &Log, seen: &Delivery<'_>) -> CheckResult {
             ));
         }
         DeliveredItem::List(revision) if revision < last => {
-            return Err(format!(
-                "{reader} received a list at revision {revision} after {last}"
-            ));
+            return Err(format!("{reader} received a list at revision {revision} after {last}"));
         }
         DeliveredItem::List(_) => return Ok(()),
         DeliveredItem::Change(change) => Revision(change.revision.0 - 1),
@@ -60,9 +53,7 @@ pub(super) fn check(log: &Log, seen: &Delivery<'_>) -> CheckResult {
     if let DeliveredItem::Change(change) = shown {
         same(log, reader, change)?;
     }
-    let mut missed = log
-        .between(last, up_to)
-        .filter(|change| concerns(interest, change));
+    let mut missed = log.between(last, up_to).filter(|change| concerns(interest, change));
     match missed.next() {
         None => Ok(()),
         Some(change) => Err(format!(
@@ -91,15 +82,12 @@ fn concerns(interest: &Interest, change: &Change) -> bool {
         Interest::Kind(kind) => key.kind == *kind,
         Interest::Namespace(kind, namespace) => key.kind == *kind && key.namespace == *namespace,
         Interest::Object(object) => key == object,
-        Interest::Node(node) => [&change.was, &change.now]
-            .into_iter()
-            .flatten()
-            .any(|side| on(side, node)),
+        Interest::Node(node) => {
+            [&change.was, &change.now].into_iter().flatten().any(|side| on(side, node))
+        }
     }
 }
 
 fn on(object: &Object, node: &str) -> bool {
-    object
-        .pod()
-        .is_some_and(|view| view.node.as_deref() == Some(node))
+    object.pod().is_some_and(|view| view.node.as_deref() == Some(node))
 }

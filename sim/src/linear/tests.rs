@@ -26,10 +26,7 @@ fn read(invoked: u64, returned: u64, found: Option<u64>) -> Operation {
 }
 
 fn unknown(invoked: u64, act: KeyOperation) -> Operation {
-    Operation {
-        returned: None,
-        ..at(invoked, 0, act, Outcome::Unknown)
-    }
+    Operation { returned: None, ..at(invoked, 0, act, Outcome::Unknown) }
 }
 
 #[test]
@@ -38,16 +35,8 @@ fn histories_are_told_apart() {
     use KeyOperation::{Create, Delete, Put, Swap};
     let cases: Vec<(&str, Vec<Operation>, bool)> = vec![
         ("nothing happened", vec![], true),
-        (
-            "a read before anything finds nothing",
-            vec![read(1, 2, None)],
-            true,
-        ),
-        (
-            "a read of what nobody wrote",
-            vec![read(1, 2, Some(7))],
-            false,
-        ),
+        ("a read before anything finds nothing", vec![read(1, 2, None)], true),
+        ("a read of what nobody wrote", vec![read(1, 2, Some(7))], false),
         (
             "one after the other",
             vec![
@@ -60,11 +49,7 @@ fn histories_are_told_apart() {
         ),
         (
             "a stale read",
-            vec![
-                wrote(1, 2, Create(1)),
-                wrote(3, 4, Put(2)),
-                read(5, 6, Some(1)),
-            ],
+            vec![wrote(1, 2, Create(1)), wrote(3, 4, Put(2)), read(5, 6, Some(1))],
             false,
         ),
         (
@@ -89,11 +74,7 @@ fn histories_are_told_apart() {
         ),
         (
             "an acknowledged write is lost",
-            vec![
-                wrote(1, 2, Create(1)),
-                wrote(3, 4, Put(2)),
-                wrote(5, 6, Swap { from: 1, to: 3 }),
-            ],
+            vec![wrote(1, 2, Create(1)), wrote(3, 4, Put(2)), wrote(5, 6, Swap { from: 1, to: 3 })],
             false,
         ),
         (
@@ -129,11 +110,7 @@ fn histories_are_told_apart() {
         ),
         (
             "nor before it was sent",
-            vec![
-                wrote(1, 2, Create(1)),
-                read(3, 4, Some(2)),
-                unknown(5, Put(2)),
-            ],
+            vec![wrote(1, 2, Create(1)), read(3, 4, Some(2)), unknown(5, Put(2))],
             false,
         ),
         (
@@ -143,23 +120,11 @@ fn histories_are_told_apart() {
         ),
         (
             "a write that failed was seen",
-            vec![
-                wrote(1, 2, Create(1)),
-                at(3, 4, Put(2), Outcome::Failed),
-                read(5, 6, Some(2)),
-            ],
+            vec![wrote(1, 2, Create(1)), at(3, 4, Put(2), Outcome::Failed), read(5, 6, Some(2))],
             false,
         ),
-        (
-            "created twice",
-            vec![wrote(1, 2, Create(1)), wrote(3, 4, Create(2))],
-            false,
-        ),
-        (
-            "deleted before it was created",
-            vec![wrote(1, 2, Delete), wrote(3, 4, Create(1))],
-            false,
-        ),
+        ("created twice", vec![wrote(1, 2, Create(1)), wrote(3, 4, Create(2))], false),
+        ("deleted before it was created", vec![wrote(1, 2, Delete), wrote(3, 4, Create(1))], false),
         (
             "two swaps of the same value",
             vec![
@@ -172,11 +137,7 @@ fn histories_are_told_apart() {
     ];
     for (name, history, expected) in cases {
         let verdict = check(&history);
-        assert_eq!(
-            verdict == Verdict::Linearizable,
-            expected,
-            "{name}: {verdict:?}"
-        );
+        assert_eq!(verdict == Verdict::Linearizable, expected, "{name}: {verdict:?}");
         assert_ne!(verdict, Verdict::Undecided, "{name}");
     }
 }
@@ -206,11 +167,7 @@ fn many_unanswered_writes_do_not_exhaust_the_search() {
         let mut history = vec![wrote(1, 2, Create(1))];
         let unanswered = (100..160).zip(acts.iter().cycle());
         history.extend(unanswered.map(|(value, act)| unknown(3, act(value))));
-        history.extend([
-            wrote(4, 6, Put(2)),
-            wrote(5, 7, Put(3)),
-            read(8, 9, Some(2)),
-        ]);
+        history.extend([wrote(4, 6, Put(2)), wrote(5, 7, Put(3)), read(8, 9, Some(2))]);
         assert_eq!(check(&history), Verdict::Linearizable, "{name}");
         history.push(read(10, 11, Some(3)));
         let stuck = history.len() - 1;

@@ -29,10 +29,7 @@ pub(super) fn of(disk: &MemoryDisk, mutation: Option<Mutation>) -> Arc<dyn Disk>
         Some(Mutation::ForgetVote) => true,
         Some(_) | None => return Arc::new(disk.clone()),
     };
-    Arc::new(SyncSkippingDisk {
-        inner: disk.clone(),
-        only_votes,
-    })
+    Arc::new(SyncSkippingDisk { inner: disk.clone(), only_votes })
 }
 
 impl SyncSkippingDisk {
@@ -102,8 +99,7 @@ impl DiskFile for SyncSkippingFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let vote = bytes.get(LENGTH) == Some(&HARD_STATE.to_le_bytes());
-        self.skips
-            .store(vote || !self.only_votes, Ordering::Relaxed);
+        self.skips.store(vote || !self.only_votes, Ordering::Relaxed);
         self.inner.write_at(offset, bytes)
     }
 

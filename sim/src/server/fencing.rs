@@ -79,9 +79,7 @@ impl Fencing {
     fn decide(&mut self, context: &mut Context, env: &LoopEnv<'_>) -> bool {
         let mut stamper = Stamper::new(env.wall, context.rng.draw());
         let now = context.now.since(Time::default());
-        let decided = self
-            .grantor
-            .reconcile(&env.member.state(), &self.sent, now, &mut stamper);
+        let decided = self.grantor.reconcile(&env.member.state(), &self.sent, now, &mut stamper);
         for node in 0..context.options.nodes {
             if let Some(grant) = decided.grants.get(&*agent::name(node)) {
                 let message = Message::Grant(grant.clone());

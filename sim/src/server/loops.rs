@@ -76,11 +76,7 @@ pub(super) struct LoopEnv<'a> {
 
 impl Loops {
     pub(super) fn start(context: &Context, since: std::time::Duration) -> Self {
-        let runner = |controller| Runner {
-            controller,
-            keys: Keys::default(),
-            under_way: None,
-        };
+        let runner = |controller| Runner { controller, keys: Keys::default(), under_way: None };
         Self {
             runners: controllers().into_iter().map(runner).collect(),
             wake: None,
@@ -119,9 +115,7 @@ impl Loops {
         let waits = self.scheduling.iter().map(|one| one.not_before);
         let waits = waits.filter(|at| *at > Time::default());
         let delay = self.scheduling.as_ref().and_then(|one| one.due);
-        due.chain(waits)
-            .chain(delay)
-            .fold(self.resync_at, Time::min)
+        due.chain(waits).chain(delay).fold(self.resync_at, Time::min)
     }
 
     /// Queues the keys affected by new changes, and all keys on a resync.
@@ -183,9 +177,7 @@ impl Loops {
         let heartbeats = leader::heartbeats_since(heartbeats, self.since);
         let mut stamper = Stamper::new(env.wall, context.rng.draw());
         let state = env.member.state();
-        let state = context
-            .distorted_state(Mutation::ForgetTolerations, &state)
-            .unwrap_or(state);
+        let state = context.distorted_state(Mutation::ForgetTolerations, &state).unwrap_or(state);
         let result = node_health(&state, &heartbeats, &mut stamper);
         if result.writes.is_empty() {
             return false;
@@ -214,12 +206,9 @@ impl Runner {
         }
         let mut stamper = Stamper::new(env.wall, context.rng.draw());
         let state = env.member.state();
-        let own = CONTROLLER_MUTATIONS
-            .iter()
-            .find(|(name, _)| *name == self.controller.name);
-        let state = own
-            .and_then(|(_, mistake)| context.distorted_state(*mistake, &state))
-            .unwrap_or(state);
+        let own = CONTROLLER_MUTATIONS.iter().find(|(name, _)| *name == self.controller.name);
+        let state =
+            own.and_then(|(_, mistake)| context.distorted_state(*mistake, &state)).unwrap_or(state);
         let mut pass = Pass::run(&self.controller, &state, keys, &mut stamper);
         for (key, delay) in pass.requeues.drain(..) {
             self.keys.add_at(key, context.now + delay);
@@ -228,11 +217,7 @@ impl Runner {
         if writes.is_empty() {
             return false;
         }
-        context.log(format_args!(
-            "{}: {} writes",
-            self.controller.name,
-            writes.len()
-        ));
+        context.log(format_args!("{}: {} writes", self.controller.name, writes.len()));
         match env.member.propose(writes, env.wall) {
             Ok(ticket) => self.under_way = Some((pass, ticket)),
             Err(_) => {

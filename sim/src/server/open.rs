@@ -125,11 +125,8 @@ impl Server {
             return;
         }
         self.incarnation += 1;
-        let (hub, feed, outbox) = (
-            WatchHub::new(Revision(0), HISTORY_BYTES),
-            Feed::default(),
-            Outbox::default(),
-        );
+        let (hub, feed, outbox) =
+            (WatchHub::new(Revision(0), HISTORY_BYTES), Feed::default(), Outbox::default());
         let config = StoreConfig {
             founders: (1..=context.options.servers as u64).collect(),
             disk: disk::of(&self.disk, context.options.mutation),
@@ -229,11 +226,7 @@ impl Server {
             self.checkpoints = MemoryCheckpoints::default();
         }
         self.incarnation += 1;
-        let how = if torn {
-            " in the middle of a write"
-        } else {
-            ""
-        };
+        let how = if torn { " in the middle of a write" } else { "" };
         context.log(format_args!("s{} died{how}", self.index + 1));
     }
 
@@ -288,10 +281,7 @@ impl Server {
         }
         for sender in running.installs.senders() {
             let member = self.id;
-            let failed = Message::SnapshotDone {
-                member,
-                arrived: false,
-            };
+            let failed = Message::SnapshotDone { member, arrived: false };
             context.send(me, sender, failed);
         }
     }
@@ -308,10 +298,7 @@ fn describe(change: &Change) -> String {
     let Some(view) = change.now.as_ref().and_then(|object| object.pod()) else {
         return format!("{revision} {key} {verb}");
     };
-    let leaving = change
-        .now
-        .as_ref()
-        .is_some_and(|pod| pod.meta().deletion.is_some());
+    let leaving = change.now.as_ref().is_some_and(|pod| pod.meta().deletion.is_some());
     format!(
         "{revision} {key} {verb}: on {}, {}{}{}",
         view.node.as_deref().unwrap_or("no node"),
@@ -342,9 +329,6 @@ fn listener(context: &mut Context, hub: WatchHub, feed: Feed) -> skiff_store::On
                 None
             }
         };
-        feed.add(Applied {
-            state: state.clone(),
-            changes,
-        });
+        feed.add(Applied { state: state.clone(), changes });
     })
 }

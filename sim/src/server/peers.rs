@@ -23,10 +23,7 @@ impl Installs {
             let Some(stored) = ticket.poll() else {
                 return true;
             };
-            let message = Message::SnapshotDone {
-                member,
-                arrived: matches!(stored, Some(Ok(()))),
-            };
+            let message = Message::SnapshotDone { member, arrived: matches!(stored, Some(Ok(()))) };
             context.send(Peer::Server(index), *sender, message);
             false
         });
@@ -77,10 +74,7 @@ impl ServerStep<'_> {
             // Ignore messages addressed to the old Raft member that this server has replaced.
             Message::Raft(message) if message.to != self.id => {}
             Message::Snapshot(parts) if parts.0.to != self.id => {
-                let refused = Message::SnapshotDone {
-                    member: parts.0.to,
-                    arrived: false,
-                };
+                let refused = Message::SnapshotDone { member: parts.0.to, arrived: false };
                 context.send(Peer::Server(self.index), from, refused);
             }
             Message::Raft(mut message) => {
@@ -98,10 +92,7 @@ impl ServerStep<'_> {
                 match self.running.member.install(message, state) {
                     Some(ticket) => self.running.installs.0.push((from, ticket)),
                     None => {
-                        let refused = Message::SnapshotDone {
-                            member: self.id,
-                            arrived: false,
-                        };
+                        let refused = Message::SnapshotDone { member: self.id, arrived: false };
                         context.send(Peer::Server(self.index), from, refused);
                     }
                 }
@@ -120,9 +111,7 @@ impl ServerStep<'_> {
                 if let Peer::Agent(node) = from {
                     let name = crate::agent::name(node);
                     context.checker.heartbeat(context.now, self.index, &name);
-                    self.running
-                        .last_heartbeats
-                        .insert(name, (context.now, sent));
+                    self.running.last_heartbeats.insert(name, (context.now, sent));
                 }
             }
             Message::Replication(message) => self.receive_reports(context, from, message),

@@ -62,10 +62,7 @@ impl ReplicationLoop {
         for (report, at) in self.seen.nodes.values_mut().zip(self.answered.values()) {
             report.age = context.now.since(*at);
         }
-        let (state, mut stamper) = (
-            env.member.state(),
-            Stamper::new(env.wall, context.rng.draw()),
-        );
+        let (state, mut stamper) = (env.member.state(), Stamper::new(env.wall, context.rng.draw()));
         let mut plan = reconcile(&state, &self.seen, &mut stamper);
         self.deliver(context, env, &plan);
         if !context.calm && context.rng.per_mille(MOVES_PER_MILLE) {
@@ -79,19 +76,13 @@ impl ReplicationLoop {
     }
 
     fn deliver(&mut self, context: &mut Context, env: &LoopEnv<'_>, plan: &Plan) {
-        let is_current = self
-            .read_index
-            .take_if(|index| *index <= env.member.status().applied)
-            .is_some();
+        let is_current =
+            self.read_index.take_if(|index| *index <= env.member.status().applied).is_some();
         if !is_current && !plan.removals.is_empty() && self.reading.is_none() {
             self.reading = Some(env.member.read_index());
         }
         for node in 0..context.options.nodes {
-            let (name, from, to) = (
-                agent::name(node),
-                Peer::Server(env.index),
-                Peer::Agent(node),
-            );
+            let (name, from, to) = (agent::name(node), Peer::Server(env.index), Peer::Agent(node));
             if is_current && plan.removals.iter().any(|(holder, _)| *holder == name) {
                 context.send_replication(from, to, Replication::Remove);
             }

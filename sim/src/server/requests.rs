@@ -91,12 +91,8 @@ impl PendingRequests {
             context.reply(env.index, from, id, answer);
             return;
         }
-        let reading = PendingRead {
-            from,
-            call: request.call,
-            ticket: env.member.read_index(),
-            index: None,
-        };
+        let reading =
+            PendingRead { from, call: request.call, ticket: env.member.read_index(), index: None };
         self.reads.insert(id, reading);
     }
 
@@ -110,12 +106,7 @@ impl PendingRequests {
         let status = env.member.status();
         let leader = status.leader.filter(|leader| *leader != status.member);
         let Some(leader) = leader.filter(|_| !request.forwarded) else {
-            return context.reply(
-                env.index,
-                from,
-                request.id,
-                Err(CallError::Unavailable(503)),
-            );
+            return context.reply(env.index, from, request.id, Err(CallError::Unavailable(503)));
         };
         let leader = index_of(leader, context.options.servers);
         request.forwarded = true;
@@ -163,12 +154,9 @@ impl PendingRequests {
             Ok((_, true)) if self.is_locked(context) => {
                 return self.blocked.push((from, request, tries));
             }
-            Ok((
-                Decision {
-                    write: Some(write), ..
-                },
-                needs_lock,
-            )) => (mutated(context, write), needs_lock),
+            Ok((Decision { write: Some(write), .. }, needs_lock)) => {
+                (mutated(context, write), needs_lock)
+            }
             Ok((Decision { object, .. }, _)) => {
                 context.reply(env.index, from, id, Ok(answer(object)));
                 return;
@@ -196,13 +184,7 @@ impl PendingRequests {
                     context.reply(env.index, from, id, Ok(early));
                     return;
                 }
-                let writing = PendingWrite {
-                    from,
-                    request,
-                    ticket,
-                    tries,
-                    holds_lock,
-                };
+                let writing = PendingWrite { from, request, ticket, tries, holds_lock };
                 self.writes.insert(id, writing);
             }
             Err(error) => {
@@ -272,11 +254,8 @@ impl PendingRequests {
                 return true;
             };
             let sure = confirmed.is_some() && leads && refusing.term == term;
-            let answer = if sure {
-                refusing.answer.clone()
-            } else {
-                Err(CallError::Unavailable(503))
-            };
+            let answer =
+                if sure { refusing.answer.clone() } else { Err(CallError::Unavailable(503)) };
             context.reply(env.index, refusing.from, *id, answer);
             false
         });
@@ -316,20 +295,14 @@ fn mutated(context: &Context, write: Write) -> Write {
 }
 
 fn answer(object: Object) -> CallOutput {
-    CallOutput {
-        revision: object.revision(),
-        objects: vec![object],
-    }
+    CallOutput { revision: object.revision(), objects: vec![object] }
 }
 
 /// Predicts the response to a write, assuming that no other write comes first.
 fn guess(write: &Write, state: &State) -> Option<CallOutput> {
     let mut after = state.clone();
-    let command = skiff_engine::Command {
-        term: 0,
-        at: skiff_api::Millis(0),
-        writes: vec![write.clone()],
-    };
+    let command =
+        skiff_engine::Command { term: 0, at: skiff_api::Millis(0), writes: vec![write.clone()] };
     match after.apply(&command).outcomes.into_iter().next()? {
         Outcome::Done(object) => Some(answer(object)),
         Outcome::Conflict { .. } => None,
@@ -364,10 +337,7 @@ fn read(call: &Call, state: &State) -> Result<CallOutput, CallError> {
         | Call::Evict(_)
         | Call::Watch(..) => return Err(CallError::Rejected(400)),
     };
-    Ok(CallOutput {
-        objects,
-        revision: state.revision(),
-    })
+    Ok(CallOutput { objects, revision: state.revision() })
 }
 
 fn list(interest: &Interest, state: &State) -> Vec<Object> {

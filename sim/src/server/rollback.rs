@@ -23,13 +23,11 @@ impl Server {
     /// Takes a snapshot, unless the server's vote in this term may not be on its disk yet.
     pub(crate) fn take_snapshot(&mut self) {
         let status = self.member().map(|member| member.status());
-        self.snapshot = status
-            .filter(|one| one.leader.is_some())
-            .map(|status| Snapshot {
-                disk: self.disk.snapshot(),
-                checkpoints: self.checkpoints.snapshot(),
-                status,
-            });
+        self.snapshot = status.filter(|one| one.leader.is_some()).map(|status| Snapshot {
+            disk: self.disk.snapshot(),
+            checkpoints: self.checkpoints.snapshot(),
+            status,
+        });
     }
 
     /// Restarts the server from its snapshot, if the leader and all others have what it will forget.

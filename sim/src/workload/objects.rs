@@ -61,16 +61,8 @@ impl<'a> Deletion<'a> {
         let pod = change.was.as_ref().filter(|was| !is_deleted(was))?;
         let now = change.now.as_ref().filter(is_deleted)?.to_value();
         let target = now.condition("DisruptionTarget");
-        let field = |pointer| {
-            target
-                .map_or("", |target| json::text(target, pointer))
-                .to_owned()
-        };
-        Some(Self {
-            pod,
-            reason: field("/reason"),
-            message: field("/message"),
-        })
+        let field = |pointer| target.map_or("", |target| json::text(target, pointer)).to_owned();
+        Some(Self { pod, reason: field("/reason"), message: field("/message") })
     }
 
     pub(crate) fn is_preemption(&self) -> bool {

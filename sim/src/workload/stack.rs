@@ -36,21 +36,14 @@ pub(super) fn object(kind: Kind, name: &str, mut fields: Value) -> Call {
     if let Some(fields) = fields.as_object_mut() {
         fields.insert("apiVersion".into(), kind.info().api_version().into());
         fields.insert("kind".into(), kind.info().name.into());
-        fields.insert(
-            "metadata".into(),
-            json!({"name": name, "namespace": namespace}),
-        );
+        fields.insert("metadata".into(), json!({"name": name, "namespace": namespace}));
     }
     Call::Create(kind, fields)
 }
 
 pub(super) fn patch(kind: Kind, name: &str, spec: &Value) -> Call {
     let key = Key::new(kind, NAMESPACE, name);
-    Call::Patch {
-        key,
-        patch: json!({"spec": spec}),
-        status: false,
-    }
+    Call::Patch { key, patch: json!({"spec": spec}), status: false }
 }
 
 pub(super) fn delete(key: Key) -> Call {
@@ -98,10 +91,7 @@ fn ledger() -> Call {
 /// unit of quota and for node ports.
 fn change_service(rng: &mut Rng, objects: &Objects) -> Call {
     let existing: Vec<_> = objects.of_kind(Kind::Service).collect();
-    if let Some(one) = rng
-        .pick(&existing)
-        .filter(|_| existing.len() >= SERVICES_MAX)
-    {
+    if let Some(one) = rng.pick(&existing).filter(|_| existing.len() >= SERVICES_MAX) {
         return delete(one.key().clone());
     }
     let name = format!("service-{}", rng.index(100));
@@ -125,11 +115,7 @@ fn disturb_ledger(rng: &mut Rng, objects: &Objects) -> Call {
         _ => json!({"type": "Recreate", "rollingUpdate": null}),
     };
     let template = json!({"spec": {"containers": ledger_containers(rng.between(1, 2))}});
-    patch(
-        Kind::Deployment,
-        LEDGER,
-        &json!({"strategy": strategy, "template": template}),
-    )
+    patch(Kind::Deployment, LEDGER, &json!({"strategy": strategy, "template": template}))
 }
 
 /// An indexed Job. Failed indexes are not retried, because the backoff would exceed the time allowed for healing. Such a
@@ -158,11 +144,7 @@ pub(crate) fn setup_calls() -> Vec<Call> {
         object(Kind::PodDisruptionBudget, BULK, json!({"spec": budget})),
         database(),
         ledger(),
-        object(
-            Kind::PersistentVolumeClaim,
-            LEDGER,
-            json!({"spec": claim("network")}),
-        ),
+        object(Kind::PersistentVolumeClaim, LEDGER, json!({"spec": claim("network")})),
         object(Kind::StorageClass, "network", network),
         object(
             Kind::ResourceQuota,
@@ -185,10 +167,8 @@ pub(crate) fn teardown_calls() -> Vec<Call> {
 /// A random call, given the current objects.
 pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
     let replicas = |count: u64| json!({"replicas": count});
-    let (own, volume) = (
-        format!("claim-{}", rng.index(CLAIMS)),
-        format!("volume-{}", rng.index(VOLUMES)),
-    );
+    let (own, volume) =
+        (format!("claim-{}", rng.index(CLAIMS)), format!("volume-{}", rng.index(VOLUMES)));
     match rng.below(44) {
         0 => patch(Kind::StatefulSet, DATABASE, &replicas(rng.between(1, 4))),
         1 => {
@@ -205,11 +185,7 @@ pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
         6 | 7 => patch(Kind::Deployment, URGENT, &replicas(rng.below(4))),
         8 | 9 => patch(Kind::Deployment, RIVAL, &replicas(rng.below(4))),
         10 => patch(Kind::Deployment, BULK, &replicas(rng.between(2, 5))),
-        11..=14 => object(
-            Kind::PersistentVolumeClaim,
-            &own,
-            json!({"spec": claim("")}),
-        ),
+        11..=14 => object(Kind::PersistentVolumeClaim, &own, json!({"spec": claim("")})),
         15 => delete(Key::new(Kind::PersistentVolumeClaim, NAMESPACE, &own)),
         16 | 17 => {
             let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}});
@@ -221,9 +197,7 @@ pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
         _ => {
             let pods: Vec<_> = objects.pods_of(BULK).map(|pod| pod.key().clone()).collect();
             Call::Evict(
-                rng.pick(&pods)
-                    .cloned()
-                    .unwrap_or_else(|| Key::new(Kind::Pod, NAMESPACE, BULK)),
+                rng.pick(&pods).cloned().unwrap_or_else(|| Key::new(Kind::Pod, NAMESPACE, BULK)),
             )
         }
     }

@@ -18,10 +18,7 @@ type Counts = BTreeMap<String, usize>;
 
 impl World {
     fn state(&self) -> State {
-        self.servers[0]
-            .member()
-            .map(|member| member.state())
-            .unwrap_or_default()
+        self.servers[0].member().map(|member| member.state()).unwrap_or_default()
     }
 
     /// Sends the calls in order, and runs until nothing has changed for a while.
@@ -35,10 +32,7 @@ impl World {
             if self.context.checker.log.latest() != last.0 {
                 last = (self.context.checker.log.latest(), at);
             }
-            assert!(
-                at.since(Time::default()).as_secs() < 900,
-                "the cluster does not settle"
-            );
+            assert!(at.since(Time::default()).as_secs() < 900, "the cluster does not settle");
         }
         assert!(self.clients[0].is_done());
     }
@@ -47,11 +41,7 @@ impl World {
 fn workload(name: &str, rng: &mut Rng, is_urgent: bool) -> Call {
     let (labels, kind) = (
         json!({"app": name}),
-        if rng.below(4) == 0 {
-            Kind::StatefulSet
-        } else {
-            Kind::Deployment
-        },
+        if rng.below(4) == 0 { Kind::StatefulSet } else { Kind::Deployment },
     );
     let mut pod = json!({"terminationGracePeriodSeconds": 2, "containers": [{"name": "main", "image": "app:v1", "resources": {"requests": {"memory": format!("{}Mi", 500 * rng.between(1, 7))}}}]});
     if is_urgent {
@@ -77,13 +67,8 @@ fn workload(name: &str, rng: &mut Rng, is_urgent: bool) -> Call {
 /// The live pods by node, with the pending ones under the empty name.
 fn placed(state: &State, scenario: &Scenario) -> Counts {
     let mut counts = Counts::new();
-    for pod in state
-        .list(Kind::Pod, None)
-        .filter(|pod| pod.meta().deletion.is_none())
-    {
-        *counts
-            .entry(pod.pod().unwrap().node.as_deref().unwrap_or("").into())
-            .or_default() += 1;
+    for pod in state.list(Kind::Pod, None).filter(|pod| pod.meta().deletion.is_none()) {
+        *counts.entry(pod.pod().unwrap().node.as_deref().unwrap_or("").into()).or_default() += 1;
     }
     counts.retain(|node, _| !scenario.without_nodes.contains(node));
     counts
@@ -95,21 +80,15 @@ fn total(pods: &[Pods]) -> usize {
 
 /// A random change, with its name.
 fn change(state: &State, rng: &mut Rng, node: &str) -> (&'static str, Vec<Call>, Scenario) {
-    let all = [Kind::Deployment, Kind::StatefulSet]
-        .into_iter()
-        .flat_map(|kind| state.list(kind, None));
+    let all =
+        [Kind::Deployment, Kind::StatefulSet].into_iter().flat_map(|kind| state.list(kind, None));
     let key = rng
-        .pick(&Vec::from_iter(
-            all.filter(|one| one.key().name.starts_with("old")),
-        ))
+        .pick(&Vec::from_iter(all.filter(|one| one.key().name.starts_with("old"))))
         .unwrap()
         .key()
         .clone();
-    let patch = |key: Key, spec: Value| Call::Patch {
-        key,
-        patch: json!({"spec": spec}),
-        status: false,
-    };
+    let patch =
+        |key: Key, spec: Value| Call::Patch { key, patch: json!({"spec": spec}), status: false };
     let mut scenario = Scenario::default();
     let (name, call) = match rng.below(8) {
         0 => ("create", workload("new", rng, false)),
@@ -118,29 +97,17 @@ fn change(state: &State, rng: &mut Rng, node: &str) -> (&'static str, Vec<Call>,
         4 => ("delete", Call::Delete { key, at_once: None }),
         5 => (
             "rollout",
-            patch(
-                key,
-                json!({"template": {"metadata": {"annotations": {"version": "2"}}}}),
-            ),
+            patch(key, json!({"template": {"metadata": {"annotations": {"version": "2"}}}})),
         ),
         6 => {
             scenario.drain.push(node.into());
-            (
-                "drain",
-                patch(
-                    Key::cluster(Kind::Node, node),
-                    json!({"unschedulable": true}),
-                ),
-            )
+            ("drain", patch(Key::cluster(Kind::Node, node), json!({"unschedulable": true})))
         }
         _ => {
             return (
                 "power cut",
                 Vec::new(),
-                Scenario {
-                    without_nodes: vec![node.into()],
-                    ..scenario
-                },
+                Scenario { without_nodes: vec![node.into()], ..scenario },
             );
         }
     };
@@ -170,15 +137,7 @@ fn plan_of(
         observer: &skiff_diagnosis::observe::Answers::new(),
         now: stamper.at(),
     };
-    forecast(
-        context,
-        &fork,
-        scenario,
-        Limits {
-            stamper,
-            is_overdue: &|| false,
-        },
-    )
+    forecast(context, &fork, scenario, Limits { stamper, is_overdue: &|| false })
 }
 
 /// Returns the pending and the preempted pods, or how the plan differs.
@@ -191,9 +150,7 @@ fn compare(seed: u64, timing: u64) -> Result<(usize, usize), String> {
     let plan = plan_of(&before, &calls, &scenario, stamper);
     assert!(plan.settled);
     let mut expected = placed(&before, &Scenario::default());
-    plan.started
-        .iter()
-        .for_each(|one| *expected.entry(one.node.clone()).or_default() += one.count);
+    plan.started.iter().for_each(|one| *expected.entry(one.node.clone()).or_default() += one.count);
     plan.stopped
         .iter()
         .chain(&plan.preempted)
@@ -213,32 +170,23 @@ fn compare(seed: u64, timing: u64) -> Result<(usize, usize), String> {
     world.context.rng = Rng::new(timing);
     world.settle(calls);
     let (pending, preempted, actual) = outcome(&before, &world.state(), &scenario);
-    let (planned, happened) = (
-        (total(&plan.pending), total(&plan.preempted), expected),
-        (pending, preempted, actual),
-    );
+    let (planned, happened) =
+        ((total(&plan.pending), total(&plan.preempted), expected), (pending, preempted, actual));
     let has_warned = plan.unknowns.iter().any(|one| one.contains("how long"));
     assert!(planned == happened || has_warned, "seed {seed}, {name}");
     (planned == happened)
         .then_some((pending, preempted))
-        .ok_or(format!(
-            "seed {seed}, {name}: planned {planned:?}, but {happened:?} happened"
-        ))
+        .ok_or(format!("seed {seed}, {name}: planned {planned:?}, but {happened:?} happened"))
 }
 
 fn outcome(before: &State, after: &State, scenario: &Scenario) -> (usize, usize, Counts) {
-    let old: BTreeSet<&Uid> = before
-        .list(Kind::Pod, None)
-        .map(|pod| &pod.meta().uid)
-        .collect();
+    let old: BTreeSet<&Uid> = before.list(Kind::Pod, None).map(|pod| &pod.meta().uid).collect();
     let pending = after
         .list(Kind::Pod, None)
         .filter(|pod| pod.pod().unwrap().node.is_none() && !old.contains(&pod.meta().uid))
         .count();
     // A plan reports what happens to the pods that have a node now, and not a pod that gets one only for a moment.
-    let bound = before
-        .list(Kind::Pod, None)
-        .filter(|pod| pod.pod().unwrap().node.is_some());
+    let bound = before.list(Kind::Pod, None).filter(|pod| pod.pod().unwrap().node.is_some());
     let bound: BTreeSet<&Uid> = bound.map(|pod| &pod.meta().uid).collect();
     let events = after.list(Kind::Event, None).map(Object::to_value);
     let preempted = events
@@ -254,11 +202,8 @@ fn outcome(before: &State, after: &State, scenario: &Scenario) -> (usize, usize,
 
 /// A settled cluster without faults.
 fn populated(seed: u64, rng: &mut Rng) -> World {
-    let mut world = World::new(&Options {
-        servers: 1,
-        nodes: 3 + rng.index(2),
-        ..Options::short(seed)
-    });
+    let mut world =
+        World::new(&Options { servers: 1, nodes: 3 + rng.index(2), ..Options::short(seed) });
     world.fault_schedule.clear();
     world.context.calm = true;
     world.settle(Vec::new());
@@ -293,19 +238,10 @@ fn plans_come_true(scenarios: u64) {
     let wrong = Vec::from_iter(results.iter().filter(|one| one.is_err()));
     assert!(wrong.len() <= results.len() / 50, "{wrong:#?}");
     assert!(
-        results
-            .iter()
-            .flatten()
-            .filter(|(pending, _)| *pending > 0)
-            .count()
-            > results.len() / 10
+        results.iter().flatten().filter(|(pending, _)| *pending > 0).count() > results.len() / 10
     );
     assert!(
-        results
-            .iter()
-            .flatten()
-            .filter(|(_, preempted)| *preempted > 0)
-            .count()
+        results.iter().flatten().filter(|(_, preempted)| *preempted > 0).count()
             > results.len() / 20
     );
 }

@@ -48,14 +48,8 @@ fn scaled_down(placement: &Placement) -> Placement {
 }
 
 fn scaled_up(mut report: Report) -> Report {
-    let size = report
-        .placement
-        .iter_mut()
-        .map(|placement| &mut placement.size_bytes);
-    let verified = report
-        .links
-        .values_mut()
-        .flat_map(|link| &mut link.verified_bytes);
+    let size = report.placement.iter_mut().map(|placement| &mut placement.size_bytes);
+    let verified = report.links.values_mut().flat_map(|link| &mut link.verified_bytes);
     for bytes in size.chain(verified).chain([&mut report.reserved_bytes]) {
         *bytes *= SCALE;
     }
@@ -80,25 +74,17 @@ impl ClusterVolume {
     fn catch_up(&mut self, context: &mut Context) {
         self.volume.run_until(context.now.since(Time::default()));
         let log = &context.checker.log;
-        let changes = log.between(
-            std::mem::replace(&mut self.revision, log.latest()),
-            log.latest(),
-        );
+        let changes =
+            log.between(std::mem::replace(&mut self.revision, log.latest()), log.latest());
         for change in changes.filter(|change| change.key().kind == Kind::PersistentVolume) {
             let value = change.object().to_value();
             self.image = replicated::image(&value).unwrap_or_default().into();
             self.record = Record::of(&value);
-            if let Some(
-                record @ Record {
-                    placement, problem, ..
-                },
-            ) = &self.record
-            {
+            if let Some(record @ Record { placement, problem, .. }) = &self.record {
                 let (summary, problem) = (record.summary(), problem.as_deref().unwrap_or(""));
-                context.trace.line(
-                    context.now,
-                    format_args!("volume {summary}: {placement:?} {problem}"),
-                );
+                context
+                    .trace
+                    .line(context.now, format_args!("volume {summary}: {placement:?} {problem}"));
                 self.volume.commit(&scaled_down(placement));
             }
         }
@@ -129,10 +115,7 @@ impl ClusterVolume {
                 self.answer(context, node, from);
             }
             Replication::Remove => {
-                context.log(format_args!(
-                    "volume: {} deletes its image",
-                    agent::name(node)
-                ));
+                context.log(format_args!("volume: {} deletes its image", agent::name(node)));
                 self.volume.remove(node);
             }
             Replication::Reports(_) => {}
@@ -183,11 +166,7 @@ impl ClusterVolume {
     /// on the placement, so they cannot be drawn in advance.
     pub(super) fn disturb(&mut self, context: &mut Context) -> Option<(FaultAction, FaultAction)> {
         let record = self.record.as_ref().filter(|_| !context.calm)?;
-        let rate = if self.volume.is_resyncing() {
-            FAULTS_PER_MILLE.1
-        } else {
-            FAULTS_PER_MILLE.0
-        };
+        let rate = if self.volume.is_resyncing() { FAULTS_PER_MILLE.1 } else { FAULTS_PER_MILLE.0 };
         if context.options.has(Fault::Crash) && context.rng.per_mille(rate) {
             context.log(format_args!("fault: volume {}", self.volume.inject_fault()));
         }

@@ -36,9 +36,7 @@ pub(crate) fn rows() -> Vec<Row> {
         let rounds: Vec<_> = (0..ROUNDS)
             .map(|round| {
                 let call = create(&format!("c{connections}-{round}"));
-                measured(server, || {
-                    load::drive(&identity, connections, ROUND, 201, call)
-                })
+                measured(server, || load::drive(&identity, connections, ROUND, 201, call))
             })
             .collect();
         let name = format!("create ConfigMap 1 KB, concurrency {connections}");
@@ -49,9 +47,7 @@ pub(crate) fn rows() -> Vec<Row> {
         let rounds: Vec<_> = (0..ROUNDS)
             .map(|_| {
                 let call = |_| Call::get(&format!("{CONFIG_MAPS}/warm-0"));
-                measured(server, || {
-                    load::drive(&identity, connections, ROUND, 200, call)
-                })
+                measured(server, || load::drive(&identity, connections, ROUND, 200, call))
             })
             .collect();
         let name = format!("get ConfigMap, concurrency {connections}");
@@ -64,10 +60,7 @@ pub(crate) fn rows() -> Vec<Row> {
 
 /// Compares the CPU time of a request with that of another build, in alternating rounds of equal size.
 pub(crate) fn baseline(binary: &Path) -> Vec<Row> {
-    let servers = [
-        Cluster::server(),
-        skiff::with_binary(binary, Cluster::server),
-    ];
+    let servers = [Cluster::server(), skiff::with_binary(binary, Cluster::server)];
     let compare = |name: &str, run: &dyn Fn(&[Identity], usize) -> Round| {
         let ratios = (0..21).map(|round| {
             let mut cpu = [0.0; 2];
@@ -85,13 +78,7 @@ pub(crate) fn baseline(binary: &Path) -> Vec<Row> {
     };
     vec![
         compare("create", &|identity, round| {
-            load::drive(
-                identity,
-                64,
-                Until::Sent(5000),
-                201,
-                create(&format!("r{round}")),
-            )
+            load::drive(identity, 64, Until::Sent(5000), 201, create(&format!("r{round}")))
         })
         .at_most(1.0),
         compare("get", &|identity, _| {
@@ -157,10 +144,7 @@ pub(crate) fn result_rows(
 /// Measures listing many pods, both in full and as a first page.
 fn lists(cluster: &Cluster, identity: &[Identity]) -> Vec<Row> {
     let api = cluster.api();
-    api.create(
-        "/api/v1/namespaces",
-        &json!({"metadata": {"name": "bench"}}),
-    );
+    api.create("/api/v1/namespaces", &json!({"metadata": {"name": "bench"}}));
     load::drive(identity, 16, Until::Sent(LISTED_PODS), 201, |number| {
         Call::post(PODS, &pod(number))
     });
@@ -184,11 +168,7 @@ fn listed(cluster: &Cluster, which: &str) -> Vec<Row> {
     let mut rows = Vec::new();
     for (name, path, expected) in [
         ("list 5,000 pods", PODS.to_owned(), LISTED_PODS),
-        (
-            "first page of 500 pods",
-            format!("{PODS}?limit={PAGE}"),
-            PAGE,
-        ),
+        ("first page of 500 pods", format!("{PODS}?limit={PAGE}"), PAGE),
     ] {
         let name = &format!("{name}{which}");
         let mut times = Vec::new();
@@ -200,16 +180,10 @@ fn listed(cluster: &Cluster, which: &str) -> Vec<Row> {
             let found = items(&answer.json()).count() as u64;
             assert_eq!(found, expected, "{path}");
         }
-        let spent = machine::cpu(cluster.server.pid())
-            .saturating_sub(before)
-            .as_secs_f64();
+        let spent = machine::cpu(cluster.server.pid()).saturating_sub(before).as_secs_f64();
         let rounds = u32::try_from(times.len()).map_or(f64::NAN, f64::from);
         rows.push(Row::new(name, "ms", &times));
-        rows.push(Row::new(
-            &format!("{name}: server CPU"),
-            "ms",
-            &[spent * 1000.0 / rounds],
-        ));
+        rows.push(Row::new(&format!("{name}: server CPU"), "ms", &[spent * 1000.0 / rounds]));
     }
     rows
 }

@@ -90,11 +90,8 @@ fn against_one(connections: usize) -> Vec<Row> {
     let mut rows = result_rows(connections, shapes[0].name, one);
     for (shape, rounds) in shapes.iter().skip(1).zip(rest) {
         rows.extend(result_rows(connections, shape.name, rounds));
-        let ratios: Vec<f64> = rounds
-            .iter()
-            .zip(one)
-            .map(|(three, one)| three.round.rate / one.round.rate)
-            .collect();
+        let ratios: Vec<f64> =
+            rounds.iter().zip(one).map(|(three, one)| three.round.rate / one.round.rate).collect();
         let name = format!("{}, concurrency {connections}: of one server's", shape.name);
         rows.push(Row::new(&name, "×", &ratios).at_least(RATE_RATIO_MIN));
     }
@@ -107,11 +104,7 @@ fn measure(shape: &LoadSetup, connections: usize, prefix: &str) -> RoundSample {
     let round = load::drive(&shape.asked, connections, ROUND, 201, create(prefix));
     let leader = machine::cpu(shape.leader).saturating_sub(leader_before);
     let others: Duration = others();
-    RoundSample {
-        round,
-        leader,
-        all: leader + others.saturating_sub(others_before),
-    }
+    RoundSample { round, leader, all: leader + others.saturating_sub(others_before) }
 }
 
 fn result_rows(connections: usize, shape: &str, taken: &[RoundSample]) -> Vec<Row> {
@@ -126,12 +119,8 @@ fn result_rows(connections: usize, shape: &str, taken: &[RoundSample]) -> Vec<Ro
         row("", "/s", &|taken| taken.round.rate),
         row(": p50", "ms", &|taken| taken.round.p50_ms),
         row(": p99", "ms", &|taken| taken.round.p99_ms),
-        row(": CPU of the leader", "ms", &|taken| {
-            each(taken.leader, &taken.round)
-        }),
-        row(": CPU of all servers", "ms", &|taken| {
-            each(taken.all, &taken.round)
-        }),
+        row(": CPU of the leader", "ms", &|taken| each(taken.leader, &taken.round)),
+        row(": CPU of all servers", "ms", &|taken| each(taken.all, &taken.round)),
     ]
 }
 
@@ -161,11 +150,8 @@ fn with_failed_follower() -> Vec<Row> {
     assert_eq!(three.leader(), leader, "the leader did not change");
     let mut rows = vec![Row::new("leader's p99, all well", "ms", &well)];
     for (name, ill) in [("one follower dead", dead), ("one follower stopped", still)] {
-        let change: Vec<f64> = ill
-            .iter()
-            .zip(&well)
-            .map(|(ill, well)| (ill / well - 1.0) * 100.0)
-            .collect();
+        let change: Vec<f64> =
+            ill.iter().zip(&well).map(|(ill, well)| (ill / well - 1.0) * 100.0).collect();
         rows.push(Row::new(&format!("leader's p99, {name}"), "ms", &ill));
         let name = format!("leader's p99, {name}: change");
         rows.push(Row::new(&name, "%", &change).at_most(P99_INCREASE_MAX));

@@ -28,9 +28,7 @@ pub(crate) fn rows() -> Vec<Row> {
         api.push(api_ms);
         pod.push(pod_ms);
     }
-    let binary = std::fs::metadata(skiff::binary())
-        .expect("the binary exists")
-        .len();
+    let binary = std::fs::metadata(skiff::binary()).expect("the binary exists").len();
     let megabytes = u32::try_from(binary / 1000).map_or(f64::NAN, f64::from) / 1000.0;
     vec![
         Row::new("exec to first API answer", "ms", &api).at_most(500.0),
@@ -65,12 +63,8 @@ fn boot() -> (f64, f64) {
 
     let kubeconfig = data.join("admin.kubeconfig");
     let api = poll("the API responds", || {
-        let api = kubeconfig
-            .is_file()
-            .then(|| Api::new(Identity::of(&kubeconfig)))?;
-        let answer = api
-            .try_send(&Call::get("/api/v1/namespaces/default"))
-            .ok()?;
+        let api = kubeconfig.is_file().then(|| Api::new(Identity::of(&kubeconfig)))?;
+        let answer = api.try_send(&Call::get("/api/v1/namespaces/default")).ok()?;
         (answer.status == 200).then_some(api)
     });
     let api_ms = began.elapsed().as_secs_f64() * 1000.0;
@@ -97,10 +91,7 @@ fn poll<T>(fact: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = look() {
             return found;
         }
-        assert!(
-            began.elapsed() < TIMEOUT,
-            "{fact}: timed out after {TIMEOUT:?}"
-        );
+        assert!(began.elapsed() < TIMEOUT, "{fact}: timed out after {TIMEOUT:?}");
         wait::pause(POLL_INTERVAL);
     }
 }

@@ -23,16 +23,12 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     let mut developer = Developer::start(&[], 0);
     developer.join(0..1);
     let compose = installed("docker-compose/bin/docker-compose");
-    developer.ok(&format!(
-        "{SITE}\nskiff compose up; {} up --detach --wait",
-        compose.display()
-    ));
+    developer.ok(&format!("{SITE}\nskiff compose up; {} up --detach --wait", compose.display()));
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
         let medians = developer.shell(ROUND).ok();
-        let mut milliseconds = medians
-            .lines()
-            .map(|line| line.parse::<f64>().expect("seconds") * 1000.0);
+        let mut milliseconds =
+            medians.lines().map(|line| line.parse::<f64>().expect("seconds") * 1000.0);
         ours.extend(milliseconds.next());
         theirs.extend(milliseconds.next());
     }

@@ -27,9 +27,7 @@ impl ClientPod {
         wait_until_ready(&api, &text(&pod["metadata"]["name"]));
         let containers = cluster.containers_of(&pod);
         let container = containers.first().expect("the pod has a container");
-        Self {
-            pid: cluster.docker.inspect(container, "{{.State.Pid}}"),
-        }
+        Self { pid: cluster.docker.inspect(container, "{{.State.Pid}}") }
     }
 
     /// A command that runs `program` in the pod's network namespace.
@@ -45,11 +43,7 @@ impl ClientPod {
 pub(crate) fn wait_until_ready(api: &Api, name: &str) -> u64 {
     wait::closely(&format!("{name} is ready"), READY_MAX, || {
         let pod = api.get(&format!("{PODS}/{name}"));
-        if condition(&pod, "Ready") == "True" {
-            Ok(())
-        } else {
-            Err(summary(&pod))
-        }
+        if condition(&pod, "Ready") == "True" { Ok(()) } else { Err(summary(&pod)) }
     });
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))

@@ -29,10 +29,7 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     let round_trip = RoundTrip::default();
     delay_replication(&hosts, &round_trip);
     (0..HOSTS).for_each(|host| postgres::import_image(&hosts.world.docker(host)));
-    let clients = [
-        start(&hosts, NAMES[0], "replicated"),
-        start(&hosts, NAMES[1], "local"),
-    ];
+    let clients = [start(&hosts, NAMES[0], "replicated"), start(&hosts, NAMES[1], "local")];
     start_standby(&hosts, &clients[1], &round_trip);
     let volume = hosts.wait_until_in_sync("data-replicated-0");
     round_trip.set(ROUND_TRIP);
@@ -50,22 +47,10 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
             1.0 / client.pgbench(1, SINGLE_CLIENT_SECONDS).expect("pgbench")
         });
         let trips = (long - short) / (LONG_ROUND_TRIP - ROUND_TRIP).as_secs_f64();
-        rows.push(Row::new(
-            &format!("{name}: one client's transaction"),
-            "ms",
-            &[short * 1000.0],
-        ));
-        rows.push(Row::new(
-            &format!("{name}: round trips of a commit"),
-            "",
-            &[trips],
-        ));
+        rows.push(Row::new(&format!("{name}: one client's transaction"), "ms", &[short * 1000.0]));
+        rows.push(Row::new(&format!("{name}: round trips of a commit"), "", &[trips]));
     }
-    assert_eq!(
-        hosts.wait_until_in_sync("data-replicated-0"),
-        volume,
-        "both copies stayed in sync"
-    );
+    assert_eq!(hosts.wait_until_in_sync("data-replicated-0"), volume, "both copies stayed in sync");
     let relative = ratios(&rates[0], &rates[1]);
     rows.push(Row::new("pgbench, replicated to synchronous", "×", &relative).at_least(0.9));
     rows
@@ -79,11 +64,8 @@ fn delay_replication(hosts: &StorageHosts, round_trip: &RoundTrip) {
     for (host, node) in items(&nodes).enumerate() {
         let address = network.address(host);
         let port = text(&node["metadata"]["annotations"]["skiff.io/replication-port"]);
-        let relay = relay::start(
-            &network.own_address(),
-            &format!("{address}:{port}"),
-            round_trip.clone(),
-        );
+        let relay =
+            relay::start(&network.own_address(), &format!("{address}:{port}"), round_trip.clone());
         rules += &format!("ip daddr {address} tcp dport {port} dnat to {relay}; ");
     }
     let table = format!(
@@ -116,14 +98,8 @@ fn start_standby(hosts: &StorageHosts, primary: &Client, round_trip: &RoundTrip)
     let spec =
         json!({"type": "NodePort", "selector": {"app": NAMES[1]}, "ports": [{"port": 5432}]});
     let service = json!({"metadata": {"name": NAMES[1]}, "spec": spec});
-    let service = cluster
-        .api()
-        .create("/api/v1/namespaces/default/services", &service);
-    let upstream = format!(
-        "{}:{}",
-        network.address(0),
-        service["spec"]["ports"][0]["nodePort"]
-    );
+    let service = cluster.api().create("/api/v1/namespaces/default/services", &service);
+    let upstream = format!("{}:{}", network.address(0), service["spec"]["ports"][0]["nodePort"]);
     let relay = relay::start(&network.own_address(), &upstream, round_trip.clone());
     let allow = "copy (select 'host replication all all trust') to program 'cat >>/data/pg/pg_hba.conf'; select pg_reload_conf()";
     primary.sql(allow).expect("allow replication");

@@ -105,10 +105,6 @@ fn measure(developer: &Developer, version: &str, command: &str, request: &str) -
         date +%s.%N; wait $!; date +%s.%N"
     );
     let output = developer.shell(&script).ok();
-    let times = Vec::from_iter(
-        output
-            .lines()
-            .map(|line| line.parse::<f64>().expect("a time")),
-    );
+    let times = Vec::from_iter(output.lines().map(|line| line.parse::<f64>().expect("a time")));
     [times[1] - times[0], times[2] - times[0]]
 }

@@ -23,10 +23,7 @@ const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
 /// Alternates between a server with the journal and one without.
 pub(crate) fn journal() -> Vec<Row> {
-    let servers = [
-        Cluster::server(),
-        Cluster::server_with(&["--journal-max-size", "0"]),
-    ];
+    let servers = [Cluster::server(), Cluster::server_with(&["--journal-max-size", "0"])];
     let ratios = (0..ROUNDS).map(|round| {
         let mut rates = [0.0; 2];
         for side in [round % 2, 1 - round % 2] {
@@ -77,18 +74,13 @@ fn measure(mut cluster: Cluster, nodes: u64) -> Vec<Row> {
     load::drive(&admin, 64, Until::Sent(nodes), 201, crate::schedule::node);
     wait::until("all pods are bound", Duration::from_secs(900), || {
         wait::pause(Duration::from_secs(2));
-        items(
-            &cluster
-                .api()
-                .get("/api/v1/pods?fieldSelector=spec.nodeName%3D&limit=1"),
-        )
-        .next()
-        .map_or(Ok(()), |pod| Err(pod["status"].to_string()))
+        items(&cluster.api().get("/api/v1/pods?fieldSelector=spec.nodeName%3D&limit=1"))
+            .next()
+            .map_or(Ok(()), |pod| Err(pod["status"].to_string()))
     });
-    let file =
-        cluster.manifest(&Vec::from_iter((0..50).map(|number| {
-            given::deployment(&format!("new-{number}"), 3, given::FOREVER)
-        })));
+    let file = cluster.manifest(&Vec::from_iter(
+        (0..50).map(|number| given::deployment(&format!("new-{number}"), 3, given::FOREVER)),
+    ));
     let (_ui, origin, code) = start_ui(&cluster.kubeconfig(), cluster.temp_dir());
     let token =
         skiff::run(Command::new("curl").args(["-s", "-d", &code, &format!("{origin}/login")])).ok();

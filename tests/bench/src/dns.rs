@@ -39,13 +39,10 @@ pub(crate) fn rows(resolver: Ipv4Addr, services: &[String]) -> Vec<Row> {
 fn drive(resolver: Ipv4Addr, clients: usize, questions: &[Vec<u8>]) -> Round {
     let began = Instant::now();
     let latencies = std::thread::scope(|scope| {
-        let all: Vec<_> = (0..clients)
-            .map(|_| scope.spawn(|| client(resolver, questions)))
-            .collect();
+        let all: Vec<_> =
+            (0..clients).map(|_| scope.spawn(|| client(resolver, questions))).collect();
         let joined = all.into_iter().map(|one| one.join());
-        joined
-            .flat_map(|latencies| latencies.expect("every query gets a response"))
-            .collect()
+        joined.flat_map(|latencies| latencies.expect("every query gets a response")).collect()
     });
     Round::of(latencies, began.elapsed())
 }
@@ -53,9 +50,7 @@ fn drive(resolver: Ipv4Addr, clients: usize, questions: &[Vec<u8>]) -> Round {
 fn client(resolver: Ipv4Addr, questions: &[Vec<u8>]) -> Vec<Duration> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a socket");
     socket.connect((resolver, 53)).expect("connect the socket");
-    socket
-        .set_read_timeout(Some(RESPONSE_TIMEOUT))
-        .expect("set the read timeout");
+    socket.set_read_timeout(Some(RESPONSE_TIMEOUT)).expect("set the read timeout");
     let mut latencies = Vec::with_capacity(usize::from(QUERIES));
     let mut answer = [0; 512];
     for (id, question) in (0..QUERIES).zip(questions.iter().cycle()) {

@@ -62,30 +62,14 @@ fn result_rows(who: &str, found: &FailoverResults, judged: bool) -> Vec<Row> {
     let first = "leader killed to first write";
     let p99 = Row::new(&name(&format!("{first}, p99")), "ms", &at(&found.first, 99));
     let lost = Row::new(&name("acknowledged writes lost"), "", &count(found.lost));
-    let (p99, lost) = if judged {
-        (p99.at_most(1000.0), lost.at_most(0.0))
-    } else {
-        (p99, lost)
-    };
+    let (p99, lost) = if judged { (p99.at_most(1000.0), lost.at_most(0.0)) } else { (p99, lost) };
     vec![
         Row::new(&name("leaders killed"), "", &[kills]),
         Row::new(&name(&format!("{first}, p50")), "ms", &found.first),
         p99,
-        Row::new(
-            &name(&format!("{first}, longest")),
-            "ms",
-            &at(&found.first, 100),
-        ),
-        Row::new(
-            &name("leader killed to every client's write, p50"),
-            "ms",
-            &found.all,
-        ),
-        Row::new(
-            &name("leader killed to every client's write, p99"),
-            "ms",
-            &at(&found.all, 99),
-        ),
+        Row::new(&name(&format!("{first}, longest")), "ms", &at(&found.first, 100)),
+        Row::new(&name("leader killed to every client's write, p50"), "ms", &found.all),
+        Row::new(&name("leader killed to every client's write, p99"), "ms", &at(&found.all, 99)),
         Row::new(&name("writes acknowledged"), "", &count(found.acknowledged)),
         lost,
     ]
@@ -98,19 +82,15 @@ fn kill_leaders(mut group: impl Group, kills: u32) -> FailoverResults {
     let (mut first, mut all) = (Vec::new(), Vec::new());
     for kill in 0..kills {
         wait_for_all(&stream, Instant::now());
-        wait::pause(Duration::from_millis(
-            UNDISTURBED_MS + u64::from(kill) * 37 % KILL_JITTER_MS,
-        ));
+        wait::pause(Duration::from_millis(UNDISTURBED_MS + u64::from(kill) * 37 % KILL_JITTER_MS));
         let leader = group.leader();
         let killed = Instant::now();
         group.kill(leader);
         // Count only writes sent after this point: the old leader may have acknowledged earlier ones.
         let gone = Instant::now();
         let times = wait_for_all(&stream, gone);
-        let since: Vec<f64> = times
-            .iter()
-            .map(|taken| taken.duration_since(killed).as_secs_f64() * 1000.0)
-            .collect();
+        let since: Vec<f64> =
+            times.iter().map(|taken| taken.duration_since(killed).as_secs_f64() * 1000.0).collect();
         first.push(since.iter().copied().fold(f64::INFINITY, f64::min));
         all.push(since.iter().copied().fold(0.0, f64::max));
         group.restart(leader);
@@ -123,12 +103,7 @@ fn kill_leaders(mut group: impl Group, kills: u32) -> FailoverResults {
             missing.collect::<Vec<_>>()
         })
         .collect();
-    FailoverResults {
-        first,
-        all,
-        acknowledged: acknowledged.len(),
-        lost: lost.len(),
-    }
+    FailoverResults { first, all, acknowledged: acknowledged.len(), lost: lost.len() }
 }
 
 /// Waits until every client has completed a write that was sent after `since`. Returns the completion times.

@@ -21,9 +21,7 @@ const PAUSE: Duration = Duration::from_millis(2);
 pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     let cluster = Cluster::server();
     flood::prepare(&cluster.api());
-    cluster
-        .api()
-        .create(CONFIG_MAPS, &given::config_map("probe", "value", ""));
+    cluster.api().create(CONFIG_MAPS, &given::config_map("probe", "value", ""));
     let mut rows = Vec::new();
     for kind in [Kind::Lists, Kind::Watches, Kind::Writes] {
         let rounds = Vec::from_iter((0..rounds).map(|round| {
@@ -59,19 +57,15 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
 
 /// The p99 latency in ms of alternating reads and writes.
 fn p99(who: &Identity, time: Duration) -> f64 {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let mut connection = runtime.block_on(who.connect()).expect("a connection");
     let (path, began, mut latencies) = (format!("{CONFIG_MAPS}/probe"), Instant::now(), Vec::new());
     while began.elapsed() < time {
         let patch = json!({"data": {"value": latencies.len().to_string()}});
         for call in [Call::get(&path), Call::merge(&path, &patch)] {
             let sent = Instant::now();
-            let response = runtime
-                .block_on(connection.send(&call))
-                .expect("a response");
+            let response = runtime.block_on(connection.send(&call)).expect("a response");
             latencies.push(sent.elapsed());
             assert_eq!(response.status, 200, "{}", response.text());
             wait::pause(PAUSE);

@@ -36,11 +36,8 @@ const DESCRIPTORS: u64 = 4 * 10_000 + DESCRIPTORS_SPARE;
 const DESCRIPTORS_SPARE: u64 = 1024;
 
 /// The name and start function of each proxy, Skiff first.
-const PROXIES: [(&str, Start); 3] = [
-    ("skiff", skiff::start),
-    ("nginx", nginx::start),
-    ("haproxy", haproxy::start),
-];
+const PROXIES: [(&str, Start); 3] =
+    [("skiff", skiff::start), ("nginx", nginx::start), ("haproxy", haproxy::start)];
 
 /// Starts a proxy for these backends and this number of connections; `None` if it is not installed.
 type Start = fn(&Backends, usize) -> Option<Proxy>;
@@ -68,12 +65,7 @@ mod tests {
 
     #[test]
     fn fewer_descriptors_are_fewer_connections() {
-        let cases = [
-            (DESCRIPTORS, IDLE),
-            (u64::MAX, IDLE),
-            (20_000, 4744),
-            (100, 0),
-        ];
+        let cases = [(DESCRIPTORS, IDLE), (u64::MAX, IDLE), (20_000, 4744), (100, 0)];
         for (descriptors, expected) in cases {
             assert_eq!(connections_max(descriptors), expected, "{descriptors}");
         }

@@ -31,12 +31,7 @@ pub(crate) fn rows(bundle: Option<&Path>) -> Vec<Row> {
         .find(|one| one["spec"]["names"]["kind"] == "HTTPRoute")
         .expect("the bundle defines HTTPRoute");
     let skiff = Cluster::server();
-    let mut rows = measure(
-        "Skiff",
-        skiff.identity_of(0),
-        &[skiff.server.pid()],
-        &definition,
-    );
+    let mut rows = measure("Skiff", skiff.identity_of(0), &[skiff.server.pid()], &definition);
     drop(skiff);
     let reference = KubeApiserver::start();
     let processes = [reference.server.pid(), reference.etcd.pid()];
@@ -51,20 +46,11 @@ pub(crate) fn rows(bundle: Option<&Path>) -> Vec<Row> {
 
 fn measure(name: &str, identity: Identity, processes: &[Pid], definition: &Value) -> Vec<Row> {
     let api = Api::new(identity.clone());
-    api.create(
-        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-        definition,
-    );
-    wait::until(
-        "a CEL rule refuses a relative path",
-        Duration::from_secs(60),
-        || {
-            let response = api.try_send(&create("invalid", "api"))?;
-            (response.status == 422)
-                .then_some(())
-                .ok_or_else(|| response.text())
-        },
-    );
+    api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition);
+    wait::until("a CEL rule refuses a relative path", Duration::from_secs(60), || {
+        let response = api.try_send(&create("invalid", "api"))?;
+        (response.status == 422).then_some(()).ok_or_else(|| response.text())
+    });
     let servers = [identity];
     let round = |round: usize| {
         let before = machine::cpu_of(processes);
@@ -74,11 +60,7 @@ fn measure(name: &str, identity: Identity, processes: &[Pid], definition: &Value
     };
     // Warm up. kube-apiserver also delays creates during the first seconds of a CRD.
     round(0);
-    result_rows(
-        &format!("create HTTPRoute, {name}"),
-        &[1, 2, 3].map(round),
-        None,
-    )
+    result_rows(&format!("create HTTPRoute, {name}"), &[1, 2, 3].map(round), None)
 }
 
 fn create(name: &str, path: &str) -> Call {

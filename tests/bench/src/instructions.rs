@@ -26,11 +26,7 @@ const ROUNDS: usize = 3;
 /// The rows of this build, and those of another one.
 pub(crate) fn rows(other: Option<&Path>) -> Vec<Row> {
     let mut rows = measure(&skiff::binary(), "");
-    rows.extend(
-        other
-            .into_iter()
-            .flat_map(|other| measure(other, ", the other build")),
-    );
+    rows.extend(other.into_iter().flat_map(|other| measure(other, ", the other build")));
     rows
 }
 
@@ -38,13 +34,7 @@ fn measure(binary: &Path, suffix: &str) -> Vec<Row> {
     let mut server = Counted::start(binary);
     let identity = [server.cluster.identity_of(0)];
     let creates = server.for_each_request("create", |round, requests| {
-        load::drive(
-            &identity,
-            CONNECTIONS,
-            requests,
-            201,
-            create(&format!("r{round}")),
-        );
+        load::drive(&identity, CONNECTIONS, requests, 201, create(&format!("r{round}")));
     });
     let gets = server.for_each_request("get", |_, requests| {
         let get = |_| Call::get(&format!("{CONFIG_MAPS}/r0-0"));
@@ -76,13 +66,9 @@ fn deploy(cluster: &Cluster, name: &str, replicas: u32) {
         wait::pause(Duration::from_secs(1));
         let status = api.get(&format!("{deployments}/{name}"))["status"].take();
         let is_bound = || {
-            items(&api.get("/api/v1/pods?fieldSelector=spec.nodeName%3D&limit=1"))
-                .next()
-                .is_none()
+            items(&api.get("/api/v1/pods?fieldSelector=spec.nodeName%3D&limit=1")).next().is_none()
         };
-        (status["replicas"] == replicas && is_bound())
-            .then_some(())
-            .ok_or(status.to_string())
+        (status["replicas"] == replicas && is_bound()).then_some(()).ok_or(status.to_string())
     });
 }
 
@@ -106,11 +92,7 @@ impl Counted {
             .expect("make it executable");
         cluster.server.kill();
         skiff::with_binary(&wrapper, || cluster.restart_server());
-        Self {
-            cluster,
-            profile,
-            dumps: 0,
-        }
+        Self { cluster, profile, dumps: 0 }
     }
 
     fn control(&self, flag: &str) {
@@ -130,17 +112,13 @@ impl Counted {
             fs::write(Path::new(&folder).join(name), &text).expect("save a profile");
         }
         let total = text.lines().find_map(|line| line.strip_prefix("summary: "));
-        total
-            .and_then(|total| total.trim().parse().ok())
-            .expect("the profile has a total")
+        total.and_then(|total| total.trim().parse().ok()).expect("the profile has a total")
     }
 
     /// Subtracts a round with few requests, which has the same handshakes.
     fn for_each_request(&mut self, name: &str, send: impl Fn(usize, Until)) -> Vec<f64> {
         let mut total = |round, more: u32| {
-            self.count(name, |_| {
-                send(round, Until::Sent((REQUESTS / 10 + more).into()))
-            })
+            self.count(name, |_| send(round, Until::Sent((REQUESTS / 10 + more).into())))
         };
         total(0, 0);
         let few = total(1, 0);

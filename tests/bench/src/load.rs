@@ -82,10 +82,7 @@ pub(crate) fn drive(
 
 /// A runtime with one thread, which leaves the other cores to the server.
 pub(crate) fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime")
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime")
 }
 
 impl Round {

@@ -13,10 +13,7 @@ const TICKS_PER_SECOND: u64 = 100;
 /// The commit under test, marked as dirty if the tree has changes.
 pub(crate) fn commit() -> String {
     let describe = ["describe", "--always", "--dirty"];
-    run(Command::new("git").args(describe).current_dir(root()))
-        .out
-        .trim()
-        .to_owned()
+    run(Command::new("git").args(describe).current_dir(root())).out.trim().to_owned()
 }
 
 /// A one-line description of the cores, processor, memory, kernel and Docker version.
@@ -46,10 +43,7 @@ pub(crate) fn cpu(pid: Pid) -> Duration {
     // The command name may contain spaces, so split after its closing parenthesis.
     let (_, fields) = stat.rsplit_once(") ").expect("a well-formed stat file");
     let fields: Vec<&str> = fields.split(' ').collect();
-    let ticks: u64 = [11, 12]
-        .iter()
-        .filter_map(|at| fields.get(*at)?.parse::<u64>().ok())
-        .sum();
+    let ticks: u64 = [11, 12].iter().filter_map(|at| fields.get(*at)?.parse::<u64>().ok()).sum();
     Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND)
 }
 
@@ -73,11 +67,7 @@ pub(crate) fn peak_mb(pid: Pid) -> f64 {
 
 /// Converts a `/proc` size such as `1234 kB`, in units of 1024 bytes, to MB.
 fn megabytes(text: &str) -> f64 {
-    let kilobytes: u32 = text
-        .trim_end_matches(" kB")
-        .trim()
-        .parse()
-        .expect("a size in kB");
+    let kilobytes: u32 = text.trim_end_matches(" kB").trim().parse().expect("a size in kB");
     f64::from(kilobytes) * 1.024 / 1000.0
 }
 
@@ -138,10 +128,7 @@ pub(crate) fn name(pid: Pid) -> Option<String> {
 /// Returns the new limit.
 pub(crate) fn allow_descriptors(wanted: u64) -> u64 {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    let limit = |current, maximum| Rlimit {
-        current: Some(current),
-        maximum,
-    };
+    let limit = |current, maximum| Rlimit { current: Some(current), maximum };
     let least = maximum.map_or(wanted, |maximum| maximum.max(wanted));
     let raised = maximum.map(|_| least);
     if setrlimit(Resource::Nofile, limit(wanted, raised)).is_ok() {

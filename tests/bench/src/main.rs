@@ -66,40 +66,21 @@ const BENCHES: [Bench; 38] = [
     bench("churn", |_| churn::rows()),
     bench("roles", |_| roles::rows()),
     bench("api", |_| api::rows()),
-    Bench {
-        name: "api3",
-        with: Some("api"),
-        measure: |_| api3::rows(),
-    },
-    bench("httproute", |options| {
-        httproute::rows(options.bundle.as_deref())
-    }),
-    bench("baseline", |options| {
-        options
-            .binary
-            .as_deref()
-            .map(api::baseline)
-            .unwrap_or_default()
-    }),
-    bench("instructions", |options| {
-        instructions::rows(options.binary.as_deref())
-    }),
+    Bench { name: "api3", with: Some("api"), measure: |_| api3::rows() },
+    bench("httproute", |options| httproute::rows(options.bundle.as_deref())),
+    bench("baseline", |options| options.binary.as_deref().map(api::baseline).unwrap_or_default()),
+    bench("instructions", |options| instructions::rows(options.binary.as_deref())),
     bench("pods", |_| pods::rows()),
     bench("schedule", |options| schedule::rows(options.pods)),
     bench("scale", |options| scale::rows(options.nodes)),
     bench("fairness", |options| fairness::rows(options.rounds)),
     bench("journal", |_| diagnostics::journal()),
     bench("status", |options| {
-        let rows = options
-            .binary
-            .as_deref()
-            .map(|other| status::rows(other, options.pods));
+        let rows = options.binary.as_deref().map(|other| status::rows(other, options.pods));
         rows.unwrap_or_default()
     }),
     bench("plan", |options| diagnostics::large(options.pods)),
-    bench("deploy", |options| {
-        deploy::rows(options.rounds, options.binary.as_deref())
-    }),
+    bench("deploy", |options| deploy::rows(options.rounds, options.binary.as_deref())),
     bench("busy", |options| busy::rows(options.rounds)),
     bench("rollout", |_| rollout::rows()),
     bench("outage", |options| outage::rows(options.outages)),
@@ -152,19 +133,11 @@ const BENCHES: [Bench; 38] = [
         with: Some("versus"),
         measure: |options| versus::pods(options.versus_rounds),
     },
-    Bench {
-        name: "versus-docker",
-        with: Some("versus"),
-        measure: |_| versus::docker::rows(),
-    },
+    Bench { name: "versus-docker", with: Some("versus"), measure: |_| versus::docker::rows() },
 ];
 
 const fn bench(name: &'static str, measure: Measure) -> Bench {
-    Bench {
-        name,
-        with: None,
-        measure,
-    }
+    Bench { name, with: None, measure }
 }
 
 fn main() -> ExitCode {

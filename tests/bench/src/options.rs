@@ -92,10 +92,8 @@ impl Options {
                 other => return Err(format!("unknown benchmark `{other}`")),
             }
         }
-        let comparison = options
-            .names
-            .iter()
-            .find(|name| ["baseline", "status"].contains(&name.as_str()));
+        let comparison =
+            options.names.iter().find(|name| ["baseline", "status"].contains(&name.as_str()));
         if let Some(name) = comparison.filter(|_| options.binary.is_none()) {
             return Err(format!("{name} needs --binary FILE"));
         }
@@ -118,8 +116,7 @@ fn at_least_one(flag: &str, text: Option<String>) -> Result<u32, String> {
 
 fn value<T: FromStr>(flag: &str, text: Option<String>) -> Result<T, String> {
     let text = text.ok_or_else(|| format!("{flag}: a value is required"))?;
-    text.parse()
-        .map_err(|_| format!("{flag}: `{text}` is not a number"))
+    text.parse().map_err(|_| format!("{flag}: `{text}` is not a number"))
 }
 
 #[cfg(test)]
@@ -132,19 +129,10 @@ mod tests {
         let cases = [
             ("", Ok((true, true, usual))),
             ("boot", Ok((true, false, usual))),
-            (
-                "pods --minutes 1",
-                Ok((false, true, [1, KILLS, OUTAGES, ROUNDS])),
-            ),
-            (
-                "boot --kills 3 pods",
-                Ok((true, true, [MINUTES, 3, OUTAGES, ROUNDS])),
-            ),
+            ("pods --minutes 1", Ok((false, true, [1, KILLS, OUTAGES, ROUNDS]))),
+            ("boot --kills 3 pods", Ok((true, true, [MINUTES, 3, OUTAGES, ROUNDS]))),
             ("--outages 4", Ok((true, true, [MINUTES, KILLS, 4, ROUNDS]))),
-            (
-                "--rounds 2 boot",
-                Ok((true, false, [MINUTES, KILLS, OUTAGES, 2])),
-            ),
+            ("--rounds 2 boot", Ok((true, false, [MINUTES, KILLS, OUTAGES, 2]))),
             ("--kills 0", Err("--kills: must be at least 1")),
             ("--kills", Err("--kills: a value is required")),
             ("--minutes soon", Err("--minutes: `soon` is not a number")),

@@ -20,10 +20,7 @@ const SERVED_MAX: f64 = 5.0;
 
 /// Runs the benchmark with this many outages and returns its result rows.
 pub(crate) fn rows(outages: u32) -> Vec<Row> {
-    REPLICAS
-        .into_iter()
-        .flat_map(|all| with(all, outages))
-        .collect()
+    REPLICAS.into_iter().flat_map(|all| with(all, outages)).collect()
 }
 
 /// The result rows for a Service with `all` replicas.
@@ -33,10 +30,7 @@ fn with(all: usize, outages: u32) -> Vec<Row> {
     let mut failing: BTreeMap<String, Vec<f64>> = BTreeMap::new();
     for number in 1..=outages {
         let replicas = testbed.replicas_at_stake();
-        assert!(
-            replicas >= all / 3,
-            "the node runs less than a third of the replicas"
-        );
+        assert!(replicas >= all / 3, "the node runs less than a third of the replicas");
         let load = testbed.load(REQUEST_INTERVAL);
         wait::pause(PAUSE);
         let (lost, began) = (SystemTime::now(), Instant::now());
@@ -66,8 +60,6 @@ fn with(all: usize, outages: u32) -> Vec<Row> {
         let what = format!("{all} replicas, {name}: until nothing fails");
         Row::new(&what, "s", seconds).at_most(SERVED_MAX)
     });
-    let rows = [whole, longest.at_most(SERVED_MAX)]
-        .into_iter()
-        .chain(failing);
+    let rows = [whole, longest.at_most(SERVED_MAX)].into_iter().chain(failing);
     rows.collect()
 }

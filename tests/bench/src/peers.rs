@@ -56,10 +56,7 @@ pub(crate) fn rows(settings: Settings, cuts: u32) -> Vec<Row> {
 fn summarize(samples: &[Sample], settings: Settings) -> Vec<Row> {
     let mut rows = Vec::new();
     for (at, first) in samples.iter().enumerate() {
-        if samples[..at]
-            .iter()
-            .any(|earlier| earlier.what == first.what)
-        {
+        if samples[..at].iter().any(|earlier| earlier.what == first.what) {
             continue;
         }
         let what = &first.what;
@@ -69,11 +66,7 @@ fn summarize(samples: &[Sample], settings: Settings) -> Vec<Row> {
             let values = Vec::from_iter(own.map(|sample| sample.value));
             Row::new(&format!("{what}: {orchestrator}"), first.unit, &values)
         });
-        let ratio = Row::new(
-            &format!("{what}: of Swarm's"),
-            "×",
-            &[ours.value / swarm.value],
-        );
+        let ratio = Row::new(&format!("{what}: of Swarm's"), "×", &[ours.value / swarm.value]);
         rows.extend([ours, swarm, nomad]);
         let target = TARGETS.iter().find(|(name, _)| name == what);
         rows.extend(target.map(|(_, limit)| match settings {
@@ -97,19 +90,10 @@ mod tests {
             value,
         };
         let [skiff, swarm, nomad] = Orchestrator::ALL;
-        let samples = [
-            (skiff, 1.0),
-            (swarm, 4.0),
-            (nomad, 7.0),
-            (skiff, 2.0),
-            (skiff, 9.0),
-        ]
-        .map(sample);
+        let samples =
+            [(skiff, 1.0), (swarm, 4.0), (nomad, 7.0), (skiff, 2.0), (skiff, 9.0)].map(sample);
         let rows = summarize(&samples, Settings::Defaults);
-        assert_eq!(
-            Vec::from_iter(rows.iter().map(|row| row.value)),
-            [2.0, 4.0, 7.0, 0.5]
-        );
+        assert_eq!(Vec::from_iter(rows.iter().map(|row| row.value)), [2.0, 4.0, 7.0, 0.5]);
         assert!(rows[3].target.is_some());
         assert!(summarize(&samples, Settings::Tuned)[3].target.is_none());
     }

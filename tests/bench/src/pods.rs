@@ -75,25 +75,16 @@ fn by_skiff() -> Duration {
     assert_eq!(answer.status, 200, "{}", answer.text());
     wait::until("50 pods are Ready", TIMEOUT, || {
         let pods = cluster.pods("default", "app=many");
-        let ready = pods
-            .iter()
-            .filter(|pod| condition(pod, "Ready") == "True")
-            .count();
-        if ready == PODS {
-            Ok(())
-        } else {
-            Err(format!("{ready} are Ready"))
-        }
+        let ready = pods.iter().filter(|pod| condition(pod, "Ready") == "True").count();
+        if ready == PODS { Ok(()) } else { Err(format!("{ready} are Ready")) }
     });
     began.elapsed()
 }
 
 /// Times a sandbox and a container for each pod through Docker's API directly.
 fn by_docker() -> Duration {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let docker = Docker::connect_with_local_defaults().expect("connect to Docker");
         let network = NetworkCreateRequest {
@@ -103,10 +94,7 @@ fn by_docker() -> Duration {
             ..NetworkCreateRequest::default()
         };
         let name: Arc<str> = network.name.as_str().into();
-        docker
-            .create_network(network)
-            .await
-            .expect("create a network");
+        docker.create_network(network).await.expect("create a network");
         let began = Instant::now();
         let in_flight = Arc::new(Semaphore::new(machine::cores() * 2));
         let pods: Vec<_> = (1..PODS)
@@ -114,10 +102,7 @@ fn by_docker() -> Duration {
                 let (docker, in_flight) = (docker.clone(), Arc::clone(&in_flight));
                 let network = Arc::clone(&name);
                 tokio::spawn(async move {
-                    let _permit = in_flight
-                        .acquire()
-                        .await
-                        .expect("the semaphore is never closed");
+                    let _permit = in_flight.acquire().await.expect("the semaphore is never closed");
                     let sandbox = start(&docker, IMAGE, &network).await;
                     start(&docker, IMAGE, &format!("container:{sandbox}")).await;
                 })
@@ -138,10 +123,8 @@ fn began_at() -> u128 {
 
 /// Creates and starts a container, and returns its id.
 pub(crate) async fn start(docker: &Docker, image: &str, network: &str) -> String {
-    let host_config = HostConfig {
-        network_mode: Some(network.to_owned()),
-        ..HostConfig::default()
-    };
+    let host_config =
+        HostConfig { network_mode: Some(network.to_owned()), ..HostConfig::default() };
     let body = ContainerCreateBody {
         image: Some(image.to_owned()),
         cmd: Some(vec!["/bin/sleep".to_owned(), "3600".to_owned()]),
@@ -150,14 +133,8 @@ pub(crate) async fn start(docker: &Docker, image: &str, network: &str) -> String
         ..ContainerCreateBody::default()
     };
     let options = CreateContainerOptions::default();
-    let created = docker
-        .create_container(Some(options), body)
-        .await
-        .expect("create");
+    let created = docker.create_container(Some(options), body).await.expect("create");
     let options = StartContainerOptions::default();
-    docker
-        .start_container(&created.id, Some(options))
-        .await
-        .expect("start");
+    docker.start_container(&created.id, Some(options)).await.expect("start");
     created.id
 }

@@ -40,22 +40,12 @@ impl Row {
         let at = |index: usize| sorted.get(index).copied().unwrap_or(f64::NAN);
         let spread = [at(0), at(sorted.len().saturating_sub(1))];
         let name = name.to_owned();
-        Self {
-            name,
-            value: at(sorted.len() / 2),
-            unit,
-            target: None,
-            spread,
-            absent: None,
-        }
+        Self { name, value: at(sorted.len() / 2), unit, target: None, spread, absent: None }
     }
 
     /// A row for a result that could not be measured. `why` is shown instead of a value.
     pub(crate) fn absent(name: &str, why: &'static str) -> Self {
-        Self {
-            absent: Some(why),
-            ..Self::new(name, "", &[])
-        }
+        Self { absent: Some(why), ..Self::new(name, "", &[]) }
     }
 
     /// Sets an upper limit as the goal.
@@ -90,12 +80,7 @@ impl Report {
     /// Creates a report for the current commit and machine.
     pub(crate) fn new(bench: &str, rows: Vec<Row>) -> Self {
         let bench = bench.to_owned();
-        Self {
-            bench,
-            commit: machine::commit(),
-            machine: machine::describe(),
-            rows,
-        }
+        Self { bench, commit: machine::commit(), machine: machine::describe(), rows }
     }
 }
 
@@ -104,15 +89,7 @@ impl fmt::Display for Report {
         writeln!(f, "## {} ({})\n{}", self.bench, self.commit, self.machine)?;
         writeln!(f, "| what | median | unit | target | lowest .. highest |")?;
         writeln!(f, "|---|---|---|---|---|")?;
-        for Row {
-            name,
-            value,
-            unit,
-            target,
-            spread: [low, high],
-            absent,
-        } in &self.rows
-        {
+        for Row { name, value, unit, target, spread: [low, high], absent } in &self.rows {
             if let Some(why) = absent {
                 writeln!(f, "| {name} | {why} | | | |")?;
                 continue;
@@ -127,10 +104,7 @@ impl fmt::Display for Report {
                 None => String::new(),
             };
             let [value, low, high] = [*value, *low, *high].map(short);
-            writeln!(
-                f,
-                "| {name} | {value} | {unit} | {target} | {low} .. {high} |"
-            )?;
+            writeln!(f, "| {name} | {value} | {unit} | {target} | {low} .. {high} |")?;
         }
         Ok(())
     }
@@ -175,12 +149,8 @@ mod tests {
             Row::new("missed", "", &[1.0]).at_most(0.0),
             Row::absent("etcd", "not installed"),
         ];
-        let report = Report {
-            bench: "b".to_owned(),
-            commit: "c".to_owned(),
-            machine: "m".to_owned(),
-            rows,
-        };
+        let report =
+            Report { bench: "b".to_owned(), commit: "c".to_owned(), machine: "m".to_owned(), rows };
         let expected = "\
             ## b (c)\nm\n\
             | what | median | unit | target | lowest .. highest |\n\

@@ -40,12 +40,7 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
         skiff.push(with_skiff(cluster, &format!("copy{round}"), &original));
         restic.push(with_restic(&minio, &endpoint, &password, &original));
     }
-    let ratios = Vec::from_iter(
-        skiff
-            .iter()
-            .zip(&restic)
-            .map(|(skiff, restic)| skiff / restic),
-    );
+    let ratios = Vec::from_iter(skiff.iter().zip(&restic).map(|(skiff, restic)| skiff / restic));
     vec![
         Row::new("skiff backup restore", "s", &skiff),
         Row::new("restic restore", "s", &restic),
@@ -60,9 +55,7 @@ fn connect(cluster: &Cluster, minio: &Minio, round_trip: Duration) -> String {
     let endpoint = format!("http://{address}");
     let secret = bucket::secret(&endpoint, minio.keys());
     let file = cluster.file("secret.json", &secret.to_string());
-    cluster
-        .skiff(&format!("apply -n kube-system -f {file}"))
-        .ok();
+    cluster.skiff(&format!("apply -n kube-system -f {file}")).ok();
     endpoint
 }
 
@@ -70,11 +63,7 @@ fn take_backups(cluster: &Cluster, password: &str) {
     cluster.apply(&[given::stateful_set("db", given::FOREVER, "local", "1Gi")]);
     cluster.wait_for_pods("default", "app=db", 1);
     let settings = "--to s3://plain/bench --namespaces default --suspend";
-    cluster
-        .skiff(&format!(
-            "backup schedule main {settings} --password-file {password}"
-        ))
-        .ok();
+    cluster.skiff(&format!("backup schedule main {settings} --password-file {password}")).ok();
     let directory = directory(cluster, CLAIM);
     let random = File::open("/dev/urandom").expect("random data");
     for number in 0..BACKUPS {
@@ -85,11 +74,8 @@ fn take_backups(cluster: &Cluster, password: &str) {
 }
 
 fn directory(cluster: &Cluster, claim: &str) -> std::path::PathBuf {
-    let field = |object: String, path| {
-        cluster
-            .skiff(&format!("get {object} -o jsonpath={{{path}}}"))
-            .ok()
-    };
+    let field =
+        |object: String, path| cluster.skiff(&format!("get {object} -o jsonpath={{{path}}}")).ok();
     let volume = field(format!("pvc/{claim}"), ".spec.volumeName");
     let path = field(format!("pv/{volume}"), ".spec.local.path");
     cluster.temp_dir().join("n0").join(path)
@@ -98,9 +84,7 @@ fn directory(cluster: &Cluster, claim: &str) -> std::path::PathBuf {
 fn with_skiff(cluster: &Cluster, copy: &str, original: &Path) -> f64 {
     fs::remove_dir_all(cluster.data().join("backup-cache")).expect("remove the server's cache");
     let began = Instant::now();
-    cluster
-        .skiff(&format!("backup restore pvc/{CLAIM} --as {copy}"))
-        .ok();
+    cluster.skiff(&format!("backup restore pvc/{CLAIM} --as {copy}")).ok();
     let seconds = began.elapsed().as_secs_f64();
     compare(original, &directory(cluster, copy));
     seconds

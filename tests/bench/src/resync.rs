@@ -43,11 +43,7 @@ impl Times {
     fn rows(&self, name: &str) -> Vec<Row> {
         vec![
             Row::new(&format!("{name}: from boot"), "s", &self.from_boot),
-            Row::new(
-                &format!("{name}: from the volume process's start"),
-                "s",
-                &self.from_process,
-            ),
+            Row::new(&format!("{name}: from the volume process's start"), "s", &self.from_process),
         ]
     }
 }
@@ -63,10 +59,7 @@ fn measure(rounds: u32) -> Times {
         dir.filter(|dir| dir.exists()).ok_or("it is not".to_owned())
     });
     (0..FILES).for_each(|file| write(&dir, file, FILE_MB, 0));
-    let mut times = Times {
-        from_boot: Vec::new(),
-        from_process: Vec::new(),
-    };
+    let mut times = Times { from_boot: Vec::new(), from_process: Vec::new() };
     for round in 1..=u64::from(rounds) {
         let secondary = hosts.wait_until_in_sync(CLAIM).secondaries[0];
         let marks = hosts.image(secondary, &volume).with_file_name("intents");
@@ -98,9 +91,7 @@ fn measure(rounds: u32) -> Times {
 fn write(dir: &Path, file: u64, megabytes: u64, round: u64) {
     let mut options = File::options();
     let options = options.write(true).create(true).truncate(false);
-    let file = options
-        .open(dir.join(file.to_string()))
-        .expect("open a file");
+    let file = options.open(dir.join(file.to_string())).expect("open a file");
     let data = (round + 1).to_be_bytes().repeat(MB / size_of::<u64>());
     for at in 0..megabytes {
         file.write_all_at(&data, at * MB as u64).expect("write");

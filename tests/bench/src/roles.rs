@@ -20,12 +20,8 @@ const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/ro
 pub(crate) fn rows() -> Vec<Row> {
     // Otherwise each of the two would be slowed to make room for the other.
     let cluster = Cluster::server_with(&["--user-cpu-share", "100"]);
-    let user = cluster.file(
-        "user",
-        &cluster
-            .skiff("user add ann --group team-7 --group staff")
-            .ok(),
-    );
+    let user =
+        cluster.file("user", &cluster.skiff("user add ann --group team-7 --group staff").ok());
     let (admin, user) = ([cluster.identity_of(0)], [Identity::of(user.as_ref())]);
     load::drive(&admin, 16, Until::Sent(1000), 201, |number| {
         let name = format!("team-{number}");
@@ -41,11 +37,7 @@ pub(crate) fn rows() -> Vec<Row> {
                 || rate(&admin, &format!("admin-{round}")),
             );
             // Alternate which of the two goes first.
-            if round % 2 == 0 {
-                of_user() / of_admin()
-            } else {
-                of_admin().recip() * of_user()
-            }
+            if round % 2 == 0 { of_user() / of_admin() } else { of_admin().recip() * of_user() }
         });
         Row::new(
             &format!("{name}, concurrency 64: user / administrator"),
@@ -57,8 +49,6 @@ pub(crate) fn rows() -> Vec<Row> {
     let get = |_| Call::get("/api/v1/namespaces/default/configmaps/warm-0");
     vec![
         row("get", &|who, _| load::drive(who, 64, ROUND, 200, get).rate),
-        row("create", &|who, prefix| {
-            load::drive(who, 64, ROUND, 201, create(prefix)).rate
-        }),
+        row("create", &|who, prefix| load::drive(who, 64, ROUND, 201, create(prefix)).rate),
     ]
 }

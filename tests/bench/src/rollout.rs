@@ -40,11 +40,7 @@ fn updates(testbed: &Testbed) -> Vec<Row> {
     for (name, account) in &accounts {
         log_failures(name, account);
         let what = format!("{UPDATES} rolling updates, {name}");
-        rows.push(Row::new(
-            &format!("{what}: requests"),
-            "",
-            &[count(account.sent)],
-        ));
+        rows.push(Row::new(&format!("{what}: requests"), "", &[count(account.sent)]));
         let failed = Row::new(&format!("{what}: failed"), "", &[count(account.failed)]);
         rows.push(failed.at_most(0.0));
         rows.push(Row::new(&format!("{what}: p50"), "ms", &[account.p50_ms]));
@@ -64,12 +60,7 @@ fn kills(testbed: &Testbed) -> Vec<Row> {
     let rows = accounts.iter().map(|(name, account)| {
         log_failures(name, account);
         let share = count(account.failed) * 100.0 / count(account.sent);
-        Row::new(
-            &format!("{KILLS} killed pods, {name}: failed"),
-            "%",
-            &[share],
-        )
-        .at_most(0.1)
+        Row::new(&format!("{KILLS} killed pods, {name}: failed"), "%", &[share]).at_most(0.1)
     });
     rows.collect()
 }

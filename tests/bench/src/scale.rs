@@ -38,18 +38,9 @@ pub(crate) fn rows(nodes: u32) -> Vec<Row> {
     let [small, large] = [nodes.div_ceil(10), nodes]
         .map(|nodes| Run::all(nodes.next_multiple_of(NODES_PER_NAMESPACE)));
     let ratios = [JOIN, START, START_CPU, REST_CPU, MEMORY].map(|name| {
-        let of = |rows: &[Row]| {
-            rows.iter()
-                .find(|row| row.name.ends_with(name))
-                .expect("a row")
-                .value
-        };
-        Row::new(
-            &format!("large / small: {name}"),
-            "×",
-            &[of(&large) / of(&small)],
-        )
-        .at_most(12.0)
+        let of =
+            |rows: &[Row]| rows.iter().find(|row| row.name.ends_with(name)).expect("a row").value;
+        Row::new(&format!("large / small: {name}"), "×", &[of(&large) / of(&small)]).at_most(12.0)
     });
     small.into_iter().chain(large).chain(ratios).collect()
 }
@@ -62,11 +53,7 @@ struct Run {
 
 impl Run {
     fn all(nodes: u32) -> Vec<Row> {
-        let mut run = Self {
-            nodes,
-            simulated: SimulatedCluster::start(),
-            rows: Vec::new(),
-        };
+        let mut run = Self { nodes, simulated: SimulatedCluster::start(), rows: Vec::new() };
         let (joined, nodes_mb) = run.grow();
         run.rest(joined, nodes_mb);
         run.kill_leader();
@@ -103,22 +90,13 @@ impl Run {
             None,
         );
 
-        let (namespaces, began, cpu) = (
-            self.nodes / NODES_PER_NAMESPACE,
-            Instant::now(),
-            machine::cpu(leader),
-        );
+        let (namespaces, began, cpu) =
+            (self.nodes / NODES_PER_NAMESPACE, Instant::now(), machine::cpu(leader));
         for number in 0..namespaces {
-            self.simulated
-                .add_pods(&format!("team-{number}"), DEPLOYMENTS, REPLICAS);
+            self.simulated.add_pods(&format!("team-{number}"), DEPLOYMENTS, REPLICAS);
         }
         self.add(START, "s", began.elapsed().as_secs_f64(), None);
-        self.add(
-            START_CPU,
-            "s",
-            (machine::cpu(leader) - cpu).as_secs_f64(),
-            None,
-        );
+        self.add(START_CPU, "s", (machine::cpu(leader) - cpu).as_secs_f64(), None);
         for name in (0..SERVICES).map(|number| format!("web-{number}")) {
             let service = json!({"metadata": {"name": name}, "spec": {"selector": {"app": name}, "ports": [{"port": 80}]}});
             api.create("/api/v1/namespaces/team-0/services", &service);
@@ -128,26 +106,16 @@ impl Run {
     }
 
     fn rest(&mut self, joined: u64, nodes_mb: f64) {
-        let (api, namespaces) = (
-            self.simulated.cluster.api(),
-            self.nodes / NODES_PER_NAMESPACE,
-        );
+        let (api, namespaces) = (self.simulated.cluster.api(), self.nodes / NODES_PER_NAMESPACE);
         let (term, began) = (servers::term(&self.simulated.cluster), Instant::now());
         self.simulated.add_server();
         self.simulated.add_server();
-        self.add(
-            "until two more servers vote",
-            "s",
-            began.elapsed().as_secs_f64(),
-            None,
-        );
+        self.add("until two more servers vote", "s", began.elapsed().as_secs_f64(), None);
         wait::pause(SETTLE);
         let leader = self.leader();
         self.add(REST_CPU, "cores", cores(leader, REST), Some(0.5));
-        let (all_mb, pods) = (
-            machine::resident_mb(leader),
-            f64::from(namespaces * DEPLOYMENTS * REPLICAS),
-        );
+        let (all_mb, pods) =
+            (machine::resident_mb(leader), f64::from(namespaces * DEPLOYMENTS * REPLICAS));
         self.add(MEMORY, "MB", all_mb, None);
         self.add(
             "leader's added memory for a running pod",
@@ -175,10 +143,8 @@ impl Run {
         let leader = cluster.leader();
         let survivor = cluster.identity_of((leader + 1) % 3);
         let api = cluster.api_of((leader + 1) % 3);
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let mut connection = runtime.block_on(survivor.connect()).expect("a connection");
         let write = Call::post(
             "/api/v1/namespaces/default/configmaps",
@@ -187,33 +153,15 @@ impl Run {
         let (before, killed, mut writes) = (revision(&api), Instant::now(), Vec::new());
         cluster.process(leader).kill();
         while killed.elapsed() < AFTER_KILL {
-            if runtime
-                .block_on(connection.send(&write))
-                .expect("a response")
-                .status
-                == 201
-            {
+            if runtime.block_on(connection.send(&write)).expect("a response").status == 201 {
                 writes.push(killed.elapsed().as_secs_f64());
             }
             wait::pause(Duration::from_millis(20));
         }
         writes.push(killed.elapsed().as_secs_f64());
-        let gap = writes
-            .windows(2)
-            .map(|pair| pair[1] - pair[0])
-            .fold(0.0, f64::max);
-        self.add(
-            "leader killed: until the first write",
-            "s",
-            writes[0],
-            Some(2.0),
-        );
-        self.add(
-            "leader killed: longest later gap between writes",
-            "s",
-            gap,
-            Some(2.0),
-        );
+        let gap = writes.windows(2).map(|pair| pair[1] - pair[0]).fold(0.0, f64::max);
+        self.add("leader killed: until the first write", "s", writes[0], Some(2.0));
+        self.add("leader killed: longest later gap between writes", "s", gap, Some(2.0));
         self.add(
             "leader killed: nodes falsely unreachable",
             "",

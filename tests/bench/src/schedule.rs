@@ -53,9 +53,7 @@ fn alone(pods: u32, shape: &str, target: f64) -> Vec<Row> {
         figures
     });
     let row = |what: &str, unit, field: &str| {
-        let figures = rounds
-            .each_ref()
-            .map(|round| round[field].as_f64().unwrap_or(f64::NAN));
+        let figures = rounds.each_ref().map(|round| round[field].as_f64().unwrap_or(f64::NAN));
         Row::new(&format!("alone, {shape}: {what}"), unit, &figures)
     };
     vec![
@@ -76,10 +74,7 @@ fn durable(pods: u32, servers: usize, target: f64) -> Vec<Row> {
     (0..servers).for_each(|at| cluster.start_server_again(at));
     (0..servers).for_each(|at| cluster.wait_for_server(at));
     let leader = cluster.leader();
-    let (api, pid) = (
-        Api::new(cluster.identity_of(leader)),
-        cluster.process(leader).pid(),
-    );
+    let (api, pid) = (Api::new(cluster.identity_of(leader)), cluster.process(leader).pid());
     let nodes = Until::Sent((pods / PODS_PER_NODE).into());
     load::drive(&[cluster.identity_of(leader)], 64, nodes, 201, node);
     let (began, before) = (Instant::now(), machine::cpu(pid));
@@ -87,25 +82,15 @@ fn durable(pods: u32, servers: usize, target: f64) -> Vec<Row> {
     wait::until("all pods are bound", WAIT_MAX, || {
         wait::pause(POLL_INTERVAL);
         let waiting = api.get("/api/v1/pods?fieldSelector=spec.nodeName%3D&limit=1");
-        items(&waiting)
-            .next()
-            .map_or(Ok(()), |pod| Err(pod["status"].to_string()))
+        items(&waiting).next().map_or(Ok(()), |pod| Err(pod["status"].to_string()))
     });
     let (pods, cpu) = (f64::from(pods), machine::cpu(pid).saturating_sub(before));
     let row =
         |what, unit, figure| Row::new(&format!("{servers} server(s): {what}"), unit, &[figure]);
     vec![
         row("bound", "/s", pods / began.elapsed().as_secs_f64()).at_least(target),
-        row(
-            "CPU of the leader for a pod",
-            "µs",
-            cpu.as_secs_f64() * 1e6 / pods,
-        ),
-        row(
-            "all memory of the leader, for a pod",
-            "KB",
-            machine::resident_mb(pid) * 1000.0 / pods,
-        ),
+        row("CPU of the leader for a pod", "µs", cpu.as_secs_f64() * 1e6 / pods),
+        row("all memory of the leader, for a pod", "KB", machine::resident_mb(pid) * 1000.0 / pods),
     ]
 }
 

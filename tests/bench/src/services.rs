@@ -47,18 +47,12 @@ pub(crate) fn rows() -> Vec<Row> {
     let mut rows = vec![
         Row::new("services with ten endpoints each", "", &[count(SERVICES)]),
         Row::new(&format!("{name}, p50"), "ms", &ready),
-        Row::new(
-            &format!("{name}, p99 (of {ROUNDS}: the longest)"),
-            "ms",
-            &[slowest],
-        )
-        .at_most(200.0),
+        Row::new(&format!("{name}, p99 (of {ROUNDS}: the longest)"), "ms", &[slowest])
+            .at_most(200.0),
         Row::new("requests while pods were removed", "", &[count(asked)]),
         Row::new("of these sent to a pod that had gone", "", &[count(stale)]).at_most(0.0),
     ];
-    let services: Vec<String> = (0..SERVICES)
-        .map(|number| format!("other-{number}"))
-        .collect();
+    let services: Vec<String> = (0..SERVICES).map(|number| format!("other-{number}")).collect();
     rows.extend(dns::rows(testbed.resolver(), &services));
     rows
 }
@@ -123,9 +117,7 @@ impl ServicesTestbed {
         wait::pause(AFTER);
         let accounts = stop(loads);
         let reached = accounts.iter().map(|account| {
-            let late = account
-                .failures_since(0)
-                .map(|one| one.sent_ms + one.took_ms);
+            let late = account.failures_since(0).map(|one| one.sent_ms + one.took_ms);
             late.max().unwrap_or(0).saturating_sub(ready_ms)
         });
         let reached = reached.max().unwrap_or(0);

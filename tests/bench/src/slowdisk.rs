@@ -46,13 +46,9 @@ fn slow_disks(minutes: u32) -> Vec<Row> {
     let leader = [cluster.identity_of(cluster.leader())];
     create_objects(&leader, FEW);
     let before = term(&cluster);
-    let writes = load::drive(
-        &leader,
-        LIGHT,
-        Until::Elapsed(MINUTE * minutes),
-        200,
-        |at| update(at % FEW, at),
-    );
+    let writes = load::drive(&leader, LIGHT, Until::Elapsed(MINUTE * minutes), 200, |at| {
+        update(at % FEW, at)
+    });
     let elections = term(&cluster).saturating_sub(before);
     let delay_ms = DELAY.as_secs_f64() * 1000.0;
     assert!(
@@ -64,11 +60,7 @@ fn slow_disks(minutes: u32) -> Vec<Row> {
     let name = format!("fdatasync of 200 ms, {minutes} min of writes");
     vec![
         Row::new(&format!("{name}: elections"), "", &[number(elections)]).at_most(0.0),
-        Row::new(
-            &format!("{name}: writes"),
-            "",
-            &[number(writes.count as u64)],
-        ),
+        Row::new(&format!("{name}: writes"), "", &[number(writes.count as u64)]),
         Row::new(&format!("{name}: p50"), "ms", &[writes.p50_ms]),
         Row::new(&format!("{name}: p99"), "ms", &[writes.p99_ms]),
     ]

@@ -46,21 +46,15 @@ pub(crate) fn rows(other: &Path, pods: u32) -> Vec<Row> {
     restart(cluster);
     let own_ready = times(cluster);
     let compare = |(state, own, other): (&str, Vec<f64>, Vec<f64>)| {
-        let other = Row::new(
-            &format!("status, {pods} {state} pods: the other build"),
-            "ms",
-            &other,
-        );
+        let other =
+            Row::new(&format!("status, {pods} {state} pods: the other build"), "ms", &other);
         let own = Row::new(&format!("status, {pods} {state} pods"), "ms", &own);
         [own.at_most(other.value), other]
     };
-    [
-        ("pending", own_pending, other_pending),
-        ("ready", own_ready, other_ready),
-    ]
-    .into_iter()
-    .flat_map(compare)
-    .collect()
+    [("pending", own_pending, other_pending), ("ready", own_ready, other_ready)]
+        .into_iter()
+        .flat_map(compare)
+        .collect()
 }
 
 fn restart(cluster: &mut Cluster) {
@@ -69,26 +63,20 @@ fn restart(cluster: &mut Cluster) {
 }
 
 fn wait_for_all(cluster: &Cluster, count: &str) {
-    wait::until(
-        &format!("all Deployments have their {count}"),
-        WAIT_MAX,
-        || {
-            wait::pause(Duration::from_secs(2));
-            let is_done =
-                items(&cluster.api().get(DEPLOYMENTS)).all(|one| one["status"][count] == REPLICAS);
-            is_done.then_some(()).ok_or(String::new())
-        },
-    );
+    wait::until(&format!("all Deployments have their {count}"), WAIT_MAX, || {
+        wait::pause(Duration::from_secs(2));
+        let is_done =
+            items(&cluster.api().get(DEPLOYMENTS)).all(|one| one["status"][count] == REPLICAS);
+        is_done.then_some(()).ok_or(String::new())
+    });
 }
 
 fn make_ready(cluster: &Cluster) {
     loop {
-        let page = cluster.api().get(&format!(
-            "{PODS}?limit=5000&fieldSelector=status.phase%3DPending"
-        ));
-        let names: std::sync::Arc<[String]> = items(&page)
-            .map(|pod| text(&pod["metadata"]["name"]))
-            .collect();
+        let page =
+            cluster.api().get(&format!("{PODS}?limit=5000&fieldSelector=status.phase%3DPending"));
+        let names: std::sync::Arc<[String]> =
+            items(&page).map(|pod| text(&pod["metadata"]["name"])).collect();
         let ready = json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
         load::drive(
             &[cluster.identity_of(0)],

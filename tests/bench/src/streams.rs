@@ -25,24 +25,15 @@ pub(crate) fn rows(megabytes: u32) -> Vec<Row> {
     let mut cluster = Cluster::with_agents(1);
     cluster.docker.busybox_image(BUSYBOX);
     let pod = given::pod("host", "/bin/busybox --install -s /bin; exec sleep 86400");
-    cluster
-        .api()
-        .create("/api/v1/namespaces/default/pods", &pod);
+    cluster.api().create("/api/v1/namespaces/default/pods", &pod);
     let pod = cluster.wait_for_pods("default", "app=host", 1).remove(0);
     let id = text(&pod["status"]["containerStatuses"][0]["containerID"]).replace("docker://", "");
-    let pids = [
-        cluster.server.pid(),
-        cluster.agent(&text(&pod["spec"]["nodeName"])).pid(),
-    ];
+    let pids = [cluster.server.pid(), cluster.agent(&text(&pod["spec"]["nodeName"])).pid()];
     let shell = |line: &str| {
         let mut command = Command::new("sh");
         command.args(["-c", line]).current_dir(cluster.temp_dir());
-        command
-            .env("K", installed("kubectl-1.37/bin/kubectl"))
-            .env("ID", &id);
-        command
-            .env("KUBECONFIG", cluster.kubeconfig())
-            .env("HOME", cluster.temp_dir());
+        command.env("K", installed("kubectl-1.37/bin/kubectl")).env("ID", &id);
+        command.env("KUBECONFIG", cluster.kubeconfig()).env("HOME", cluster.temp_dir());
         command
     };
     let [ours, dockers] =
@@ -52,17 +43,12 @@ pub(crate) fn rows(megabytes: u32) -> Vec<Row> {
         Row::new("echo of a key, p99: docker exec", "ms", &[dockers]),
         Row::new("echo of a key, p99: difference", "ms", &[ours - dockers]).at_most(5.0),
     ];
-    let sum = run(&mut shell(&format!(
-        "head -c {megabytes}MB /dev/urandom | tee sent | sha256sum"
-    )))
-    .ok();
+    let sum =
+        run(&mut shell(&format!("head -c {megabytes}MB /dev/urandom | tee sent | sha256sum"))).ok();
     let before = pids.map(resident_mb);
     let mut peaks = before;
     for (way, lines) in [
-        (
-            "to the pod",
-            ["$K cp sent host:/a", "docker cp sent $ID:/b"],
-        ),
+        ("to the pod", ["$K cp sent host:/a", "docker cp sent $ID:/b"]),
         ("from the pod", ["$K cp host:a a", "docker cp $ID:/b b"]),
     ] {
         let [ours, dockers] = lines.map(|line| {
@@ -75,15 +61,8 @@ pub(crate) fn rows(megabytes: u32) -> Vec<Row> {
         rows.push(Row::new(&name("docker cp"), "MB/s", &[dockers]));
         rows.push(Row::new(&name("ratio"), "×", &[ours / dockers]).at_least(0.5));
     }
-    assert_eq!(
-        run(&mut shell("sha256sum <a")).ok(),
-        sum,
-        "the copy differs"
-    );
-    for (at, name) in ["memory growth: server", "memory growth: agent"]
-        .into_iter()
-        .enumerate()
-    {
+    assert_eq!(run(&mut shell("sha256sum <a")).ok(), sum, "the copy differs");
+    for (at, name) in ["memory growth: server", "memory growth: agent"].into_iter().enumerate() {
         rows.push(Row::new(name, "MB", &[peaks[at] - before[at]]).at_most(5.0));
     }
     rows
@@ -102,11 +81,8 @@ fn seconds(mut command: Command, pids: [Pid; 2], peaks: &mut [f64; 2]) -> f64 {
 }
 
 fn echo_p99_ms(mut command: Command) -> f64 {
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the client starts");
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the client starts");
     let (mut input, mut output) = child.stdin.take().zip(child.stdout.take()).expect("pipes");
     let echoes = (0..=KEYS).map(move |_| {
         wait::pause(INTERVAL);

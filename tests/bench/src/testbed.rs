@@ -67,15 +67,9 @@ impl Testbed {
             world.docker(node).invoke(&["load", "--input", &image]).ok();
         }
         let api = world.cluster.api();
-        api.create(
-            "/apis/apps/v1/namespaces/default/deployments",
-            &deployment(replicas),
-        );
+        api.create("/apis/apps/v1/namespaces/default/deployments", &deployment(replicas));
         let service = api.create("/api/v1/namespaces/default/services", &service());
-        api.create(
-            "/apis/networking.k8s.io/v1/namespaces/default/ingresses",
-            &ingress(),
-        );
+        api.create("/apis/networking.k8s.io/v1/namespaces/default/ingresses", &ingress());
         let testbed = Self {
             gateway: format!("{}:{GATEWAY_PORT}", world.hosts().address(0)),
             service: format!("{}:80", text(&service["spec"]["clusterIP"])),
@@ -110,24 +104,20 @@ impl Testbed {
 
     /// Waits until one second of load passes without a failure.
     fn wait_until_reached(&self) {
-        wait::until(
-            "the service is reachable on every path",
-            READY_TIMEOUT,
-            || {
-                let load = self.load(Duration::from_millis(10));
-                wait::pause(Duration::from_secs(1));
-                let accounts = load.stop();
-                let failed: u64 = accounts.values().map(|account| account.failed).sum();
-                let why = || {
-                    let mut all = accounts.iter().flat_map(|(name, account)| {
-                        let first = account.failures.first();
-                        first.map(|failure| format!("{name}: {}", failure.why))
-                    });
-                    all.next().unwrap_or_default()
-                };
-                if failed == 0 { Ok(()) } else { Err(why()) }
-            },
-        );
+        wait::until("the service is reachable on every path", READY_TIMEOUT, || {
+            let load = self.load(Duration::from_millis(10));
+            wait::pause(Duration::from_secs(1));
+            let accounts = load.stop();
+            let failed: u64 = accounts.values().map(|account| account.failed).sum();
+            let why = || {
+                let mut all = accounts.iter().flat_map(|(name, account)| {
+                    let first = account.failures.first();
+                    first.map(|failure| format!("{name}: {}", failure.why))
+                });
+                all.next().unwrap_or_default()
+            };
+            if failed == 0 { Ok(()) } else { Err(why()) }
+        });
     }
 
     /// Triggers a rolling update and waits for it to complete.
@@ -150,12 +140,7 @@ impl Testbed {
             let deployment = api.get(DEPLOYMENT);
             let status = &deployment["status"];
             let seen = status["observedGeneration"] == deployment["metadata"]["generation"];
-            let all = [
-                "replicas",
-                "updatedReplicas",
-                "readyReplicas",
-                "availableReplicas",
-            ];
+            let all = ["replicas", "updatedReplicas", "readyReplicas", "availableReplicas"];
             let whole = all.iter().all(|field| status[field] == self.replicas);
             let pods = self.pods();
             if seen && whole && pods.len() == self.replicas {
@@ -204,9 +189,7 @@ impl Testbed {
                 pods.filter(|pod| condition(pod, "Ready") == "True" && node_of(pod) != LOST);
             let names: BTreeSet<_> = ready.map(|pod| text(&pod["metadata"]["name"])).collect();
             let count = names.len();
-            (count >= self.replicas)
-                .then_some(names)
-                .ok_or(format!("only {count} are ready"))
+            (count >= self.replicas).then_some(names).ok_or(format!("only {count} are ready"))
         });
         let service = &self.service;
         netns::inside(&namespace, || {
@@ -214,10 +197,7 @@ impl Testbed {
                 for _ in 0..self.replicas {
                     pending.remove(&replica_behind(service).map_err(|why| why.to_string())?);
                 }
-                pending
-                    .is_empty()
-                    .then_some(())
-                    .ok_or(format!("no response from {pending:?}"))
+                pending.is_empty().then_some(()).ok_or(format!("no response from {pending:?}"))
             });
         });
     }
@@ -288,10 +268,7 @@ fn ingress() -> Value {
 /// Logs the first few failed requests to stderr.
 pub(crate) fn log_failures(name: &str, account: &StreamStats) {
     for failure in account.failures.iter().take(5) {
-        eprintln!(
-            "{name}: failed after {} ms: {}",
-            failure.took_ms, failure.why
-        );
+        eprintln!("{name}: failed after {} ms: {}", failure.took_ms, failure.why);
     }
 }
 

@@ -94,10 +94,7 @@ pub(crate) fn schedule(rounds: u32) -> Vec<Row> {
 
 /// Measures starting pods on one node that has their image.
 pub(crate) fn pods(rounds: u32) -> Vec<Row> {
-    let figures = [
-        ("1 pod ready", "s", None),
-        ("20 pods ready", "s", Some(1.5)),
-    ];
+    let figures = [("1 pod ready", "s", None), ("20 pods ready", "s", Some(1.5))];
     let archive = sides::image_archive();
     compare(figures, rounds, |side| {
         side.with_node(&archive, |server| {

@@ -31,10 +31,7 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
         CLASSES.map(|class| Client::in_pod(&hosts.world.cluster, "default", &format!("{class}-0")));
     let volume = hosts.wait_until_in_sync(CLAIM);
     // A local volume is a directory in the data directory.
-    let dirs = [
-        hosts.data_dir(0),
-        hosts.mount_point(&volume).expect("a mount").join("data"),
-    ];
+    let dirs = [hosts.data_dir(0), hosts.mount_point(&volume).expect("a mount").join("data")];
     let (mut rates, mut latencies) = ([vec![], vec![]], [vec![], vec![]]);
     let mut scrubbed = Vec::new();
     for _ in 0..rounds {
@@ -44,19 +41,11 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
         }
         scrubbed.push(during_scrubs(&hosts, || pgbench(&clients[1])));
     }
-    assert_eq!(
-        hosts.wait_until_in_sync(CLAIM),
-        volume,
-        "both copies stayed in sync"
-    );
+    assert_eq!(hosts.wait_until_in_sync(CLAIM), volume, "both copies stayed in sync");
     let mut rows = Vec::new();
     for (at, class) in CLASSES.iter().enumerate() {
         rows.push(Row::new(&format!("{class}: pgbench"), "tx/s", &rates[at]));
-        rows.push(Row::new(
-            &format!("{class}: 8 KiB and fdatasync"),
-            "ms",
-            &latencies[at],
-        ));
+        rows.push(Row::new(&format!("{class}: 8 KiB and fdatasync"), "ms", &latencies[at]));
     }
     let relative = ratios(&rates[1], &rates[0]);
     rows.push(Row::new("pgbench, replicated to local", "x", &relative).at_least(0.65));
@@ -77,11 +66,7 @@ fn during_scrubs(hosts: &StorageHosts, work: impl FnOnce() -> f64 + Send) -> f64
     std::thread::scope(|scope| {
         let working = scope.spawn(work);
         while !working.is_finished() {
-            hosts
-                .world
-                .cluster
-                .skiff(&format!("volume scrub {CLAIM}"))
-                .ok();
+            hosts.world.cluster.skiff(&format!("volume scrub {CLAIM}")).ok();
         }
         working.join().expect("pgbench")
     })
@@ -89,10 +74,7 @@ fn during_scrubs(hosts: &StorageHosts, work: impl FnOnce() -> f64 + Send) -> f64
 
 fn peak_mb(hosts: &StorageHosts) -> f64 {
     let processes = (0..HOSTS).flat_map(|host| copies::processes(&hosts.data_dir(host)));
-    processes
-        .map(machine::peak_mb)
-        .reduce(f64::max)
-        .expect("a volume process")
+    processes.map(machine::peak_mb).reduce(f64::max).expect("a volume process")
 }
 
 /// The mean time to overwrite and sync one page of a write-ahead log.

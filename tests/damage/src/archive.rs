@@ -172,10 +172,7 @@ pub fn assert_confined(cases: Cases, unpack: impl Fn(&[u8], &Path) -> io::Result
         fs::create_dir(&to).unwrap();
         let outcome = unpack(&encode(&entries, root), &to);
         let after = describe(root, Some(&to));
-        assert_eq!(
-            after, before,
-            "changed outside the destination: {outcome:?}"
-        );
+        assert_eq!(after, before, "changed outside the destination: {outcome:?}");
         to.read_dir().unwrap().next().is_some()
     });
 }
@@ -187,10 +184,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "changed outside the destination")]
     fn an_unpacker_that_follows_symlinks_is_detected() {
-        let cases = Cases {
-            count: 150,
-            deep_percent: 0,
-        };
+        let cases = Cases { count: 150, deep_percent: 0 };
         assert_confined(cases, |bytes, to| {
             for entry in tar::Archive::new(bytes).entries()? {
                 let mut entry = entry?;

@@ -40,9 +40,7 @@ impl Cases {
 
     /// Like [`Cases::bytes`] for text. Invalid UTF-8 becomes the multi-byte replacement character.
     pub fn text(self, valid: &str, test: impl Fn(&str) -> bool) {
-        self.bytes(valid.as_bytes(), |bytes| {
-            test(&String::from_utf8_lossy(bytes))
-        });
+        self.bytes(valid.as_bytes(), |bytes| test(&String::from_utf8_lossy(bytes)));
     }
 
     /// Like [`Cases::bytes`] for a format with blocks of `block` bytes. Half of the cuts are on block boundaries.
@@ -163,10 +161,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "only 0% of the inputs")]
     fn a_test_fails_if_every_input_is_rejected_at_once() {
-        let cases = Cases {
-            count: 50,
-            deep_percent: 1,
-        };
+        let cases = Cases { count: 50, deep_percent: 1 };
         cases.text("valid", |text| text == "valid");
     }
 }

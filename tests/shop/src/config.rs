@@ -35,13 +35,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    const ALL: [Self; 5] = [
-        Self::User,
-        Self::Cart,
-        Self::Payment,
-        Self::Order,
-        Self::Front,
-    ];
+    const ALL: [Self; 5] = [Self::User, Self::Cart, Self::Payment, Self::Order, Self::Front];
 
     /// The service's name on the command line and in its responses.
     pub(crate) const fn name(self) -> &'static str {
@@ -112,9 +106,7 @@ impl Config {
             neighbours,
             ready_after: seconds("--ready-after", ready_after)?.unwrap_or_default(),
             fail_after: seconds("--fail-after", fail_after)?,
-            instance: env("POD_NAME")
-                .or_else(|| env("HOSTNAME"))
-                .unwrap_or_default(),
+            instance: env("POD_NAME").or_else(|| env("HOSTNAME")).unwrap_or_default(),
             version: env("SHOP_VERSION").unwrap_or_else(|| "dev".to_owned()),
         })
     }
@@ -124,9 +116,7 @@ impl Config {
 fn flags(mut args: impl Iterator<Item = String>) -> Result<BTreeMap<String, String>, String> {
     let mut flags = BTreeMap::new();
     while let Some(flag) = args.next() {
-        let value = args
-            .next()
-            .ok_or_else(|| format!("{flag}: missing value"))?;
+        let value = args.next().ok_or_else(|| format!("{flag}: missing value"))?;
         flags.insert(flag, value);
     }
     Ok(flags)
@@ -134,9 +124,7 @@ fn flags(mut args: impl Iterator<Item = String>) -> Result<BTreeMap<String, Stri
 
 fn seconds(flag: &str, value: Option<String>) -> Result<Option<Duration>, String> {
     let Some(text) = value else { return Ok(None) };
-    let seconds = text
-        .parse()
-        .map_err(|_| format!("{flag} {text}: not a number of seconds"))?;
+    let seconds = text.parse().map_err(|_| format!("{flag} {text}: not a number of seconds"))?;
     Ok(Some(Duration::from_secs(seconds)))
 }
 
@@ -146,30 +134,21 @@ mod tests {
 
     fn parse(line: &str, env: &[(&str, &str)]) -> Result<Config, String> {
         let lookup = |name: &str| {
-            env.iter()
-                .find(|(key, _)| *key == name)
-                .map(|(_, value)| (*value).to_owned())
+            env.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned())
         };
         Config::parse(line.split_whitespace().map(str::to_owned), lookup)
     }
 
     #[test]
     fn flags_win_over_the_environment() {
-        let env = [
-            ("LISTEN", "127.0.0.1:1"),
-            ("CART_ADDR", "cart:80"),
-            ("SHOP_VERSION", "v2"),
-        ];
+        let env = [("LISTEN", "127.0.0.1:1"), ("CART_ADDR", "cart:80"), ("SHOP_VERSION", "v2")];
         let config = parse("order --listen 127.0.0.1:9 --user u:80", &env).unwrap_or_else(|why| {
             panic!("{why}");
         });
         assert_eq!(config.listen.port(), 9);
         assert_eq!(config.version, "v2");
-        let neighbours: Vec<_> = config
-            .neighbours
-            .iter()
-            .map(|(role, at)| (*role, &**at))
-            .collect();
+        let neighbours: Vec<_> =
+            config.neighbours.iter().map(|(role, at)| (*role, &**at)).collect();
         assert_eq!(neighbours, [(Role::User, "u:80"), (Role::Cart, "cart:80")]);
     }
 
@@ -180,10 +159,7 @@ mod tests {
             ("shipping", "unknown service `shipping`"),
             ("user --listen", "--listen: missing value"),
             ("user --listen here", "--listen here: not an address:port"),
-            (
-                "user --fail-after soon",
-                "--fail-after soon: not a number of seconds",
-            ),
+            ("user --fail-after soon", "--fail-after soon: not a number of seconds"),
             ("user --colour red", "unknown flag `--colour`"),
         ];
         for (line, expected) in cases {

@@ -64,10 +64,7 @@ pub(crate) struct IncomingRequest {
 impl<'a> Connection<'a> {
     /// Wraps a newly accepted connection.
     pub(crate) fn new(stream: &'a TcpStream) -> Self {
-        Self {
-            stream,
-            reader: BufReader::new(stream),
-        }
+        Self { stream, reader: BufReader::new(stream) }
     }
 
     /// Waits for the start of the next request. Returns `false` if the peer closed the connection or stayed idle too
@@ -124,29 +121,21 @@ fn parse_head(head: &mut impl BufRead) -> io::Result<Head> {
         return Err(invalid("not an HTTP request"));
     };
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let request = Request {
-        method: method.to_owned(),
-        path: path.to_owned(),
-        query: query.to_owned(),
-    };
+    let request =
+        Request { method: method.to_owned(), path: path.to_owned(), query: query.to_owned() };
     let (mut keep, mut body) = (version == "HTTP/1.1", Body::None);
     while let Some((name, value)) = header(head)? {
         match name.to_ascii_lowercase().as_str() {
             "connection" if value.eq_ignore_ascii_case("close") => keep = false,
             "content-length" => {
-                let length = value
-                    .parse()
-                    .map_err(|_| invalid("invalid Content-Length"))?;
+                let length = value.parse().map_err(|_| invalid("invalid Content-Length"))?;
                 body = Body::Length(length);
             }
             "transfer-encoding" => body = Body::Chunked,
             _ => {}
         }
     }
-    Ok(Head {
-        incoming: IncomingRequest { request, keep },
-        body,
-    })
+    Ok(Head { incoming: IncomingRequest { request, keep }, body })
 }
 
 /// Reads the next header; `None` at the end of the headers.
@@ -219,10 +208,7 @@ pub(crate) fn call(address: &str, method: &str, target: &str) -> io::Result<Resp
     let resolved = address.to_socket_addrs()?.next().ok_or_else(unknown)?;
     let mut stream = connect(resolved)?;
     stream.set_read_timeout(Some(IO_TIMEOUT))?;
-    write!(
-        stream,
-        "{method} {target} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n"
-    )?;
+    write!(stream, "{method} {target} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n")?;
 
     let mut answer = BufReader::new(stream.take(RESPONSE_BYTES_MAX));
     let mut first = String::new();
@@ -232,10 +218,7 @@ pub(crate) fn call(address: &str, method: &str, target: &str) -> io::Result<Resp
     while header(&mut answer)?.is_some() {}
     let mut body = String::new();
     answer.read_to_string(&mut body)?;
-    Ok(Response {
-        status,
-        body: body.trim_end().to_owned(),
-    })
+    Ok(Response { status, body: body.trim_end().to_owned() })
 }
 
 fn connect(address: SocketAddr) -> io::Result<TcpStream> {
@@ -262,10 +245,7 @@ mod tests {
         let incoming = head.unwrap_or_else(|err| panic!("{err}")).incoming;
         let request = incoming.request;
         assert_eq!((&*request.method, &*request.path), ("POST", "/cart/ann"));
-        assert_eq!(
-            (request.param("item"), request.param("x")),
-            (Some("tea"), None)
-        );
+        assert_eq!((request.param("item"), request.param("x")), (Some("tea"), None));
     }
 
     #[test]
@@ -275,11 +255,7 @@ mod tests {
             ("HTTP/1.0\r\n", false, Body::None),
             ("HTTP/1.1\r\nConnection: Close\r\n", false, Body::None),
             ("HTTP/1.1\r\ncontent-length: 3\r\n", true, Body::Length(3)),
-            (
-                "HTTP/1.1\r\nTransfer-Encoding: chunked\r\n",
-                true,
-                Body::Chunked,
-            ),
+            ("HTTP/1.1\r\nTransfer-Encoding: chunked\r\n", true, Body::Chunked),
         ];
         for (rest, keep, body) in cases {
             let head = parse(&format!("GET / {rest}\r\n")).unwrap_or_else(|err| panic!("{err}"));

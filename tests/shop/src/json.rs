@@ -58,10 +58,7 @@ mod tests {
 
     #[test]
     fn texts_are_escaped_and_values_are_not() {
-        let object = Object::default()
-            .text("name", "a\"b\\c\nd")
-            .raw("n", " 3 \n")
-            .done();
+        let object = Object::default().text("name", "a\"b\\c\nd").raw("n", " 3 \n").done();
         assert_eq!(object, r#"{"name":"a\"b\\c\u000ad","n":3}"#);
         assert_eq!(array(["x", "y"]), r#"["x","y"]"#);
         assert_eq!(Object::default().done(), "{}");

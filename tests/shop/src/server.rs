@@ -55,11 +55,7 @@ pub(crate) fn start(config: Config) -> io::Result<Arc<Server>> {
         service: Service::new(config),
         started,
         stopping: AtomicBool::new(false),
-        load: Mutex::new(Load {
-            connections: 0,
-            busy: 0,
-            last: started,
-        }),
+        load: Mutex::new(Load { connections: 0, busy: 0, last: started }),
         changed: Condvar::new(),
     });
     let accepting = Arc::clone(&server);
@@ -164,9 +160,7 @@ impl Server {
         }
         let written = http::write_response(stream, &response, keep);
         if let Err(err) = &written {
-            self.log(&format!(
-                "{method} {path}: cannot write the response: {err}"
-            ));
+            self.log(&format!("{method} {path}: cannot write the response: {err}"));
         }
         if path == "/crash" && method == "POST" {
             std::process::exit(CRASH_CODE);
@@ -185,10 +179,7 @@ impl Server {
             "/readyz" if age < config.ready_after => {
                 failure(503, "not ready yet, as asked by --ready-after")
             }
-            "/healthz" | "/readyz" => Response {
-                status: 200,
-                body: "{}".to_owned(),
-            },
+            "/healthz" | "/readyz" => Response { status: 200, body: "{}".to_owned() },
             "/crash" if request.method == "POST" => {
                 failure(503, "crashing, as asked by POST /crash")
             }
@@ -216,9 +207,7 @@ mod tests {
 
     fn status(server: &Server, method: &str, target: &str) -> u16 {
         let address = server.address.to_string();
-        http::call(&address, method, target)
-            .unwrap_or_else(|err| panic!("{err}"))
-            .status
+        http::call(&address, method, target).unwrap_or_else(|err| panic!("{err}")).status
     }
 
     #[test]
@@ -227,11 +216,7 @@ mod tests {
         assert_eq!(status(&server, "GET", "/healthz"), 200);
         assert_eq!(status(&server, "GET", "/readyz"), 200);
         server.finish();
-        assert_eq!(
-            status(&server, "GET", "/healthz"),
-            200,
-            "ending is not illness"
-        );
+        assert_eq!(status(&server, "GET", "/healthz"), 200, "ending is not illness");
         assert_eq!(status(&server, "GET", "/readyz"), 503);
 
         let slow = started("user --ready-after 3600 --fail-after 0");
@@ -251,17 +236,9 @@ mod tests {
         let at = order.address.to_string();
         let placed = http::call(&at, "POST", "/orders/ann").unwrap_or_else(|err| panic!("{err}"));
         assert_eq!(placed.status, 201);
-        assert!(
-            placed.body.contains(r#""items":["tea"]"#),
-            "{}",
-            placed.body
-        );
+        assert!(placed.body.contains(r#""items":["tea"]"#), "{}", placed.body);
         assert!(placed.body.contains(r#""paid":250"#), "{}", placed.body);
-        assert_eq!(
-            status(&order, "POST", "/orders/joe"),
-            404,
-            "the first no is the answer"
-        );
+        assert_eq!(status(&order, "POST", "/orders/joe"), 404, "the first no is the answer");
     }
     #[test]
     fn a_connection_carries_requests_until_the_service_ends() {
@@ -281,18 +258,14 @@ mod tests {
             let (mut head, mut length) = (String::new(), 0);
             while !head.ends_with("\r\n\r\n") {
                 let from = head.len();
-                reader
-                    .read_line(&mut head)
-                    .unwrap_or_else(|err| panic!("{err}"));
+                reader.read_line(&mut head).unwrap_or_else(|err| panic!("{err}"));
                 let line = head.get(from..).unwrap_or_default();
                 if let Some(value) = line.strip_prefix("content-length: ") {
                     length = value.trim().parse().unwrap_or_else(|err| panic!("{err}"));
                 }
             }
             let mut body = vec![0; length];
-            reader
-                .read_exact(&mut body)
-                .unwrap_or_else(|err| panic!("{err}"));
+            reader.read_exact(&mut body).unwrap_or_else(|err| panic!("{err}"));
             head
         };
         assert!(!ask("").contains("connection: close"));
@@ -302,11 +275,7 @@ mod tests {
         while !server.stopping.load(Ordering::SeqCst) {
             thread::yield_now();
         }
-        assert_eq!(
-            status(&server, "GET", "/users"),
-            200,
-            "new connections are served"
-        );
+        assert_eq!(status(&server, "GET", "/users"), 200, "new connections are served");
         let last = ask("");
         assert!(last.starts_with("HTTP/1.1 200"), "{last}");
         assert!(last.contains("connection: close"), "{last}");

@@ -23,11 +23,7 @@ pub(crate) struct Service {
 impl Service {
     /// Creates a service with no carts or orders.
     pub(crate) fn new(config: Config) -> Self {
-        Self {
-            config,
-            carts: Mutex::default(),
-            orders: Mutex::default(),
-        }
+        Self { config, carts: Mutex::default(), orders: Mutex::default() }
     }
 
     /// The service's configuration.
@@ -37,11 +33,7 @@ impl Service {
 
     /// Handles every request except the probes and `/crash`.
     pub(crate) fn answer(&self, request: &Request) -> Response {
-        let parts: Vec<&str> = request
-            .path
-            .split('/')
-            .filter(|part| !part.is_empty())
-            .collect();
+        let parts: Vec<&str> = request.path.split('/').filter(|part| !part.is_empty()).collect();
         match (self.config.role, &*request.method, parts.as_slice()) {
             (_, "GET", ["version"]) => ok(self.base_response()),
             (Role::User, "GET", ["users"]) => {
@@ -88,10 +80,7 @@ impl Service {
         let items = carts.get(user).map(Vec::as_slice).unwrap_or_default();
         let cents = (items.len() * PRICE_CENTS).to_string();
         let items = json::array(items.iter().map(String::as_str));
-        self.base_response()
-            .text("user", user)
-            .raw("items", &items)
-            .raw("cents", &cents)
+        self.base_response().text("user", user).raw("items", &items).raw("cents", &cents)
     }
 
     fn fill(&self, user: &str, item: Option<&str>) -> Response {
@@ -151,10 +140,7 @@ impl Service {
         match http::call(address, method, target) {
             Ok(answer) if answer.status < 300 => Ok(answer.body),
             Ok(answer) => Err(answer),
-            Err(err) => Err(failure(
-                502,
-                &format!("cannot call {name} at {address}: {err}"),
-            )),
+            Err(err) => Err(failure(502, &format!("cannot call {name} at {address}: {err}"))),
         }
     }
 
@@ -172,10 +158,7 @@ impl Service {
 /// Extracts a numeric field from another service's flat JSON response.
 fn number(json: &str, name: &str) -> Option<u64> {
     let (_, rest) = json.split_once(&format!("\"{name}\":"))?;
-    rest.split(|c: char| !c.is_ascii_digit())
-        .next()?
-        .parse()
-        .ok()
+    rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }
 
 fn respond(status: u16, object: Object) -> Response {
@@ -210,11 +193,7 @@ mod tests {
         let (method, target) = line.split_once(' ').unwrap_or_default();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let [method, path, query] = [method, path, query].map(str::to_owned);
-        let response = service.answer(&Request {
-            method,
-            path,
-            query,
-        });
+        let response = service.answer(&Request { method, path, query });
         (response.status, response.body)
     }
 
@@ -225,34 +204,14 @@ mod tests {
             ("user", "GET /users/joe", 404, "joe is not a customer"),
             ("user", "GET /cart/ann", 404, "user has no /cart/ann"),
             ("cart", "GET /cart/ann", 200, r#""items":[],"cents":0"#),
-            (
-                "cart",
-                "POST /cart/ann?item=tea",
-                201,
-                r#""items":["tea"],"cents":250"#,
-            ),
+            ("cart", "POST /cart/ann?item=tea", 201, r#""items":["tea"],"cents":250"#),
             ("payment", "POST /pay/ann?cents=5", 201, r#""paid":5"#),
             ("payment", "POST /pay/ann?cents=all", 404, "cents"),
             ("order", "GET /orders", 200, r#""orders":[]"#),
-            (
-                "order",
-                "POST /orders/ann",
-                502,
-                "no address is configured for user",
-            ),
-            (
-                "order --user 127.0.0.1:1",
-                "POST /orders/ann",
-                502,
-                "user at 127.0.0.1:1",
-            ),
+            ("order", "POST /orders/ann", 502, "no address is configured for user"),
+            ("order --user 127.0.0.1:1", "POST /orders/ann", 502, "user at 127.0.0.1:1"),
             ("front", "GET /", 200, r#""service":"front""#),
-            (
-                "front --cart 127.0.0.1:1",
-                "GET /",
-                200,
-                r#""cart":{"error":"#,
-            ),
+            ("front --cart 127.0.0.1:1", "GET /", 200, r#""cart":{"error":"#),
         ];
         for (line, request, status, part) in cases {
             let (found, body) = call_service(&service(line), request);

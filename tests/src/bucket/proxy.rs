@@ -111,11 +111,7 @@ impl Shared {
                 io::copy(&mut body, &mut io::sink())?;
                 let text =
                     format!("<Error><Code>{code}</Code><Message>Injected.</Message></Error>");
-                let wait = if status == 503 {
-                    "retry-after: 2\r\n"
-                } else {
-                    ""
-                };
+                let wait = if status == 503 { "retry-after: 2\r\n" } else { "" };
                 let length = text.len();
                 return write!(
                     client,
@@ -153,9 +149,7 @@ impl Shared {
             earlier: seen.iter().filter(is_same).count(),
             call,
             path: path.into(),
-            headers: headers
-                .map(|(name, value)| (name.to_lowercase(), value.into()))
-                .collect(),
+            headers: headers.map(|(name, value)| (name.to_lowercase(), value.into())).collect(),
             at: Instant::now(),
         };
         seen.push(request.clone());

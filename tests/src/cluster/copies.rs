@@ -11,12 +11,7 @@ use super::resolvers;
 use crate::skiff::run;
 
 fn entries(dir: &Path) -> Vec<PathBuf> {
-    fs::read_dir(dir)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
-        .collect()
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
 }
 
 fn mount_root(data_dir: &Path) -> PathBuf {
@@ -33,10 +28,7 @@ pub fn mounts(data_dir: &Path) -> Vec<PathBuf> {
 /// An agent's volume processes.
 #[must_use]
 pub fn processes(data_dir: &Path) -> Vec<Pid> {
-    entries(&data_dir.join("replicated"))
-        .iter()
-        .filter_map(|dir| resolvers::running(dir))
-        .collect()
+    entries(&data_dir.join("replicated")).iter().filter_map(|dir| resolvers::running(dir)).collect()
 }
 
 /// Sends a signal to an agent's volume processes.
@@ -51,9 +43,7 @@ pub fn signal(data_dir: &Path, signal: Signal) {
 pub fn kill(data_dir: &Path) {
     signal(data_dir, Signal::KILL);
     for mount in mounts(data_dir) {
-        run(Command::new("umount")
-            .args(["--lazy", "--no-canonicalize"])
-            .arg(&mount));
+        run(Command::new("umount").args(["--lazy", "--no-canonicalize"]).arg(&mount));
         fs::remove_dir(mount).unwrap_or_default();
     }
     fs::remove_dir(mount_root(data_dir)).unwrap_or_default();
@@ -62,9 +52,7 @@ pub fn kill(data_dir: &Path) {
 /// Calls [`kill`] for all agents in a cluster's directory.
 pub(crate) fn kill_all(folder: &Path) {
     for parent in ["", "agents", "dev/agents"] {
-        entries(&folder.join(parent))
-            .iter()
-            .for_each(|dir| kill(dir));
+        entries(&folder.join(parent)).iter().for_each(|dir| kill(dir));
     }
 }
 

@@ -22,11 +22,7 @@ pub const SERVICES: &str = "10.43.0.0/16";
 pub(super) fn free_service_range() -> String {
     const PER_OCTET: u16 = 16;
     let number = claim::first("services", claim::rotated(0..16 * PER_OCTET));
-    format!(
-        "10.{}.{}.0/20",
-        48 + number / PER_OCTET,
-        number % PER_OCTET * 16
-    )
+    format!("10.{}.{}.0/20", 48 + number / PER_OCTET, number % PER_OCTET * 16)
 }
 
 /// Reserves a pod range that no route on this machine covers.
@@ -60,9 +56,7 @@ pub fn free_address() -> String {
 pub(super) fn clean_up_network(instance: &str, pods: &str) {
     let tables = run(Command::new("nft").args(["list", "tables", "ip"])).out;
     let prefix = format!("{instance}-");
-    let names = tables
-        .lines()
-        .filter_map(|line| line.strip_prefix("table ip "));
+    let names = tables.lines().filter_map(|line| line.strip_prefix("table ip "));
     for name in names.filter(|name| name.starts_with(&prefix)) {
         run(Command::new("nft").args(["delete", "table", "ip", name]));
     }

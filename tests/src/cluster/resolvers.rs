@@ -40,6 +40,5 @@ pub(super) fn running(dir: &Path) -> Option<Pid> {
     let wanted = dir.as_os_str().as_encoded_bytes();
     let mut words = line.split(|byte| *byte == 0);
     let ours = words.any(|word| word == wanted);
-    ours.then(|| pid.trim().parse().ok().and_then(Pid::from_raw))
-        .flatten()
+    ours.then(|| pid.trim().parse().ok().and_then(Pid::from_raw)).flatten()
 }

@@ -166,13 +166,7 @@ impl Cluster {
         .map(str::to_owned)
         .to_vec();
         let process = self.start_joined(number, &name, &args);
-        self.joined.push(JoinedServer {
-            name,
-            address,
-            data,
-            process,
-            args,
-        });
+        self.joined.push(JoinedServer { name, address, data, process, args });
         number
     }
 
@@ -203,10 +197,7 @@ impl Cluster {
     /// # Panics
     /// If there is no such server.
     pub fn start_joined_with(&mut self, number: usize, command: &mut std::process::Command) {
-        let joined = self
-            .joined
-            .get_mut(number - 1)
-            .expect("a server of this cluster");
+        let joined = self.joined.get_mut(number - 1).expect("a server of this cluster");
         command.args(&joined.args);
         joined.process = Process::start(&joined.name, command, self.temp_dir.path());
     }
@@ -233,12 +224,7 @@ impl Cluster {
     pub fn data_of(&self, number: usize) -> PathBuf {
         match number.checked_sub(1) {
             None => self.data.clone(),
-            Some(at) => self
-                .joined
-                .get(at)
-                .expect("a server of this cluster")
-                .data
-                .clone(),
+            Some(at) => self.joined.get(at).expect("a server of this cluster").data.clone(),
         }
     }
 
@@ -250,12 +236,7 @@ impl Cluster {
     pub fn address_of(&self, number: usize) -> String {
         match number.checked_sub(1) {
             None => self.address.clone(),
-            Some(at) => self
-                .joined
-                .get(at)
-                .expect("a server of this cluster")
-                .address
-                .clone(),
+            Some(at) => self.joined.get(at).expect("a server of this cluster").address.clone(),
         }
     }
 
@@ -305,11 +286,7 @@ impl Cluster {
                 return Err("no admin.kubeconfig yet".to_owned());
             }
             let ready = Api::new(Identity::of(&kubeconfig)).try_send(&Call::get("/readyz"))?;
-            if ready.status == 200 {
-                Ok(())
-            } else {
-                Err(ready.text())
-            }
+            if ready.status == 200 { Ok(()) } else { Err(ready.text()) }
         });
     }
 
@@ -358,9 +335,7 @@ impl Cluster {
     pub fn status(&self) -> Result<Value, String> {
         let mut last = String::new();
         for number in (0..self.count()).filter(|number| self.has_data(*number)) {
-            let asked = self
-                .api_of(number)
-                .try_send(&Call::get("/skiff/v1/cluster/status"));
+            let asked = self.api_of(number).try_send(&Call::get("/skiff/v1/cluster/status"));
             match asked {
                 Ok(answer) if answer.status == 200 => return Ok(answer.json()),
                 Ok(answer) => last = answer.text(),
@@ -384,10 +359,7 @@ impl Cluster {
                     .find(|(_, one)| address.as_str() == Some(one.as_str()))
                     .map(|(number, _)| number)
             };
-            address
-                .as_ref()
-                .and_then(at)
-                .ok_or_else(|| status.to_string())
+            address.as_ref().and_then(at).ok_or_else(|| status.to_string())
         })
     }
 }

@@ -12,10 +12,8 @@ impl Cluster {
     pub fn editor(&self, name: &str) -> crate::api::Identity {
         let binding = serde_json::json!({"metadata": {"name": name}, "subjects": [{"kind": "User", "name": name}],
             "roleRef": {"kind": "ClusterRole", "name": "edit"}});
-        self.api().create(
-            "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings",
-            &binding,
-        );
+        self.api()
+            .create("/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings", &binding);
         let kubeconfig = self.file(name, &self.skiff(&format!("user add {name}")).ok());
         crate::api::Identity::of(kubeconfig.as_ref())
     }
@@ -31,8 +29,7 @@ impl Cluster {
 
     /// Applies objects with one command.
     pub fn apply(&self, objects: &[Value]) {
-        self.skiff(&format!("apply -f {}", self.manifest(objects)))
-            .ok();
+        self.skiff(&format!("apply -f {}", self.manifest(objects))).ok();
     }
 
     /// Adds a user with a built-in role in one namespace, and returns the kubeconfig.
@@ -40,10 +37,6 @@ impl Cluster {
     pub fn user(&self, name: &str, role: &str, namespace: &str) -> PathBuf {
         self.apply(&[json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"name": name, "namespace": namespace},
             "roleRef": {"kind": "ClusterRole", "name": role}, "subjects": [{"kind": "User", "name": name}]})]);
-        self.file(
-            name,
-            &self.skiff(&format!("user add {name} -n {namespace}")).ok(),
-        )
-        .into()
+        self.file(name, &self.skiff(&format!("user add {name} -n {namespace}")).ok()).into()
     }
 }

@@ -35,9 +35,7 @@ fn get(host: &str, port: u16) -> Check {
         Ok(status)
     };
     let status = request().map_err(|error| format!("{host}:{port}: {error}"))?;
-    require(status.ends_with(b"200"), || {
-        format!("{host}:{port}: {}", status.escape_ascii())
-    })
+    require(status.ends_with(b"200"), || format!("{host}:{port}: {}", status.escape_ascii()))
 }
 
 impl Lab {
@@ -47,22 +45,14 @@ impl Lab {
 
     /// Whether the client gets the site through a machine and the virtual IP, and commits to the database.
     pub(super) fn serves(&self, load: &Load, machine: usize) -> Check {
-        let commits = load
-            .last_commit()
-            .is_some_and(|at| at.elapsed() < RESPONSE_MAX);
+        let commits = load.last_commit().is_some_and(|at| at.elapsed() < RESPONSE_MAX);
         require(commits, || "PostgreSQL does not commit".into())?;
-        let mut addresses = self
-            .public_addresses(machine)
-            .into_iter()
-            .chain([self.virtual_ip()]);
+        let mut addresses = self.public_addresses(machine).into_iter().chain([self.virtual_ip()]);
         addresses.try_for_each(|address| self.get_from(OUTSIDE, &address, 80))
     }
 
     pub(super) fn public_addresses(&self, machine: usize) -> [String; 2] {
-        [
-            self.hosts().public_address(machine),
-            Hosts::address_v6(machine),
-        ]
+        [self.hosts().public_address(machine), Hosts::address_v6(machine)]
     }
 
     /// Whether every part of the stack works, through every machine.
@@ -73,57 +63,35 @@ impl Lab {
         }
         let pods = self.query("get pods")?;
         let all = self.machines.count();
-        let workloads = [
-            ("site", 2),
-            ("db", 1),
-            ("slow", all),
-            ("fenced", 1),
-            ("worker", all),
-        ];
+        let workloads = [("site", 2), ("db", 1), ("slow", all), ("fenced", 1), ("worker", all)];
         for (app, count) in workloads {
             let own = || items(&pods).filter(|pod| pod["metadata"]["labels"]["app"] == app);
             let is_ready = |pod: &&Value| {
                 condition(pod, "Ready") == "True" && pod["metadata"]["deletionTimestamp"].is_null()
             };
             require(own().filter(is_ready).count() >= count, || {
-                format!(
-                    "{app} lacks ready pods: {:?}",
-                    Vec::from_iter(own().map(summary))
-                )
+                format!("{app} lacks ready pods: {:?}", Vec::from_iter(own().map(summary)))
             })?;
             for pod in own().filter(is_ready).filter(|_| app != "db") {
-                let machine = text(&pod["spec"]["nodeName"])[1..]
-                    .parse()
-                    .expect("a machine");
+                let machine = text(&pod["spec"]["nodeName"])[1..].parse().expect("a machine");
                 let answer = self.get_from(machine, &text(&pod["status"]["podIP"]), 80);
                 answer.map_err(|why| format!("{}, but {why}", summary(pod)))?;
             }
         }
         let by_name = "docker exec $(container worker) busybox timeout 3 wget -qO- http://site";
-        self.numbers()
-            .try_for_each(|machine| self.shell(machine, by_name).result().map(drop))
+        self.numbers().try_for_each(|machine| self.shell(machine, by_name).result().map(drop))
     }
 
     /// The findings of `skiff status`.
     pub(super) fn findings(&self) -> Result<Vec<Value>, String> {
-        Ok(self.query("status")?["findings"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default())
+        Ok(self.query("status")?["findings"].as_array().cloned().unwrap_or_default())
     }
 
     /// Whether `skiff status` reports no problem, and the volume has its two copies.
     pub(super) fn is_well(&self) -> Check {
-        let problems = self
-            .findings()?
-            .into_iter()
-            .filter(|one| one["severity"] != "info");
-        let lines = problems.map(|one| {
-            format!(
-                "{} {}: {}",
-                one["cause"], one["object"]["name"], one["evidence"]
-            )
-        });
+        let problems = self.findings()?.into_iter().filter(|one| one["severity"] != "info");
+        let lines = problems
+            .map(|one| format!("{} {}: {}", one["cause"], one["object"]["name"], one["evidence"]));
         let lines = Vec::from_iter(lines);
         require(lines.is_empty(), || lines.join("; "))?;
         self.copies().map(drop)
@@ -158,20 +126,13 @@ impl Lab {
         let is_here = |pod: &&Value| {
             pod["spec"]["nodeName"] == format!("m{machine}") && pod["status"]["phase"] == "Running"
         };
-        items(&pods)
-            .find(is_here)
-            .cloned()
-            .ok_or(format!("{app} does not run on m{machine}"))
+        items(&pods).find(is_here).cloned().ok_or(format!("{app} does not run on m{machine}"))
     }
 
     pub(super) fn has_ended(&self, job: &str) -> Check {
         let job = self.query(&format!("get job {job}"))?;
-        let has_ended = ["Complete", "Failed"]
-            .iter()
-            .any(|kind| condition(&job, kind) == "True");
-        require(has_ended, || {
-            format!("the one-time Job has not ended: {}", job["status"])
-        })
+        let has_ended = ["Complete", "Failed"].iter().any(|kind| condition(&job, kind) == "True");
+        require(has_ended, || format!("the one-time Job has not ended: {}", job["status"]))
     }
 
     /// The UIDs of the CronJob's completed Jobs.

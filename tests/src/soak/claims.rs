@@ -21,10 +21,7 @@ impl Lab {
         let mut set = given::stateful_set(name, given::FOREVER, "replicated", "64Mi");
         set["spec"]["template"]["spec"]["affinity"] = preference_for(machine);
         self.apply(&set);
-        self.insist(&in_pod(
-            name,
-            "echo kept >/data/file; busybox sync -f /data",
-        ));
+        self.insist(&in_pod(name, "echo kept >/data/file; busybox sync -f /data"));
         wait::until("the new claim is in sync", SETUP_MAX, || {
             let holders = self.in_sync_copies(&format!("data-{name}-0"))?;
             require(holders.len() == 2 && holders.contains(&machine), || {
@@ -114,8 +111,5 @@ pub(super) fn use_up_inodes(lab: &mut Lab, _machine: usize) {
 }
 
 pub(super) fn free_inodes(lab: &mut Lab, _machine: usize) {
-    lab.insist(&in_pod(
-        FILES,
-        "busybox rm -rf /data/many && busybox sync -f /data",
-    ));
+    lab.insist(&in_pod(FILES, "busybox rm -rf /data/many && busybox sync -f /data"));
 }

@@ -90,19 +90,12 @@ impl<'a> Campaign<'a> {
     fn start(options: &'a Options) -> Self {
         let timeline = Timeline::start(&format!("compose-{}", options.seed));
         let mut developer = Developer::start(&[], 0);
-        let images: BTreeSet<_> = options
-            .stacks
-            .iter()
-            .flat_map(|stack| stack.images)
-            .collect();
+        let images: BTreeSet<_> = options.stacks.iter().flat_map(|stack| stack.images).collect();
         for image in images {
             import_image(&developer, image, 0..HOST);
         }
         developer.join(0..HOST);
-        timeline.note(&format!(
-            "seed {}: the hosts have their images",
-            options.seed
-        ));
+        timeline.note(&format!("seed {}: the hosts have their images", options.seed));
         Self {
             stacks: &options.stacks,
             timeline,
@@ -114,8 +107,7 @@ impl<'a> Campaign<'a> {
 
     fn run(&mut self, turns: &[Turn]) -> Result<(), Failure> {
         for stack in self.stacks {
-            self.timeline
-                .note(&format!("the first `up` of {}", stack.name));
+            self.timeline.note(&format!("the first `up` of {}", stack.name));
             self.prepare(stack, "echo REPLICAS=2 >.env")?;
             self.compare(up(stack))?;
         }
@@ -139,11 +131,7 @@ impl<'a> Campaign<'a> {
         let failed = taken.last().and_then(stack_of);
         let steps: Vec<_> = taken
             .iter()
-            .filter(|turn| {
-                stack_of(turn)
-                    .zip(failed)
-                    .is_none_or(|(own, failed)| own == failed)
-            })
+            .filter(|turn| stack_of(turn).zip(failed).is_none_or(|(own, failed)| own == failed))
             .map(Turn::to_string)
             .collect();
         let replay = format!("to repeat it: --compose --step {}", steps.join(","));
@@ -182,8 +170,7 @@ impl<'a> Campaign<'a> {
     }
 
     fn prepare(&self, stack: &Stack, script: &str) -> Result<(), Failure> {
-        self.on_both(|side| retry(LIMIT, || side.shell(stack, script)))
-            .map(drop)
+        self.on_both(|side| retry(LIMIT, || side.shell(stack, script))).map(drop)
     }
 
     /// Takes a step's action on both sides, and waits until Skiff has Docker's facts.
@@ -252,10 +239,8 @@ impl<'a> Campaign<'a> {
         world.hosts().plug(node, "down");
         let began = Instant::now();
         self.timeline.note(&format!("  n{node} is lost"));
-        self.skiff.lost = Some(Lost {
-            daemon: daemon.clone(),
-            address: world.hosts().address(node),
-        });
+        self.skiff.lost =
+            Some(Lost { daemon: daemon.clone(), address: world.hosts().address(node) });
         for (stack, before) in &placements {
             self.await_services(stack, before)?;
             let (moved, waiting): (Vec<&str>, Vec<&str>) = before
@@ -280,8 +265,7 @@ impl<'a> Campaign<'a> {
             self.forget_addresses(stack, before, &daemon)?;
             self.await_same(stack)?;
         }
-        self.timeline
-            .note(&format!("  n{node} is back, and all stacks work"));
+        self.timeline.note(&format!("  n{node} is back, and all stacks work"));
         Ok(())
     }
 
@@ -294,8 +278,7 @@ impl<'a> Campaign<'a> {
     ) -> Result<(), Failure> {
         for (service, daemon) in before {
             if daemon == lost && stack.movable.contains(&service.as_str()) {
-                self.skiff
-                    .shell(stack, &format!("rm -f address-{service}"))?;
+                self.skiff.shell(stack, &format!("rm -f address-{service}"))?;
             }
         }
         Ok(())
@@ -304,10 +287,8 @@ impl<'a> Campaign<'a> {
     /// Waits until each movable service has as many containers as before.
     fn await_services(&self, stack: &Stack, before: &[(String, String)]) -> Result<(), Failure> {
         let movable = |containers: &[(String, String)]| {
-            let mut services: Vec<_> = containers
-                .iter()
-                .map(|(service, _)| service.clone())
-                .collect();
+            let mut services: Vec<_> =
+                containers.iter().map(|(service, _)| service.clone()).collect();
             services.retain(|service| stack.movable.contains(&service.as_str()));
             services.sort();
             services
@@ -317,23 +298,18 @@ impl<'a> Campaign<'a> {
             if running == wanted {
                 return Ok(());
             }
-            Err(Failure(format!(
-                "{} runs {running:?} instead of {wanted:?}",
-                stack.name
-            )))
+            Err(Failure(format!("{} runs {running:?} instead of {wanted:?}", stack.name)))
         })
     }
 
     fn await_same(&self, stack: &Stack) -> Result<(), Failure> {
         let theirs = self.facts_of_docker(stack);
-        self.await_skiff(stack, |ours| steps::judge_loss(&theirs, &ours))
-            .map(drop)
+        self.await_skiff(stack, |ours| steps::judge_loss(&theirs, &ours)).map(drop)
     }
 
     fn keep_logs(&self) {
         for side in [&self.docker, &self.skiff] {
-            self.timeline
-                .keep(&format!("{}.txt", side.name), &side.transcript());
+            self.timeline.keep(&format!("{}.txt", side.name), &side.transcript());
         }
         let mut script = "for line in 'status --all' 'get pods -A -o wide' 'get events -A' 'get services,endpointslices,pods -A -o yaml'
             do timeout 20 skiff $line || true; done"
@@ -345,23 +321,15 @@ impl<'a> Campaign<'a> {
             );
         }
         let output = self.developer.shell(&script);
-        self.timeline
-            .keep("cluster.txt", &(output.out + &output.err));
+        self.timeline.keep("cluster.txt", &(output.out + &output.err));
         let logs = format!("cp ~/../*.log '{}'", self.timeline.directory.display());
         self.developer.shell(&logs);
-        self.timeline.note(&format!(
-            "the logs are in {}",
-            self.timeline.directory.display()
-        ));
+        self.timeline.note(&format!("the logs are in {}", self.timeline.directory.display()));
     }
 }
 
 const fn up(stack: &'static Stack) -> Step {
-    Step {
-        stack,
-        action: &UP,
-        service: None,
-    }
+    Step { stack, action: &UP, service: None }
 }
 
 impl Drop for Campaign<'_> {

@@ -24,14 +24,7 @@ const DELIVERY_MAX: Duration = Duration::from_secs(30);
 /// The time until a lost copy of the volume is replaced: the delay of five minutes, and the rebuild.
 const REBUILD_MAX: Duration = Duration::from_secs(380);
 /// The names in `tasks.sh`.
-const TASKS: [&str; 6] = [
-    "restart",
-    "scale",
-    "inspect",
-    "namespace",
-    "restore",
-    "image",
-];
+const TASKS: [&str; 6] = ["restart", "scale", "inspect", "namespace", "restore", "image"];
 
 /// What has happened while the faults last.
 pub(super) struct Course {
@@ -86,8 +79,7 @@ impl Round<'_> {
             if let Some(forecast) = course.forecast.take_if(|_| is_settled) {
                 course.known.record(false);
                 Honest.check(within(LIMIT, || forecast.has_come_true(self.lab)))?;
-                self.lab
-                    .note(&format!("  as --risks has said: {}", forecast.summary()));
+                self.lab.note(&format!("  as --risks has said: {}", forecast.summary()));
             }
             if let Some(task) = course.task.take_if(|_| is_settled) {
                 course.known.record(false);
@@ -121,10 +113,7 @@ impl Round<'_> {
     /// Checks the invariants once. Returns whether the cluster has done all that the faults require of it.
     fn observe(&self, course: &mut Course) -> Result<bool, Violation> {
         let serves = course.visits.sample(self.lab, self.load);
-        course
-            .forecast
-            .iter_mut()
-            .for_each(|one| one.sample(self.lab));
+        course.forecast.iter_mut().for_each(|one| one.sample(self.lab));
         let is_outage = course.visits.failing.sum() > LIMIT;
         let is_told = self.is_told(course, is_outage && serves.is_err())?;
         // Whoever flushes the firewall opens the machine, until the agent has restored its rules.
@@ -184,10 +173,9 @@ impl Round<'_> {
             return Ok(());
         }
         let worker = self.lab.pod("worker", self.faults[0].1)?;
-        require(
-            worker["metadata"]["uid"] != self.worker["metadata"]["uid"],
-            || "the pod that causes the fault is not evicted".into(),
-        )
+        require(worker["metadata"]["uid"] != self.worker["metadata"]["uid"], || {
+            "the pod that causes the fault is not evicted".into()
+        })
     }
 
     fn has_rebuilt(&self) -> Check {
@@ -214,10 +202,7 @@ impl Round<'_> {
     fn does(&self, task: &str) -> Check {
         let lab = &*self.lab;
         let began = Instant::now();
-        let script = format!(
-            "timeout 150 sh -x /soak/tasks.sh {task} {} >&2",
-            given::BUSYBOX
-        );
+        let script = format!("timeout 150 sh -x /soak/tasks.sh {task} {} >&2", given::BUSYBOX);
         lab.shell(lab.operator, &script).result()?;
         lab.note(&format!("  `{task}` works, in {:.0?}", began.elapsed()));
         Ok(())

@@ -20,14 +20,7 @@ pub(super) fn on_primary(lab: &mut Lab, _machine: usize) {
 }
 
 pub(super) fn on_secondary(lab: &mut Lab, _machine: usize) {
-    damage(lab, |copies| {
-        copies
-            .secondaries
-            .iter()
-            .chain(&copies.stale)
-            .next()
-            .copied()
-    });
+    damage(lab, |copies| copies.secondaries.iter().chain(&copies.stale).next().copied());
 }
 
 impl Lab {
@@ -35,8 +28,7 @@ impl Lab {
     pub(super) fn hides_damage(&self) -> Check {
         self.numbers().try_for_each(|machine| {
             let read = self.shell(machine, "read_damaged_table").result();
-            read.map(drop)
-                .map_err(|why| format!("m{machine} reads a damaged block: {why}"))
+            read.map(drop).map_err(|why| format!("m{machine} reads a damaged block: {why}"))
         })
     }
 
@@ -46,9 +38,7 @@ impl Lab {
         self.shell(self.operator, &scrub).result()?;
         self.numbers().try_for_each(|machine| {
             let is_damaged = self.shell(machine, "has_damaged_block").result().is_ok();
-            require(!is_damaged, || {
-                format!("the image on m{machine} is still damaged")
-            })
+            require(!is_damaged, || format!("the image on m{machine} is still damaged"))
         })
     }
 }

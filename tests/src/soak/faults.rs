@@ -124,16 +124,7 @@ const fn row(
     causes: &'static str,
     properties: &'static [Property],
 ) -> Fault {
-    Fault {
-        name,
-        layer,
-        inject,
-        repeat: NOTHING,
-        lift,
-        causes,
-        properties,
-        blocked_by: None,
-    }
+    Fault { name, layer, inject, repeat: NOTHING, lift, causes, properties, blocked_by: None }
 }
 
 const NOTHING: Step = Script("");
@@ -246,9 +237,7 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(300);
 fn boot(lab: &mut Lab, at: usize) {
     wait::until("the machine shuts down", SHUTDOWN_MAX, || {
         let has_booted = lab.machines.boot_after_shutdown(at);
-        has_booted
-            .then_some(())
-            .ok_or_else(|| "it still runs".to_owned())
+        has_booted.then_some(()).ok_or_else(|| "it still runs".to_owned())
     });
 }
 
@@ -271,26 +260,16 @@ fn boot_from_snapshot(lab: &mut Lab, at: usize) {
 
 /// Opens only the ports that the manual lists.
 fn enable_ufw(lab: &mut Lab, at: usize) {
-    let allowed = [
-        "80/tcp",
-        "6443/tcp",
-        "from 10.98.0.0/16 to any port 6445 proto tcp",
-    ];
+    let allowed = ["80/tcp", "6443/tcp", "from 10.98.0.0/16 to any port 6445 proto tcp"];
     lab.firewalls[at] = Some(Ufw::enable(lab.hosts(), at, &allowed));
 }
 
 fn reload_ufw(lab: &mut Lab, at: usize) {
-    lab.firewalls[at]
-        .as_ref()
-        .expect("ufw is enabled")
-        .run("reload");
+    lab.firewalls[at].as_ref().expect("ufw is enabled").run("reload");
 }
 
 fn disable_ufw(lab: &mut Lab, at: usize) {
-    lab.firewalls[at]
-        .take()
-        .expect("ufw is enabled")
-        .run("disable");
+    lab.firewalls[at].take().expect("ufw is enabled").run("disable");
 }
 
 fn pause_link(lab: &mut Lab, at: usize) {

@@ -102,11 +102,7 @@ impl Lab {
         let mut hits = 0;
         for (fault, machine) in faults {
             let has_hit = fault.inject.run(self, *machine).expect("inject the fault");
-            let outcome = if has_hit {
-                "injected"
-            } else {
-                "found nothing for"
-            };
+            let outcome = if has_hit { "injected" } else { "found nothing for" };
             self.note(&format!("  {outcome} {} on m{machine}", fault.name));
             hits += usize::from(has_hit);
         }
@@ -143,19 +139,13 @@ impl Lab {
     pub(super) fn volumes(&self, machine: usize) -> impl Iterator<Item = PathBuf> {
         let disk = self.machines.data_disk(machine).path();
         let entries = fs::read_dir(disk.join("skiff-agent/volumes"));
-        entries
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|one| one.path())
+        entries.into_iter().flatten().flatten().map(|one| one.path())
     }
 
     /// Turns a machine off for good. The campaign keeps its record of the Jobs that have run there.
     pub(super) fn lose(&mut self, machine: usize) {
-        let paths = [
-            self.machines.path(machine, "/soak/runs"),
-            self.machines.path(self.operator, "/soak"),
-        ];
+        let paths =
+            [self.machines.path(machine, "/soak/runs"), self.machines.path(self.operator, "/soak")];
         run(Command::new("cp").arg("-r").args(paths)).ok();
         self.machines.power_off(machine);
     }
@@ -167,20 +157,14 @@ impl Lab {
         );
         let pod = self.shell(self.operator, &find).ok().trim().to_owned();
         let remove = format!("skiff node remove m{machine} --server-role --yes");
-        wait::until(&remove, SETUP_MAX, || {
-            self.shell(self.operator, &remove).result()
-        });
+        wait::until(&remove, SETUP_MAX, || self.shell(self.operator, &remove).result());
         // Its local claim starts empty.
         self.shell(self.operator, &format!("skiff delete pvc/data-{pod} --wait=false; skiff delete pod/{pod} --ignore-not-found")).ok();
         self.machines.wipe(machine);
         self.machines.power_on(machine);
         self.prepare(machine);
         let address = self.hosts().address(machine);
-        self.shell(
-            self.operator,
-            &format!("skiff node add root@{address} --server-role"),
-        )
-        .ok();
+        self.shell(self.operator, &format!("skiff node add root@{address} --server-role")).ok();
     }
 
     /// Starts the stack, waits until it works, and starts the writes to its database.
@@ -189,8 +173,7 @@ impl Lab {
         docker.busybox_image(given::BUSYBOX);
         postgres::import_image(&docker);
         let image = given::BUSYBOX;
-        self.shell(0, &format!("skiff image load {image} {}", postgres::IMAGE))
-            .ok();
+        self.shell(0, &format!("skiff image load {image} {}", postgres::IMAGE)).ok();
         self.apply(&self.database_set());
         let count = self.machines.count();
         let apply = format!(
@@ -199,9 +182,7 @@ impl Lab {
         self.shell(0, &apply).ok();
         self.database(0).initialize(1);
 
-        let load = Load::light(&Vec::from_iter(
-            self.numbers().map(|one| self.database(one)),
-        ));
+        let load = Load::light(&Vec::from_iter(self.numbers().map(|one| self.database(one))));
         wait::until("the stack works", SETUP_MAX, || self.works(&load));
         self.schedule_backups();
         self.add_alert_targets();
@@ -251,14 +232,10 @@ impl Lab {
             "containers": [{"name": "once", "image": given::BUSYBOX,
                 "command": ["sh", "-c", script, name], "volumeMounts": [{"name": "soak", "mountPath": "/soak"}]}]});
         self.on_all(&format!("mkdir -p /soak/runs/{name}; touch /soak/job"));
-        self.apply(
-            &json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name},
-            "spec": {"backoffLimit": 0, "template": {"spec": spec}}}),
-        );
+        self.apply(&json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name},
+            "spec": {"backoffLimit": 0, "template": {"spec": spec}}}));
         wait::until("the one-time Job runs", SETUP_MAX, || {
-            (self.runs_of(name) > 0)
-                .then_some(())
-                .ok_or_else(String::new)
+            (self.runs_of(name) > 0).then_some(()).ok_or_else(String::new)
         });
     }
 
@@ -280,8 +257,7 @@ impl Lab {
     }
 
     pub(super) fn shell(&self, machine: usize, script: &str) -> CommandOutput {
-        self.machines
-            .shell(machine, &format!(". /soak/functions.sh; {script}"))
+        self.machines.shell(machine, &format!(". /soak/functions.sh; {script}"))
     }
 
     pub(super) fn on_all(&self, script: &str) {
@@ -304,18 +280,13 @@ impl Lab {
 
     /// Repeats a command until it succeeds.
     pub(super) fn insist(&self, script: &str) {
-        wait::until(script, SETUP_MAX, || {
-            self.shell(self.operator, script).result()
-        });
+        wait::until(script, SETUP_MAX, || self.shell(self.operator, script).result());
     }
 
     /// Sets the error of the wall clock of Skiff's processes on a machine.
     pub(super) fn shift_clock(&self, machine: usize, seconds: i64) {
-        let file = fs::File::options()
-            .write(true)
-            .open(self.machines.path(machine, "/soak/clock"));
-        file.and_then(|file| file.write_all_at(&seconds.to_ne_bytes(), 0))
-            .expect("set the clock");
+        let file = fs::File::options().write(true).open(self.machines.path(machine, "/soak/clock"));
+        file.and_then(|file| file.write_all_at(&seconds.to_ne_bytes(), 0)).expect("set the clock");
     }
 
     /// Adds a line to the timeline.

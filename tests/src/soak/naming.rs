@@ -10,10 +10,8 @@ use super::lab::Lab;
 use crate::cluster::text;
 
 /// The alert targets, with their delays. Every lasting fault waits for the first. The second has the default.
-pub(super) const TARGETS: [(&str, Duration); 2] = [
-    ("quick", Duration::from_secs(10)),
-    ("usual", Duration::from_secs(60)),
-];
+pub(super) const TARGETS: [(&str, Duration); 2] =
+    [("quick", Duration::from_secs(10)), ("usual", Duration::from_secs(60))];
 
 /// The causes that only a client can find. They send no alert.
 pub(super) const WITHOUT_LEADER: [&str; 2] = ["NoLeader", "ApiUnreachable"];
@@ -48,10 +46,7 @@ impl Truth {
         };
         let shared = faults.iter().filter(|(fault, _)| has_two_ends(fault.name));
         machines.extend(shared.map(|(_, at)| lab.peer(*at)));
-        Self {
-            causes,
-            machines: machines.iter().map(|one| format!("m{one}")).collect(),
-        }
+        Self { causes, machines: machines.iter().map(|one| format!("m{one}")).collect() }
     }
 
     /// Whether a finding describes a fault. One about another machine must name the faulty one in its evidence.
@@ -112,30 +107,13 @@ mod tests {
 
     #[test]
     fn a_finding_must_have_a_true_cause_a_severity_and_the_right_machine() {
-        let truth = Truth {
-            causes: vec!["DiskFilling"],
-            machines: vec!["m1".to_owned()],
-        };
+        let truth = Truth { causes: vec!["DiskFilling"], machines: vec!["m1".to_owned()] };
         let rows = [
             ("the right one", "DiskFilling", "warning", "m1", "", true),
             ("another cause", "MemoryLow", "warning", "m1", "", false),
             ("a mere note", "DiskFilling", "info", "m1", "", false),
-            (
-                "another machine",
-                "DiskFilling",
-                "critical",
-                "m2",
-                "m10",
-                false,
-            ),
-            (
-                "seen from another",
-                "DiskFilling",
-                "critical",
-                "m2",
-                "on m1.",
-                true,
-            ),
+            ("another machine", "DiskFilling", "critical", "m2", "m10", false),
+            ("seen from another", "DiskFilling", "critical", "m2", "on m1.", true),
         ];
         for (name, cause, severity, machine, evidence, expected) in rows {
             let finding = json!({"cause": cause, "severity": severity, "evidence": evidence,

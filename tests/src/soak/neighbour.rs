@@ -117,8 +117,6 @@ impl Lab {
             })
         };
         let open = netns::inside(&self.hosts().namespace_file(OUTSIDE), all_at_once);
-        require(open.is_empty(), || {
-            format!("the neighbour gets through with {open:?}")
-        })
+        require(open.is_empty(), || format!("the neighbour gets through with {open:?}"))
     }
 }

@@ -17,10 +17,7 @@ impl Lab {
             let (run, step) = line.split_once(' ').filter(|(run, _)| run.len() == 36)?;
             Some((run.to_owned(), step.to_owned()))
         };
-        String::from_utf8_lossy(&log)
-            .lines()
-            .filter_map(parse)
-            .collect()
+        String::from_utf8_lossy(&log).lines().filter_map(parse).collect()
     }
 
     /// Whether no run has written after its successor: to a local claim, to the replicated one, or as the fenced pod.
@@ -62,9 +59,7 @@ fn by_time(lines: impl Iterator<Item = String>) -> Vec<String> {
 fn are_consecutive(what: &str, mut runs: Vec<String>) -> Check {
     require(!runs.is_empty(), || format!("{what} has logged nothing"))?;
     runs.dedup();
-    require(BTreeSet::from_iter(&runs).len() == runs.len(), || {
-        format!("{what} had two writers")
-    })
+    require(BTreeSet::from_iter(&runs).len() == runs.len(), || format!("{what} had two writers"))
 }
 
 #[cfg(test)]

@@ -95,9 +95,7 @@ impl Campaign<'_> {
             named.extend(bug.steps);
         }
         let mut turns: Vec<Turn> = match named.is_empty() {
-            true => steps::random(options.seed)
-                .take(options.step_count)
-                .collect(),
+            true => steps::random(options.seed).take(options.step_count).collect(),
             false => Vec::from_iter(named.iter().map(|text| text.parse().expect("a step"))),
         };
         for turn in &mut turns {
@@ -152,10 +150,7 @@ impl Campaign<'_> {
     ) -> Vec<Finished> {
         let Disturbance { delay, plan } = disturbance;
         let placed = plan.faults.iter().map(|(fault, target)| {
-            (
-                *fault,
-                (self.primary + *target as usize) % self.lab.machines.count(),
-            )
+            (*fault, (self.primary + *target as usize) % self.lab.machines.count())
         });
         let faults: Vec<(&Fault, usize)> = placed.collect();
         let lab = &mut *self.lab;
@@ -231,8 +226,7 @@ impl Campaign<'_> {
         let visitor = &self.visitor;
         seen.record = self.workstation.record()?;
         seen.status = self.workstation.query("status")?;
-        seen.answers
-            .extend((0..ANSWERS).map(|_| visitor.ask(HOST_NAME)));
+        seen.answers.extend((0..ANSWERS).map(|_| visitor.ask(HOST_NAME)));
         seen.lost_orders = visitor.lost_orders();
         if matches!(step, Step::DataBack(_)) {
             seen.unrestored_orders = visitor.missing(&self.deleted_orders);

@@ -26,11 +26,7 @@ fn down(lab: &Lab) -> Result<BTreeSet<String>, String> {
     };
     let name = |one: &Value| {
         let metadata = &one["metadata"];
-        format!(
-            "{}/{}",
-            text(&metadata["namespace"]),
-            text(&metadata["name"])
-        )
+        format!("{}/{}", text(&metadata["namespace"]), text(&metadata["name"]))
     };
     Ok(items(&all).filter(is_down).map(name).collect())
 }
@@ -46,13 +42,8 @@ impl Forecast {
         let downtimes = BTreeMap::from_iter(
             own.map(|one| (text(&one["application"]), one["downtime"].clone())),
         );
-        require(!downtimes.is_empty(), || {
-            format!("no loss of m{machine} is in {risks}")
-        })?;
-        Ok(Self {
-            downtimes,
-            seen_down: BTreeSet::new(),
-        })
+        require(!downtimes.is_empty(), || format!("no loss of m{machine} is in {risks}"))?;
+        Ok(Self { downtimes, seen_down: BTreeSet::new() })
     }
 
     /// Notes which applications are down now. The API may not answer during an election.
@@ -83,10 +74,7 @@ impl Forecast {
 
     /// The applications that it expects to be down.
     pub(super) fn summary(&self) -> String {
-        let affected = self
-            .downtimes
-            .iter()
-            .filter(|(_, one)| one["kind"] != "none");
+        let affected = self.downtimes.iter().filter(|(_, one)| one["kind"] != "none");
         Vec::from_iter(affected.map(|(name, one)| format!("{name} {one}"))).join(", ")
     }
 }

@@ -76,9 +76,7 @@ impl<'a> Round<'a> {
             service: address(&service["spec"]["clusterIP"]),
         };
         let job = format!("once-{number}");
-        let pruned = faults
-            .iter()
-            .find(|(one, _)| one.name == "job-pruned-unseen");
+        let pruned = faults.iter().find(|(one, _)| one.name == "job-pruned-unseen");
         lab.start_job(&job, pruned.map_or(first, |(_, machine)| *machine));
         Self {
             worker: pod("worker"),
@@ -132,10 +130,7 @@ impl<'a> Round<'a> {
             lab.has_ended(&self.job).and_then(|()| lab.works(self.load))
         }))?;
         let healed = Instant::now();
-        lab.note(&format!(
-            "  everything works after {:.0?}",
-            lifted.elapsed()
-        ));
+        lab.note(&format!("  everything works after {:.0?}", lifted.elapsed()));
         let ticks = lab.ticks().unwrap_or_default();
         // A Job that the fault has failed is a true finding.
         lab.insist(&format!("skiff delete job {} --ignore-not-found", self.job));
@@ -152,21 +147,14 @@ impl<'a> Round<'a> {
         Closed.check(lab.is_closed(self.inside))?;
         Closed.check(lab.has_no_other_ports())?;
         let mut last = String::new();
-        Honest.check(within(QUIET_LIMIT, || {
-            lab.is_well().inspect_err(|why| last.clone_from(why))
-        }))?;
-        lab.note(&format!(
-            "  all is well after another {:.0?}  {last:.160}",
-            healed.elapsed()
-        ));
+        Honest
+            .check(within(QUIET_LIMIT, || lab.is_well().inspect_err(|why| last.clone_from(why))))?;
+        lab.note(&format!("  all is well after another {:.0?}  {last:.160}", healed.elapsed()));
         // The next round must not find a pod that only this one has moved.
         Heals.check(within(LIMIT, || lab.works(self.load)))?;
         if self.any_has(Property::ShiftsTime) {
-            let has_run = || {
-                require(!lab.ticks()?.is_subset(&ticks), || {
-                    "the CronJob does not run".into()
-                })
-            };
+            let has_run =
+                || require(!lab.ticks()?.is_subset(&ticks), || "the CronJob does not run".into());
             Heals.check(within(2 * LIMIT, has_run))?;
         }
         Ok(())
@@ -179,9 +167,7 @@ impl<'a> Round<'a> {
         lab.has_single_writers()?;
         // A lost commit stays lost, so repeating the check only passes over broken connections.
         let acknowledged = self.load.acknowledged();
-        within(LIMIT, || {
-            lab.database(lab.operator).check(&acknowledged).map(drop)
-        })
+        within(LIMIT, || lab.database(lab.operator).check(&acknowledged).map(drop))
     }
 
     /// Whether the first faulty machine's pod of `slow` was treated as its faults allow.
@@ -205,9 +191,7 @@ impl<'a> Round<'a> {
                 "was stopped without its preStop hook",
             ),
         ] {
-            require(holds || !is_promised, || {
-                format!("the pod of `slow` {otherwise}")
-            })?;
+            require(holds || !is_promised, || format!("the pod of `slow` {otherwise}"))?;
         }
         Ok(())
     }

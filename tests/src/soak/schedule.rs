@@ -16,11 +16,8 @@ pub(super) enum Target {
     Third,
 }
 
-const TARGETS: [(Target, &str); 3] = [
-    (Target::Primary, "primary"),
-    (Target::Secondary, "secondary"),
-    (Target::Third, "third"),
-];
+const TARGETS: [(Target, &str); 3] =
+    [(Target::Primary, "primary"), (Target::Secondary, "secondary"), (Target::Third, "third")];
 
 /// One round.
 pub(super) struct Plan {
@@ -94,22 +91,14 @@ impl FromStr for Plan {
         let flapping = seconds.strip_suffix(":flapping");
         let seconds = flapping.unwrap_or(seconds);
         let length = (!seconds.is_empty()).then(|| seconds.parse().map(Duration::from_secs));
-        let mut faults: Vec<_> = faults
-            .split('+')
-            .map(parse_fault)
-            .collect::<Result<_, _>>()?;
+        let mut faults: Vec<_> = faults.split('+').map(parse_fault).collect::<Result<_, _>>()?;
         if faults.len() > 2 {
             return Err(format!("`{text}` has more than two faults"));
         }
         faults.sort_by_key(|(fault, _)| fault.layer);
-        let length = length
-            .transpose()
-            .map_err(|_| format!("`{seconds}` is not a number of seconds"))?;
-        Ok(Self {
-            faults,
-            length,
-            is_flapping: flapping.is_some(),
-        })
+        let length =
+            length.transpose().map_err(|_| format!("`{seconds}` is not a number of seconds"))?;
+        Ok(Self { faults, length, is_flapping: flapping.is_some() })
     }
 }
 
@@ -130,9 +119,7 @@ impl fmt::Display for Plan {
             .map(|(fault, target)| format!("{}@{}", fault.name, TARGETS[*target as usize].1));
         f.write_str(&Vec::from_iter(each).join("+"))?;
         let flapping = if self.is_flapping { ":flapping" } else { "" };
-        self.length.map_or(Ok(()), |length| {
-            write!(f, ":{}{flapping}", length.as_secs())
-        })
+        self.length.map_or(Ok(()), |length| write!(f, ":{}{flapping}", length.as_secs()))
     }
 }
 

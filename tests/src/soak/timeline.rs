@@ -15,10 +15,7 @@ pub(super) struct Timeline {
 
 impl Timeline {
     pub(super) fn start(name: &str) -> Self {
-        Self {
-            directory: skiff::root().join("target/soak").join(name),
-            began: Instant::now(),
-        }
+        Self { directory: skiff::root().join("target/soak").join(name), began: Instant::now() }
     }
 
     /// Adds a line.

@@ -17,10 +17,7 @@ pub(super) struct Stopwatch {
 
 impl Stopwatch {
     pub(super) fn new() -> Self {
-        Self {
-            began: Instant::now(),
-            time: BadTime::default(),
-        }
+        Self { began: Instant::now(), time: BadTime::default() }
     }
 
     fn now(&self) -> Millis {

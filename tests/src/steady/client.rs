@@ -37,24 +37,14 @@ impl FromStr for Stream {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut parts = text.split(',').map(str::to_owned);
-        let mut part = |what: &str| {
-            parts
-                .next()
-                .ok_or_else(|| format!("{text}: missing {what}"))
-        };
+        let mut part = |what: &str| parts.next().ok_or_else(|| format!("{text}: missing {what}"));
         let name = part("name")?;
         let keep = match part("keep|new")?.as_str() {
             "keep" => true,
             "new" => false,
             other => return Err(format!("{text}: `{other}` is neither keep nor new")),
         };
-        Ok(Self {
-            name,
-            keep,
-            address: part("address")?,
-            path: part("path")?,
-            host: parts.next(),
-        })
+        Ok(Self { name, keep, address: part("address")?, path: part("path")?, host: parts.next() })
     }
 }
 
@@ -125,13 +115,10 @@ async fn send_request(stream: &Stream, open: &mut Option<Sender>) -> Result<(), 
 }
 
 async fn dial(address: &str) -> Result<Sender, String> {
-    let tcp = TcpStream::connect(address)
-        .await
-        .map_err(|err| format!("connect: {err}"))?;
+    let tcp = TcpStream::connect(address).await.map_err(|err| format!("connect: {err}"))?;
     tcp.set_nodelay(true).map_err(|err| err.to_string())?;
-    let (sender, connection) = http1::handshake(TokioIo::new(tcp))
-        .await
-        .map_err(|err| error_chain(&err))?;
+    let (sender, connection) =
+        http1::handshake(TokioIo::new(tcp)).await.map_err(|err| error_chain(&err))?;
     // Connection errors are reported through `sender`.
     tokio::spawn(connection);
     Ok(sender)

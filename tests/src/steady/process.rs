@@ -57,9 +57,7 @@ impl Drop for Steady {
     fn drop(&mut self) {
         // Ignore errors: after `stop`, the process has already exited.
         self.child.kill().unwrap_or_default();
-        self.child
-            .wait()
-            .expect("wait for the load generator to exit");
+        self.child.wait().expect("wait for the load generator to exit");
     }
 }
 
@@ -74,8 +72,7 @@ pub fn run(args: impl IntoIterator<Item = String>) -> Result<String, String> {
     let mut args = args.into_iter();
     let mut number = |what: &str| {
         let text = args.next().ok_or_else(|| format!("{what}: missing"))?;
-        text.parse::<u32>()
-            .map_err(|_| format!("{what}: `{text}` is not a number"))
+        text.parse::<u32>().map_err(|_| format!("{what}: `{text}` is not a number"))
     };
     let (clients, interval) = (number("CLIENTS")?, number("PACE_MS")?);
     let interval = Duration::from_millis(interval.into());
@@ -88,10 +85,8 @@ pub fn run(args: impl IntoIterator<Item = String>) -> Result<String, String> {
         std::io::stdin().read_to_end(&mut Vec::new()).unwrap_or(0);
         stop_flag.store(true, Ordering::Relaxed);
     });
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let accounts = runtime.block_on(async {
         let mut under_way = Vec::new();
         for stream in streams {

@@ -41,8 +41,7 @@ impl StreamStats {
     pub fn record(&mut self, sent: SystemTime, took: Duration, outcome: Result<(), String>) {
         self.sent += 1;
         let Err(why) = outcome else {
-            self.times
-                .push(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
+            self.times.push(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
             return;
         };
         self.failed += 1;
@@ -84,9 +83,7 @@ impl StreamStats {
 
 /// Unix time in milliseconds.
 pub(super) fn millis(time: SystemTime) -> u64 {
-    let since = time
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default();
+    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 

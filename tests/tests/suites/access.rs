@@ -34,10 +34,7 @@ fn rbac_is_enforced_through_a_follower() {
     ] {
         assert!(refused.contains(words), "{words}: {refused}");
     }
-    assert!(
-        !audit(&cluster, "audit.log").contains("deployments"),
-        "the leader records changes"
-    );
+    assert!(!audit(&cluster, "audit.log").contains("deployments"), "the leader records changes");
 }
 
 #[test]
@@ -54,10 +51,7 @@ fn roles_grant_skiffs_own_commands() {
     let mut rows = run_table(&cluster, KUBECTL, "access/commands.txt");
     // Remove the tag that every loaded image gets.
     let id = cluster.docker.inspect(BUSYBOX, "{{.Id}}");
-    let tag = format!(
-        "skiff.io/loaded:{}",
-        &id.trim_start_matches("sha256:")[..12]
-    );
+    let tag = format!("skiff.io/loaded:{}", &id.trim_start_matches("sha256:")[..12]);
     cluster.docker.invoke(&["rmi", &tag]);
     rows.retain(|row| !row.ends_with("| works"));
     assert!(rows.is_empty(), "{}", rows.join("\n"));
@@ -67,10 +61,7 @@ fn roles_grant_skiffs_own_commands() {
 fn an_issuer_logs_users_in_and_a_policy_says_what_is_recorded() {
     let folder = tempfile::tempdir().unwrap();
     let mut serve = Command::new(installed("python/bin/python"));
-    serve
-        .arg(fixture("access/issuer.py"))
-        .arg("serve")
-        .current_dir(&folder);
+    serve.arg(fixture("access/issuer.py")).arg("serve").current_dir(&folder);
     let _issuer = Process::start("issuer", &mut serve, folder.path());
     let url = wait::until("the issuer listens", PODS_MAX, || {
         fs::read_link(folder.path().join("url")).map_err(|err| err.to_string())
@@ -82,26 +73,12 @@ fn an_issuer_logs_users_in_and_a_policy_says_what_is_recorded() {
         "--oidc-username-claim=email",
         "--oidc-groups-claim=groups",
         "--oidc-required-claim=hd=example.org",
-        &format!(
-            "--audit-policy-file={}",
-            fixture("access/policy.yaml").display()
-        ),
+        &format!("--audit-policy-file={}", fixture("access/policy.yaml").display()),
     ]);
-    shell(
-        &cluster,
-        KUBECTL,
-        &format!("ln -s {:?} issuer", folder.path()),
-    )
-    .ok();
+    shell(&cluster, KUBECTL, &format!("ln -s {:?} issuer", folder.path())).ok();
     holds(&cluster, "oidc");
     let log = audit(&cluster, "audit.log");
-    let found = [
-        r#""k":"plain""#,
-        r#""verb":"list""#,
-        "secrets",
-        "aGlkZGVu",
-        "rolebindings",
-    ]
-    .map(|words| log.contains(words));
+    let found = [r#""k":"plain""#, r#""verb":"list""#, "secrets", "aGlkZGVu", "rolebindings"]
+        .map(|words| log.contains(words));
     assert_eq!(found, [true, true, true, false, false], "{log}");
 }

@@ -44,12 +44,7 @@ impl Site {
             &json!({"metadata": {"name": "web", "annotations": {"gateway.skiff.io/acme": "true"}},
                 "spec": {"defaultBackend": backend, "tls": [{"hosts": [HOST], "secretName": "web-tls"}]}}),
         );
-        Self {
-            cluster,
-            api,
-            http,
-            https,
-        }
+        Self { cluster, api, http, https }
     }
 
     fn pebble(&self, requires_external_account: bool) -> Pebble {
@@ -95,9 +90,7 @@ impl Site {
     /// The certificate chain in the TLS Secret, or an empty string if there is none.
     fn chain(&self) -> String {
         let secret = self.api.send(&Call::get(SECRET)).json();
-        let chain = STANDARD
-            .decode(text(&secret["data"]["tls.crt"]))
-            .expect("base64");
+        let chain = STANDARD.decode(text(&secret["data"]["tls.crt"])).expect("base64");
         String::from_utf8(chain).expect("PEM")
     }
 
@@ -112,17 +105,9 @@ impl Site {
     fn until_trusted_by(&self, pebble: &Pebble) {
         let root = self.cluster.file("root.crt", &pebble.root());
         let mut curl = Command::new("curl");
-        curl.args([
-            "-sS",
-            "--max-time",
-            "30",
-            "--noproxy",
-            "*",
-            "--cacert",
-            &root,
-        ])
-        .args(["--connect-to", &format!("::{}", self.https)])
-        .arg(format!("https://{HOST}/"));
+        curl.args(["-sS", "--max-time", "30", "--noproxy", "*", "--cacert", &root])
+            .args(["--connect-to", &format!("::{}", self.https)])
+            .arg(format!("https://{HOST}/"));
         wait::until("the gateway has it", ORDER_MAX, || run(&mut curl).result());
     }
 }
@@ -215,10 +200,7 @@ mod full {
         front.inject(FINALIZE, Fault::Problem(400, "badNonce", None));
         front.inject(FINALIZE, Fault::LostResponse);
         front.inject(CERTIFICATE, Fault::Problem(500, "serverInternal", None));
-        front.inject(
-            CERTIFICATE,
-            Fault::Problem(503, "serverInternal", Some(600)),
-        );
+        front.inject(CERTIFICATE, Fault::Problem(503, "serverInternal", Some(600)));
         site.configure(&json!({"contact": "a@shop.example"}));
         site.until_event("(urn:ietf:params:acme:error:serverInternal); next attempt in 10 minutes");
         let orders = front.seen(NEW_ORDER);

@@ -29,10 +29,7 @@ fn the_examples_work_as_written_and_their_credential_only_reads() {
     DockerCli::default().busybox_image(BUSYBOX);
     let cluster = Cluster::with_agents(1);
     cluster.skiff("create namespace shop").ok();
-    cluster.apply(&[
-        workload("Deployment", "web", 2),
-        workload("StatefulSet", "db", 1),
-    ]);
+    cluster.apply(&[workload("Deployment", "web", 2), workload("StatefulSet", "db", 1)]);
     let terminal = Terminal::open();
     let kubeconfig = cluster.kubeconfig();
     let login = format!("export KUBECONFIG={}", kubeconfig.display());
@@ -108,9 +105,7 @@ fn secrets_stay_hidden(cluster: &Cluster, terminal: &Terminal) {
         format!("/skiff/v1/why?{about}"),
         format!("/skiff/v1/journal/changes?{about}&showSecrets=true"),
     ] {
-        let refused = terminal
-            .run(&format!("api '{path}'"))
-            .expect_err("a refusal");
+        let refused = terminal.run(&format!("api '{path}'")).expect_err("a refusal");
         assert!(refused.contains("error: 403"), "{path}: {refused}");
     }
 }

@@ -28,10 +28,7 @@ fn ca_rotation_stops_no_container() {
     cluster.skiff("cluster rotate-ca").ok();
     wait_for_stage(&cluster, "nodes with a new certificate: 1 of 1\n");
     let refused = skiff(&old, "cluster rotate-ca --finish").refused();
-    assert!(
-        refused.contains("would stop working after the rotation"),
-        "{refused}"
-    );
+    assert!(refused.contains("would stop working after the rotation"), "{refused}");
     cluster.skiff("cluster rotate-ca --finish").ok();
     wait_for_stage(&cluster, "The cluster has one CA");
     skiff(&old, "get nodes").refused();
@@ -61,9 +58,7 @@ fn ca_rotation_stops_no_container() {
 fn container(cluster: &Cluster, pod: &Value) -> Vec<String> {
     let containers = cluster.containers_of(pod).into_iter();
     let format = "{{.Id}} {{.State.StartedAt}}";
-    containers
-        .map(|id| cluster.docker.inspect(&id, format))
-        .collect()
+    containers.map(|id| cluster.docker.inspect(&id, format)).collect()
 }
 
 fn wait_for_stage(cluster: &Cluster, words: &str) {
@@ -76,9 +71,7 @@ fn wait_for_stage(cluster: &Cluster, words: &str) {
 /// Starts a pod. Returns the pod, and the ID and start time of its container.
 fn begin(cluster: &Cluster) -> (Value, Vec<String>) {
     let pod = given::pod("solo", "echo up; exec sleep 86400");
-    cluster
-        .api()
-        .create("/api/v1/namespaces/default/pods", &pod);
+    cluster.api().create("/api/v1/namespaces/default/pods", &pod);
     let pod = cluster.wait_for_pods("default", "app=solo", 1).remove(0);
     let container = container(cluster, &pod);
     (pod, container)
@@ -142,9 +135,7 @@ mod full {
         cluster.skiff("cluster rotate-ca").ok();
         wait::until("the agent has tried", FOLLOWED_MAX, || {
             let log = cluster.agent(&node).log();
-            log.contains("cannot renew the node's certificate")
-                .then_some(())
-                .ok_or(log)
+            log.contains("cannot renew the node's certificate").then_some(()).ok_or(log)
         });
         wait_for_stage(&cluster, "nodes with a new certificate: 0 of 1");
         fs::remove_dir(&obstacle).expect("clear the way");

@@ -65,22 +65,14 @@ fn operators_miss_no_event_and_get_none_twice() {
 }
 
 fn life_of_a_boat(cluster: &mut Cluster, round: usize) {
-    let victim = (round % 4)
-        .checked_sub(1)
-        .unwrap_or_else(|| cluster.leader());
+    let victim = (round % 4).checked_sub(1).unwrap_or_else(|| cluster.leader());
     let (server, name) = ((victim + 1) % 3, format!("b{round}"));
     let path = format!("{BOATS}/{name}");
     let owned = Call::get(&format!("/api/v1/namespaces/default/configmaps/{name}"));
     let reconciled = |cluster: &Cluster, crew: u64| {
         let status = json!({"python": crew, "rust": crew}).to_string();
         ask(cluster, server, &Call::get(&path), &[200], &status);
-        ask(
-            cluster,
-            server,
-            &owned,
-            &[200],
-            &format!(r#""crew":"{crew}""#),
-        );
+        ask(cluster, server, &owned, &[200], &format!(r#""crew":"{crew}""#));
     };
     let boat = json!({"apiVersion": "example.com/v1", "kind": "Boat",
         "metadata": {"name": name}, "spec": {"crew": 0}});
@@ -111,16 +103,12 @@ fn life_of_a_boat(cluster: &mut Cluster, round: usize) {
 /// Repeats a request until the response has one of `statuses` and its body contains `words`.
 fn ask(cluster: &Cluster, server: usize, call: &Call, statuses: &[u16], words: &str) {
     let api = cluster.api_of(server);
-    wait::until(
-        &format!("{call:?}: {statuses:?} {words}"),
-        REACT_MAX,
-        || {
-            let answer = api.try_send(call)?;
-            let body = answer.json().to_string();
-            let good = statuses.contains(&answer.status) && body.contains(words);
-            good.then_some(()).ok_or(body)
-        },
-    );
+    wait::until(&format!("{call:?}: {statuses:?} {words}"), REACT_MAX, || {
+        let answer = api.try_send(call)?;
+        let body = answer.json().to_string();
+        let good = statuses.contains(&answer.status) && body.contains(words);
+        good.then_some(()).ok_or(body)
+    });
 }
 
 fn events(cluster: &Cluster, operator: &str) -> String {
@@ -184,8 +172,6 @@ async fn reconcile(boat: Arc<DynamicObject>, client: Arc<Client>) -> kube::Resul
     maps.patch(&name, &manager, &Patch::Apply(map)).await?;
     let status = json!({"apiVersion": "example.com/v1", "kind": "Boat", "status": {"rust": crew}});
     let boats = Api::<DynamicObject>::default_namespaced_with(Client::clone(&client), &kind());
-    boats
-        .patch_status(&name, &manager, &Patch::Apply(status))
-        .await?;
+    boats.patch_status(&name, &manager, &Patch::Apply(status)).await?;
     Ok(Action::await_change())
 }

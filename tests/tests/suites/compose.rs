@@ -56,41 +56,21 @@ fn a_compose_project_runs_in_its_order_and_ends() {
     let address = free_address();
     let data = cluster.temp_dir().join("data");
     let _page = cluster.file("page.html", "one");
-    let file = cluster.file(
-        "compose.yaml",
-        &project(&address, &data.display().to_string()),
-    );
+    let file = cluster.file("compose.yaml", &project(&address, &data.display().to_string()));
 
     let said = cluster.skiff(&format!("compose up -f {file}")).ok();
     let order = ["db created", "migrate created", "web created"];
     let order = order.map(|fact| said.find(fact).unwrap_or_else(|| panic!("{fact}: {said}")));
     assert!(order.is_sorted(), "{said}");
-    assert!(
-        said.contains(&format!("web listens at {address}")),
-        "{said}"
-    );
+    assert!(said.contains(&format!("web listens at {address}")), "{said}");
     assert_eq!(page(&address), Ok("one".to_owned()));
     wait::until("the worker finds the database", PODS_MAX, || {
         let log = cluster.skiff("logs deploy/worker").result()?;
-        if log.contains("a row") {
-            Ok(())
-        } else {
-            Err(log)
-        }
+        if log.contains("a row") { Ok(()) } else { Err(log) }
     });
 
-    assert!(
-        cluster
-            .skiff(&format!("compose ps -f {file}"))
-            .ok()
-            .contains("worker-")
-    );
-    assert!(
-        cluster
-            .skiff(&format!("compose logs --file {file} worker"))
-            .ok()
-            .contains("a row")
-    );
+    assert!(cluster.skiff(&format!("compose ps -f {file}")).ok().contains("worker-"));
+    assert!(cluster.skiff(&format!("compose logs --file {file} worker")).ok().contains("a row"));
 
     let _page = cluster.file("page.html", "two");
     let said = cluster.skiff(&format!("compose up -f {file}")).ok();

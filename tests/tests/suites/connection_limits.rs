@@ -25,10 +25,7 @@ const IDLE_MAX: Duration = Duration::from_secs(25);
 /// Starts a server with a gateway under a low soft limit on file descriptors, which the server has to raise itself.
 fn start(gateway: &str) -> Cluster {
     let given = getrlimit(Resource::Nofile);
-    let limit = |current| Rlimit {
-        current,
-        maximum: given.maximum,
-    };
+    let limit = |current| Rlimit { current, maximum: given.maximum };
     setrlimit(Resource::Nofile, limit(Some(DESCRIPTORS))).expect("a lower limit");
     let cluster = Cluster::server_with(&[&format!("--gateway={gateway}")]);
     setrlimit(Resource::Nofile, limit(given.maximum)).expect("the limit from before");
@@ -68,10 +65,7 @@ impl Held {
             let (who, said) = (Arc::clone(who), said.to_vec());
             opening.spawn(async move {
                 let mut stream = who.dial(&[protocol]).await?;
-                stream
-                    .write_all(&said)
-                    .await
-                    .map_err(|err| err.to_string())?;
+                stream.write_all(&said).await.map_err(|err| err.to_string())?;
                 Ok::<_, String>(stream)
             });
             while opening.len() > 50 {
@@ -102,9 +96,7 @@ async fn slowest(who: &Identity, gateway: &str, label: &str) -> Duration {
         let map = given::config_map(&format!("{label}-{number}"), "key", "value");
         let answer = ask(who, &Call::post(CONFIG_MAPS, &map)).await;
         assert_eq!(answer.status, 201, "{label}: {}", answer.text());
-        let mut through = Connection::plain(gateway)
-            .await
-            .expect("the gateway lets in");
+        let mut through = Connection::plain(gateway).await.expect("the gateway lets in");
         let answer = through.send(&Call::get("/pub")).await.expect("an answer");
         assert_eq!(answer.text(), "public", "{label}");
         slowest = slowest.max(begun.elapsed());
@@ -130,32 +122,20 @@ fn publish(cluster: &Cluster) {
         "ports": [{"name": "web", "port": server.port(), "protocol": "TCP"}],
         "endpoints": [{"addresses": [server.ip().to_string()], "conditions": {"ready": true}}],
     });
-    api.create(
-        "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices",
-        &slice,
-    );
+    api.create("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", &slice);
     let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
     let paths = json!([{"path": "/pub", "pathType": "Prefix", "backend": backend}]);
     let ingress = json!({"metadata": {"name": "web"},
         "spec": {"rules": [{"http": {"paths": paths}}]}});
-    api.create(
-        "/apis/networking.k8s.io/v1/namespaces/default/ingresses",
-        &ingress,
-    );
+    api.create("/apis/networking.k8s.io/v1/namespaces/default/ingresses", &ingress);
 }
 
 fn until_published(runtime: &Runtime, gateway: &str) {
     wait::until("the gateway leads there", UP_MAX, || {
-        let asked = runtime.block_on(async {
-            Connection::plain(gateway)
-                .await?
-                .send(&Call::get("/pub"))
-                .await
-        });
+        let asked = runtime
+            .block_on(async { Connection::plain(gateway).await?.send(&Call::get("/pub")).await });
         let answer = asked?;
-        (answer.text() == "public")
-            .then_some(())
-            .ok_or(answer.text())
+        (answer.text() == "public").then_some(()).ok_or(answer.text())
     });
 }
 
@@ -171,10 +151,7 @@ fn anonymous_clients_that_hold_connections_block_nobody() {
     runtime.block_on(async {
         let mut watch = admin.dial(&["http/1.1"]).await.expect("the server lets in");
         let request = format!("GET {CONFIG_MAPS}?watch=true HTTP/1.1\r\nhost: x\r\n\r\n");
-        watch
-            .write_all(request.as_bytes())
-            .await
-            .expect("a watch is asked for");
+        watch.write_all(request.as_bytes()).await.expect("a watch is asked for");
 
         let mut held = Held::default();
         held.idle(&cluster.address, 3000).await;
@@ -207,10 +184,7 @@ fn anonymous_clients_that_hold_connections_block_nobody() {
                 watch.read_buf(&mut seen).await.expect("the watch goes on");
             }
         });
-        assert!(
-            seen.await.is_ok(),
-            "a watch that said nothing for as long has seen everything"
-        );
+        assert!(seen.await.is_ok(), "a watch that said nothing for as long has seen everything");
     });
 }
 
@@ -220,9 +194,8 @@ fn a_body_that_is_expensive_to_parse_blocks_nobody() {
     let runtime = runtime();
     let admin = Identity::of(&cluster.kubeconfig());
     let deep = |text: &str| format!("a: {}", text.repeat(2_000_000 / text.len()));
-    let many = (0..150_000).fold(String::new(), |text, number| {
-        text + &format!("%TAG !a{number}! b\n")
-    });
+    let many =
+        (0..150_000).fold(String::new(), |text, number| text + &format!("%TAG !a{number}! b\n"));
     runtime.block_on(async {
         for text in [deep("["), deep("[? "), deep("['] ', "), many + "--- a"] {
             let begun = Instant::now();
@@ -253,14 +226,9 @@ fn no_path_leads_out_of_an_ingress() {
     ];
     runtime.block_on(async {
         for (path, headers, status) in cases {
-            let mut stream = TcpStream::connect(&gateway)
-                .await
-                .expect("the gateway lets in");
+            let mut stream = TcpStream::connect(&gateway).await.expect("the gateway lets in");
             let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\n{headers}\r\n");
-            stream
-                .write_all(request.as_bytes())
-                .await
-                .expect("it listens");
+            stream.write_all(request.as_bytes()).await.expect("it listens");
             let mut answer = [0; 12];
             stream.read_exact(&mut answer).await.expect("an answer");
             let answer = String::from_utf8_lossy(&answer);

@@ -34,10 +34,7 @@ fn containers_get_no_more_of_the_machine_than_they_should() {
         }
         Ok(format!("{} {}", ended["exitCode"], text(&ended["message"])))
     });
-    assert!(
-        said.contains("can't fork"),
-        "{tried} processes with a limit of {limit}: {said}"
-    );
+    assert!(said.contains("can't fork"), "{tried} processes with a limit of {limit}: {said}");
 
     let pod = wait::until("all have looked", PODS_MAX, || {
         let pod = cluster.api().get(&format!("{PODS}/swapped"));
@@ -101,9 +98,7 @@ fn namespaces_take_the_pods_that_they_should() {
     let kubectl = kubectls.pop().expect("a kubectl");
     let run = |line: &str| kubectl.run(line);
     let label = |level: &str| {
-        run(&format!(
-            "label --overwrite ns locked pod-security.kubernetes.io/enforce={level}"
-        ))
+        run(&format!("label --overwrite ns locked pod-security.kubernetes.io/enforce={level}"))
     };
     let mut pod = given::pod("loose", FOREVER);
     pod["spec"]["containers"][0]["securityContext"] = json!({"privileged": true});
@@ -118,10 +113,7 @@ fn namespaces_take_the_pods_that_they_should() {
     run(&format!("create -n locked -f {loose}")).ok();
 
     let refused = label("strict").refused();
-    assert!(
-        refused.contains("must be one of privileged, baseline, restricted"),
-        "{refused}"
-    );
+    assert!(refused.contains("must be one of privileged, baseline, restricted"), "{refused}");
     let warned = warnings(label("baseline"));
     assert!(
         warned.contains("existing pods in namespace \"locked\" violate the new PodSecurity enforce level \"baseline:latest\"")
@@ -142,11 +134,7 @@ fn namespaces_take_the_pods_that_they_should() {
     let failure = "-o jsonpath={.status.conditions[?(@.type==\"ReplicaFailure\")].message}";
     wait::until("the Deployment says why it has no pods", PODS_MAX, || {
         let said = run(&format!("get deploy web -n locked {failure}")).ok();
-        if said.contains(&violates) {
-            Ok(())
-        } else {
-            Err(said)
-        }
+        if said.contains(&violates) { Ok(()) } else { Err(said) }
     });
     let events = run("get events -n locked").ok();
     assert!(events.contains("FailedCreate"), "{events}");
@@ -154,11 +142,7 @@ fn namespaces_take_the_pods_that_they_should() {
     label("privileged").ok();
     wait::until("the pods are made after all", PODS_MAX, || {
         let pods = run("get pods -n locked -l app=web -o name").ok();
-        if pods.lines().count() == 2 {
-            Ok(())
-        } else {
-            Err(pods)
-        }
+        if pods.lines().count() == 2 { Ok(()) } else { Err(pods) }
     });
     let said = run(&format!("get deploy web -n locked {failure}")).ok();
     assert_eq!(said, "", "the failure is over");
@@ -170,14 +154,9 @@ fn a_namespace_without_labels_has_the_clusters_level() {
     let mut pod = given::pod("loose", FOREVER);
     pod["spec"]["hostPID"] = true.into();
     wait::until("the level is in force", PODS_MAX, || {
-        let said = cluster
-            .api()
-            .send(&Call::post(&format!("{PODS}?dryRun=All"), &pod))
-            .text()
-            .to_string();
-        said.contains("violates PodSecurity")
-            .then_some(())
-            .ok_or(said)
+        let said =
+            cluster.api().send(&Call::post(&format!("{PODS}?dryRun=All"), &pod)).text().to_string();
+        said.contains("violates PodSecurity").then_some(()).ok_or(said)
     });
 }
 

@@ -18,10 +18,7 @@ fn created_objects_equal_those_of_kubectl() {
         "rolebinding a --clusterrole edit --user ann --user bob --group dev".to_owned(),
         "clusterrolebinding a --clusterrole view --group dev".to_owned(),
     ] {
-        let line = format!(
-            "create {}",
-            line.replacen(" a ", " a --dry-run=server -o json ", 1)
-        );
+        let line = format!("create {}", line.replacen(" a ", " a --dry-run=server -o json ", 1));
         let theirs = clients::shell(&cluster, "kubectl-1.37", &format!("kubectl {line}")).ok();
         let [ours, theirs] = [cluster.skiff(&line).ok(), theirs].map(|text| {
             let mut object: Value = serde_json::from_str(&text).unwrap();
@@ -45,23 +42,14 @@ fn only_applied_objects_without_data_are_pruned() {
     cluster.apply(&[map("kept", "a"), map("old", "a"), map("other", "b"), claim]);
     cluster.skiff("create configmap manual").ok();
     let apply = |name: &str, flags: &str| {
-        cluster.skiff(&format!(
-            "apply -f {} --prune {flags}",
-            cluster.manifest(&[map(name, "a")])
-        ))
+        cluster.skiff(&format!("apply -f {} --prune {flags}", cluster.manifest(&[map(name, "a")])))
     };
     apply("kept", "--wait").refused();
     apply("kept", "-l app=b").refused();
     apply("IN_VALID", "--all").refused();
     for (flags, expected) in [
-        (
-            "-l app=a --dry-run=client",
-            "configmap/old pruned (dry run)",
-        ),
-        (
-            "-l app=a --dry-run=server",
-            "configmap/old pruned (server dry run)",
-        ),
+        ("-l app=a --dry-run=client", "configmap/old pruned (dry run)"),
+        ("-l app=a --dry-run=server", "configmap/old pruned (server dry run)"),
         ("-l app=a", "configmap/old pruned"),
         ("--all", "configmap/other pruned"),
         (
@@ -69,9 +57,6 @@ fn only_applied_objects_without_data_are_pruned() {
             "persistentvolumeclaim/data pruned",
         ),
     ] {
-        assert_eq!(
-            Vec::from_iter(apply("kept", flags).ok().lines().skip(1)),
-            [expected]
-        );
+        assert_eq!(Vec::from_iter(apply("kept", flags).ok().lines().skip(1)), [expected]);
     }
 }

@@ -31,10 +31,7 @@ const SEEN_MAX: Duration = Duration::from_secs(60);
 fn pods_resolve_services_each_other_and_external_names() {
     let fixture = Fixture::new();
     fixture.create_services();
-    let pod = fixture
-        .cluster
-        .wait_for_pods("default", "app=web", 1)
-        .remove(0);
+    let pod = fixture.cluster.wait_for_pods("default", "app=web", 1).remove(0);
     let ip = text(&pod["status"]["podIP"]);
     let cart = fixture.address_of("cart");
     let dashed = ip.replace('.', "-");
@@ -53,10 +50,7 @@ fn pods_resolve_services_each_other_and_external_names() {
         (format!("{} SRV", name("_web._tcp.head")), &web),
         (reversed(&cart), &format!("{}.", name("cart"))),
         (format!("{dashed}.default.pod.cluster.local A"), &ip),
-        (
-            format!("{} A", name("far")),
-            "elsewhere.example.\n192.0.2.80",
-        ),
+        (format!("{} A", name("far")), "elsewhere.example.\n192.0.2.80"),
         ("somebody.example A".to_owned(), "192.0.2.80"),
         (format!("{} A", name("somebody.example")), ""),
     ] {
@@ -117,10 +111,7 @@ fn names_outlive_the_agent_and_servers_upstream() {
     let agent = fixture.agent.clone();
     fixture.cluster.agent(&agent).kill();
     assert_eq!(fixture.dig(question), cart, "the agent is gone");
-    fixture
-        .cluster
-        .api()
-        .create(SERVICES, &service("late", json!({})));
+    fixture.cluster.api().create(SERVICES, &service("late", json!({})));
     let late = fixture.address_of("late");
     fixture.add_agent();
     fixture.until("late.default.svc.cluster.local A", &late);
@@ -136,17 +127,9 @@ fn names_outlive_the_agent_and_servers_upstream() {
     wait::until("nobody is asked", SEEN_MAX, || {
         let began = Instant::now();
         let seen = fixture.status(&format!("n{}.example A", began.elapsed().subsec_nanos()));
-        if seen == "SERVFAIL" {
-            Ok(())
-        } else {
-            Err(seen)
-        }
+        if seen == "SERVFAIL" { Ok(()) } else { Err(seen) }
     });
-    assert_eq!(
-        fixture.dig(question),
-        cart,
-        "and names of the cluster go on"
-    );
+    assert_eq!(fixture.dig(question), cart, "and names of the cluster go on");
 }
 
 /// A one-node cluster that uses the test's upstream DNS server.
@@ -165,12 +148,8 @@ impl Fixture {
         let file = cluster.temp_dir().join("resolv.conf");
         let said = format!("search corp.example\nnameserver {upstream}\n");
         fs::write(&file, said).expect("write resolv.conf");
-        let mut fixture = Self {
-            agent: format!("{}-1", cluster.prefix),
-            cluster,
-            resolver: String::new(),
-            file,
-        };
+        let mut fixture =
+            Self { agent: format!("{}-1", cluster.prefix), cluster, resolver: String::new(), file };
         fixture.add_agent();
         fixture.cluster.wait_for_nodes(1);
         let node = format!("/api/v1/nodes/{}", fixture.agent);
@@ -185,8 +164,7 @@ impl Fixture {
     fn add_agent(&mut self) {
         let file = self.file.display().to_string();
         let agent = self.agent.clone();
-        self.cluster
-            .add_agent_with(&agent, &["--resolv-conf", &file]);
+        self.cluster.add_agent_with(&agent, &["--resolv-conf", &file]);
     }
 
     fn create_services(&self) {
@@ -215,8 +193,7 @@ impl Fixture {
 
     fn ask(&self, question: &str, more: &[&str]) -> String {
         let mut dig = Command::new("dig");
-        dig.arg(format!("@{}", self.resolver))
-            .args(["+time=8", "+tries=1"]);
+        dig.arg(format!("@{}", self.resolver)).args(["+time=8", "+tries=1"]);
         let said = run(dig.args(question.split(' ')).args(more));
         said.out.trim().to_owned()
     }

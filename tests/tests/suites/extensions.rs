@@ -23,19 +23,13 @@ fn output(cluster: &Cluster, line: &str) -> String {
 #[track_caller]
 fn assert_prints(cluster: &Cluster, line: &str, words: &str) {
     let printed = output(cluster, line);
-    assert!(
-        printed.contains(words),
-        "{line} does not print {words:?}: {printed}"
-    );
+    assert!(printed.contains(words), "{line} does not print {words:?}: {printed}");
 }
 
 /// Waits until the response to a GET contains `words`.
 fn wait_for(cluster: &Cluster, path: &str, words: &str) {
     wait::until(&format!("{path} contains {words}"), SETTLED_MAX, || {
-        let body = cluster
-            .api()
-            .try_send(&skiff_tests::api::Call::get(path))?
-            .text();
+        let body = cluster.api().try_send(&skiff_tests::api::Call::get(path))?.text();
         body.contains(words).then_some(()).ok_or(body)
     });
 }

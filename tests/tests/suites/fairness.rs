@@ -26,24 +26,17 @@ fn a_flood_gets_429_and_pods_still_start() {
         wait::until("the flood is rejected", Duration::from_secs(60), || {
             assert_eq!(api.send(&one).status, 200);
             let is_rejected = flood.counts.rejected.load(Ordering::Relaxed) > 0;
-            is_rejected
-                .then_some(())
-                .ok_or(format!("{kind:?}: {:?}", flood.counts))
+            is_rejected.then_some(()).ok_or(format!("{kind:?}: {:?}", flood.counts))
         });
         simulated.add_pods(&name, 1, 5);
         assert!(flood.counts.served.load(Ordering::Relaxed) > 0, "{kind:?}");
         let log = simulated.cluster.server.log();
-        assert!(
-            log.contains(&format!("too many requests: user {name:?}")),
-            "{log}"
-        );
+        assert!(log.contains(&format!("too many requests: user {name:?}")), "{log}");
         drop(flood);
         let user = Api::new(user);
         wait::until("the user is served again", Duration::from_secs(30), || {
             let response = user.send(&one);
-            (response.status == 200)
-                .then_some(())
-                .ok_or(response.text())
+            (response.status == 200).then_some(()).ok_or(response.text())
         });
     }
     assert_eq!(nodes_changed(&api, joined), 0);
@@ -74,9 +67,7 @@ fn a_websocket_watch_counts_until_it_is_closed() {
     let served = || flood.counts.served.load(Ordering::Relaxed);
     let wait_for = |count| {
         wait::until("the watches are open", Duration::from_secs(120), || {
-            (served() >= count)
-                .then_some(())
-                .ok_or(format!("{:?}", flood.counts))
+            (served() >= count).then_some(()).ok_or(format!("{:?}", flood.counts))
         })
     };
     wait_for(2047);

@@ -28,34 +28,22 @@ fn a_missing_image_is_reported_with_dockers_message() {
     }
     let message = event(&cluster, "absent", "Failed");
     assert!(message.contains("Failed to pull image"), "{message}");
-    assert!(
-        message.contains("connection refused"),
-        "the Engine's own words: {message}"
-    );
+    assert!(message.contains("connection refused"), "the Engine's own words: {message}");
 }
 
 #[test]
 fn a_container_that_exits_at_once_backs_off_and_its_last_output_is_reported() {
     let cluster = one_node();
-    cluster
-        .api()
-        .create(PODS, &given::pod("hasty", "echo no more rum; exit 7"));
+    cluster.api().create(PODS, &given::pod("hasty", "echo no more rum; exit 7"));
     waiting_for(&cluster, "hasty", "CrashLoopBackOff");
     let pod = cluster.api().get(&format!("{PODS}/hasty"));
     let last = &pod["status"]["containerStatuses"][0]["lastState"]["terminated"];
     assert_eq!(last["exitCode"], 7, "{last}");
     let message = event(&cluster, "hasty", "BackOff");
-    assert!(
-        message.contains("Back-off restarting failed container"),
-        "{message}"
-    );
+    assert!(message.contains("Back-off restarting failed container"), "{message}");
     let told = wait::until("the last line is in an event", PODS_MAX, || {
         let events = events_of(&cluster, "hasty");
-        events
-            .iter()
-            .find(|event| event.contains("no more rum"))
-            .cloned()
-            .ok_or(events.join("; "))
+        events.iter().find(|event| event.contains("no more rum")).cloned().ok_or(events.join("; "))
     });
     assert!(told.contains("no more rum"), "{told}");
 }
@@ -69,15 +57,10 @@ fn missing_container_dependencies_are_named() {
     waiting_for(&cluster, "lacking", "CreateContainerConfigError");
     let pod = cluster.api().get(&format!("{PODS}/lacking"));
     let waiting = &pod["status"]["containerStatuses"][0]["state"]["waiting"];
-    assert!(
-        text(&waiting["message"]).contains("configmap \"colours\" not found"),
-        "{waiting}"
-    );
+    assert!(text(&waiting["message"]).contains("configmap \"colours\" not found"), "{waiting}");
 
     let maps = "/api/v1/namespaces/default/configmaps";
-    cluster
-        .api()
-        .create(maps, &given::config_map("colours", "SKY", "blue"));
+    cluster.api().create(maps, &given::config_map("colours", "SKY", "blue"));
     cluster.wait_for_pods("default", "app=lacking", 1);
 }
 
@@ -129,11 +112,7 @@ fn hooks_run_at_their_time_and_failures_are_reported() {
         cluster.skiff(&format!("delete pod {name}")).ok();
         gone(&cluster, name);
     }
-    assert_eq!(
-        mark("polite"),
-        "asked\ntold\n",
-        "first the hook, then the signal"
-    );
+    assert_eq!(mark("polite"), "asked\ntold\n", "first the hook, then the signal");
     assert_eq!(mark("rude"), "told\n", "a hook that fails changes nothing");
     let message = event(&cluster, "rude", "FailedPreStopHook");
     assert!(message.contains("no manners"), "{message}");
@@ -143,9 +122,7 @@ fn hooks_run_at_their_time_and_failures_are_reported() {
 fn a_killed_agent_leaves_its_containers_running_and_takes_them_up_again() {
     let mut cluster = one_node();
     let node = format!("{}-1", cluster.prefix);
-    cluster
-        .api()
-        .create(DEPLOYMENTS, &given::deployment("web", 2, FOREVER));
+    cluster.api().create(DEPLOYMENTS, &given::deployment("web", 2, FOREVER));
     cluster.wait_for_pods("default", "app=web", 2);
     let before = cluster.containers_on(&node, true);
     assert_eq!(before.len(), 4, "two sandboxes, two containers");
@@ -155,22 +132,16 @@ fn a_killed_agent_leaves_its_containers_running_and_takes_them_up_again() {
     assert_eq!(cluster.containers_on(&node, false), running);
     cluster.add_agent(&node);
     cluster.wait_for_nodes(1);
-    wait::throughout(
-        "the same containers run, never restarted",
-        Duration::from_secs(4),
-        || {
-            let now = cluster.containers_on(&node, true);
-            let pods = cluster.pods("default", "app=web");
-            let restarts: Vec<&Value> = pods
-                .iter()
-                .map(|pod| &pod["status"]["containerStatuses"][0]["restartCount"])
-                .collect();
-            if now == before && restarts.iter().all(|count| **count == 0) && pods.len() == 2 {
-                return Ok(());
-            }
-            Err(format!("{now:?}, restarts {restarts:?}"))
-        },
-    );
+    wait::throughout("the same containers run, never restarted", Duration::from_secs(4), || {
+        let now = cluster.containers_on(&node, true);
+        let pods = cluster.pods("default", "app=web");
+        let restarts: Vec<&Value> =
+            pods.iter().map(|pod| &pod["status"]["containerStatuses"][0]["restartCount"]).collect();
+        if now == before && restarts.iter().all(|count| **count == 0) && pods.len() == 2 {
+            return Ok(());
+        }
+        Err(format!("{now:?}, restarts {restarts:?}"))
+    });
 }
 
 #[test]
@@ -182,9 +153,7 @@ fn pods_survive_a_restart_of_docker() {
     let node = format!("{}-1", cluster.prefix);
     cluster.add_agent_with(&node, &["--docker-host", &dockerd.url()]);
     cluster.wait_for_nodes(1);
-    cluster
-        .api()
-        .create(DEPLOYMENTS, &given::deployment("web", 2, FOREVER));
+    cluster.api().create(DEPLOYMENTS, &given::deployment("web", 2, FOREVER));
     cluster.wait_for_pods("default", "app=web", 2);
 
     let restart = |dockerd: &mut Dockerd| {
@@ -202,10 +171,7 @@ fn pods_survive_a_restart_of_docker() {
     dockerd.use_live_restore();
     restart(&mut dockerd);
     let pods = cluster.wait_for_pods("default", "app=web", 2);
-    let running: usize = pods
-        .iter()
-        .map(|pod| cluster.containers_of(pod).len())
-        .sum();
+    let running: usize = pods.iter().map(|pod| cluster.containers_of(pod).len()).sum();
     assert_eq!(running, 2, "one container for each pod");
 
     let starts = || -> Vec<String> {
@@ -213,8 +179,7 @@ fn pods_survive_a_restart_of_docker() {
             .wait_for_pods("default", "app=web", 2)
             .into_iter()
             .flat_map(|pod| cluster.containers_of(&pod));
-        ids.map(|id| cluster.docker.inspect(&id, "{{.Id}} {{.State.StartedAt}}"))
-            .collect()
+        ids.map(|id| cluster.docker.inspect(&id, "{{.Id}} {{.State.StartedAt}}")).collect()
     };
     let before = starts();
     restart(&mut dockerd);
@@ -228,9 +193,7 @@ fn pods_survive_a_restart_of_docker() {
 fn a_second_agent_of_the_same_name_is_turned_away() {
     let mut cluster = one_node();
     let node = format!("{}-1", cluster.prefix);
-    cluster
-        .api()
-        .create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
+    cluster.api().create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
     cluster.wait_for_pods("default", "app=web", 1);
     let before = cluster.containers_on(&node, false);
 
@@ -243,11 +206,7 @@ fn a_second_agent_of_the_same_name_is_turned_away() {
     let second = skiff_tests::process::Process::start("second", &mut second, folder.path());
     wait::until("the second one is told", Duration::from_secs(30), || {
         let log = second.log();
-        if log.contains("another") && log.contains(&node) {
-            Ok(())
-        } else {
-            Err(log)
-        }
+        if log.contains("another") && log.contains(&node) { Ok(()) } else { Err(log) }
     });
     assert_eq!(cluster.containers_on(&node, false), before);
     assert!(cluster.agent(&node).runs(), "the first one goes on");
@@ -257,10 +216,7 @@ fn a_second_agent_of_the_same_name_is_turned_away() {
 /// The date and hour of the first line of a log, such as `2026-11-23T04`.
 fn hour(log: &str) -> String {
     let start = log.find("20").expect("a log line has a time");
-    log.chars()
-        .skip(log[..start].chars().count())
-        .take("2026-11-23T04".len())
-        .collect()
+    log.chars().skip(log[..start].chars().count()).take("2026-11-23T04".len()).collect()
 }
 
 /// The path of the library that `faketime` preloads. Tests load it directly, because the `faketime` wrapper process
@@ -268,12 +224,7 @@ fn hour(log: &str) -> String {
 pub(crate) fn libfaketime() -> PathBuf {
     let folders = fs::read_dir("/usr/lib").expect("a folder of libraries");
     folders
-        .map(|entry| {
-            entry
-                .expect("an entry")
-                .path()
-                .join("faketime/libfaketimeMT.so.1")
-        })
+        .map(|entry| entry.expect("an entry").path().join("faketime/libfaketimeMT.so.1"))
         .find(|path| path.is_file())
         .expect("libfaketime is installed")
 }
@@ -288,11 +239,7 @@ fn waiting_for(cluster: &Cluster, pod: &str, reason: &str) {
     wait::until(&format!("{pod} waits for {reason}"), PODS_MAX, || {
         let pod = cluster.api().get(&format!("{PODS}/{pod}"));
         let waiting = &pod["status"]["containerStatuses"][0]["state"]["waiting"];
-        if waiting["reason"] == reason {
-            Ok(())
-        } else {
-            Err(summary(&pod))
-        }
+        if waiting["reason"] == reason { Ok(()) } else { Err(summary(&pod)) }
     });
 }
 
@@ -320,9 +267,7 @@ fn event(cluster: &Cluster, pod: &str, reason: &str) -> String {
 
 fn events_of(cluster: &Cluster, pod: &str) -> Vec<String> {
     let path = format!("/api/v1/namespaces/default/events?fieldSelector=involvedObject.name={pod}");
-    items(&cluster.api().get(&path))
-        .map(|event| text(&event["message"]))
-        .collect()
+    items(&cluster.api().get(&path)).map(|event| text(&event["message"])).collect()
 }
 
 mod full {
@@ -335,9 +280,7 @@ mod full {
             cluster.docker.busybox_image(BUSYBOX);
             let node = format!("{}-1", cluster.prefix);
             let mut agent = Command::new(binary());
-            agent
-                .env("LD_PRELOAD", libfaketime())
-                .env("FAKETIME", shift);
+            agent.env("LD_PRELOAD", libfaketime()).env("FAKETIME", shift);
             // Shift only the wall clock, because a real clock fault does not affect monotonic time.
             agent.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
             agent.args(cluster.agent_args(&node));
@@ -346,18 +289,12 @@ mod full {
             let [told, right] =
                 [cluster.agent(&node).log(), cluster.server.log()].map(|log| hour(&log));
             assert_ne!(told, right, "the agent's own log shows the wrong hour");
-            cluster
-                .api()
-                .create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
+            cluster.api().create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
             cluster.wait_for_pods("default", "app=web", 1);
             wait::throughout("the node stays Ready", Duration::from_secs(6), || {
                 let node = cluster.api().get(&format!("/api/v1/nodes/{node}"));
                 let ready = condition(&node, "Ready");
-                if ready == "True" {
-                    Ok(())
-                } else {
-                    Err(format!("{shift}: Ready is {ready}"))
-                }
+                if ready == "True" { Ok(()) } else { Err(format!("{shift}: Ready is {ready}")) }
             });
         }
     }
@@ -366,9 +303,7 @@ mod full {
     fn containers_that_died_while_the_agent_was_down_are_restarted() {
         let mut cluster = one_node();
         let node = format!("{}-1", cluster.prefix);
-        cluster
-            .api()
-            .create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
+        cluster.api().create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
         let pod = cluster.wait_for_pods("default", "app=web", 1).remove(0);
         cluster.agent(&node).kill();
         cluster.docker.kill(&cluster.containers_of(&pod));

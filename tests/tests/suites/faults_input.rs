@@ -23,11 +23,7 @@ const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 fn malformed_yaml_is_named_by_file_and_line() {
     let cluster = Cluster::server();
     let cases = [
-        (
-            "indent.yaml",
-            "kind: ConfigMap\nmetadata:\n  name: a\n name: b\n",
-            ":4",
-        ),
+        ("indent.yaml", "kind: ConfigMap\nmetadata:\n  name: a\n name: b\n", ":4"),
         (
             "second.yaml",
             "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n---\nkind: ]\n",
@@ -40,12 +36,7 @@ fn malformed_yaml_is_named_by_file_and_line() {
         assert!(said.contains(&format!("{name}{line}")), "{name}: {said}");
     }
     let list = cluster.api().get(CONFIG_MAPS);
-    assert_eq!(
-        items(&list)
-            .filter(|map| map["metadata"]["name"] == "a")
-            .count(),
-        0
-    );
+    assert_eq!(items(&list).filter(|map| map["metadata"]["name"] == "a").count(), 0);
 }
 
 #[test]
@@ -55,10 +46,7 @@ fn unknown_fields_are_errors_if_strict_and_warnings_otherwise() {
     let mut pod = given::pod("typo", FOREVER);
     pod["spec"]["containers"][0]["imagePullPolice"] = json!("Never");
     let create = |validation: &str| {
-        api.send(&Call::post(
-            &format!("{PODS}?dryRun=All&fieldValidation={validation}"),
-            &pod,
-        ))
+        api.send(&Call::post(&format!("{PODS}?dryRun=All&fieldValidation={validation}"), &pod))
     };
     let strict = create("Strict");
     assert_eq!(strict.status, 400, "{}", strict.text());
@@ -66,19 +54,10 @@ fn unknown_fields_are_errors_if_strict_and_warnings_otherwise() {
     assert!(strict.message().contains(words), "{}", strict.message());
     let warn = create("Warn");
     assert_eq!(warn.status, 201, "{}", warn.text());
-    let warning = warn
-        .headers
-        .get("warning")
-        .map(|value| format!("{value:?}"))
-        .unwrap_or_default();
+    let warning = warn.headers.get("warning").map(|value| format!("{value:?}")).unwrap_or_default();
     assert!(warning.contains("unknown field"), "{warning}");
     let ignore = create("Ignore");
-    assert_eq!(
-        (ignore.status, ignore.headers.get("warning")),
-        (201, None),
-        "{}",
-        ignore.text()
-    );
+    assert_eq!((ignore.status, ignore.headers.get("warning")), (201, None), "{}", ignore.text());
 }
 
 #[test]
@@ -117,11 +96,7 @@ fn objects_that_break_a_rule_are_refused_with_every_reason() {
         (
             "a label with a space",
             CONFIG_MAPS,
-            with(
-                map(),
-                "/metadata",
-                json!({"name": "map", "labels": {"a": "b c"}}),
-            ),
+            with(map(), "/metadata", json!({"name": "map", "labels": {"a": "b c"}})),
             422,
             "metadata.labels: Invalid value: \"b c\"",
         ),
@@ -149,31 +124,17 @@ fn objects_that_break_a_rule_are_refused_with_every_reason() {
         (
             "another namespace in the body",
             CONFIG_MAPS,
-            with(
-                map(),
-                "/metadata",
-                json!({"name": "map", "namespace": "other"}),
-            ),
+            with(map(), "/metadata", json!({"name": "map", "namespace": "other"})),
             400,
             "the namespace of the provided object does not match",
         ),
-        (
-            "another kind",
-            CONFIG_MAPS,
-            with(map(), "/kind", json!("Secret")),
-            400,
-            "ConfigMap",
-        ),
+        ("another kind", CONFIG_MAPS, with(map(), "/kind", json!("Secret")), 400, "ConfigMap"),
     ];
     for (case, path, object, status, words) in cases {
         let answer = api.send(&Call::post(path, &object));
         assert_eq!(answer.status, status, "{case}: {}", answer.text());
         assert_eq!(answer.json()["kind"], "Status", "{case}");
-        assert!(
-            answer.message().contains(words),
-            "{case}: {}",
-            answer.message()
-        );
+        assert!(answer.message().contains(words), "{case}: {}", answer.message());
     }
     let both = json!({
         "kind": "Pod", "apiVersion": "v1", "metadata": {"name": "BAD"},
@@ -186,11 +147,7 @@ fn objects_that_break_a_rule_are_refused_with_every_reason() {
         .flatten()
         .filter_map(|cause| cause["field"].as_str())
         .collect();
-    assert_eq!(
-        fields,
-        ["metadata.name", "spec.containers[0].image"],
-        "all at once: {causes}"
-    );
+    assert_eq!(fields, ["metadata.name", "spec.containers[0].image"], "all at once: {causes}");
 }
 
 #[test]
@@ -200,36 +157,11 @@ fn not_found_and_already_exists_are_reported() {
     let map = given::config_map("map", "key", "value");
     api.create(CONFIG_MAPS, &map);
     let cases = [
-        (
-            "a second one of that name",
-            Call::post(CONFIG_MAPS, &map),
-            409,
-            "AlreadyExists",
-        ),
-        (
-            "none of that name",
-            Call::get(&format!("{CONFIG_MAPS}/other")),
-            404,
-            "NotFound",
-        ),
-        (
-            "to delete none",
-            Call::delete(&format!("{CONFIG_MAPS}/other")),
-            404,
-            "NotFound",
-        ),
-        (
-            "no such kind",
-            Call::get("/apis/apps/v1/namespaces/default/daemons"),
-            404,
-            "NotFound",
-        ),
-        (
-            "no such group",
-            Call::get("/apis/sail.example/v1/boats"),
-            404,
-            "NotFound",
-        ),
+        ("a second one of that name", Call::post(CONFIG_MAPS, &map), 409, "AlreadyExists"),
+        ("none of that name", Call::get(&format!("{CONFIG_MAPS}/other")), 404, "NotFound"),
+        ("to delete none", Call::delete(&format!("{CONFIG_MAPS}/other")), 404, "NotFound"),
+        ("no such kind", Call::get("/apis/apps/v1/namespaces/default/daemons"), 404, "NotFound"),
+        ("no such group", Call::get("/apis/sail.example/v1/boats"), 404, "NotFound"),
         ("no such path", Call::get("/boats"), 404, "NotFound"),
         (
             "a namespace that is not there",
@@ -290,11 +222,7 @@ fn a_stale_update_changes_nothing() {
     let answer = api.send(&Call::put(&path, &stale));
     assert_eq!(answer.status, 409, "{}", answer.text());
     assert_eq!(answer.json()["reason"], "Conflict");
-    assert!(
-        answer.message().contains("the object has been modified"),
-        "{}",
-        answer.message()
-    );
+    assert!(answer.message().contains("the object has been modified"), "{}", answer.message());
     assert_eq!(api.get(&path)["data"]["key"], "second");
 }
 
@@ -306,10 +234,7 @@ fn a_body_over_three_megabytes_is_refused() {
     let answer = api.send(&Call::post(CONFIG_MAPS, &large));
     assert_eq!(answer.status, 413, "{}", answer.text());
     assert_eq!(answer.json()["kind"], "Status", "{}", answer.text());
-    assert_eq!(
-        api.send(&Call::get(&format!("{CONFIG_MAPS}/large"))).status,
-        404
-    );
+    assert_eq!(api.send(&Call::get(&format!("{CONFIG_MAPS}/large"))).status, 404);
 }
 
 #[test]
@@ -326,12 +251,8 @@ fn nobody_gets_in_without_an_identity_or_without_tls() {
     }
 
     let mut plain = TcpStream::connect(&cluster.address).expect("the port is open");
-    plain
-        .set_read_timeout(Some(Duration::from_secs(10)))
-        .expect("set a time-out");
-    plain
-        .write_all(b"GET /version HTTP/1.1\r\nhost: skiff\r\n\r\n")
-        .expect("send a request");
+    plain.set_read_timeout(Some(Duration::from_secs(10))).expect("set a time-out");
+    plain.write_all(b"GET /version HTTP/1.1\r\nhost: skiff\r\n\r\n").expect("send a request");
     let mut answer = Vec::new();
     // Ignore read errors: the server may reset the connection. It must only not return API data.
     plain.read_to_end(&mut answer).unwrap_or_default();
@@ -341,11 +262,7 @@ fn nobody_gets_in_without_an_identity_or_without_tls() {
         answer.starts_with("HTTP/1.") && answer.contains(" 400 "),
         "says what it wants: {answer:?}"
     );
-    assert_eq!(
-        nobody.send(&Call::get("/version")).status,
-        200,
-        "and goes on serving"
-    );
+    assert_eq!(nobody.send(&Call::get("/version")).status, 200, "and goes on serving");
 }
 
 #[test]
@@ -354,43 +271,21 @@ fn an_agent_without_a_good_token_does_not_join() {
     let good = std::fs::read_to_string(cluster.data().join("agent.token")).expect("the token");
     let good = good.trim();
     let parts: Vec<&str> = good.split('.').collect();
-    let [id, secret, hash] = parts[..] else {
-        panic!("a token has three parts: {}", parts.len())
-    };
+    let [id, secret, hash] = parts[..] else { panic!("a token has three parts: {}", parts.len()) };
     let swapped: String = secret.chars().rev().collect();
     let cases = [
         ("not a token at all", "hello".to_owned(), "token"),
-        (
-            "of a token that nobody made",
-            format!("zzzzzz.{secret}.{hash}"),
-            "token",
-        ),
-        (
-            "with another secret",
-            format!("{id}.{swapped}.{hash}"),
-            "token",
-        ),
-        (
-            "of another cluster",
-            format!("{id}.{secret}.{}", "0".repeat(hash.len())),
-            "CA",
-        ),
+        ("of a token that nobody made", format!("zzzzzz.{secret}.{hash}"), "token"),
+        ("with another secret", format!("{id}.{swapped}.{hash}"), "token"),
+        ("of another cluster", format!("{id}.{secret}.{}", "0".repeat(hash.len())), "CA"),
     ];
     for (case, token, words) in cases {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let mut agent = Command::new(binary());
         agent.args(["agent", "--server", &format!("https://{}", cluster.address)]);
-        agent.args([
-            "--token",
-            &token,
-            "--name",
-            &format!("{}-x", cluster.prefix),
-        ]);
-        let mut process = Process::start(
-            "agent",
-            agent.arg("--data-dir").arg(folder.path()),
-            folder.path(),
-        );
+        agent.args(["--token", &token, "--name", &format!("{}-x", cluster.prefix)]);
+        let mut process =
+            Process::start("agent", agent.arg("--data-dir").arg(folder.path()), folder.path());
         let status = process.ended(Duration::from_secs(30));
         assert!(!status.success(), "{case}");
         let log = process.log();
@@ -407,9 +302,7 @@ fn an_expired_or_revoked_token_lets_nobody_in() {
     let api = cluster.api();
     let token = cluster.skiff("token create --ttl 1s").ok();
     let id = token.split('.').next().unwrap_or_default();
-    let secret = api.get(&format!(
-        "/api/v1/namespaces/kube-system/secrets/bootstrap-token-{id}"
-    ));
+    let secret = api.get(&format!("/api/v1/namespaces/kube-system/secrets/bootstrap-token-{id}"));
     assert_eq!(secret["type"], "bootstrap.kubernetes.io/token");
     wait::until("the token has expired", Duration::from_secs(60), || {
         let list = cluster.skiff("token list").ok();
@@ -463,21 +356,10 @@ fn a_pod_that_fits_nowhere_says_why_for_each_node() {
         // Poll, because the message briefly gives a different reason while a node is not yet ready.
         wait::until("the reason is given", Duration::from_secs(60), || {
             let pod = api.get(&format!("{PODS}/{name}"));
-            let conditions = pod["status"]["conditions"]
-                .as_array()
-                .cloned()
-                .unwrap_or_default();
-            let verdict = conditions
-                .into_iter()
-                .find(|found| found["type"] == "PodScheduled");
-            let message = verdict
-                .map(|found| text(&found["message"]))
-                .unwrap_or_default();
-            if message.contains(words) {
-                Ok(())
-            } else {
-                Err(format!("{name}: {message}"))
-            }
+            let conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
+            let verdict = conditions.into_iter().find(|found| found["type"] == "PodScheduled");
+            let message = verdict.map(|found| text(&found["message"])).unwrap_or_default();
+            if message.contains(words) { Ok(()) } else { Err(format!("{name}: {message}")) }
         });
     }
     let table = cluster.skiff("get pods").ok();

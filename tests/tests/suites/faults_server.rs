@@ -35,20 +35,14 @@ fn kill_during_writes(kills: u64) {
         cluster.server.kill();
         let acknowledged = writers.stop();
         cluster.restart_server();
-        let list = cluster
-            .api()
-            .get(&format!("{CONFIG_MAPS}?labelSelector=round%3D{label}"));
+        let list = cluster.api().get(&format!("{CONFIG_MAPS}?labelSelector=round%3D{label}"));
         writers::check(&list, &acknowledged).unwrap_or_else(|why| panic!("kill {round}: {why}"));
         all.extend(acknowledged);
     }
     let list = cluster.api().get(CONFIG_MAPS);
     writers::check(&list, &all).unwrap_or_else(|why| panic!("after all kills: {why}"));
     println!("{} acknowledged writes in {kills} lives", all.len());
-    assert!(
-        all.len() as u64 > 10 * kills,
-        "the kills struck a busy server: {}",
-        all.len()
-    );
+    assert!(all.len() as u64 > 10 * kills, "the kills struck a busy server: {}", all.len());
 }
 
 #[test]
@@ -56,11 +50,7 @@ fn a_server_that_is_asked_to_stop_stops_and_keeps_everything() {
     let mut cluster = Cluster::server();
     let writers = Writers::start(&Identity::of(&cluster.kubeconfig()), WRITERS, "last");
     wait::until("some writes are acknowledged", UP_MAX, || {
-        if writers.count() > 100 {
-            Ok(())
-        } else {
-            Err(format!("{}", writers.count()))
-        }
+        if writers.count() > 100 { Ok(()) } else { Err(format!("{}", writers.count())) }
     });
     assert!(cluster.server.terminate(Duration::from_secs(15)).success());
     let acknowledged = writers.stop();
@@ -74,16 +64,10 @@ fn a_second_server_on_the_same_data_directory_is_refused() {
     let cluster = Cluster::server();
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut second = Command::new(binary());
-    second
-        .args(["server", "--listen", &free_address(), "--data-dir"])
-        .arg(cluster.data());
+    second.args(["server", "--listen", &free_address(), "--data-dir"]).arg(cluster.data());
     let mut process = Process::start("second", &mut second, folder.path());
     assert!(!process.ended(UP_MAX).success());
-    assert!(
-        process.log().contains("another skiff server"),
-        "{}",
-        process.log()
-    );
+    assert!(process.log().contains("another skiff server"), "{}", process.log());
     assert_eq!(cluster.api().send(&Call::get("/readyz")).status, 200);
 }
 
@@ -114,11 +98,7 @@ fn a_full_disk_refuses_writes_with_a_message_serves_reads_and_recovers() {
 
     let filler = disk.path().join("filler");
     let filled = Command::new("dd")
-        .args([
-            "if=/dev/zero",
-            "bs=64k",
-            &format!("of={}", filler.display()),
-        ])
+        .args(["if=/dev/zero", "bs=64k", &format!("of={}", filler.display())])
         .output()
         .expect("dd runs");
     assert!(String::from_utf8_lossy(&filled.stderr).contains("No space left"));
@@ -129,30 +109,15 @@ fn a_full_disk_refuses_writes_with_a_message_serves_reads_and_recovers() {
         number += 1;
         let map = given::config_map(&format!("fill-{number}"), "key", &large);
         let answer = api.send(&Call::post(CONFIG_MAPS, &map));
-        if answer.status == 201 {
-            Err(format!("{number} were taken"))
-        } else {
-            Ok(answer)
-        }
+        if answer.status == 201 { Err(format!("{number} were taken")) } else { Ok(answer) }
     });
     assert!([500, 507].contains(&refused.status), "{}", refused.text());
     assert_eq!(refused.json()["kind"], "Status", "{}", refused.text());
-    assert!(
-        refused.message().contains("disk is full"),
-        "{}",
-        refused.message()
-    );
-    assert_eq!(
-        api.get(&format!("{CONFIG_MAPS}/first"))["data"]["key"],
-        "value"
-    );
+    assert!(refused.message().contains("disk is full"), "{}", refused.message());
+    assert_eq!(api.get(&format!("{CONFIG_MAPS}/first"))["data"]["key"], "value");
     let ready = api.send(&Call::get("/readyz"));
     assert_eq!(ready.status, 503, "{}", ready.text());
-    assert!(
-        ready.text().contains("the disk is full"),
-        "{}",
-        ready.text()
-    );
+    assert!(ready.text().contains("the disk is full"), "{}", ready.text());
     let status = cluster.skiff("cluster status").ok();
     assert!(status.contains("disk full"), "{status}");
     let gone = api.send(&Call::get(&format!("{CONFIG_MAPS}/fill-{number}")));
@@ -163,11 +128,7 @@ fn a_full_disk_refuses_writes_with_a_message_serves_reads_and_recovers() {
         number += 1;
         let map = given::config_map(&format!("again-{number}"), "key", "value");
         let answer = api.send(&Call::post(CONFIG_MAPS, &map));
-        if answer.status == 201 {
-            Ok(())
-        } else {
-            Err(answer.text())
-        }
+        if answer.status == 201 { Ok(()) } else { Err(answer.text()) }
     });
 }
 
@@ -176,27 +137,17 @@ fn a_torn_end_of_the_log_is_cut_off_and_damage_before_it_stops_the_server() {
     let mut cluster = Cluster::server();
     let writers = Writers::start(&Identity::of(&cluster.kubeconfig()), WRITERS, "torn");
     wait::until("some writes are acknowledged", UP_MAX, || {
-        if writers.count() > 200 {
-            Ok(())
-        } else {
-            Err(format!("{}", writers.count()))
-        }
+        if writers.count() > 200 { Ok(()) } else { Err(format!("{}", writers.count())) }
     });
     cluster.server.kill();
     let acknowledged = writers.stop();
     let log = newest_log(&cluster);
     let bytes = fs::read(&log).expect("read the log");
-    let end = bytes
-        .iter()
-        .rposition(|byte| *byte != 0)
-        .expect("the log is not empty");
+    let end = bytes.iter().rposition(|byte| *byte != 0).expect("the log is not empty");
 
     // Simulate a power cut during a write: append part of a record that was never acknowledged.
     let mut torn = bytes.clone();
-    let tail = torn
-        .get(end / 2..end / 2 + 300)
-        .expect("some bytes of the log")
-        .to_vec();
+    let tail = torn.get(end / 2..end / 2 + 300).expect("some bytes of the log").to_vec();
     // The last frame may end with zeros, and the next one starts a new sector.
     let next = (end + 1).next_multiple_of(512);
     torn.splice(next..next + tail.len(), tail);
@@ -210,24 +161,15 @@ fn a_torn_end_of_the_log_is_cut_off_and_damage_before_it_stops_the_server() {
     let mut damaged = fs::read(&log).expect("read the log");
     // Corrupt two sectors' worth of bytes, so that the damage always hits checksummed data and not only padding.
     let middle = end / 2;
-    for byte in damaged
-        .get_mut(middle..middle + 1024)
-        .expect("some bytes of the log")
-    {
+    for byte in damaged.get_mut(middle..middle + 1024).expect("some bytes of the log") {
         *byte ^= 0xFF;
     }
     fs::write(&log, damaged).expect("damage the log");
     cluster.start_server();
     let status = cluster.server.ended(UP_MAX);
-    assert!(
-        !status.success(),
-        "acknowledged writes are gone: it must not go on as if not"
-    );
+    assert!(!status.success(), "acknowledged writes are gone: it must not go on as if not");
     let words = cluster.server.log();
-    assert!(
-        words.contains("damaged") || words.contains("checksum"),
-        "{words}"
-    );
+    assert!(words.contains("damaged") || words.contains("checksum"), "{words}");
 }
 
 /// The path of the newest log segment in use. Preallocated segments, which contain only zeros, are skipped.
@@ -272,14 +214,12 @@ mod full {
             .env("FAKETIME_NO_CACHE", "1")
             .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         cluster.start_joined_with(2, &mut server);
-        wait::until(
-            "it has issued itself a certificate",
-            UP_MAX,
-            || match fs::read(&certificate) {
+        wait::until("it has issued itself a certificate", UP_MAX, || {
+            match fs::read(&certificate) {
                 Ok(found) if found != original => Ok(()),
                 _ => Err(cluster.process(2).log()),
-            },
-        );
+            }
+        });
         let read = |cluster: &Cluster| cluster.api_of(2).try_send(&Call::get(CONFIG_MAPS));
         wait::throughout("its certificate is refused", Duration::from_secs(5), || {
             read(&cluster).map_or(Ok(()), |answer| Err(answer.text()))
@@ -289,9 +229,7 @@ mod full {
         set_clock("+0\n");
         wait::until("it is part of the quorum", Duration::from_secs(30), || {
             let answer = read(&cluster)?;
-            (answer.status == 200)
-                .then_some(())
-                .ok_or_else(|| answer.text())
+            (answer.status == 200).then_some(()).ok_or_else(|| answer.text())
         });
     }
 }

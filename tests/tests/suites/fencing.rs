@@ -53,13 +53,7 @@ fn a_fenced_pod_has_ended_before_its_successor_starts() {
     an_upgrade_of_the_agent_stops_nothing(&mut world);
     let rounds = std::env::var("SKIFF_FENCING_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
     for _ in 0..rounds {
-        for fault in [
-            Fault::Freeze,
-            Fault::Cable,
-            Fault::Power,
-            Fault::Docker,
-            Fault::SlowDocker,
-        ] {
+        for fault in [Fault::Freeze, Fault::Cable, Fault::Power, Fault::Docker, Fault::SlowDocker] {
             survive(&mut world, fault);
         }
     }
@@ -74,10 +68,8 @@ fn a_fenced_pod_has_ended_before_its_successor_starts() {
 /// The node number and container ID of a pod.
 fn place(pod: &Value) -> (usize, String) {
     let id = text(&pod["status"]["containerStatuses"][0]["containerID"]);
-    let node = text(&pod["spec"]["nodeName"])
-        .trim_start_matches('n')
-        .parse()
-        .expect("a node's number");
+    let node =
+        text(&pod["spec"]["nodeName"]).trim_start_matches('n').parse().expect("a node's number");
     (node, id.trim_start_matches("docker://").to_owned())
 }
 
@@ -91,10 +83,7 @@ fn an_upgrade_of_the_agent_stops_nothing(world: &mut World) {
     wait::pause(UPGRADE);
     world.start_agent(node, &[]);
     world.cluster.wait_for_nodes(3);
-    assert_eq!(
-        world.docker(node).inspect(&container, "{{.State.Running}}"),
-        "true"
-    );
+    assert_eq!(world.docker(node).inspect(&container, "{{.State.Running}}"), "true");
     assert_eq!(database(world), (node, container));
 }
 
@@ -112,10 +101,7 @@ fn successor(
         let found = ready.map(place).find(|(_, new)| new != old);
         found.ok_or_else(|| pods.iter().map(summary).collect())
     });
-    println!(
-        "{fault:?}: {app} is ready again after {} ms",
-        began.elapsed().as_millis()
-    );
+    println!("{fault:?}: {app} is ready again after {} ms", began.elapsed().as_millis());
     found
 }
 
@@ -153,11 +139,7 @@ fn survive(world: &mut World, fault: Fault) {
     // If Docker was down when the container exited, it has no accurate exit time. Only the shared file can show an
     // overlap then.
     if other == node || !matches!(fault, Fault::Docker | Fault::SlowDocker) {
-        assert_eq!(
-            docker.inspect(&old, "{{.State.Running}}"),
-            "false",
-            "{fault:?}"
-        );
+        assert_eq!(docker.inspect(&old, "{{.State.Running}}"), "false", "{fault:?}");
         let ended = docker.inspect(&old, "{{.State.FinishedAt}}");
         let started = world.docker(other).inspect(&new, "{{.State.StartedAt}}");
         assert!(ended < started, "{fault:?}: {ended}, {started}");

@@ -54,10 +54,7 @@ fn lists_and_undoes(format: u16) {
     let path = "/api/v1/namespaces/old/configmaps/deleted";
     let before = read_json(&folder, "backup.json");
     let before = items(&before).find(|one| one["metadata"]["name"] == "deleted");
-    assert_eq!(
-        cluster.api().get(path)["data"],
-        before.expect("the ConfigMap")["data"]
-    );
+    assert_eq!(cluster.api().get(path)["data"], before.expect("the ConfigMap")["data"]);
 }
 
 fn read_json(folder: &TempDir, name: &str) -> Value {
@@ -78,11 +75,9 @@ fn opens_whole(format: u16) {
     let mut restore = Command::new(binary());
     restore.args(["cluster", "restore", "backup", "--data-dir", "from-backup"]);
     run(restore.current_dir(folder.path())).ok();
-    for (data, expected) in [
-        ("plain", "backup.json"),
-        ("restored", "restored.json"),
-        ("from-backup", "backup.json"),
-    ] {
+    for (data, expected) in
+        [("plain", "backup.json"), ("restored", "restored.json"), ("from-backup", "backup.json")]
+    {
         println!("format {format}: {data}");
         let expected = read_json(&folder, expected);
         let mut cluster = Cluster::server_on_stored(&folder.path().join(data));
@@ -91,9 +86,7 @@ fn opens_whole(format: u16) {
         assert_eq!(deleted.code == 0, data != "restored", "{deleted:?}");
 
         skiff_tests::wait::until("kube-dns is added", UP_MAX, || {
-            cluster
-                .skiff("get service kube-dns --namespace kube-system")
-                .result()
+            cluster.skiff("get service kube-dns --namespace kube-system").result()
         });
 
         // Check that the newest kinds can be written, and that the data still opens after this version has written to
@@ -108,10 +101,7 @@ fn opens_whole(format: u16) {
         assert!(cluster.server.terminate(UP_MAX).success());
         cluster.restart_server();
         assert_has_all(&cluster, &expected);
-        assert_eq!(
-            cluster.api().get(&format!("{classes}/new"))["kind"],
-            "RuntimeClass"
-        );
+        assert_eq!(cluster.api().get(&format!("{classes}/new"))["kind"], "RuntimeClass");
     }
 }
 
@@ -189,9 +179,7 @@ fn volume_archives_are_restored_whole() {
         cluster.apply(&[given::claim(&claim, "local", "1Mi")]);
         let archive = folder.path().join("volume.tar");
         let from = format!("--from {} --node {}-1", archive.display(), cluster.prefix);
-        cluster
-            .skiff(&format!("volume restore {claim} {from}"))
-            .ok();
+        cluster.skiff(&format!("volume restore {claim} {from}")).ok();
         assert_is_whole(&cluster, &claim);
     }
 }
@@ -211,9 +199,7 @@ fn verifies_and_restores(format: u16) {
     let password = cluster.file("password", "throwaway");
     let from = format!("--from node/{node}/old --password-file {password}");
     cluster.skiff(&format!("backup verify {from}")).ok();
-    cluster
-        .skiff(&format!("backup restore pvc/data {from}"))
-        .ok();
+    cluster.skiff(&format!("backup restore pvc/data {from}")).ok();
     assert_is_whole(&cluster, "data");
 }
 
@@ -258,12 +244,8 @@ fn assert_is_whole(cluster: &Cluster, claim: &str) {
     let mut pod = given::pod(claim, given::FOREVER);
     pod["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]);
     pod["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/data"}]);
-    cluster
-        .api()
-        .create("/api/v1/namespaces/default/pods", &pod);
-    let pod = cluster
-        .wait_for_pods("default", &format!("app={claim}"), 1)
-        .remove(0);
+    cluster.api().create("/api/v1/namespaces/default/pods", &pod);
+    let pod = cluster.wait_for_pods("default", &format!("app={claim}"), 1).remove(0);
     let container = cluster.containers_of(&pod).remove(0);
     let source = r#"{{range .Mounts}}{{if eq .Destination "/data"}}{{.Source}}{{end}}{{end}}"#;
     let data = cluster.docker.inspect(&container, source);
@@ -273,14 +255,8 @@ fn assert_is_whole(cluster: &Cluster, claim: &str) {
     let numbers: Vec<String> = (1..=20_000).map(|number| format!("{number}\n")).collect();
     assert_eq!(read("numbers"), numbers.concat());
     let meta = fs::metadata(data.join("numbers")).expect("a file");
-    assert_eq!(
-        (meta.uid(), meta.gid(), meta.mode() & 0o777),
-        (70, 71, 0o640)
-    );
+    assert_eq!((meta.uid(), meta.gid(), meta.mode() & 0o777), (70, 71, 0o640));
     assert_eq!(read("a b/ü.txt"), "hello\n");
-    assert_eq!(
-        fs::read_link(data.join("link")).expect("a link"),
-        Path::new("a b/ü.txt")
-    );
+    assert_eq!(fs::read_link(data.join("link")).expect("a link"), Path::new("a b/ü.txt"));
     assert!(data.join("empty").is_dir());
 }

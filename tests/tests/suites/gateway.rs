@@ -47,18 +47,9 @@ impl Fixture {
             api.create(SERVICES, &service);
             api.create(SLICES, &slice(name, *server));
         }
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
-        Self {
-            cluster,
-            gateway,
-            admin,
-            access_log,
-            runtime,
-            _folder: folder,
-        }
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        Self { cluster, gateway, admin, access_log, runtime, _folder: folder }
     }
 
     fn ask(&self, path: &str) -> Result<ApiResponse, String> {
@@ -145,12 +136,7 @@ fn ingress(annotations: &Value, paths: &[(&str, &str)]) -> Value {
 fn a_server_without_nodes_serves_an_ingress_and_ends_when_told_to() {
     let services = ["old", "new"].map(|name| (name, upstream::fixed_response(200, name)));
     let mut fixture = Fixture::start(&services);
-    let paths = [
-        ("/", "old"),
-        ("/new", "new"),
-        ("/lost", "nobody"),
-        ("/named", "new"),
-    ];
+    let paths = [("/", "old"), ("/new", "new"), ("/lost", "nobody"), ("/named", "new")];
     let mut web = ingress(&json!({}), &paths);
     web["spec"]["rules"][0]["http"]["paths"][3]["backend"]["service"]["port"] =
         json!({"name": "web"});
@@ -160,11 +146,7 @@ fn a_server_without_nodes_serves_an_ingress_and_ends_when_told_to() {
     fixture.until_says("/named/1", "new");
     let lost = fixture.ask("/lost").expect("an answer");
     assert_eq!(lost.status, 503, "{}", lost.text());
-    assert!(
-        lost.headers.contains_key("x-skiff-reason"),
-        "{:?}",
-        lost.headers
-    );
+    assert!(lost.headers.contains_key("x-skiff-reason"), "{:?}", lost.headers);
     assert_eq!(fixture.told("/healthz"), "ok\n");
     let metrics = fixture.told("/metrics");
     let count = "skiff_gateway_requests_total{ingress=\"default/web\",host=\"*\",path=\"/named\",\
@@ -205,26 +187,15 @@ fn a_healthy_canary_is_promoted_and_a_failing_one_is_rolled_back() {
     fixture.until_judged("promoted: new ");
     fixture.until_says("/", "new");
 
-    let kubectl = Kubectl::all(&fixture.cluster.kubeconfig())
-        .pop()
-        .expect("there is one");
+    let kubectl = Kubectl::all(&fixture.cluster.kubeconfig()).pop().expect("there is one");
     let next = "annotate ingress web --overwrite gateway.skiff.io/canary-service=bad";
     let said = kubectl.run(next);
     assert_eq!(said.code, 0, "{}", said.err);
     fixture.until_judged("rolled back: bad ");
     fixture.until_says("/", "old");
     let described = kubectl.run("describe ingress web");
-    for reason in [
-        "CanaryStarted",
-        "CanaryAdvanced",
-        "CanaryPromoted",
-        "CanaryRolledBack",
-    ] {
-        assert!(
-            described.out.contains(reason),
-            "{reason} is not in\n{}",
-            described.out
-        );
+    for reason in ["CanaryStarted", "CanaryAdvanced", "CanaryPromoted", "CanaryRolledBack"] {
+        assert!(described.out.contains(reason), "{reason} is not in\n{}", described.out);
     }
 }
 
@@ -236,15 +207,9 @@ fn writing_an_ingress_warns_about_annotations_that_are_not_honoured() {
         let ingress = json!({"metadata": {"name": class}, "spec": {"ingressClassName": class, "defaultBackend": backend}});
         fixture.cluster.api().create(INGRESSES, &ingress);
         let annotation = "nginx.ingress.kubernetes.io/auth-url=https://sso.test";
-        fixture
-            .cluster
-            .skiff(&format!("annotate ingress {class} {annotation}"))
-            .err
+        fixture.cluster.skiff(&format!("annotate ingress {class} {annotation}")).err
     };
     assert_eq!(write("other"), "");
     let warning = write("skiff");
-    assert!(
-        warning.contains("auth-url") && warning.contains("not served"),
-        "{warning}"
-    );
+    assert!(warning.contains("auth-url") && warning.contains("not served"), "{warning}");
 }

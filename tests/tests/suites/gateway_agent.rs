@@ -89,15 +89,7 @@ impl Fixture {
             });
             api.create(SLICES, &slice);
         }
-        Self {
-            cluster,
-            api,
-            agent,
-            http,
-            https,
-            shop,
-            _blog: blog,
-        }
+        Self { cluster, api, agent, http, https, shop, _blog: blog }
     }
 
     fn kubectl(&self, line: &str) -> String {
@@ -112,12 +104,7 @@ impl Fixture {
         let port = port.expect("an address with a port");
         let mut curl = Command::new("curl");
         curl.args(["--silent", "--show-error", "--max-time", ANSWER_MAX]);
-        curl.args([
-            "--cacert",
-            &file,
-            "--resolve",
-            &format!("{host}:{port}:127.0.0.1"),
-        ]);
+        curl.args(["--cacert", &file, "--resolve", &format!("{host}:{port}:127.0.0.1")]);
         run(curl.args(more).arg(format!("https://{host}:{port}/")))
     }
 
@@ -130,23 +117,13 @@ impl Fixture {
 
     /// Polls a host and path over plain HTTP with `curl` until the response is `expected`.
     fn until_plain(&self, host: &str, path: &str, expected: &str) {
-        wait::until(
-            &format!("{host}{path} says {expected}"),
-            PROPAGATION_MAX,
-            || {
-                let mut curl = Command::new("curl");
-                curl.args([
-                    "--silent",
-                    "--show-error",
-                    "--fail",
-                    "--max-time",
-                    ANSWER_MAX,
-                ]);
-                curl.args(["--header", &format!("Host: {host}")]);
-                let said = run(curl.arg(format!("http://{}{path}", self.http))).result()?;
-                if said == expected { Ok(()) } else { Err(said) }
-            },
-        );
+        wait::until(&format!("{host}{path} says {expected}"), PROPAGATION_MAX, || {
+            let mut curl = Command::new("curl");
+            curl.args(["--silent", "--show-error", "--fail", "--max-time", ANSWER_MAX]);
+            curl.args(["--header", &format!("Host: {host}")]);
+            let said = run(curl.arg(format!("http://{}{path}", self.http))).result()?;
+            if said == expected { Ok(()) } else { Err(said) }
+        });
     }
 
     /// Waits for an Event with the given reason about an Ingress, and returns its message.
@@ -177,28 +154,15 @@ impl Fixture {
 
 /// Approves a node's gateway by following the instructions in its `GatewayNotApproved` Event.
 fn approve(api: &Api, node: &str) {
-    wait::until(
-        "the gateway says who can approve it",
-        PROPAGATION_MAX,
-        || {
-            let events = api.get("/api/v1/namespaces/default/events");
-            let mut found = items(&events).filter(|event| event["reason"] == "GatewayNotApproved");
-            let about = found
-                .next()
-                .map(|event| text(&event["involvedObject"]["name"]));
-            if about.as_deref() == Some(node) {
-                Ok(())
-            } else {
-                Err(events.to_string())
-            }
-        },
-    );
+    wait::until("the gateway says who can approve it", PROPAGATION_MAX, || {
+        let events = api.get("/api/v1/namespaces/default/events");
+        let mut found = items(&events).filter(|event| event["reason"] == "GatewayNotApproved");
+        let about = found.next().map(|event| text(&event["involvedObject"]["name"]));
+        if about.as_deref() == Some(node) { Ok(()) } else { Err(events.to_string()) }
+    });
     let labels = json!({"node-restriction.kubernetes.io/gateway": "true"});
     let path = format!("/api/v1/nodes/{node}");
-    let answer = api.send(&Call::merge(
-        &path,
-        &json!({"metadata": {"labels": labels}}),
-    ));
+    let answer = api.send(&Call::merge(&path, &json!({"metadata": {"labels": labels}})));
     assert_eq!(answer.status, 200, "{}", answer.text());
 }
 
@@ -212,10 +176,7 @@ impl Certificate {
     fn of(host: &str) -> Self {
         let made = rcgen::generate_simple_self_signed([host.to_owned()]);
         let made = made.expect("a host's name");
-        Self {
-            chain: made.cert.pem(),
-            key: made.signing_key.serialize_pem(),
-        }
+        Self { chain: made.cert.pem(), key: made.signing_key.serialize_pem() }
     }
 }
 
@@ -248,24 +209,13 @@ fn each_host_has_its_certificate_and_a_new_one_is_taken_while_a_bad_one_is_not()
     fixture.until_says(OTHER_HOST, &blog, "blog");
     let unknown = fixture.curl(UNKNOWN_HOST, &shop, &[]);
     assert_eq!(unknown.code, NO_HANDSHAKE, "{}", unknown.err);
-    let version = [
-        "--fail",
-        "--http2",
-        "--output",
-        "/dev/null",
-        "--write-out",
-        "%{http_version}",
-    ];
+    let version = ["--fail", "--http2", "--output", "/dev/null", "--write-out", "%{http_version}"];
     assert_eq!(fixture.curl(HOST, &shop, &version).ok(), "2");
 
     let next = Certificate::of(HOST);
     fixture.put_secret("shop", &next.chain, &next.key);
     fixture.until_says(HOST, &next, "shop");
-    assert_ne!(
-        fixture.curl(HOST, &shop, &[]).code,
-        0,
-        "the old one is gone"
-    );
+    assert_ne!(fixture.curl(HOST, &shop, &[]).code, 0, "the old one is gone");
 
     // Store a certificate with a key that does not match it.
     fixture.put_secret("shop", &Certificate::of(HOST).chain, &next.key);
@@ -298,9 +248,7 @@ fn the_gateway_proxies_every_supported_protocol() {
 /// Checks that several messages are echoed over a WebSocket through the gateway.
 fn chats(fixture: &Fixture) {
     let mut stream = TcpStream::connect(&fixture.http).expect("the gateway listens");
-    stream
-        .set_read_timeout(Some(THROUGH_MAX))
-        .expect("a time that is not zero");
+    stream.set_read_timeout(Some(THROUGH_MAX)).expect("a time that is not zero");
     let ask = format!(
         "GET /chat HTTP/1.1\r\nHost: {HOST}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
          Sec-WebSocket-Key: {WEBSOCKET_KEY}\r\nSec-WebSocket-Version: 13\r\n\r\n"
@@ -328,18 +276,9 @@ fn chats(fixture: &Fixture) {
 /// Checks that server-sent events are not buffered: each arrives before the next is sent.
 fn hears_events_one_by_one(fixture: &Fixture) {
     let mut curl = Command::new("curl");
-    curl.args([
-        "--silent",
-        "--no-buffer",
-        "--header",
-        &format!("Host: {HOST}"),
-    ]);
+    curl.args(["--silent", "--no-buffer", "--header", &format!("Host: {HOST}")]);
     let url = format!("http://{}/events", fixture.http);
-    let mut child = curl
-        .arg(url)
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("curl starts");
+    let mut child = curl.arg(url).stdout(Stdio::piped()).spawn().expect("curl starts");
     let mut out = child.stdout.take().expect("its output is piped");
     let (tell, told) = std::sync::mpsc::channel();
     let reading = std::thread::spawn(move || {
@@ -354,10 +293,7 @@ fn hears_events_one_by_one(fixture: &Fixture) {
         fixture.shop.send_event(text);
         let received = told.recv_timeout(THROUGH_MAX);
         let received = received.unwrap_or_else(|_| panic!("{text} has not come"));
-        assert_eq!(
-            String::from_utf8_lossy(&received),
-            format!("data: {text}\n\n")
-        );
+        assert_eq!(String::from_utf8_lossy(&received), format!("data: {text}\n\n"));
     }
     child.kill().expect("end curl");
     child.wait().expect("wait for curl");
@@ -398,10 +334,8 @@ fn checks_health(fixture: &Fixture, trusted: &Certificate) {
         let trailers = body.trailers().cloned().unwrap_or_default();
         (status, trailers, body.to_bytes())
     };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let limited = runtime.block_on(async { tokio::time::timeout(THROUGH_MAX, asked).await });
     let (status, trailers, body) = limited.expect("an answer in time");
     assert_eq!(status, 200);
@@ -441,9 +375,7 @@ fn the_cli_shows_routes_and_their_problems() {
         let name = format!("node/{}", fixture.agent);
         let line = status.lines().find(|line| line.starts_with(&name));
         let line: Vec<&str> = line.unwrap_or_default().split_whitespace().collect();
-        let requests = line
-            .get(5)
-            .and_then(|requests| requests.parse::<u64>().ok());
+        let requests = line.get(5).and_then(|requests| requests.parse::<u64>().ok());
         if requests.is_some_and(|requests| requests >= 3) {
             Ok(line.join(" "))
         } else {
@@ -453,20 +385,16 @@ fn the_cli_shows_routes_and_their_problems() {
     for word in [&*fixture.http, &fixture.https, "Ready"] {
         assert!(status.contains(word), "{word}: {status}");
     }
-    wait::until(
-        "the Ingress says where it is reached",
-        PROPAGATION_MAX,
-        || {
-            let table = fixture.kubectl("get ingress a-elder");
-            let line = table.lines().last().unwrap_or_default();
-            let words: Vec<&str> = line.split_whitespace().collect();
-            // The table's columns are NAME, CLASS, HOSTS, ADDRESS, PORTS and AGE.
-            match words.get(3) {
-                Some(&"127.0.0.1") => Ok(()),
-                _ => Err(table),
-            }
-        },
-    );
+    wait::until("the Ingress says where it is reached", PROPAGATION_MAX, || {
+        let table = fixture.kubectl("get ingress a-elder");
+        let line = table.lines().last().unwrap_or_default();
+        let words: Vec<&str> = line.split_whitespace().collect();
+        // The table's columns are NAME, CLASS, HOSTS, ADDRESS, PORTS and AGE.
+        match words.get(3) {
+            Some(&"127.0.0.1") => Ok(()),
+            _ => Err(table),
+        }
+    });
 
     let class = json!({"metadata": {"name": "usual",
         "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}},

@@ -32,12 +32,7 @@ mod full {
         world.start_agent(0, &[]);
         let cluster = &world.cluster;
         create_namespace(cluster, "shop");
-        apply(
-            cluster,
-            "shop",
-            &given::stateful_set("db", given::FOREVER, "local", "1Gi"),
-        )
-        .ok();
+        apply(cluster, "shop", &given::stateful_set("db", given::FOREVER, "local", "1Gi")).ok();
         cluster.wait_for_pods("shop", "app=db", 1);
         let password = cluster.file("password", PASSWORD_FILE);
         cluster
@@ -68,20 +63,13 @@ mod full {
         let cluster = &Cluster::server_on(Hosts::new(1));
         // The proxy calls every DELETE an abort.
         let proxy =
-            Proxy::start(
-                &cluster.hosts().own_address(),
-                &minio.address,
-                |request| match &*request.call {
-                    "abort" => (Fault::Error(403, "AccessDenied"), None),
-                    _ => (Fault::None, None),
-                },
-            );
-        apply(
-            cluster,
-            "kube-system",
-            &bucket::secret(&proxy.endpoint, minio.keys()),
-        )
-        .ok();
+            Proxy::start(&cluster.hosts().own_address(), &minio.address, |request| match &*request
+                .call
+            {
+                "abort" => (Fault::Error(403, "AccessDenied"), None),
+                _ => (Fault::None, None),
+            });
+        apply(cluster, "kube-system", &bucket::secret(&proxy.endpoint, minio.keys())).ok();
         let password = cluster.file("password", PASSWORD_FILE);
         cluster
             .skiff(&format!(
@@ -94,9 +82,7 @@ mod full {
         cluster.skiff("backup schedule main --keep-last 0").ok();
         wait::until("the finding is gone", PODS_MAX, || {
             let status = cluster.skiff("status -o json").out;
-            (!status.contains("RetentionBlocked"))
-                .then_some(())
-                .ok_or(status)
+            (!status.contains("RetentionBlocked")).then_some(()).ok_or(status)
         });
     }
 
@@ -113,35 +99,25 @@ mod full {
     fn back_up_under_load(class: &str) {
         let count =
             std::env::var("SKIFF_BACKUPS").map_or(20, |count| count.parse().expect("a number"));
-        let (minio, world) = (
-            Minio::start(),
-            database_hosts(Cluster::server_on(Hosts::new(2)), 2, "n"),
-        );
+        let (minio, world) =
+            (Minio::start(), database_hosts(Cluster::server_on(Hosts::new(2)), 2, "n"));
         let cluster = &world.cluster;
         create_namespace(cluster, "shop");
         let load = start_database(cluster, class);
         schedule(cluster, &minio);
         let taken = Vec::from_iter((0..count).map(|_| {
             load.wait_for_commit(Instant::now());
-            (
-                load.acknowledged(),
-                parsed(cluster, "backup now")["backup"].take(),
-            )
+            (load.acknowledged(), parsed(cluster, "backup now")["backup"].take())
         }));
         drop(load);
         let mut before = 0;
         for (number, (acknowledged, backup)) in taken.iter().enumerate() {
             let (id, copy) = (text(&backup["id"]), format!("copy{number}"));
-            cluster
-                .skiff(&format!("backup restore ns/shop --id {id} --as {copy}"))
-                .ok();
+            cluster.skiff(&format!("backup restore ns/shop --id {id} --as {copy}")).ok();
             let database = Client::in_pod(cluster, &copy, "db-0");
             database.wait_until_up();
             let transactions = database.check(acknowledged).expect("consistent data");
-            assert!(
-                transactions > before,
-                "pgbench did not run before backup {id}"
-            );
+            assert!(transactions > before, "pgbench did not run before backup {id}");
             before = transactions;
             let data = &backup["claims"]["shop/data-db-0"]["data"];
             assert_eq!(data["pausedMillis"].is_u64(), class == "local", "{data}");
@@ -159,9 +135,7 @@ mod full {
             let cluster = &old.cluster;
             cluster.skiff(&format!("image load {}", given::SHOP)).ok();
             cluster.skiff("apply -f manifests/shop").ok();
-            cluster
-                .skiff("scale deployment/front -n shop --replicas 1")
-                .ok();
+            cluster.skiff("scale deployment/front -n shop --replicas 1").ok();
             let load = start_database(cluster, "local");
             schedule(cluster, &minio);
             let acknowledged = load.acknowledged();
@@ -174,23 +148,15 @@ mod full {
         refuses(with_keys(cluster, &minio, &restore, "wrong"), "password");
         let said = with_keys(cluster, &minio, &restore, "correct horse");
         assert!(said.code == 0 && said.err.contains("--resume"), "{said:?}");
-        assert!(
-            said.out.contains("image skiff/shop:v1 restored"),
-            "{said:?}"
-        );
+        assert!(said.out.contains("image skiff/shop:v1 restored"), "{said:?}");
 
         let database = Client::in_pod(cluster, "shop", "db-0");
         database.wait_until_up();
         database.check(&acknowledged).unwrap();
         for name in ["front", "user", "cart", "order", "payment"] {
-            let address = field(
-                cluster,
-                &format!("service/{name} -n shop"),
-                ".spec.clusterIP",
-            );
+            let address = field(cluster, &format!("service/{name} -n shop"), ".spec.clusterIP");
             wait::until("the shop answers", PODS_MAX, || {
-                new.curl(RequestSource::Host(0), &format!("{address}/version"))
-                    .output()
+                new.curl(RequestSource::Host(0), &format!("{address}/version")).output()
             });
         }
         assert!(cluster.skiff("backup schedule").ok().contains("Suspended"));
@@ -205,18 +171,15 @@ mod full {
 fn database_hosts(cluster: Cluster, nodes: usize, prefix: &str) -> World {
     let mut world = World::without_nodes(cluster, nodes);
     for node in 0..nodes {
-        let (docker, mut agent) = (
-            world.docker(node),
-            world.hosts().command(node, &skiff::binary()),
-        );
+        let (docker, mut agent) =
+            (world.docker(node), world.hosts().command(node, &skiff::binary()));
         agent
             .args(world.cluster.agent_args(&format!("{prefix}{node}")))
             .arg("--docker-host")
             .args(&docker.host);
-        world.cluster.start_agent(
-            &format!("n{node}"),
-            agent.env("SKIFF_IMAGE_GC_HIGH_THRESHOLD", "100"),
-        );
+        world
+            .cluster
+            .start_agent(&format!("n{node}"), agent.env("SKIFF_IMAGE_GC_HIGH_THRESHOLD", "100"));
         postgres::import_image(&docker);
     }
     world.cluster.wait_for_nodes(nodes);
@@ -225,12 +188,7 @@ fn database_hosts(cluster: Cluster, nodes: usize, prefix: &str) -> World {
 }
 
 fn start_database(cluster: &Cluster, class: &str) -> Load {
-    apply(
-        cluster,
-        "shop",
-        &postgres::stateful_set("db", class, "256Mi"),
-    )
-    .ok();
+    apply(cluster, "shop", &postgres::stateful_set("db", class, "256Mi")).ok();
     let database = Client::in_pod(cluster, "shop", "db-0");
     database.initialize(1);
     let load = Load::start(&[database]);
@@ -244,58 +202,29 @@ fn schedule(cluster: &Cluster, minio: &Minio) {
 }
 
 fn set_keys(command: &mut Command, keys: &Value) {
-    command
-        .env_clear()
-        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-    command.envs(
-        keys.as_object()
-            .expect("a map")
-            .iter()
-            .map(|(name, value)| (name, text(value))),
-    );
+    command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    command.envs(keys.as_object().expect("a map").iter().map(|(name, value)| (name, text(value))));
 }
 
 /// Runs `skiff` with nothing but the bucket's keys in its environment, and a password file.
 fn with_keys(cluster: &Cluster, minio: &Minio, line: &str, password: &str) -> CommandOutput {
-    let proxy = Proxy::start(&cluster.hosts().own_address(), &minio.address, |_| {
-        (Fault::None, None)
-    });
+    let proxy =
+        Proxy::start(&cluster.hosts().own_address(), &minio.address, |_| (Fault::None, None));
     let mut command = Command::new(skiff::binary());
-    set_keys(
-        &mut command,
-        &bucket::secret(&proxy.endpoint, minio.keys())["stringData"],
-    );
-    command
-        .arg("--kubeconfig")
-        .arg(cluster.kubeconfig())
-        .args(line.split(' '));
-    run(command.args([
-        "--s3-from-env",
-        "--password-file",
-        &cluster.file("password", password),
-    ]))
+    set_keys(&mut command, &bucket::secret(&proxy.endpoint, minio.keys())["stringData"]);
+    command.arg("--kubeconfig").arg(cluster.kubeconfig()).args(line.split(' '));
+    run(command.args(["--s3-from-env", "--password-file", &cluster.file("password", password)]))
 }
 
 fn check_bucket(cluster: &Cluster, minio: &Minio) {
-    check_repository(
-        cluster,
-        &format!("s3:http://{}/plain/shop", minio.address),
-        &minio.keys(),
-    );
+    check_repository(cluster, &format!("s3:http://{}/plain/shop", minio.address), &minio.keys());
 }
 
 fn check_repository(cluster: &Cluster, repository: &str, keys: &Value) {
     assert!(parsed(cluster, "backup verify")["readBytes"].as_u64() > Some(0));
     let mut restic = Command::new("restic");
     set_keys(&mut restic, keys);
-    restic.args([
-        "check",
-        "--read-data",
-        "--no-cache",
-        "--no-lock",
-        "--repo",
-        repository,
-    ]);
+    restic.args(["check", "--read-data", "--no-cache", "--no-lock", "--repo", repository]);
     run(restic.args(["--password-file", &cluster.file("password", PASSWORD_FILE)])).ok();
 }
 
@@ -323,9 +252,7 @@ fn parsed(cluster: &Cluster, line: &str) -> Value {
 }
 
 fn field(cluster: &Cluster, object: &str, path: &str) -> String {
-    cluster
-        .skiff(&format!("get {object} -o jsonpath={{{path}}}"))
-        .ok()
+    cluster.skiff(&format!("get {object} -o jsonpath={{{path}}}")).ok()
 }
 
 fn backups(cluster: &Cluster) -> Vec<Value> {
@@ -339,10 +266,7 @@ fn wait_for_a_run(cluster: &Cluster) {
 fn shows(cluster: &Cluster, line: &str, words: &str) {
     wait::until(&format!("`{line}` shows {words}"), 3 * PODS_MAX, || {
         let said = cluster.skiff(line);
-        said.out
-            .contains(words)
-            .then_some(())
-            .ok_or(format!("{said:?}"))
+        said.out.contains(words).then_some(()).ok_or(format!("{said:?}"))
     });
 }
 

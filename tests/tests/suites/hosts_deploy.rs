@@ -67,10 +67,7 @@ fn deploy_with_https(developer: &Developer) -> Pebble {
 /// Each version must send little, and fail no request.
 fn update_as_a_member(developer: &Developer, versions: std::ops::Range<u32>) {
     let cluster = &developer.world.cluster;
-    let as_member = format!(
-        "env KUBECONFIG={}",
-        cluster.user("ci", "edit", "shop").display()
-    );
+    let as_member = format!("env KUBECONFIG={}", cluster.user("ci", "edit", "shop").display());
     let deploy = format!("{as_member} skiff deploy");
     developer.ok(&format!("fails skiff:image-loader {deploy}"));
     cluster.skiff("apply -f manifests/ci/roles.yaml").ok();
@@ -83,9 +80,7 @@ fn update_as_a_member(developer: &Developer, versions: std::ops::Range<u32>) {
     let traffic = requests(developer, "app.example.org");
     for version in versions {
         let before = developer.sent_bytes();
-        developer.ok(&format!(
-            "edit {version}; says 'Sent 1 of 2 layers' {deploy}"
-        ));
+        developer.ok(&format!("edit {version}; says 'Sent 1 of 2 layers' {deploy}"));
         let sent = developer.sent_bytes() - before;
         assert!(sent < 1_000_000, "{sent}");
         developer.eventually(&format!("says v{version}-secret get app.example.org"));
@@ -102,15 +97,13 @@ fn requests(developer: &Developer, host: &str) -> Traffic {
 }
 
 fn a_broken_version_does_not_serve(developer: &Developer) {
-    developer.ok(
-        "echo 'echo the last words; exit 1' >main.sh; echo WORD=-other >../vars
+    developer.ok("echo 'echo the last words; exit 1' >main.sh; echo WORD=-other >../vars
         fails 'the last words' skiff deploy -n shop --port 4000 --env-file ../vars
         grep 'The previous version keeps serving' ~/output
         says v2-secret get app.example.org
         says 'has left nothing' skiff undo -n shop --yes
         skiff rollout status deployment/app -n shop --timeout 2m
-        says v2-secret get app.example.org",
-    );
+        says v2-secret get app.example.org");
 }
 
 mod full {

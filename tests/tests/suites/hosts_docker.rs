@@ -74,22 +74,10 @@ impl Shop {
                 answers(world, "pod to pod", pod, &url, &other.name);
             }
             answers(world, "Service", pod, &format!("{service}/version"), cart);
-            answers(
-                world,
-                "DNS",
-                pod,
-                "cart.shop.svc.cluster.local./version",
-                cart,
-            );
+            answers(world, "DNS", pod, "cart.shop.svc.cluster.local./version", cart);
             let url = format!("{host}:{}/version", self.node_port);
             answers(world, "node port", OUTSIDE, &url, cart);
-            answers(
-                world,
-                "Ingress",
-                OUTSIDE,
-                &format!("{host}:8090/cart/ann"),
-                cart,
-            );
+            answers(world, "Ingress", OUTSIDE, &format!("{host}:8090/cart/ann"), cart);
             network_is_available(world, node);
         }
         let first = RequestSource::Pod(&self.askers[0]);
@@ -101,13 +89,7 @@ impl Shop {
             }
         }
         let url = "on-host.default.svc.cluster.local./cgi-bin/who";
-        answers(
-            world,
-            "a Service on the node itself",
-            first,
-            url,
-            &self.askers[0].address,
-        );
+        answers(world, "a Service on the node itself", first, url, &self.askers[0].address);
         let closed = format!("http://{}:{PORT}/cgi-bin/who", world.hosts().address(0));
         let answer = world.curl_with(OUTSIDE, &["--max-time", "1", &closed]);
         assert!(answer.output().is_err(), "ufw still guards the host");
@@ -120,13 +102,8 @@ fn use_an_older_skiffs_network(world: &mut World, node: usize) {
     let docker = world.docker(node);
     let old = wait::until("the node has a network", PODS_MAX, || network(world, node));
     world.cluster.agent(&format!("n{node}")).kill();
-    let (name, subnet) = (
-        text(&old["Name"]),
-        text(&old["IPAM"]["Config"][0]["Subnet"]),
-    );
-    let mut args = ["network", "create", &name, "--subnet", &subnet]
-        .map(str::to_owned)
-        .to_vec();
+    let (name, subnet) = (text(&old["Name"]), text(&old["IPAM"]["Config"][0]["Subnet"]));
+    let mut args = ["network", "create", &name, "--subnet", &subnet].map(str::to_owned).to_vec();
     for (flag, field) in [("--label", "Labels"), ("--opt", "Options")] {
         let entries = old[field].as_object().expect("a map").iter();
         let entries = entries.filter(|(key, _)| *key != GATEWAY_MODE);
@@ -135,21 +112,14 @@ fn use_an_older_skiffs_network(world: &mut World, node: usize) {
     docker.invoke(&["network", "rm", &name]).ok();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     docker.invoke(&args).ok();
-    docker
-        .invoke(&["run", "--detach", "--network", &name, BUSYBOX])
-        .ok();
+    docker.invoke(&["run", "--detach", "--network", &name, BUSYBOX]).ok();
     world.start_agent(node, &[GATEWAY]);
 }
 
 /// The output of `docker network inspect` for a node's pod network.
 fn network(world: &World, node: usize) -> Result<Value, String> {
-    let (docker, label) = (
-        world.docker(node),
-        format!("label={}", world.cluster.instance()),
-    );
-    let id = docker
-        .invoke(&["network", "ls", "--quiet", "--filter", &label])
-        .result()?;
+    let (docker, label) = (world.docker(node), format!("label={}", world.cluster.instance()));
+    let id = docker.invoke(&["network", "ls", "--quiet", "--filter", &label]).result()?;
     let found = docker.invoke(&["network", "inspect", "--format", "{{json .}}", id.trim()]);
     serde_json::from_str(&found.result()?).map_err(|error| error.to_string())
 }
@@ -163,23 +133,17 @@ fn create_service(world: &World, namespace: &str, name: &str, app: &str) -> Valu
 }
 
 fn answers(world: &World, what: &str, asker: RequestSource<'_>, url: &str, expected: &str) {
-    wait::until(
-        &format!("{what}: {url} answers {expected}"),
-        PODS_MAX,
-        || {
-            let said = world.curl(asker, &format!("http://{url}")).output()?;
-            said.contains(expected).then_some(()).ok_or(said)
-        },
-    );
+    wait::until(&format!("{what}: {url} answers {expected}"), PODS_MAX, || {
+        let said = world.curl(asker, &format!("http://{url}")).output()?;
+        said.contains(expected).then_some(()).ok_or(said)
+    });
 }
 
 fn network_is_available(world: &World, node: usize) {
     wait::until("the node's network is available", PODS_MAX, || {
         let node = world.cluster.api().get(&format!("/api/v1/nodes/n{node}"));
         let is_available = condition(&node, "NetworkUnavailable") == "False";
-        is_available
-            .then_some(())
-            .ok_or(node["status"]["conditions"].to_string())
+        is_available.then_some(()).ok_or(node["status"]["conditions"].to_string())
     });
 }
 
@@ -216,17 +180,13 @@ mod full {
         let before = world.pods();
         reach_each_other(&world);
         let started = |pod: &Pod| {
-            pod.docker
-                .inspect(&pod.container, "{{.State.Running}} {{.State.StartedAt}}")
+            pod.docker.inspect(&pod.container, "{{.State.Running}} {{.State.StartedAt}}")
         };
         let first_start = started(&before[0]);
 
         (0..2).for_each(|node| world.dockerd(node).restart_as(Version::Newest));
         wait::until("the pod without live-restore runs again", PODS_MAX, || {
-            let pod = world
-                .cluster
-                .api()
-                .get("/api/v1/namespaces/default/pods/p1");
+            let pod = world.cluster.api().get("/api/v1/namespaces/default/pods/p1");
             let status = &pod["status"]["containerStatuses"][0];
             let is_back = status["restartCount"] != 0 && status["ready"] == true;
             is_back.then_some(()).ok_or(status.to_string())
@@ -237,31 +197,16 @@ mod full {
         assert_eq!([0, 1].map(mode), ["", "nat-unprotected"]);
 
         world.create_pod("default", 0, echo("late"));
-        let url = format!(
-            "{}:{PORT}/cgi-bin/name",
-            world.pod("default", "late").address
-        );
+        let url = format!("{}:{PORT}/cgi-bin/name", world.pod("default", "late").address);
         let asker = world.pod("default", "p1");
-        answers(
-            &world,
-            "a new pod on the old network",
-            RequestSource::Pod(&asker),
-            &url,
-            "late",
-        );
+        answers(&world, "a new pod on the old network", RequestSource::Pod(&asker), &url, "late");
     }
 
     fn reach_each_other(world: &World) {
         let pods = world.pods();
         for (from, to) in [(&pods[0], &pods[1]), (&pods[1], &pods[0])] {
             let url = format!("{}.default.svc.cluster.local./cgi-bin/name", to.name);
-            answers(
-                world,
-                "DNS and Service",
-                RequestSource::Pod(from),
-                &url,
-                &to.name,
-            );
+            answers(world, "DNS and Service", RequestSource::Pod(from), &url, &to.name);
         }
         (0..2).for_each(|node| network_is_available(world, node));
     }
@@ -272,36 +217,24 @@ mod full {
         let (docker, registry) = (world.docker(0), Registry::on(world.hosts(), 0));
         // Build two images that share a layer, which is uncompressed in the archive and compressed in the registry. Docker
         // does not download the shared layer again, and versions before 29.1.2 then report the second image as empty.
-        let archive = world
-            .cluster
-            .temp_dir()
-            .join("base.tar")
-            .display()
-            .to_string();
+        let archive = world.cluster.temp_dir().join("base.tar").display().to_string();
         docker.invoke(&["save", "--output", &archive, BUSYBOX]).ok();
         docker.invoke(&["create", "--name", "base", BUSYBOX]).ok();
-        docker
-            .invoke(&["commit", "--change", "USER 1234", "base", "derived"])
-            .ok();
+        docker.invoke(&["commit", "--change", "USER 1234", "base", "derived"]).ok();
         docker.invoke(&["rm", "base"]).ok();
         let image = registry.push(&docker, "derived", "derived:1");
         // Use a separate containerd namespace, in case this Docker daemon shares the machine's containerd.
         let config = json!({"features": {"containerd-snapshotter": true}, "containerd-namespace": "skiff-test"});
         world.dockerd(0).configure(&config.to_string());
         world.dockerd(0).restart_as(Version::Newest);
-        let driver = docker
-            .invoke(&["info", "--format", "{{.DriverStatus}}"])
-            .ok();
+        let driver = docker.invoke(&["info", "--format", "{{.DriverStatus}}"]).ok();
         assert!(driver.contains("io.containerd.snapshotter"), "{driver}");
         world.start_agent(0, &[]);
         world.cluster.wait_for_nodes(1);
         world.cluster.skiff(&format!("image load {archive}")).ok();
 
         let secret = registry.secret("login", "", PASSWORD);
-        world
-            .cluster
-            .api()
-            .create("/api/v1/namespaces/default/secrets", &secret);
+        world.cluster.api().create("/api/v1/namespaces/default/secrets", &secret);
         let mut pulled = given::pod("pulled", FOREVER);
         pulled["spec"]["imagePullSecrets"] = json!([{"name": "login"}]);
         pulled["spec"]["securityContext"] = json!({"runAsNonRoot": true, "runAsGroup": 7});
@@ -320,16 +253,12 @@ mod full {
         let mounts = world.pod("default", "loaded").shell("cat /proc/mounts");
         let mounts = mounts.expect("the pod's mounts");
         let mode = |path: &str| {
-            let line = mounts
-                .lines()
-                .rfind(|line| line.split(' ').nth(1) == Some(path));
+            let line = mounts.lines().rfind(|line| line.split(' ').nth(1) == Some(path));
             line.and_then(|line| line.split(' ').nth(3)?.get(..2))
         };
         let modes = ["/plain", "/plain/shm", "/recursive/shm"].map(mode);
         assert_eq!(modes, ["ro", "rw", "ro"].map(Some), "{mounts}");
-        let names = docker
-            .invoke(&["ps", "--all", "--format", "{{.Names}}"])
-            .ok();
+        let names = docker.invoke(&["ps", "--all", "--format", "{{.Names}}"]).ok();
         assert!(!names.contains("inspection"), "{names}");
     }
 

@@ -25,11 +25,8 @@ fn install() -> Site {
 }
 
 fn apply(site: &Site, object: &serde_json::Value) {
-    std::fs::write(
-        site.machines.path(0, "/root/object.json"),
-        object.to_string(),
-    )
-    .expect("write a manifest");
+    std::fs::write(site.machines.path(0, "/root/object.json"), object.to_string())
+        .expect("write a manifest");
     site.shell(0, "skiff apply -f object.json");
 }
 
@@ -62,25 +59,16 @@ fn a_neighbour_reaches_the_gateway_over_both_families_and_pods_only_if_allowed()
     gets(&site, "-k https://[fd00:5::1]:6443/version", "200");
 
     // The settings of an older cluster.
-    site.shell(
-        0,
-        "skiff annotate configmap skiff-network -n kube-system network.skiff.io/closed-",
-    );
+    site.shell(0, "skiff annotate configmap skiff-network -n kube-system network.skiff.io/closed-");
     site.shell(0, "systemctl restart skiff-agent");
     gets(&site, &pod, "200");
-    site.shell(
-        0,
-        r#"skiff status -o json | grep -om1 'skiff annotate[^"]*=true' | sh -e"#,
-    );
+    site.shell(0, r#"skiff status -o json | grep -om1 'skiff annotate[^"]*=true' | sh -e"#);
     gets(&site, &pod, "000");
 
     let flags = format!(
         "--allow-pod-access-from {neighbour}/32 --gateway-trusted-proxies 192.0.2.9,{neighbour} --gateway-proxy-protocol"
     );
-    site.shell(
-        0,
-        &format!("skiff install server {flags} '--gateway=[::]:80'"),
-    );
+    site.shell(0, &format!("skiff install server {flags} '--gateway=[::]:80'"));
     gets(&site, &service, "200");
     gets(&site, &format!("--haproxy-protocol {node}"), "200");
     gets(&site, &node, "000");

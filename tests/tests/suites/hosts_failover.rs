@@ -21,23 +21,14 @@ fn shell(hosts: &StorageHosts, claim: &str, script: &str) -> String {
         let volume = hosts.wait_for_copies(claim, "the volume is open", |now| now.is_open);
         let docker = hosts.world.docker(volume.primary);
         let found = docker.containers(&[&format!("io.skiff.container={claim}")], false);
-        let said = docker.invoke(&[
-            "exec",
-            found.first().ok_or("no container")?,
-            "sh",
-            "-ec",
-            script,
-        ]);
+        let said =
+            docker.invoke(&["exec", found.first().ok_or("no container")?, "sh", "-ec", script]);
         Ok(said.result()?.trim().to_owned())
     })
 }
 
 fn write(hosts: &StorageHosts, claim: &str, word: &str) {
-    shell(
-        hosts,
-        claim,
-        &format!("echo -n {word} > /data/{word}; busybox sync /data/{word} /data"),
-    );
+    shell(hosts, claim, &format!("echo -n {word} > /data/{word}; busybox sync /data/{word} /data"));
 }
 
 /// Starts both workloads on one node.
@@ -68,31 +59,21 @@ fn start() -> StorageHosts {
 }
 
 fn scale_down(hosts: &StorageHosts, workload: &str) {
-    let patch = Call::merge(
-        &format!("{APPS}/{workload}"),
-        &json!({"spec": {"replicas": 0}}),
-    );
-    wait::until("the workload is scaled down", RECOVERY_MAX, || {
-        hosts.send(&patch)
-    });
+    let patch = Call::merge(&format!("{APPS}/{workload}"), &json!({"spec": {"replicas": 0}}));
+    wait::until("the workload is scaled down", RECOVERY_MAX, || hosts.send(&patch));
 }
 
 #[test]
 fn pods_keep_their_data_through_a_killed_process_a_power_cut_and_a_shutdown() {
     let mut hosts = start();
     assert_eq!(shell(&hosts, SET, "busybox ls -A /data"), "a");
-    assert_eq!(
-        shell(&hosts, DEPLOYMENT, "busybox stat -c %u:%g /data/a"),
-        "1000:2000"
-    );
+    assert_eq!(shell(&hosts, DEPLOYMENT, "busybox stat -c %u:%g /data/a"), "1000:2000");
     let mount = shell(&hosts, SET, "busybox grep ' /data ' /proc/mounts");
     assert!(mount.contains("nosuid,nodev"), "{mount}");
     let fill = "busybox dd if=/dev/zero of=/data/big bs=1M count=70 2>&1 || true; rm /data/big";
     assert!(shell(&hosts, SET, fill).contains("No space left"));
     let larger = json!({"spec": {"resources": {"requests": {"storage": "96Mi"}}}});
-    hosts
-        .send(&Call::merge(&format!("{CLAIMS}/{SET}"), &larger))
-        .expect("expand the claim");
+    hosts.send(&Call::merge(&format!("{CLAIMS}/{SET}"), &larger)).expect("expand the claim");
 
     eprintln!("an agent restart changes nothing");
     hosts.wait_until_in_sync(SET);

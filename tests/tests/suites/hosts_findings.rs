@@ -53,14 +53,11 @@ fn volume(name: &str, node: &str) -> [Value; 2] {
 }
 
 fn schedule_backup(cluster: &Cluster, claim: &str, node: &str) {
-    let claim = cluster.api().get(&format!(
-        "/api/v1/namespaces/default/persistentvolumeclaims/{claim}"
-    ));
+    let claim =
+        cluster.api().get(&format!("/api/v1/namespaces/default/persistentvolumeclaims/{claim}"));
     let volume = text(&claim["spec"]["volumeName"]);
     let schedule = format!("skiff.io/backup-to=node/{node} skiff.io/backup-every=30s");
-    cluster
-        .skiff(&format!("annotate pv {volume} --overwrite {schedule}"))
-        .ok();
+    cluster.skiff(&format!("annotate pv {volume} --overwrite {schedule}")).ok();
 }
 
 /// A TLS Secret whose certificate expires in this many days.
@@ -102,16 +99,11 @@ fn has_received(
     status: &str,
     expected: &[String],
 ) -> Result<(), String> {
-    let found: Vec<String> = alerts(receiver, path, status)
-        .into_iter()
-        .map(|(name, _)| name)
-        .collect();
+    let found: Vec<String> =
+        alerts(receiver, path, status).into_iter().map(|(name, _)| name).collect();
     let missing: Vec<&String> = expected.iter().filter(|one| !found.contains(one)).collect();
     (found == expected).then_some(()).ok_or_else(|| {
-        format!(
-            "{status}: missing {missing:?}, found {found:?}\n{}",
-            bodies(receiver, path)
-        )
+        format!("{status}: missing {missing:?}, found {found:?}\n{}", bodies(receiver, path))
     })
 }
 
@@ -138,9 +130,7 @@ fn make_leader(cluster: &Cluster, number: usize) -> String {
         let member = found.ok_or_else(|| status.to_string())?;
         let name = text(&member["name"]);
         if member["role"] != "leader" {
-            cluster
-                .skiff(&format!("cluster transfer --to {name}"))
-                .result()?;
+            cluster.skiff(&format!("cluster transfer --to {name}")).result()?;
         }
         Ok(name)
     })
@@ -163,53 +153,29 @@ impl Scene {
         let (disk, volumes) = (Disk::new(64), cluster.temp_dir().join("n1/volumes"));
         fs::remove_dir(&volumes).unwrap_or_default();
         std::os::unix::fs::symlink(disk.path(), volumes).expect("link the small disk");
-        let web = [
-            deployment("web", 2, "exec busybox httpd -f"),
-            service("web", "web"),
-        ];
+        let web = [deployment("web", 2, "exec busybox httpd -f"), service("web", "web")];
         let idle = [deployment("idle", 0, FOREVER), service("idle", "idle")];
-        apply(
-            cluster,
-            &[web, idle, volume("data", "n0"), volume("late", "n2")].concat(),
-        );
+        apply(cluster, &[web, idle, volume("data", "n0"), volume("late", "n2")].concat());
         apply(cluster, &[certificate(60)]);
         for (app, count) in [("web", 2), ("data", 1), ("late", 1)] {
             cluster.wait_for_pods("default", &format!("app={app}"), count);
         }
         wait_until_all_is_well(cluster);
         let receiver = Receiver::http(&world.hosts().own_address());
-        for (name, format) in [
-            ("hang", "json"),
-            ("json", "json"),
-            ("ntfy", "ntfy"),
-            ("slack", "slack --logs"),
-        ] {
+        for (name, format) in
+            [("hang", "json"), ("json", "json"), ("ntfy", "ntfy"), ("slack", "slack --logs")]
+        {
             let url = receiver.url(&format!("/{name}"));
-            cluster
-                .skiff(format!("alert add {name} {url} --format {format} {flags}").trim())
-                .ok();
+            cluster.skiff(format!("alert add {name} {url} --format {format} {flags}").trim()).ok();
         }
-        Self {
-            world,
-            receiver,
-            disk,
-        }
+        Self { world, receiver, disk }
     }
 
     fn roll_out_and_restart_agents(&mut self) {
-        self.world
-            .cluster
-            .skiff("rollout restart deployment/web")
-            .ok();
-        self.world
-            .cluster
-            .skiff("rollout status deployment/web")
-            .ok();
+        self.world.cluster.skiff("rollout restart deployment/web").ok();
+        self.world.cluster.skiff("rollout status deployment/web").ok();
         for node in [0, 1] {
-            self.world
-                .cluster
-                .agent(&format!("n{node}"))
-                .terminate(LIMIT);
+            self.world.cluster.agent(&format!("n{node}")).terminate(LIMIT);
             self.world.start_agent(node, &[]);
         }
         self.world.cluster.wait_for_nodes(3);
@@ -245,10 +211,7 @@ impl Scene {
         let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "job"},
             "spec": {"backoffLimit": 0, "template": pod}});
         apply(&self.world.cluster, &broken);
-        apply(
-            &self.world.cluster,
-            &[job, service("typo", "wbe"), certificate(3)],
-        );
+        apply(&self.world.cluster, &[job, service("typo", "wbe"), certificate(3)]);
     }
 
     /// Provokes every fault, and returns the alerts that must follow.
@@ -309,10 +272,7 @@ impl Scene {
             received.map_err(|seen| seen + "\n" + &self.world.cluster.skiff("status --all").out)
         });
         for (name, at) in alerts(&self.receiver, "/json", status) {
-            println!(
-                "{status} after {:.0?}: {name}",
-                at.saturating_duration_since(since)
-            );
+            println!("{status} after {:.0?}: {name}", at.saturating_duration_since(since));
         }
     }
 
@@ -321,9 +281,7 @@ impl Scene {
         for name in ["json", "ntfy", "slack"] {
             wait::until("the deliveries are recorded", LIMIT, || {
                 let found = target(cluster, name);
-                (found["firing"] == expected.len())
-                    .then_some(())
-                    .ok_or(found.to_string())
+                (found["firing"] == expected.len()).then_some(()).ok_or(found.to_string())
             });
         }
         let status = cluster.skiff("status");
@@ -344,13 +302,8 @@ impl Scene {
             );
         }
         let ntfy = self.receiver.at("/ntfy");
-        let quorum = ntfy
-            .iter()
-            .find(|one| one.headers["x-title"] == "CRITICAL: Quorum at risk");
-        assert!(
-            quorum.is_some_and(|one| one.headers["x-priority"] == "high"),
-            "{ntfy:?}"
-        );
+        let quorum = ntfy.iter().find(|one| one.headers["x-title"] == "CRITICAL: Quorum at risk");
+        assert!(quorum.is_some_and(|one| one.headers["x-priority"] == "high"), "{ntfy:?}");
     }
 
     fn change_leader_and_repair(&mut self) {
@@ -401,14 +354,8 @@ impl Scene {
 fn targets_are_validated_secret_and_retried() {
     let cluster = Cluster::server();
     let (plain, secure) = (Receiver::http("127.0.0.1"), Receiver::https("127.0.0.1"));
-    let (url, secret) = (
-        plain.url("/x"),
-        secure.url("/s3cret").replace("://", "://me:pw@"),
-    );
-    let ca = cluster.file(
-        "ca.pem",
-        secure.certificate.as_deref().expect("a certificate"),
-    );
+    let (url, secret) = (plain.url("/x"), secure.url("/s3cret").replace("://", "://me:pw@"));
+    let ca = cluster.file("ca.pem", secure.certificate.as_deref().expect("a certificate"));
     let no_ca = cluster.file("no.pem", "text");
     let refusals = [
         (format!("add Bad_Name {url}"), "lower-case"),
@@ -421,29 +368,16 @@ fn targets_are_validated_secret_and_retried() {
     ];
     for (line, expected) in refusals {
         let error = cluster.skiff(&format!("alert {line}")).refused();
-        assert!(
-            error.contains(expected) && !error.contains("s3cret"),
-            "{line}: {error}"
-        );
+        assert!(error.contains(expected) && !error.contains("s3cret"), "{line}: {error}");
     }
 
     cluster.skiff(&format!("alert add tls {secret}")).ok();
     let error = cluster.skiff("alert test tls").refused();
-    assert!(
-        error.contains("certificate") && !error.contains("s3cret"),
-        "{error}"
-    );
-    assert!(
-        cluster
-            .skiff(&format!("alert add tls {url}"))
-            .refused()
-            .contains("exists")
-    );
+    assert!(error.contains("certificate") && !error.contains("s3cret"), "{error}");
+    assert!(cluster.skiff(&format!("alert add tls {url}")).refused().contains("exists"));
     assert!(text(&target(&cluster, "tls")["error"]).contains("certificate"));
     cluster.skiff("alert remove tls").ok();
-    cluster
-        .skiff(&format!("alert add tls {secret} --ca-file {ca}"))
-        .ok();
+    cluster.skiff(&format!("alert add tls {secret} --ca-file {ca}")).ok();
     cluster.skiff("alert test tls").ok();
     let request = secure.at("/s3cret").pop().expect("the test message");
     assert_eq!(request.json()["status"], "test");
@@ -451,35 +385,20 @@ fn targets_are_validated_secret_and_retried() {
     assert!(!cluster.skiff("alert list").ok().contains("s3cret"));
 
     cluster
-        .skiff(&format!(
-            "alert add beat {} --format heartbeat --every 1s",
-            plain.url("/beat")
-        ))
+        .skiff(&format!("alert add beat {} --format heartbeat --every 1s", plain.url("/beat")))
         .ok();
-    cluster
-        .skiff(&format!(
-            "alert add broken {} --after 1s",
-            plain.url("/broken")
-        ))
-        .ok();
+    cluster.skiff(&format!("alert add broken {} --after 1s", plain.url("/broken"))).ok();
     apply(&cluster, &[service("a", "none"), service("b", "none")]);
     wait::until("the failure is listed", LIMIT, || {
         let found = target(&cluster, "broken");
-        text(&found["error"])
-            .contains("503")
-            .then_some(())
-            .ok_or(found.to_string())
+        text(&found["error"]).contains("503").then_some(()).ok_or(found.to_string())
     });
     plain.repair();
     let expected = ["a", "b"].map(|name| format!("ServiceWithoutEndpoints {name}"));
     wait::until("the alerts arrive", LIMIT, || {
         has_received(&plain, "/broken", "firing", &expected)
     });
-    assert_eq!(
-        plain.at("/broken").len(),
-        1,
-        "alerts of one cause share a message"
-    );
+    assert_eq!(plain.at("/broken").len(), 1, "alerts of one cause share a message");
     wait::until("heartbeats arrive", LIMIT, || {
         let beats = plain.at("/beat");
         let are_regular = beats.len() > 1 && beats.iter().all(|one| one.method == "GET");
@@ -515,47 +434,26 @@ fn status_shows_only_what_a_user_may_read_and_is_honest_about_outages() {
     };
     let own = "ServiceWithoutEndpoints/own";
     assert_eq!(report(as_dev("status -o json")), (2, own.to_owned()));
-    let all = (
-        2,
-        format!("{own} ServiceWithoutEndpoints/hidden CertificateExpiring/tls QuorumAtRisk/"),
-    );
+    let all =
+        (2, format!("{own} ServiceWithoutEndpoints/hidden CertificateExpiring/tls QuorumAtRisk/"));
     for server in [0, 1] {
         wait::until("each server gives the leader's findings", LIMIT, || {
             let found = report(cluster.skiff_at(server, "status -o json"));
             (found == all).then_some(()).ok_or(found.1)
         });
     }
-    for line in [
-        "alert list",
-        "alert add a http://127.0.0.1:1/",
-        "alert test a",
-        "alert remove a",
-    ] {
+    for line in ["alert list", "alert add a http://127.0.0.1:1/", "alert test a", "alert remove a"]
+    {
         assert!(as_dev(line).refused().contains("Forbidden"), "{line}");
     }
-    assert!(
-        as_dev("status --risks")
-            .refused()
-            .contains("administrators")
-    );
-    assert!(
-        cluster
-            .skiff("status --risks")
-            .ok()
-            .contains("skiff alert add")
-    );
+    assert!(as_dev("status --risks").refused().contains("administrators"));
+    assert!(cluster.skiff("status --risks").ok().contains("skiff alert add"));
 
     cluster.process(1).kill();
     let only_first = format!("status -o json --server https://{}", cluster.address);
-    assert_eq!(
-        report(cluster.skiff(&only_first)),
-        (2, "NoLeader/".to_owned())
-    );
+    assert_eq!(report(cluster.skiff(&only_first)), (2, "NoLeader/".to_owned()));
     cluster.process(0).kill();
-    assert_eq!(
-        report(cluster.skiff("status -o json")),
-        (1, "ApiUnreachable/".to_owned())
-    );
+    assert_eq!(report(cluster.skiff("status -o json")), (1, "ApiUnreachable/".to_owned()));
 }
 
 mod full {
@@ -566,10 +464,7 @@ mod full {
         for (name, delay) in Scene::start("").run(Duration::from_secs(70)) {
             // A new pod first has a probe's period and 30 seconds to become ready.
             let grace = if name == "PodNotReady stuck" { 40 } else { 0 };
-            assert!(
-                (60..90 + grace).contains(&delay.as_secs()),
-                "{name} after {delay:?}"
-            );
+            assert!((60..90 + grace).contains(&delay.as_secs()), "{name} after {delay:?}");
         }
     }
 

@@ -50,15 +50,9 @@ fn three_commands_make_a_cluster_that_serves_the_shop() {
     let renew = "! skiff status | grep -i package || exit; sha256sum </dev/null | cut -c-64 >/usr/share/skiff/sha256
         /var/lib/dpkg/info/skiff.postinst configure 2>&1; skiff doctor";
     let said = machines.shell(0, renew).ok();
-    assert_eq!(
-        said.matches("skiff upgrade /usr/bin/skiff").count(),
-        2,
-        "{said}"
-    );
+    assert_eq!(said.matches("skiff upgrade /usr/bin/skiff").count(), 2, "{said}");
     wait::until("the status names the package", LIMIT, || {
-        machines
-            .shell(1, "skiff status -o json | grep PackageUnused")
-            .result()
+        machines.shell(1, "skiff status -o json | grep PackageUnused").result()
     });
     let add = "skiff user add ci --group system:masters";
     let url = "sed -n 's/^ *server: //p' ci";
@@ -76,9 +70,7 @@ fn three_commands_make_a_cluster_that_serves_the_shop() {
     machines.shell(1, age).ok();
     let renewed = "systemctl is-active skiff-pods
         [ $(systemctl show skiff-server skiff-agent | grep -cx 'OOMPolicy=continue\\|OOMScoreAdjust=-999') = 4 ]";
-    wait::until("the units are current", LIMIT, || {
-        machines.shell(1, renewed).result()
-    });
+    wait::until("the units are current", LIMIT, || machines.shell(1, renewed).result());
 
     installed::load_image(&machines, "skiff/shop:v1");
     let apply = "skiff apply -f /usr/share/doc/skiff/manifests/shop";
@@ -124,18 +116,8 @@ fn refusals(machines: &Machines) {
             "mv /run/moved.sock /run/docker.sock",
             "systemctl start docker",
         ),
-        (
-            "",
-            format!("{install} --listen 0.0.0.0:22"),
-            "",
-            "port 22 is in use",
-        ),
-        (
-            "",
-            format!("{install} --data-dir /etc/ssh"),
-            "",
-            "holds other files",
-        ),
+        ("", format!("{install} --listen 0.0.0.0:22"), "", "port 22 is in use"),
+        ("", format!("{install} --data-dir /etc/ssh"), "", "holds other files"),
         (
             "",
             "echo x | /opt/program install agent --server https://127.0.0.1:1 --token-file -"
@@ -174,9 +156,7 @@ fn start_by_hand(machines: &Machines) {
          systemctl enable --now old-agent; echo '{pod}' | skiff apply -f -; \
          skiff wait pod/kept --for condition=Ready --timeout 10s"
     );
-    wait::until("the pod runs", LIMIT, || {
-        machines.shell(0, &script).result()
-    });
+    wait::until("the pod runs", LIMIT, || machines.shell(0, &script).result());
 }
 
 #[test]
@@ -298,9 +278,7 @@ mod full {
         let said = machines.shell(0, &format!("{add} 2>&1")).ok();
         println!("{said}");
         assert!(said.contains("on m0 through VXLAN."), "{said}");
-        wait::until("all is well", LIMIT, || {
-            machines.shell(0, "skiff status >&2").result()
-        });
+        wait::until("all is well", LIMIT, || machines.shell(0, "skiff status >&2").result());
     }
 
     #[test]
@@ -395,11 +373,8 @@ mod full {
         start_by_hand(&machines);
         let state = || {
             let containers = machines.docker(0).containers(&[INSTANCE_LABEL], false);
-            let started = |id: &String| {
-                machines
-                    .docker(0)
-                    .inspect(id, "{{.Id}} {{.State.StartedAt}}")
-            };
+            let started =
+                |id: &String| machines.docker(0).inspect(id, "{{.Id}} {{.State.StartedAt}}");
             let uid = "skiff get pod kept -o jsonpath={.metadata.uid} \
                        --kubeconfig state/server/admin.kubeconfig";
             let started: Vec<String> = containers.iter().map(started).collect();

@@ -76,9 +76,7 @@ impl Site {
         world.start_agent(0, &[GATEWAY]);
         let (cluster, api) = (&world.cluster, world.cluster.api());
         cluster.wait_for_nodes(1);
-        cluster
-            .skiff("label node n0 node-restriction.kubernetes.io/gateway=true")
-            .ok();
+        cluster.skiff("label node n0 node-restriction.kubernetes.io/gateway=true").ok();
         world.create_pod("default", 0, echo("web"));
         let meta = json!({"name": "web"});
         let spec = json!({"selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": PORT}]});
@@ -119,9 +117,7 @@ impl Site {
         }
         wait::until(&format!("the Service by its name {when}"), SOON, || {
             let asker = RequestSource::Pod(&self.pod);
-            self.world
-                .curl(asker, "http://web/cgi-bin/name")
-                .expect(&web)
+            self.world.curl(asker, "http://web/cgi-bin/name").expect(&web)
         });
     }
 

@@ -43,17 +43,11 @@ fn a_workload_is_followed_through_restarts_and_a_rollout_and_its_logs_are_kept()
 
     let cluster = &world.cluster;
     cluster.skiff("rollout restart deploy/web").ok();
-    cluster
-        .skiff("rollout status deploy/web --timeout 120s")
-        .ok();
+    cluster.skiff("rollout status deploy/web --timeout 120s").ok();
     let new = cluster.wait_for_pods("default", "app=web", 2);
     followers.iter().for_each(|one| one.awaits_lines_of(&new));
     cluster.skiff("delete deploy web").ok();
-    assert!(
-        by_name.process.ended(PODS_MAX).success(),
-        "{}",
-        by_name.process.log()
-    );
+    assert!(by_name.process.ended(PODS_MAX).success(), "{}", by_name.process.log());
     let mut runs: BTreeMap<String, usize> =
         old.iter().chain(&new).map(|pod| (name(pod), 1)).collect();
     runs.insert(name(&old[0]), 2);
@@ -90,31 +84,20 @@ fn kept_logs_are_shown(
         wait::until("the deleted pods' logs are shown", PODS_MAX, || {
             let output = skiff(viewer, &format!("logs {target} --deleted")).result()?;
             let found = complete_runs(&output)?;
-            (found == last_runs)
-                .then_some(())
-                .ok_or(format!("{found:?}"))
+            (found == last_runs).then_some(()).ok_or(format!("{found:?}"))
         });
     }
     let last = skiff(viewer, &format!("logs {restarted} --tail 1"));
     assert!(last.err.contains("was deleted"), "{last:?}");
-    assert!(
-        last.out.starts_with("end ") && last.out.lines().count() == 1,
-        "{last:?}"
-    );
+    assert!(last.out.starts_with("end ") && last.out.lines().count() == 1, "{last:?}");
     let previous = skiff(viewer, &format!("logs {restarted} --previous --prefix")).ok();
-    assert_eq!(
-        complete_runs(&previous),
-        Ok([(restarted.to_owned(), 1)].into())
-    );
+    assert_eq!(complete_runs(&previous), Ok([(restarted.to_owned(), 1)].into()));
     let newest = skiff(viewer, "logs deploy/web").ok();
     assert!(newest.starts_with("0\n1\n"), "{newest}");
     let refused = skiff(viewer, &format!("logs {restarted} -c other")).refused();
     assert!(refused.contains("kept are: main (restart 0)"), "{refused}");
     let refused = skiff(stranger, "logs deploy/web --deleted").refused();
-    assert!(
-        refused.contains("cannot get resource \"pods/log\""),
-        "{refused}"
-    );
+    assert!(refused.contains("cannot get resource \"pods/log\""), "{refused}");
     skiff(stranger, &format!("logs {restarted}")).refused();
 }
 
@@ -138,24 +121,16 @@ fn a_collector_finds_the_links_which_go_with_their_containers() {
             let found = run(Command::new("find").arg(&dir).args(["-type", "l"])).result()?;
             let links: BTreeSet<PathBuf> = found.lines().map(PathBuf::from).collect();
             let dirs = fs::read_dir(dir.join("pods")).map_or(0, Iterator::count);
-            (links == expected && dirs == names.len())
-                .then_some(())
-                .ok_or(found)
+            (links == expected && dirs == names.len()).then_some(()).ok_or(found)
         });
     };
     expect(&["stays", "deleted", "cleaned"]);
     for pod in &pods {
         let [link, _] = kubelet_paths(&dir, pod);
-        let record = format!(
-            r#"{} {{"log":"3\n","stream":"stdout","time":"#,
-            link.display()
-        );
+        let record = format!(r#"{} {{"log":"3\n","stream":"stdout","time":"#, link.display());
         wait::until("rsyslog has the pod's lines", PODS_MAX, || {
             let collected = rsyslog.collected();
-            collected
-                .contains(&record)
-                .then_some(())
-                .ok_or(collected + &rsyslog.log())
+            collected.contains(&record).then_some(()).ok_or(collected + &rsyslog.log())
         });
     }
     world.cluster.skiff("delete pod deleted").ok();
@@ -165,15 +140,11 @@ fn a_collector_finds_the_links_which_go_with_their_containers() {
     let instance = world.cluster.instance();
     let instance = instance.rsplit('=').next().unwrap();
     // The scan fails while an agent of another test is starting.
-    wait::until(
-        "the stopped agent's leftovers are removed",
-        PODS_MAX,
-        || {
-            let mut clean = world.hosts().command(1, &binary());
-            clean.args(["node", "clean", "--all", "--yes", "--instance", instance]);
-            run(&mut clean).result()
-        },
-    );
+    wait::until("the stopped agent's leftovers are removed", PODS_MAX, || {
+        let mut clean = world.hosts().command(1, &binary());
+        clean.args(["node", "clean", "--all", "--yes", "--instance", instance]);
+        run(&mut clean).result()
+    });
     expect(&["stays"]);
     let real = kubelet_paths("/var/log".as_ref(), &pods[2]);
     assert!(!real.iter().any(|path| path.is_symlink()), "{real:?}");
@@ -191,9 +162,7 @@ mod full {
         let cron_job = json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "tick"},
             "spec": {"schedule": "* * * * *", "successfulJobsHistoryLimit": 0,
                 "jobTemplate": {"spec": {"template": {"spec": spec}}}}});
-        cluster
-            .api()
-            .create("/apis/batch/v1/namespaces/default/cronjobs", &cron_job);
+        cluster.api().create("/apis/batch/v1/namespaces/default/cronjobs", &cron_job);
         let mut follower = Follower::start(&cluster.kubeconfig(), "cron", "cronjob/tick");
         wait::until("two Jobs have printed", 4 * PODS_MAX, || {
             let output = follower.output();
@@ -217,14 +186,8 @@ mod full {
         let follower =
             Follower::start(&cluster.kubeconfig(), "new", "-l app=web --tail 0 --prefix");
         follower.awaits_lines_of(&pods);
-        assert!(
-            !follower.output().contains("] 0\n"),
-            "{}",
-            follower.output()
-        );
-        cluster
-            .skiff("delete pod web --force --grace-period 0")
-            .ok();
+        assert!(!follower.output().contains("] 0\n"), "{}", follower.output());
+        cluster.skiff("delete pod web --force --grace-period 0").ok();
         wait::until("the pod's log is kept", PODS_MAX, || {
             let log = cluster.skiff("logs web").result()?;
             log.starts_with("0\n1\n").then_some(()).ok_or(log)
@@ -244,14 +207,9 @@ mod full {
         spec["containers"][0]["volumeMounts"] = json!([{"name": "state", "mountPath": "/state"}]);
         let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "sum"},
             "spec": {"template": {"spec": spec}}});
-        cluster
-            .api()
-            .create("/apis/batch/v1/namespaces/default/jobs", &job);
+        cluster.api().create("/apis/batch/v1/namespaces/default/jobs", &job);
         wait::until("the Job has a pod", PODS_MAX, || {
-            cluster
-                .pods("default", "job-name=sum")
-                .pop()
-                .ok_or_else(String::new)
+            cluster.pods("default", "job-name=sum").pop().ok_or_else(String::new)
         });
         let mut follower = Follower::start(&cluster.kubeconfig(), "job", "job/sum");
         assert!(follower.process.ended(2 * PODS_MAX).success());
@@ -259,13 +217,8 @@ mod full {
         cluster.skiff("delete job sum").ok();
         wait::until("the deleted Job's logs are shown", PODS_MAX, || {
             let all = cluster.skiff("logs job/sum --deleted").result()?;
-            let lines: Vec<_> = all
-                .lines()
-                .filter_map(|line| line.split(' ').nth(1))
-                .collect();
-            (lines == ["first", "second"])
-                .then_some(())
-                .ok_or(all.clone())
+            let lines: Vec<_> = all.lines().filter_map(|line| line.split(' ').nth(1)).collect();
+            (lines == ["first", "second"]).then_some(()).ok_or(all.clone())
         });
     }
 }
@@ -286,16 +239,11 @@ fn users(cluster: &Cluster) -> (PathBuf, PathBuf) {
     let add = |user: &str, kind: &str, role: &str| {
         let binding = json!({"metadata": {"name": user}, "subjects": [{"kind": "User", "name": user}],
             "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": role}});
-        cluster
-            .api()
-            .create(&format!("{rbac}/rolebindings"), &binding);
+        cluster.api().create(&format!("{rbac}/rolebindings"), &binding);
         let kubeconfig = cluster.skiff(&format!("user add {user}")).ok();
         PathBuf::from(cluster.file(user, &kubeconfig))
     };
-    (
-        add("viewer", "ClusterRole", "view"),
-        add("stranger", "Role", "no-logs"),
-    )
+    (add("viewer", "ClusterRole", "view"), add("stranger", "Role", "no-logs"))
 }
 
 /// Creates the Deployment `web`, with one pod on each node. Its pods are not replaced when a node seems unreachable.
@@ -306,16 +254,12 @@ fn deploy_counters(cluster: &Cluster) {
     spec["tolerations"] = json!([{"operator": "Exists", "effect": "NoExecute"}]);
     spec["topologySpreadConstraints"] = json!([{"maxSkew": 1, "topologyKey": "kubernetes.io/hostname",
         "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "web"}}}]);
-    cluster
-        .api()
-        .create("/apis/apps/v1/namespaces/default/deployments", &web);
+    cluster.api().create("/apis/apps/v1/namespaces/default/deployments", &web);
 }
 
 fn restart_container(world: &World, pod: &Value) {
     let docker = world.docker(usize::from(pod["spec"]["nodeName"] == "n1"));
-    docker
-        .invoke(&["kill", "--signal", "TERM", &container_id(pod)])
-        .ok();
+    docker.invoke(&["kill", "--signal", "TERM", &container_id(pod)]).ok();
     let path = format!("/api/v1/namespaces/default/pods/{}", name(pod));
     wait::until("the container has restarted", PODS_MAX, || {
         let status = world.cluster.api().get(&path)["status"]["containerStatuses"][0].take();
@@ -343,18 +287,14 @@ fn kubelet_paths(dir: &Path, pod: &Value) -> [PathBuf; 2] {
 
 fn is_empty(dir: &Path) -> Result<(), String> {
     let mut entries = fs::read_dir(dir).map_err(|error| error.to_string())?;
-    entries
-        .next()
-        .map_or(Ok(()), |entry| Err(format!("{entry:?}")))
+    entries.next().map_or(Ok(()), |entry| Err(format!("{entry:?}")))
 }
 
 /// The number of runs of [`COUNTER`] for each pod in prefixed output. Fails if a line is missing, repeated or misplaced.
 fn complete_runs(output: &str) -> Result<BTreeMap<String, usize>, String> {
     let mut pods: BTreeMap<String, (usize, usize)> = BTreeMap::new();
     for line in output.lines() {
-        let parts = line
-            .strip_prefix("[pod/")
-            .and_then(|rest| rest.split_once("/main] "));
+        let parts = line.strip_prefix("[pod/").and_then(|rest| rest.split_once("/main] "));
         let (pod, said) = parts.ok_or(format!("no prefix: {line}"))?;
         let (runs, next) = pods.entry(pod.to_owned()).or_default();
         if said == next.to_string() {
@@ -384,9 +324,7 @@ impl Follower {
         let folder = kubeconfig.parent().expect("a directory");
         let output = folder.join(format!("{name}.out"));
         let mut command = Command::new("sh");
-        command
-            .args(["-c", r#"exec "$@" >"$0""#])
-            .args([&output, &binary()]);
+        command.args(["-c", r#"exec "$@" >"$0""#]).args([&output, &binary()]);
         command.arg("--kubeconfig").arg(kubeconfig);
         command.args(["logs", "-f"]).args(arguments.split(' '));
         let process = Process::start(name, &mut command, folder);
@@ -406,13 +344,8 @@ impl Follower {
         let before = counts();
         wait::until("every pod's lines arrive", PODS_MAX, || {
             let now = counts();
-            let has_more = now
-                .iter()
-                .zip(&before)
-                .all(|(now, before)| *now >= before + 3);
-            has_more
-                .then_some(())
-                .ok_or(format!("{before:?}, then {now:?}"))
+            let has_more = now.iter().zip(&before).all(|(now, before)| *now >= before + 3);
+            has_more.then_some(()).ok_or(format!("{before:?}, then {now:?}"))
         });
     }
 }

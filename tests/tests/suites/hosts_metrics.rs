@@ -33,9 +33,7 @@ fn prometheus_scrapes_the_cluster() {
     cause_activity(&world);
 
     let queries = fs::read_to_string(fixture("metrics/queries.txt")).expect("the queries");
-    let queries = queries
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let queries = queries.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     cluster.wait_for_pods("monitoring", "app=prometheus", 1);
     wait_for_data(cluster, queries.collect());
     check_with_promtool(cluster);
@@ -45,18 +43,9 @@ fn prometheus_scrapes_the_cluster() {
     world.cluster.agent("n1").kill();
     let cluster = &world.cluster;
     let down = r#"count(up{job="kubelet", node="n1"} == 0) == 2"#;
-    wait_for_data(
-        cluster,
-        vec![
-            down,
-            r#"min(skiff_node_heartbeat_age_seconds{node="n1"}) > 2"#,
-        ],
-    );
+    wait_for_data(cluster, vec![down, r#"min(skiff_node_heartbeat_age_seconds{node="n1"}) > 2"#]);
     let text = cluster.api().send(&Call::get("/metrics")).text();
-    for line in [
-        r#"resource_scrape_error{node="n0"} 0"#,
-        r#"resource_scrape_error{node="n1"} 1"#,
-    ] {
+    for line in [r#"resource_scrape_error{node="n0"} 0"#, r#"resource_scrape_error{node="n1"} 1"#] {
         assert!(text.lines().any(|one| one == line), "{line}: {text}");
     }
 }
@@ -67,20 +56,13 @@ fn start_prometheus(world: &World) {
     let shipped = fs::read_to_string(shipped).expect("the scrape configuration");
     let config = format!("global: {{scrape_interval: 3s}}\nscrape_configs:\n{shipped}");
     let config = given::config_map("prometheus", "prometheus.yml", &config);
-    world
-        .cluster
-        .api()
-        .create("/api/v1/namespaces/monitoring/configmaps", &config);
+    world.cluster.api().create("/api/v1/namespaces/monitoring/configmaps", &config);
 
     let script = "exec /prometheus --config.file=/config/prometheus.yml --storage.tsdb.path=/data";
     let mut pod = given::pod("prometheus", script);
-    let binary = installed("prometheus/bin/prometheus")
-        .canonicalize()
-        .expect("the binary");
+    let binary = installed("prometheus/bin/prometheus").canonicalize().expect("the binary");
     let libraries = run(Command::new("ldd").arg(&binary)).ok();
-    let libraries = libraries
-        .split_whitespace()
-        .filter(|word| word.starts_with('/'));
+    let libraries = libraries.split_whitespace().filter(|word| word.starts_with('/'));
     let files = libraries.map(|path| (fs::canonicalize(path).expect("a library"), path));
     let mut volumes = vec![json!({"name": "config", "configMap": {"name": "prometheus"}})];
     let mut mounts = vec![json!({"name": "config", "mountPath": "/config"})];
@@ -104,25 +86,19 @@ fn cause_activity(world: &World) {
     let missing = Call::get("/api/v1/namespaces/default/secrets/missing");
     assert_eq!(cluster.api().send(&missing).status, 404);
     let file = cluster.temp_dir().join("backup");
-    cluster
-        .skiff(&format!("cluster backup {}", file.display()))
-        .ok();
+    cluster.skiff(&format!("cluster backup {}", file.display())).ok();
     // A new leader measures volumes at once, which spares the test a minute.
     wait::until("leadership is transferred", PODS_MAX, || {
         cluster.skiff("cluster transfer").result()
     });
-    cluster
-        .skiff("volume backup data-files-0 --to node/n0 --every 10s")
-        .ok();
+    cluster.skiff("volume backup data-files-0 --to node/n0 --every 10s").ok();
 }
 
 /// Waits until each query has returned data.
 fn wait_for_data(cluster: &Cluster, mut queries: Vec<&str>) {
     let has_data = |query: &str| {
         let found = prometheus(cluster, query);
-        found["data"]["result"]
-            .as_array()
-            .is_some_and(|all| !all.is_empty())
+        found["data"]["result"].as_array().is_some_and(|all| !all.is_empty())
     };
     wait::until("every query returns data", SCRAPED_MAX, || {
         let done = queries.iter().take_while(|query| has_data(query)).count();
@@ -132,9 +108,7 @@ fn wait_for_data(cluster: &Cluster, mut queries: Vec<&str>) {
         };
         // The first metric in the query, without its comparisons.
         let mut words = first.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
-        let name = words
-            .find(|word| *word == "up" || word.contains('_'))
-            .unwrap_or(first);
+        let name = words.find(|word| *word == "up" || word.contains('_')).unwrap_or(first);
         let series = prometheus(cluster, name);
         queries.rotate_left(1);
         Err(format!("no data for {queries:#?}\n{name}: {series}"))
@@ -189,10 +163,7 @@ fn check_summary(cluster: &Cluster) {
         (&files["network"]["txBytes"], 4 << 20),
         (&files["volume"][0]["usedBytes"], 4 << 20),
     ] {
-        assert!(
-            value.as_u64() >= Some(least),
-            "{value} < {least}: {summary}"
-        );
+        assert!(value.as_u64() >= Some(least), "{value} < {least}: {summary}");
     }
 }
 
@@ -209,29 +180,17 @@ fn check_access(world: &World) {
             "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role},
             "subjects": [{"kind": "User", "name": format!("has-{role}")}],
         });
-        cluster
-            .api()
-            .create(&format!("{rbac}/clusterrolebindings"), &binding);
+        cluster.api().create(&format!("{rbac}/clusterrolebindings"), &binding);
     }
     for (role, base, path, expected) in [
         ("proxy", PROXY, "/metrics/cadvisor", "machine_cpu_cores"),
         ("proxy", PROXY, "/stats/summary", "nodeName"),
-        (
-            "proxy",
-            PROXY,
-            "/exec/default/hog/main?command=true",
-            "serves only",
-        ),
+        ("proxy", PROXY, "/exec/default/hog/main?command=true", "serves only"),
         ("proxy", PROXY, "/usage", "serves only"),
         ("proxy", "/api/v1/nodes/n0/proxy", "/metrics", "Forbidden"),
         ("proxy", "", "/metrics", "Forbidden"),
         ("skiff-metrics", PROXY, "/stats/summary", "Forbidden"),
-        (
-            "skiff-metrics",
-            "/api/v1/nodes/n9/proxy",
-            "/metrics",
-            "not found",
-        ),
+        ("skiff-metrics", "/api/v1/nodes/n9/proxy", "/metrics", "not found"),
         ("system:monitoring", "", "/metrics", "skiff_raft_term"),
         ("system:monitoring", "", "/metrics/state", "Forbidden"),
         ("view", PROXY, "/metrics", "Forbidden"),

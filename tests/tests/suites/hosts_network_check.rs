@@ -66,8 +66,7 @@ fn events(world: &World, number: usize) -> Vec<String> {
     let own = items(&all).filter(|event| {
         event["involvedObject"]["kind"] == "Node" && event["source"]["host"] == format!("n{number}")
     });
-    own.map(|event| format!("{} {}", text(&event["type"]), text(&event["reason"])))
-        .collect()
+    own.map(|event| format!("{} {}", text(&event["type"]), text(&event["reason"]))).collect()
 }
 
 /// Makes a host drop matching packets at a netfilter hook.
@@ -158,15 +157,12 @@ mod full {
     /// Waits until twenty requests in a row from a pod succeed, by a cluster IP and by a headless Service's name.
     fn wait_until_served(from: &Pod, since: Instant) {
         wait::until("every request succeeds", LIMIT, || {
-            ["virtual", "headless"]
-                .repeat(20)
-                .iter()
-                .try_for_each(|name| {
-                    let url = format!("http://{name}:{PORT}/cgi-bin/name");
-                    // curl would hide an address that fails by trying the next.
-                    let ask = from.shell(&format!("busybox timeout 2 busybox wget -qO- {url}"));
-                    ask.map(drop).map_err(|why| format!("{url}: {why}"))
-                })
+            ["virtual", "headless"].repeat(20).iter().try_for_each(|name| {
+                let url = format!("http://{name}:{PORT}/cgi-bin/name");
+                // curl would hide an address that fails by trying the next.
+                let ask = from.shell(&format!("busybox timeout 2 busybox wget -qO- {url}"));
+                ask.map(drop).map_err(|why| format!("{url}: {why}"))
+            })
         });
         println!("{} is served after {:.1?}", from.name, since.elapsed());
     }
@@ -212,25 +208,16 @@ mod full {
         let pod = &world.pods()[0];
         let resolve = |name: &str| {
             let mut getent = pod.command("getent");
-            run(getent
-                .env("RES_OPTIONS", "attempts:1")
-                .args(["ahostsv4", name]))
-            .result()
+            run(getent.env("RES_OPTIONS", "attempts:1").args(["ahostsv4", name])).result()
         };
         wait::until("status names it", LIMIT, || {
             assert!(resolve("outside.test.").is_err());
             let status = world.cluster.skiff("status").out;
-            status
-                .contains("no upstream DNS server")
-                .then_some(())
-                .ok_or(status)
+            status.contains("no upstream DNS server").then_some(()).ok_or(status)
         });
         let searched = "kubernetes.default.svc.cluster.local.corp.test";
         let answer = pod.shell(&format!("busybox nslookup -type=a {searched} 2>&1 || true"));
-        assert!(
-            answer.as_ref().is_ok_and(|text| text.contains("NXDOMAIN")),
-            "{answer:?}"
-        );
+        assert!(answer.as_ref().is_ok_and(|text| text.contains("NXDOMAIN")), "{answer:?}");
         resolve("kubernetes.default.svc.cluster.local").expect("the name resolves");
     }
 
@@ -256,9 +243,7 @@ mod full {
         world.create_pod("default", 1, echo("later"));
         let link = probe(&world, 2).expect("a probe");
         let name = link.split([' ', '@']).nth(1).expect("its name");
-        let _nothing = world
-            .hosts()
-            .run_on(2, &format!("ip link set {name} nomaster"));
+        let _nothing = world.hosts().run_on(2, &format!("ip link set {name} nomaster"));
         assert_quiet(&world, "pods come and go, and a probe loses its bridge");
         assert!(probe(&world, 2).is_ok_and(|link| link.contains(" master ")));
         assert_eq!(conditions(&world), before, "nothing is written");

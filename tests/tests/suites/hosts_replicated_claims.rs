@@ -73,11 +73,7 @@ impl Site {
         self.skiff(&format!(
             "exec db-0 -- busybox dd if=/dev/urandom of=/data/{name} bs=4k count=8 conv=fsync"
         ));
-        assert_eq!(
-            self.skiff("exec db-0 -- busybox ls /data")
-                .replace('\n', ""),
-            expected
-        );
+        assert_eq!(self.skiff("exec db-0 -- busybox ls /data").replace('\n', ""), expected);
     }
 
     fn wait_for_removal(&self, host: usize, volume: &Copies) {
@@ -96,10 +92,7 @@ impl Site {
     fn convert(&self) {
         self.refuses("volume convert data", "pod db-0 uses the claim");
         self.apply("64Mi", 0);
-        assert!(
-            self.skiff("volume convert data")
-                .contains("data is in sync on")
-        );
+        assert!(self.skiff("volume convert data").contains("data is in sync on"));
         self.refuses("volume convert data", "already replicated");
         self.apply("64Mi", 1);
         self.append("b", "ab");
@@ -107,14 +100,8 @@ impl Site {
     }
 
     fn move_the_secondary(&self, before: &Copies) -> Copies {
-        let (primary, third) = (
-            before.primary,
-            HOSTS - before.primary - before.secondaries[0],
-        );
-        self.refuses(
-            &format!("volume move data n{third} --from n{primary}"),
-            "pod db-0 uses",
-        );
+        let (primary, third) = (before.primary, HOSTS - before.primary - before.secondaries[0]);
+        self.refuses(&format!("volume move data n{third} --from n{primary}"), "pod db-0 uses");
         self.skiff(&format!("volume move data n{third}"));
         self.shows("volume ls", &format!("n{primary},n{third} "));
         self.wait_for_removal(before.secondaries[0], before);
@@ -133,21 +120,10 @@ impl Site {
         self.skiff(&format!("uncordon n{}", before.primary));
         self.shows("status", "Volume degraded");
         wait::until("the metrics show it", RECOVERY_MAX, || {
-            let page = self
-                .0
-                .world
-                .cluster
-                .api()
-                .try_send(&Call::get("/metrics"))?
-                .text();
-            page.contains(r#"state="degraded"} 1"#)
-                .then_some(())
-                .ok_or(page)
+            let page = self.0.world.cluster.api().try_send(&Call::get("/metrics"))?.text();
+            page.contains(r#"state="degraded"} 1"#).then_some(()).ok_or(page)
         });
-        self.shows(
-            &format!("node remove n{}", before.primary),
-            "ONLY in-sync copy",
-        );
+        self.shows(&format!("node remove n{}", before.primary), "ONLY in-sync copy");
         self.skiff("annotate pvc data skiff.io/rebuild-after=1s");
         assert_ne!(self.0.wait_until_in_sync("data").secondaries, [lost]);
         self.skiff("annotate pvc data skiff.io/rebuild-after-");

@@ -55,10 +55,7 @@ fn systemd_restarts_fail_no_request() {
     let set = format!("echo SKIFF_GATEWAY={address} >>/etc/skiff/agent.env");
     site.shell(0, &format!("{set}; systemctl restart skiff-agent"));
     let open = site.shell(0, "ss -Hltn 'sport = :80 or sport = :443'");
-    assert!(
-        open.lines().count() == 1 && open.contains(&address),
-        "{open}"
-    );
+    assert!(open.lines().count() == 1 && open.contains(&address), "{open}");
     let show =
         "systemctl show --value -p NFileDescriptorStore -p NRestarts skiff-agent | sort | xargs";
     assert_eq!(site.shell(0, show), "0 1", "restarts and stored sockets");
@@ -127,10 +124,7 @@ mod full {
         site.shell(1, "systemctl stop skiff-server");
         let said = site.machines.shell(0, "skiff node reboot m9").refused();
         assert!(said.contains("not found"), "{said}");
-        let said = site
-            .machines
-            .shell(0, "skiff node reboot m2 --timeout 2s")
-            .refused();
+        let said = site.machines.shell(0, "skiff node reboot m2 --timeout 2s").refused();
         assert!(said.contains("server/m1 is not ready"), "{said}");
         site.shell(1, "systemctl start skiff-server");
         site.wait_until_healthy(&addresses);
@@ -154,10 +148,7 @@ mod full {
             }));
         }
         let said = reboot.log();
-        assert!(
-            order == [0, 1, 2] || order == [1, 0, 2],
-            "{order:?}: {said}"
-        );
+        assert!(order == [0, 1, 2] || order == [1, 0, 2], "{order:?}: {said}");
         for pair in order.windows(2) {
             let back = said.find(&format!("node/m{} rebooted", pair[0]));
             let next = said.find(&format!("Rebooting node/m{}", pair[1]));
@@ -180,10 +171,7 @@ mod full {
         });
         assert!(said.contains("server/m2 would be removed"), "{said}");
         let said = site.shell(0, &format!("{remove} --yes"));
-        assert!(
-            said.starts_with("server/m2 removed\nnode/m2 removed"),
-            "{said}"
-        );
+        assert!(said.starts_with("server/m2 removed\nnode/m2 removed"), "{said}");
         let said = site.machines.shell(0, &format!("{remove} --yes")).refused();
         assert!(said.contains("no node and no server"), "{said}");
 
@@ -273,9 +261,7 @@ impl Site {
 
     /// The admin's credentials, for the server on a machine that has the address `ip`.
     pub(crate) fn identity(&self, number: usize, ip: &str) -> Identity {
-        let path = self
-            .machines
-            .path(number, "/var/lib/skiff/admin.kubeconfig");
+        let path = self.machines.path(number, "/var/lib/skiff/admin.kubeconfig");
         let config = fs::read_to_string(path).expect("read the kubeconfig");
         let copy = tempfile::NamedTempFile::new().expect("a temporary file");
         fs::write(&copy, config.replace("127.0.0.1", ip)).expect("write the kubeconfig");
@@ -325,12 +311,10 @@ fn wait_for_voters(api: &Api, addresses: &[String]) {
         let status = api.try_send(&Call::get(STATUS))?.json();
         let members = status["members"].as_array().into_iter().flatten();
         let found: Vec<String> = members
-            .map(
-                |one| match one["active"] == true && one["role"] != "learner" {
-                    true => text(&one["address"]),
-                    false => String::new(),
-                },
-            )
+            .map(|one| match one["active"] == true && one["role"] != "learner" {
+                true => text(&one["address"]),
+                false => String::new(),
+            })
             .collect();
         (found == addresses).then_some(()).ok_or(status.to_string())
     });

@@ -85,12 +85,7 @@ mod full {
         let id = text(&pod["status"]["containerStatuses"][0]["containerID"]);
         site.world.cluster.agent("n2").kill();
         site.recovery("web", Instant::now());
-        let remove = [
-            "exec",
-            id.trim_start_matches("docker://"),
-            "/bin/rm",
-            "/www/ok",
-        ];
+        let remove = ["exec", id.trim_start_matches("docker://"), "/bin/rm", "/www/ok"];
         site.world.docker(VICTIM).invoke(&remove).ok();
         site.start_agent();
         let path = format!("{PODS}/{}", text(&pod["metadata"]["name"]));
@@ -117,10 +112,7 @@ struct Site {
 impl Site {
     fn new() -> Self {
         let world = World::without_nodes(Cluster::servers_on(Hosts::new(NODES)), NODES);
-        let mut site = Self {
-            api: world.cluster.api(),
-            world,
-        };
+        let mut site = Self { api: world.cluster.api(), world };
         // Fake the failing host's init system with a `systemctl` script.
         let script = "#!/bin/sh\nexec cat \"$0.state\"\n";
         let systemctl = site.world.cluster.file("systemctl", script);
@@ -174,9 +166,7 @@ impl Site {
     }
 
     fn request(&self, name: &str) -> Result<String, String> {
-        let service = self
-            .api
-            .get(&format!("/api/v1/namespaces/default/services/{name}"));
+        let service = self.api.get(&format!("/api/v1/namespaces/default/services/{name}"));
         let url = url_of(&service["spec"]["clusterIP"]);
         let args = ["--connect-timeout", "0.3", &url];
         self.world.curl_with(RequestSource::Host(0), &args).output()
@@ -188,24 +178,17 @@ impl Site {
         let path = format!("{SLICES}?labelSelector=kubernetes.io/service-name={name}");
         let answer = self.api.try_send(&Call::get(&path)).ok();
         let slices = answer.filter(|answer| answer.status == 200)?.json();
-        let mut endpoints = items(&slices)
-            .filter_map(|slice| slice["endpoints"].as_array())
-            .flatten();
+        let mut endpoints =
+            items(&slices).filter_map(|slice| slice["endpoints"].as_array()).flatten();
         Some(endpoints.any(|one| one["nodeName"] == "n2" && one["conditions"]["ready"] == true))
     }
 
     fn stays_in_service(&self, name: &str) {
-        wait::throughout(
-            "the pod is an endpoint and is not replaced",
-            RESTART,
-            || {
-                let pods = self.pods(name);
-                let is_so = pods.len() == 1 && self.is_endpoint(name) != Some(false);
-                is_so
-                    .then_some(())
-                    .ok_or_else(|| pods.iter().map(summary).collect())
-            },
-        );
+        wait::throughout("the pod is an endpoint and is not replaced", RESTART, || {
+            let pods = self.pods(name);
+            let is_so = pods.len() == 1 && self.is_endpoint(name) != Some(false);
+            is_so.then_some(()).ok_or_else(|| pods.iter().map(summary).collect())
+        });
     }
 
     fn restart_agent(&mut self) {
@@ -290,10 +273,8 @@ impl Site {
     }
 
     fn compare(&mut self, faults: &[Fault]) {
-        let mut table = format!(
-            "{:22}{:>18}{:>22}\n",
-            "", "out of endpoints", "replacement answers"
-        );
+        let mut table =
+            format!("{:22}{:>18}{:>22}\n", "", "out of endpoints", "replacement answers");
         for (number, fault) in faults.iter().enumerate() {
             if number > 0 {
                 self.boot();
@@ -313,10 +294,7 @@ impl Site {
                 }
             };
             assert!(said.contains(cause), "{fault:?}: {said}");
-            self.world
-                .cluster
-                .skiff(&format!("delete deployment {name}"))
-                .ok();
+            self.world.cluster.skiff(&format!("delete deployment {name}")).ok();
         }
         println!("{table}");
     }

@@ -103,20 +103,14 @@ impl Site {
             cluster.wait_for_pods("default", &format!("app={app}"), 1);
         }
         cluster.skiff("uncordon n0").ok();
-        let dirs = [
-            directory(cluster, NAME, "recreate"),
-            directory(cluster, NAME, "rolling"),
-            dir,
-        ];
+        let dirs = [directory(cluster, NAME, "recreate"), directory(cluster, NAME, "rolling"), dir];
         let logs = dirs.map(|dir| dir.join("log")).to_vec();
         Self { world, logs }
     }
 
     fn survive(&mut self, fault: Fault, pods: Pods) {
         let before = self.logs.iter().map(|log| {
-            wait::until("the pod writes", PODS_MAX, || {
-                turns(log).pop().ok_or_else(String::new)
-            })
+            wait::until("the pod writes", PODS_MAX, || turns(log).pop().ok_or_else(String::new))
         });
         let before: Vec<String> = before.collect();
         self.fail(fault);
@@ -143,13 +137,7 @@ impl Site {
         let docker = self.world.docker(NODE);
         for (app, log) in WRITERS.iter().zip(&self.logs) {
             wait::until(&format!("{app} has one container"), PODS_MAX, || {
-                let ps = [
-                    "ps",
-                    "--filter",
-                    "label=io.skiff.container",
-                    "--format",
-                    "{{.Names}}",
-                ];
+                let ps = ["ps", "--filter", "label=io.skiff.container", "--format", "{{.Names}}"];
                 let names = docker.invoke(&ps).result()?;
                 let count = names.lines().filter(|name| name.contains(app)).count();
                 (count == 1).then_some(()).ok_or(names)
@@ -177,9 +165,7 @@ impl Site {
                 let set = cluster.api().get(&format!("{DEPLOYMENTS}/{app}"));
                 let pods = cluster.pods("default", &format!("app={app}"));
                 let has_reacted = condition(&set, "ReplacementWaiting") == "True" || pods.len() > 1;
-                has_reacted
-                    .then_some(())
-                    .ok_or_else(|| pods.iter().map(summary).collect())
+                has_reacted.then_some(()).ok_or_else(|| pods.iter().map(summary).collect())
             });
         }
     }
@@ -212,10 +198,7 @@ impl Site {
         self.fail(Fault::Power);
         let cluster = &self.world.cluster;
         let events = cluster.skiff("get events").ok();
-        assert!(
-            events.contains("skiff volume restore recreate -n default"),
-            "{events}"
-        );
+        assert!(events.contains("skiff volume restore recreate -n default"), "{events}");
         cluster.skiff("volume restore recreate -n default").ok();
         self.is_ready_on_the_other_node("recreate");
         let restored = directory(cluster, "n0", "recreate").join("log");
@@ -240,21 +223,14 @@ fn writer(name: &str, mut volume: Value) -> Value {
 /// The host directory that holds a claim's data.
 fn directory(cluster: &Cluster, node: &str, claim: &str) -> PathBuf {
     let name = text(&cluster.api().get(&format!("{CLAIMS}/{claim}"))["spec"]["volumeName"]);
-    let volume = cluster
-        .api()
-        .get(&format!("/api/v1/persistentvolumes/{name}"));
-    cluster
-        .temp_dir()
-        .join(node)
-        .join(text(&volume["spec"]["local"]["path"]))
+    let volume = cluster.api().get(&format!("/api/v1/persistentvolumes/{name}"));
+    cluster.temp_dir().join(node).join(text(&volume["spec"]["local"]["path"]))
 }
 
 /// The IDs of the containers that wrote to a file, in order, with consecutive duplicates removed.
 fn turns(log: &std::path::Path) -> Vec<String> {
     let text = fs::read_to_string(log).unwrap_or_default();
-    let lines = text
-        .split_inclusive('\n')
-        .filter(|line| line.ends_with('\n'));
+    let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
     let mut turns: Vec<String> = lines.map(str::to_owned).collect();
     turns.dedup();
     turns
@@ -263,10 +239,5 @@ fn turns(log: &std::path::Path) -> Vec<String> {
 fn assert_one_writer(log: &std::path::Path) {
     let turns = turns(log);
     let writers: BTreeSet<_> = turns.iter().collect();
-    assert_eq!(
-        turns.len(),
-        writers.len(),
-        "two containers wrote to {} at once",
-        log.display()
-    );
+    assert_eq!(turns.len(), writers.len(), "two containers wrote to {} at once", log.display());
 }

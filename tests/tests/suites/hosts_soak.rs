@@ -11,10 +11,7 @@ fn campaign(line: &str) -> Result<usize, Violation> {
 #[test]
 fn the_stack_survives_a_full_disk_a_pruned_job_and_a_dead_docker() {
     let rounds = "disk-full-with-exits@third+job-pruned-unseen@secondary:1,docker-stopped";
-    assert_eq!(
-        campaign(&format!("--seed 100 --fault {rounds}")).unwrap(),
-        3
-    );
+    assert_eq!(campaign(&format!("--seed 100 --fault {rounds}")).unwrap(), 3);
 }
 
 mod full {
@@ -25,14 +22,9 @@ mod full {
     #[test]
     fn the_rounds_that_once_failed_pass() {
         let lines = include_str!("../../clients/soak/regressions.txt").lines();
-        let rounds = lines
-            .filter(|line| !line.starts_with('#'))
-            .filter_map(|line| line.split(' ').next());
-        campaign(&format!(
-            "--seed 101 --fault {}",
-            Vec::from_iter(rounds).join(",")
-        ))
-        .unwrap();
+        let rounds =
+            lines.filter(|line| !line.starts_with('#')).filter_map(|line| line.split(' ').next());
+        campaign(&format!("--seed 101 --fault {}", Vec::from_iter(rounds).join(","))).unwrap();
     }
 
     #[test]
@@ -47,12 +39,9 @@ mod full {
 
     #[test]
     fn each_invariant_catches_its_planted_bug() {
-        for (plant, invariant) in [
-            ("safe", Safe),
-            ("honest", Honest),
-            ("heals", Heals),
-            ("closed", Closed),
-        ] {
+        for (plant, invariant) in
+            [("safe", Safe), ("honest", Honest), ("heals", Heals), ("closed", Closed)]
+        {
             let violation = campaign(&format!("--seed 102 --plant {plant}")).unwrap_err();
             assert_eq!(violation.invariant, invariant, "{violation}");
         }

@@ -83,10 +83,7 @@ fn slowly(cluster: &Cluster, command: &str) -> Duration {
     let shown = said.err.clone();
     assert!(!said.ok().contains("Copied "));
     assert!(shown.contains("Copied ") && shown.contains("%)"), "{shown}");
-    assert!(
-        began.elapsed() > REPLY_TIMEOUT,
-        "{command} was not throttled"
-    );
+    assert!(began.elapsed() > REPLY_TIMEOUT, "{command} was not throttled");
     began.elapsed()
 }
 
@@ -102,19 +99,10 @@ fn unfinished_uploads_are_aborted(cluster: &Cluster, minio: &Minio, proxy: &Prox
     };
     let mut command = Command::new(skiff::binary());
     command.arg("--kubeconfig").arg(cluster.kubeconfig());
-    command.args([
-        "volume",
-        "backup",
-        "source",
-        "--to",
-        "s3://plain/interrupted",
-    ]);
+    command.args(["volume", "backup", "source", "--to", "s3://plain/interrupted"]);
     let mut backup = Process::start("backup", &mut command, cluster.temp_dir());
     wait::until("the second part is sent", PODS_MAX, || {
-        proxy
-            .seen("/plain/interrupted", "part 2")
-            .pop()
-            .ok_or_else(|| backup.log())
+        proxy.seen("/plain/interrupted", "part 2").pop().ok_or_else(|| backup.log())
     });
     assert!(is_open("interrupted"));
     backup.kill();
@@ -129,10 +117,7 @@ fn unfinished_uploads_are_aborted(cluster: &Cluster, minio: &Minio, proxy: &Prox
 fn a_shrunk_file_is_reported(cluster: &Cluster) {
     const SHRANK: &str =
         "incomplete: 1 file shrank while it was read, and is padded with zeros: \"file\"";
-    warns(
-        cluster.skiff("volume backup log --to s3://plain/shrunk"),
-        SHRANK,
-    );
+    warns(cluster.skiff("volume backup log --to s3://plain/shrunk"), SHRANK);
     refill(&file_of(cluster, "log"));
     annotate(
         cluster,
@@ -150,11 +135,7 @@ fn a_shrunk_file_is_reported_on_a_node(cluster: &Cluster) {
     let file = file_of(cluster, "log");
     let has_begun = || {
         let volumes = fs::read_dir(cluster.temp_dir().join("n1/volumes"));
-        let mut volumes = volumes
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|one| one.path());
+        let mut volumes = volumes.into_iter().flatten().flatten().map(|one| one.path());
         volumes.any(|path| path.extension().is_some() && path.join("file").exists())
     };
     // Retry, because the copy may finish before this thread shrinks the file.
@@ -163,17 +144,12 @@ fn a_shrunk_file_is_reported_on_a_node(cluster: &Cluster) {
         let said = std::thread::scope(|scope| {
             let backup = scope.spawn(|| cluster.skiff("volume backup log --to node/n1"));
             wait::closely("the node receives the file", PODS_MAX, || {
-                (has_begun() || backup.is_finished())
-                    .then_some(())
-                    .ok_or_else(String::new)
+                (has_begun() || backup.is_finished()).then_some(()).ok_or_else(String::new)
             });
             shrink(&file);
             backup.join().expect("the backup")
         });
-        said.err
-            .contains("1 file shrank")
-            .then_some(())
-            .ok_or(said.err)
+        said.err.contains("1 file shrank").then_some(()).ok_or(said.err)
     });
     warns(cluster.skiff("volume restore log"), "1 file shrank");
 }
@@ -182,33 +158,21 @@ fn an_incomplete_copy_is_reported(cluster: &Cluster) {
     // Run a backup's steps by hand and omit the last one, as if it were interrupted. This also checks the response
     // without `progress`.
     let reserve = json!({"Reserve": {"node": "n1", "purpose": "Backup"}});
-    let reserve = Call::post(
-        "/skiff/v1/volumes/step?namespace=default&claim=log",
-        &reserve,
-    );
+    let reserve = Call::post("/skiff/v1/volumes/step?namespace=default&claim=log", &reserve);
     let copy = text(&cluster.api().send(&reserve).json()["copy"]);
-    let data = format!(
-        "/skiff/v1/volumes/data?from=pv/{}&to=pv/{copy}",
-        volume_of(cluster, "log")
-    );
+    let data = format!("/skiff/v1/volumes/data?from=pv/{}&to=pv/{copy}", volume_of(cluster, "log"));
     let answer = cluster.api().send(&Call::post(&data, &json!({}))).json();
     assert_eq!(answer, json!({"taken": text(&answer["taken"])}));
 
     let marked = format!("pv/{copy} is marked incomplete");
-    warns(
-        cluster.skiff("volume backup log --to s3://plain/log"),
-        &marked,
-    );
+    warns(cluster.skiff("volume backup log --to s3://plain/log"), &marked);
     annotate(
         cluster,
         "log",
         &json!({"skiff.io/backup-to": "s3://plain/log", "skiff.io/last-backup-at": null}),
     );
     wait_for_event(cluster, &marked);
-    warns(
-        cluster.skiff(&format!("volume restore log --from pv/{copy}")),
-        &marked,
-    );
+    warns(cluster.skiff(&format!("volume restore log --from pv/{copy}")), &marked);
 }
 
 mod full {
@@ -241,15 +205,9 @@ mod full {
         let cluster = &world.cluster;
         let before = fill(cluster, "data", 2_000_000_000);
         let proxy = connect(cluster, &minio, |request| {
-            let part = request
-                .call
-                .strip_prefix("part ")
-                .and_then(|number| number.parse::<u32>().ok());
-            let fault = match (
-                &*request.call,
-                part.map(|number| number % 20),
-                request.earlier,
-            ) {
+            let part =
+                request.call.strip_prefix("part ").and_then(|number| number.parse::<u32>().ok());
+            let fault = match (&*request.call, part.map(|number| number % 20), request.earlier) {
                 ("get", _, earlier) if earlier % 3 == 2 => Fault::CutResponse(200_000_000),
                 ("get", _, earlier) if earlier % 3 == 1 => Fault::Error(500, "InternalError"),
                 ("get", ..) | (_, Some(5), 0) => Fault::Error(503, "SlowDown"),
@@ -291,17 +249,10 @@ mod full {
             }
             _ => (Fault::None, None),
         });
-        cluster
-            .skiff("volume backup source --to s3://locked/slow-down")
-            .ok();
+        cluster.skiff("volume backup source --to s3://locked/slow-down").ok();
         std::thread::scope(|scope| {
             scope.spawn(|| slowly(cluster, "volume backup source --to s3://locked/slow-up"));
-            scope.spawn(|| {
-                slowly(
-                    cluster,
-                    "volume restore target --from s3://locked/slow-down",
-                )
-            });
+            scope.spawn(|| slowly(cluster, "volume restore target --from s3://locked/slow-down"));
             unfinished_uploads_are_aborted(cluster, &minio, &proxy);
             a_shrunk_file_is_reported(cluster);
             a_shrunk_file_is_reported_on_a_node(cluster);
@@ -311,26 +262,14 @@ mod full {
         let resumed = proxy.seen("/locked/slow-down", "get").pop().expect("a GET");
         assert!(resumed.headers.contains_key("range") && resumed.headers.contains_key("if-match"));
 
-        cluster
-            .skiff("volume restore target --from s3://locked/slow-up")
-            .ok();
+        cluster.skiff("volume restore target --from s3://locked/slow-up").ok();
         assert_eq!(checksum(cluster, "target"), source);
         let head = minio.request("/locked/slow-up", &["--head"]).to_lowercase();
-        assert!(
-            head.contains("x-amz-object-lock-mode: compliance"),
-            "{head}"
-        );
+        assert!(head.contains("x-amz-object-lock-mode: compliance"), "{head}");
         // Check that `Content-MD5` is sent. AWS requires it, but MinIO only verifies it if it is present.
         let parts = proxy.seen("/locked/slow-up", "part");
-        assert!(
-            parts
-                .iter()
-                .all(|part| part.headers.contains_key("content-md5"))
-        );
-        assert!(
-            parts[1].at - parts[0].at >= Duration::from_secs(2),
-            "Retry-After"
-        );
+        assert!(parts.iter().all(|part| part.headers.contains_key("content-md5")));
+        assert!(parts[1].at - parts[0].at >= Duration::from_secs(2), "Retry-After");
     }
 }
 
@@ -360,20 +299,10 @@ fn fill(cluster: &Cluster, claim: &str, size: u64) -> String {
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "4Gi"}}}});
     cluster.api().create(CLAIMS, &object);
     let (archive, _) = (cluster.file("seed.tar", ""), cluster.file("file", ""));
-    run(Command::new("tar")
-        .args(["cf", &archive, "file"])
-        .current_dir(cluster.temp_dir()))
-    .ok();
-    cluster
-        .skiff(&format!(
-            "volume restore {claim} --from {archive} --node n0"
-        ))
-        .ok();
+    run(Command::new("tar").args(["cf", &archive, "file"]).current_dir(cluster.temp_dir())).ok();
+    cluster.skiff(&format!("volume restore {claim} --from {archive} --node n0")).ok();
     let file = File::create(file_of(cluster, claim)).expect("the file");
-    run(Command::new("head")
-        .args(["-c", &size.to_string(), "/dev/urandom"])
-        .stdout(file))
-    .ok();
+    run(Command::new("head").args(["-c", &size.to_string(), "/dev/urandom"]).stdout(file)).ok();
     checksum(cluster, claim)
 }
 
@@ -409,9 +338,7 @@ fn shrink(file: &PathBuf) {
 
 fn annotate(cluster: &Cluster, claim: &str, annotations: &serde_json::Value) {
     let patch = json!({"metadata": {"annotations": annotations}});
-    let answer = cluster
-        .api()
-        .send(&Call::merge(&volume_path(cluster, claim), &patch));
+    let answer = cluster.api().send(&Call::merge(&volume_path(cluster, claim), &patch));
     assert_eq!(answer.status, 200);
 }
 

@@ -35,12 +35,8 @@ fn deleted_and_unknown_data_is_listed_restored_and_purged() {
     assert_ne!(deploy(&world, FOUNDER), founder);
     let refused = cluster.skiff("volume restore data -n shop").refused();
     assert!(refused.contains("--restart-pods"), "{refused}");
-    cluster
-        .skiff("volume restore data -n shop --restart-pods")
-        .ok();
-    until("the new pod has the old data", || {
-        read_founder(cluster).as_ref() == Ok(&founder)
-    });
+    cluster.skiff("volume restore data -n shop --restart-pods").ok();
+    until("the new pod has the old data", || read_founder(cluster).as_ref() == Ok(&founder));
     until("the link follows", || live_directory(cluster) == directory);
     let replaced = row(cluster, "pv/trash-");
     let replaced =
@@ -49,31 +45,19 @@ fn deleted_and_unknown_data_is_listed_restored_and_purged() {
     cluster.skiff("volume purge data -n shop").ok();
     until("the replaced data is purged", || !replaced.exists());
 
-    let own = cluster
-        .skiff("get pvc data -n shop -o jsonpath={.spec.volumeName}")
-        .ok();
+    let own = cluster.skiff("get pvc data -n shop -o jsonpath={.spec.volumeName}").ok();
     let refused = cluster.skiff(&format!("volume purge pv/{own}")).refused();
     assert!(refused.contains("live data"), "{refused}");
     forget(cluster, own.trim());
     delete_namespace(cluster);
     let stray = directory.with_file_name("stray");
     fs::create_dir(&stray).expect("a directory");
-    let unknown = name(row(
-        cluster,
-        &directory.file_name().expect("a name").to_string_lossy(),
-    ));
+    let unknown = name(row(cluster, &directory.file_name().expect("a name").to_string_lossy()));
     let offer = cluster.skiff("volume restore data -n shop").refused();
-    assert!(
-        unknown.starts_with("pv/unknown-") && offer.contains(&unknown),
-        "{offer}"
-    );
-    cluster
-        .skiff(&format!("volume restore data -n shop --from {unknown}"))
-        .ok();
+    assert!(unknown.starts_with("pv/unknown-") && offer.contains(&unknown), "{offer}");
+    cluster.skiff(&format!("volume restore data -n shop --from {unknown}")).ok();
     assert_eq!(deploy(&world, FOUNDER), founder);
-    cluster
-        .skiff(&format!("volume purge {}", name(row(cluster, "stray"))))
-        .ok();
+    cluster.skiff(&format!("volume purge {}", name(row(cluster, "stray")))).ok();
     until("the unknown data is purged", || !stray.exists());
 }
 
@@ -88,28 +72,20 @@ mod full {
             let line = format!(
                 "annotate sc {class} --overwrite storageclass.kubernetes.io/is-default-class={is_default}"
             );
-            wait::until("the class exists", PODS_MAX, || {
-                cluster.skiff(&line).result()
-            });
+            wait::until("the class exists", PODS_MAX, || cluster.skiff(&line).result());
         }
         let images = || {
             let folders =
                 ["n0/replicated", "n1/replicated"].map(|path| cluster.temp_dir().join(path));
             let copies = folders.iter().flat_map(fs::read_dir).flatten().flatten();
-            copies
-                .filter(|copy| copy.path().join("image").exists())
-                .count()
+            copies.filter(|copy| copy.path().join("image").exists()).count()
         };
         let founder = deploy(&world, FOUNDER);
         until("there are two copies", || images() == 2);
         delete_namespace(cluster);
         assert_ne!(deploy(&world, FOUNDER), founder);
-        cluster
-            .skiff("volume restore data -n shop --restart-pods")
-            .ok();
-        until("the new pod has the old data", || {
-            read_founder(cluster).as_ref() == Ok(&founder)
-        });
+        cluster.skiff("volume restore data -n shop --restart-pods").ok();
+        until("the new pod has the old data", || read_founder(cluster).as_ref() == Ok(&founder));
         cluster.skiff("volume purge data -n shop").ok();
         until("the replaced images are purged", || {
             images() == 2 && !cluster.skiff("get pv").ok().contains("trash-")
@@ -121,12 +97,8 @@ mod full {
         let unknown = name(row(cluster, "pv/unknown-"));
         assert_ne!(deploy(&world, FOUNDER), founder);
         cluster.skiff("delete deployment db -n shop").ok();
-        until("the pod is gone", || {
-            cluster.pods("shop", "app=db").is_empty()
-        });
-        cluster
-            .skiff(&format!("volume restore data -n shop --from {unknown}"))
-            .ok();
+        until("the pod is gone", || cluster.pods("shop", "app=db").is_empty());
+        cluster.skiff(&format!("volume restore data -n shop --from {unknown}")).ok();
         assert_eq!(deploy(&world, FOUNDER), founder);
         until("every image has its second copy", || images() == 6);
         cluster.skiff(&format!("volume purge {unknown}")).ok();
@@ -147,11 +119,7 @@ mod full {
         for (limit, expected) in cases {
             limit_pause(&world.cluster, limit);
             let said = world.cluster.skiff(&backup);
-            assert!(
-                said.code == 0 && said.err.contains(expected),
-                "{limit}: {}",
-                said.err
-            );
+            assert!(said.code == 0 && said.err.contains(expected), "{limit}: {}", said.err);
         }
         let good = fs::read(&file).expect("the backup");
         limit_pause(&world.cluster, "1ms");
@@ -159,17 +127,9 @@ mod full {
         assert!(refused.contains("previous backup is kept"), "{refused}");
         assert!(fs::read(&file).expect("the backup") == good);
         let unpacked = tempfile::tempdir().expect("a directory");
-        skiff::run(
-            Command::new("tar")
-                .args(["-xf", &file])
-                .current_dir(&unpacked),
-        )
-        .ok();
-        let sizes = Vec::from_iter(
-            (1..=8)
-                .rev()
-                .map(|n| size(&unpacked.path().join(n.to_string()))),
-        );
+        skiff::run(Command::new("tar").args(["-xf", &file]).current_dir(&unpacked)).ok();
+        let sizes =
+            Vec::from_iter((1..=8).rev().map(|n| size(&unpacked.path().join(n.to_string()))));
         assert!(sizes.is_sorted() && sizes[7] - sizes[0] <= 1, "{sizes:?}");
 
         let written = live_directory(&world.cluster).join("1");
@@ -182,9 +142,7 @@ mod full {
             until("the pod writes again", || size(&written) > before);
             world.cluster.agent("n0").kill();
             world.start_agent(0, &[]);
-            until("the record of the pause is deleted", || {
-                !is_pausing(&world.cluster)
-            });
+            until("the record of the pause is deleted", || !is_pausing(&world.cluster));
         }
         let pods = world.cluster.wait_for_pods("shop", "app=db", 1);
         assert_eq!(pods[0]["status"]["containerStatuses"][0]["restartCount"], 0);
@@ -218,10 +176,7 @@ fn interrupt(world: &mut World, backup: &str, signal: Signal) -> Result<(), Stri
                 .ok_or_else(String::new)
         });
         kill_process(agent, Signal::STOP).expect("the agent");
-        let is_paused = !docker
-            .invoke(&["ps", "-q", "--filter", "status=paused"])
-            .ok()
-            .is_empty();
+        let is_paused = !docker.invoke(&["ps", "-q", "--filter", "status=paused"]).ok().is_empty();
         kill_process(agent, if is_paused { signal } else { Signal::CONT }).expect("the agent");
         let said = backup.join().expect("the backup");
         is_paused.then_some(()).ok_or(said.err)
@@ -241,9 +196,7 @@ fn is_capturing(cluster: &Cluster, agent: Pid, volume: &Path) -> bool {
 
 fn limit_pause(cluster: &Cluster, limit: &str) {
     cluster
-        .skiff(&format!(
-            "annotate pvc data -n shop --overwrite skiff.io/backup-max-pause={limit}"
-        ))
+        .skiff(&format!("annotate pvc data -n shop --overwrite skiff.io/backup-max-pause={limit}"))
         .ok();
 }
 
@@ -257,32 +210,21 @@ fn deploy(world: &World, script: &str) -> String {
     spec["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
     spec["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
     spec["containers"][0]["livenessProbe"] = json!({"exec": {"command": ["/bin/sh", "-c", ":"]}, "periodSeconds": 1, "timeoutSeconds": 60, "failureThreshold": 1});
-    let manifest = [&namespace, &claim, &deployment]
-        .map(Value::to_string)
-        .join("\n---\n");
+    let manifest = [&namespace, &claim, &deployment].map(Value::to_string).join("\n---\n");
     let file = world.cluster.file("shop.yaml", &format!("---\n{manifest}"));
-    world
-        .cluster
-        .skiff(&format!("apply -n shop -f {file}"))
-        .ok();
-    wait::until("the pod has started", PODS_MAX, || {
-        read_founder(&world.cluster)
-    })
+    world.cluster.skiff(&format!("apply -n shop -f {file}")).ok();
+    wait::until("the pod has started", PODS_MAX, || read_founder(&world.cluster))
 }
 
 fn read_founder(cluster: &Cluster) -> Result<String, String> {
     let pods = cluster.pods("shop", "app=db");
     let pod = text(&pods.first().ok_or("no pod")?["metadata"]["name"]);
-    cluster
-        .skiff(&format!("exec -n shop {pod} -- busybox cat /v/founder"))
-        .result()
+    cluster.skiff(&format!("exec -n shop {pod} -- busybox cat /v/founder")).result()
 }
 
 fn delete_namespace(cluster: &Cluster) {
     cluster.skiff("delete namespace shop").ok();
-    until("the namespace is gone", || {
-        cluster.skiff("get namespace shop").code != 0
-    });
+    until("the namespace is gone", || cluster.skiff("get namespace shop").code != 0);
 }
 
 fn live_directory(cluster: &Cluster) -> PathBuf {
@@ -296,10 +238,7 @@ fn live_directory(cluster: &Cluster) -> PathBuf {
 fn row(cluster: &Cluster, word: &str) -> String {
     wait::until(&format!("{word} is listed"), PODS_MAX, || {
         let listed = cluster.skiff("volume ls -A").result()?;
-        let found = listed
-            .lines()
-            .find(|line| line.contains(word))
-            .map(str::to_owned);
+        let found = listed.lines().find(|line| line.contains(word)).map(str::to_owned);
         found.ok_or(listed)
     })
 }
@@ -309,7 +248,5 @@ fn size(path: &Path) -> u64 {
 }
 
 fn until(what: &str, holds: impl Fn() -> bool) {
-    wait::until(what, PODS_MAX, || {
-        holds().then_some(()).ok_or_else(String::new)
-    });
+    wait::until(what, PODS_MAX, || holds().then_some(()).ok_or_else(String::new));
 }

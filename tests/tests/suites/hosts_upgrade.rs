@@ -29,12 +29,8 @@ fn an_upgrade_and_its_rollback_fail_no_request_and_restart_no_container() {
     traffic.assert_no_failure("during the upgrade");
     assert_runs(&site, &new);
     eprintln!("{said}");
-    let restarted = said
-        .lines()
-        .filter_map(|line| line.strip_prefix("Restarting "));
-    let roles: Vec<&str> = restarted
-        .filter_map(|rest| rest.split('/').next())
-        .collect();
+    let restarted = said.lines().filter_map(|line| line.strip_prefix("Restarting "));
+    let roles: Vec<&str> = restarted.filter_map(|rest| rest.split('/').next()).collect();
     assert_eq!(roles, [["server"; 3], ["agent"; 3]].concat());
     let status = site.shell(0, "skiff cluster status");
     assert!(status.contains("is not confirmed"), "{status}");
@@ -59,10 +55,8 @@ fn passes_on_a_foreign_binary(site: &Site, build: &str) {
     let sha256 = site.shell(0, "sha256sum new | cut -c-64");
     let path = "/skiff/v1/upgrade/processes?architecture=arm64&process=agent/m1";
     let binary = std::fs::read(site.machines.path(0, "/root/new")).expect("read the binary");
-    let upload = Call {
-        body: binary.into(),
-        ..Call::put(&format!("{path}&sha256={sha256}"), &Value::Null)
-    };
+    let upload =
+        Call { body: binary.into(), ..Call::put(&format!("{path}&sha256={sha256}"), &Value::Null) };
     let expected = serde_json::json!({"version": env!("CARGO_PKG_VERSION"), "errors": {}});
     assert_eq!(api.send(&upload).json(), expected);
     let stored = on_all(site, "ls -A /usr/local/lib/skiff/versions | xargs");
@@ -105,10 +99,7 @@ fn json(site: &Site, command: &str) -> Value {
 
 pub(crate) fn assert_services_run(site: &Site, build: &str) {
     let count = site.machines.hosts().count();
-    assert_eq!(
-        on_all(site, RUNNING),
-        vec![format!("{build}\n{build}"); count]
-    );
+    assert_eq!(on_all(site, RUNNING), vec![format!("{build}\n{build}"); count]);
 }
 
 /// Asserts that every service runs a build, and that the cluster shows it.
@@ -125,9 +116,7 @@ fn assert_runs(site: &Site, build: &str) {
     }
     let nodes = json(site, "get nodes");
     let cordoned = items(&nodes).filter(|node| node["spec"]["unschedulable"] == true);
-    let cordoned: Vec<String> = cordoned
-        .map(|node| text(&node["metadata"]["name"]))
-        .collect();
+    let cordoned: Vec<String> = cordoned.map(|node| text(&node["metadata"]["name"])).collect();
     assert!(cordoned.is_empty(), "{cordoned:?}");
 }
 
@@ -154,10 +143,7 @@ mod full {
 
     /// Compiles a program that crashes unless `condition` holds. Otherwise it runs the binary under test.
     fn make_crashing(site: &Site, file: &str, condition: &str) {
-        let source = tempfile::Builder::new()
-            .suffix(".c")
-            .tempfile()
-            .expect("a temporary file");
+        let source = tempfile::Builder::new().suffix(".c").tempfile().expect("a temporary file");
         let code = format!(
             "#include <stdlib.h>\n#include <string.h>\n#include <unistd.h>\n\
              int main(int count, char **args) {{\n\
@@ -176,10 +162,7 @@ mod full {
         let (old, new) = (build_id(&site, "skiff"), make_build(&site, "new"));
         let before = containers(&site);
         site.shell(0, "head -c 20000000 skiff >truncated");
-        site.shell(
-            0,
-            r"cp skiff foreign; printf '\363' | dd of=foreign bs=1 seek=18 conv=notrunc",
-        );
+        site.shell(0, r"cp skiff foreign; printf '\363' | dd of=foreign bs=1 seek=18 conv=notrunc");
         make_crashing(&site, "crashes", "0");
         make_crashing(&site, "crashes-as-server", r#"strcmp(args[1], "server")"#);
         let cases = [
@@ -198,17 +181,11 @@ mod full {
             format!("ExecStartPre=sh -c \"! readlink /usr/local/lib/skiff/agent | grep {new}\"");
         let directory = "/etc/systemd/system/skiff-agent.service.d";
         let write = format!("printf '[Service]\\n%s\\n' '{fail}' >{directory}/fail.conf");
-        site.shell(
-            2,
-            &format!("mkdir -p {directory}; {write}; systemctl daemon-reload"),
-        );
+        site.shell(2, &format!("mkdir -p {directory}; {write}; systemctl daemon-reload"));
         let said = assert_refused(&site, "skiff upgrade new", "agent/m2: build");
         assert!(said.contains("the cluster runs the old version"), "{said}");
         assert_runs(&site, &old);
-        assert_eq!(
-            json(&site, "cluster status")["unconfirmedUpgrade"],
-            Value::Null
-        );
+        assert_eq!(json(&site, "cluster status")["unconfirmedUpgrade"], Value::Null);
         assert_eq!(containers(&site), before);
     }
 
@@ -217,11 +194,7 @@ mod full {
         let site = Site::install(3);
         let new = make_build(&site, "new");
         site.shell(2, "systemctl stop skiff-server");
-        assert_refused(
-            &site,
-            "skiff upgrade new --skip m2",
-            "would lose the quorum",
-        );
+        assert_refused(&site, "skiff upgrade new --skip m2", "would lose the quorum");
         assert_refused(&site, "skiff upgrade new --skip m9", "no server or node");
         site.shell(2, "systemctl start skiff-server");
 
@@ -231,10 +204,7 @@ mod full {
         let mut first = Process::start("upgrade", &mut command, logs.path());
         wait::until("a server is restarting", SOON, || {
             let states = on_all(&site, "systemctl is-active skiff-upgrade-server || true");
-            states
-                .contains(&"active".to_owned())
-                .then_some(())
-                .ok_or(first.log())
+            states.contains(&"active".to_owned()).then_some(()).ok_or(first.log())
         });
         site.shell(0, "kill -9 $(cat pid)");
         first.ended(SOON);
@@ -244,11 +214,7 @@ mod full {
         assert_refused(&site, "skiff upgrade new", "add --skip m2");
         site.shell(0, "skiff upgrade new --skip agent/m2");
         let confirmed = site.machines.shell(0, "skiff upgrade --confirm");
-        assert!(
-            confirmed.err.contains("not upgraded: agent/m2"),
-            "{}",
-            confirmed.err
-        );
+        assert!(confirmed.err.contains("not upgraded: agent/m2"), "{}", confirmed.err);
         confirmed.ok();
 
         site.shell(2, "systemctl start skiff-agent");
@@ -284,9 +250,7 @@ mod full {
         let wait_for_format = |wanted: u64| {
             wait::until(&format!("the format is {wanted}"), SOON, || {
                 let status = json(&site, "cluster status");
-                (status["format"] == wanted)
-                    .then_some(())
-                    .ok_or(status.to_string())
+                (status["format"] == wanted).then_some(()).ok_or(status.to_string())
             });
         };
         wait_for_format(format - 1);

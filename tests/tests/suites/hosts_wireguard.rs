@@ -26,14 +26,7 @@ const GATEWAY: &str = "--gateway=127.0.0.1:8090";
 const OUTSIDE: usize = 2;
 
 /// The ways in which a request gets from `n0` to the pod on `n1`.
-const PATHS: [&str; 6] = [
-    "pod",
-    "cluster-ip",
-    "host",
-    "host-address",
-    "gateway",
-    "node-port",
-];
+const PATHS: [&str; 6] = ["pod", "cluster-ip", "host", "host-address", "gateway", "node-port"];
 
 /// Two nodes, with a Service and an Ingress for the pod on the second.
 struct Site {
@@ -162,11 +155,7 @@ fn break_tunnel(net: &WireguardWorld) {
     let device = net.device(0).expect("a device");
     match daemon(&device) {
         Some(pid) => kill_process(pid, Signal::KILL).expect("kill wireguard-go"),
-        None => drop(
-            net.world
-                .hosts()
-                .run_on(0, &format!("ip link del {device}")),
-        ),
+        None => drop(net.world.hosts().run_on(0, &format!("ip link del {device}"))),
     }
 }
 
@@ -201,9 +190,7 @@ fn assert_full_size_packets_pass(world: &World, from: &Pod, to: &Pod) {
     });
     assert_eq!(u64::try_from(size), Ok(BIG));
     let packets = capture.finish();
-    let sizes = packets
-        .iter()
-        .filter_map(|packet| packet.udp_bytes_to(wireguard::PORT));
+    let sizes = packets.iter().filter_map(|packet| packet.udp_bytes_to(wireguard::PORT));
     // WireGuard adds 32 bytes to a packet of 1420.
     assert_eq!(sizes.max(), Some(1452));
     let is_fragmented = packets.iter().any(|packet| packet.is_fragment());
@@ -231,16 +218,12 @@ fn a_running_cluster_switches_to_wireguard_and_back_and_fails_closed() {
     assert_an_agent_restart_loses_no_packet(&mut site);
 
     break_tunnel(&site.net);
-    wait::until("the agent restores the tunnel", LIMIT, || {
-        site.request("pod")
-    });
+    wait::until("the agent restores the tunnel", LIMIT, || site.request("pod"));
 
     site.net.world.cluster.agent("n0").kill();
     let device = site.net.device(0).expect("a device");
     break_tunnel(&site.net);
-    wait::until("the device is gone", LIMIT, || {
-        site.net.device(0).map_or(Ok(()), Err)
-    });
+    wait::until("the device is gone", LIMIT, || site.net.device(0).map_or(Ok(()), Err));
     assert!(!site.leaks(), "without agent and tunnel");
     let table = format!("nft delete table ip skiff-wireguard-{}", &device[4..10]);
     let _nothing = site.net.world.hosts().run_on(0, &table);
@@ -279,10 +262,7 @@ fn assert_an_agent_restart_loses_no_packet(site: &mut Site) {
     };
     let identity = |net: &WireguardWorld| {
         let device = net.device(1).expect("a device");
-        let link = net
-            .world
-            .hosts()
-            .run_on(1, &format!("ip link show {device}"));
+        let link = net.world.hosts().run_on(1, &format!("ip link show {device}"));
         (link, daemon(&device), public_key(&net.world, 1))
     };
     let before = identity(&site.net);

@@ -24,11 +24,7 @@ fn images_are_pulled_from_a_private_registry() {
     let both = json!({"imagePullSecrets": [{"name": "old"}, {"name": "new"}]});
     let patched = cluster.api().send(&Call::merge(account, &both));
     assert_eq!(patched.status, 200, "{}", patched.text());
-    let deployment = with_image(
-        given::deployment("private", 1, FOREVER),
-        "/spec/template",
-        &image,
-    );
+    let deployment = with_image(given::deployment("private", 1, FOREVER), "/spec/template", &image);
     let deployments = "/apis/apps/v1/namespaces/default/deployments";
     cluster.api().create(deployments, &deployment);
     let _pods = cluster.wait_for_pods("default", "app=private", 1);
@@ -41,17 +37,11 @@ fn other_archives_are_explained(cluster: &Cluster) {
     let file = cluster.temp_dir().join("other").display().to_string();
     let refusal = || cluster.skiff(&format!("image load {file}")).refused();
     let id = cluster.docker.invoke(&["create", BUSYBOX, "true"]).ok();
-    cluster
-        .docker
-        .invoke(&["export", "-o", &file, id.trim()])
-        .ok();
+    cluster.docker.invoke(&["export", "-o", &file, id.trim()]).ok();
     cluster.docker.invoke(&["rm", id.trim()]).ok();
     assert!(refusal().contains("`docker export`"), "{}", refusal());
-    let cases: [(&[u8], &str); 3] = [
-        (b"", "is empty"),
-        (b"\x28\xb5\x2f\xfd", "zstd -dc"),
-        (b"text", "`docker save`"),
-    ];
+    let cases: [(&[u8], &str); 3] =
+        [(b"", "is empty"), (b"\x28\xb5\x2f\xfd", "zstd -dc"), (b"text", "`docker save`")];
     for (content, expected) in cases {
         std::fs::write(&file, content).expect("write the file");
         assert!(refusal().contains(expected), "{}", refusal());
@@ -66,15 +56,10 @@ fn images_are_loaded_without_a_registry() {
     let image = "127.0.0.1:1/loaded:1";
     let file = cluster.temp_dir().join("loaded.tar").display().to_string();
     cluster.docker.invoke(&["tag", BUSYBOX, image]).ok();
-    cluster
-        .docker
-        .invoke(&["save", "--output", &file, image])
-        .ok();
+    cluster.docker.invoke(&["save", "--output", &file, image]).ok();
     forget(cluster, image);
     let pod = with_image(given::pod("waiting", FOREVER), "", image);
-    cluster
-        .api()
-        .create("/api/v1/namespaces/default/pods", &pod);
+    cluster.api().create("/api/v1/namespaces/default/pods", &pod);
     wait::until("the pod has no image", PODS_MAX, || {
         let pod = cluster.pods("default", "app=waiting").remove(0);
         let waiting = &pod["status"]["containerStatuses"][0]["state"]["waiting"];
@@ -89,9 +74,7 @@ fn images_are_loaded_without_a_registry() {
     let _pods = cluster.wait_for_pods("default", "app=waiting", 1);
     let refused = cluster.skiff("image load /no/such/file").refused();
     assert!(refused.contains("/no/such/file is not a file"), "{refused}");
-    let refused = cluster
-        .skiff(&format!("image load {file} --node ghost"))
-        .refused();
+    let refused = cluster.skiff(&format!("image load {file} --node ghost")).refused();
     assert!(refused.contains("nodes \"ghost\" not found"), "{refused}");
     let twice = cluster.skiff(&format!("image load {file} {file}")).ok();
     assert_eq!(twice.lines().count(), 2, "{twice}");

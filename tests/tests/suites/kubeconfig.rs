@@ -50,23 +50,11 @@ fn the_command_line_uses_a_proxy_and_servers_among_themselves_do_not() {
     let local = cluster.kubeconfig().display().to_string();
     let cases: [(&str, &[_], bool); 6] = [
         (&plain, &[("HTTPS_PROXY", url)], true),
-        (
-            &plain,
-            &[("https_proxy", url), ("no_proxy", "10.0.0.0/8")],
-            true,
-        ),
-        (
-            &plain,
-            &[("HTTPS_PROXY", url), ("NO_PROXY", "a,0.0.0.0/8")],
-            false,
-        ),
+        (&plain, &[("https_proxy", url), ("no_proxy", "10.0.0.0/8")], true),
+        (&plain, &[("HTTPS_PROXY", url), ("NO_PROXY", "a,0.0.0.0/8")], false),
         (&plain, &[("HTTP_PROXY", url)], false),
         (&local, &[("HTTPS_PROXY", url)], false),
-        (
-            &own,
-            &[("HTTPS_PROXY", "ftp://unused"), ("NO_PROXY", "*")],
-            true,
-        ),
+        (&own, &[("HTTPS_PROXY", "ftp://unused"), ("NO_PROXY", "*")], true),
     ];
     for (file, variables, is_used) in cases {
         get(&[variables, &[("KUBECONFIG", file)]].concat()).ok();
@@ -75,22 +63,14 @@ fn the_command_line_uses_a_proxy_and_servers_among_themselves_do_not() {
     }
     let absent = format!("http://{}", free_address());
     let error = get(&[("KUBECONFIG", &plain), ("HTTPS_PROXY", &absent)]).refused();
-    assert!(
-        error.contains(&format!("proxy {absent}: Connection refused")),
-        "{error}"
-    );
+    assert!(error.contains(&format!("proxy {absent}: Connection refused")), "{error}");
 
     let token = fs::read_to_string(cluster.data().join("server.token")).unwrap();
     let mut join = Command::new(binary());
     join.env_clear()
         .envs([("HTTPS_PROXY", url), ("HTTP_PROXY", url)])
         .args(["server", "--name", "second", "--listen", &free_address()])
-        .args([
-            "--join",
-            &format!("https://{address}"),
-            "--token",
-            token.trim(),
-        ])
+        .args(["--join", &format!("https://{address}"), "--token", token.trim()])
         .arg("--data-dir")
         .arg(cluster.temp_dir().join("second"));
     // The join connects directly and fails only at the server's certificate, which is not valid for 0.0.0.0.

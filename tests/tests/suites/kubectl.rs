@@ -22,17 +22,11 @@ fn kubectl_reads() {
         );
         kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
         kubectl
-            .run(&format!(
-                "wait -n {ns} --for=condition=Available deploy/web --timeout=60s"
-            ))
+            .run(&format!("wait -n {ns} --for=condition=Available deploy/web --timeout=60s"))
             .ok();
 
         let table = kubectl.run(&format!("get all -n {ns}")).ok();
-        for row in [
-            "pod/web-",
-            "deployment.apps/web   2/2",
-            "replicaset.apps/web-",
-        ] {
+        for row in ["pod/web-", "deployment.apps/web   2/2", "replicaset.apps/web-"] {
             assert!(table.contains(row), "{row}: {table}");
         }
         let wide = kubectl.run(&format!("get pods -n {ns} -o wide")).ok();
@@ -49,22 +43,14 @@ fn kubectl_reads() {
             "get pods -n {ns} -l app=web,app!=x --field-selector status.phase=Running -o name"
         ));
         assert_eq!(some.ok().lines().count(), 2);
-        let none = kubectl
-            .run(&format!("get pods -n {ns} -l app=other -o name"))
-            .ok();
+        let none = kubectl.run(&format!("get pods -n {ns} -l app=other -o name")).ok();
         assert_eq!(none, "");
         let everywhere = kubectl.run("get pods -A --sort-by=.metadata.name").ok();
         assert!(everywhere.contains(ns.as_str()), "{everywhere}");
 
-        for kind in [
-            "namespaces",
-            "nodes",
-            "configmaps",
-            "secrets",
-            "events",
-            "leases",
-            "serviceaccounts",
-        ] {
+        for kind in
+            ["namespaces", "nodes", "configmaps", "secrets", "events", "leases", "serviceaccounts"]
+        {
             kubectl.run(&format!("get {kind} -A")).ok();
         }
         let missing = kubectl.run(&format!("get pod ghost -n {ns}")).refused();
@@ -76,25 +62,14 @@ fn kubectl_reads() {
             assert!(squeezed.contains(words), "{words}: {described}");
         }
         let described = kubectl.run(&format!("describe deploy web -n {ns}")).ok();
-        assert!(
-            described.contains("2 desired | 2 updated | 2 total | 2 available"),
-            "{described}"
-        );
+        assert!(described.contains("2 desired | 2 updated | 2 total | 2 available"), "{described}");
         let described = kubectl.run("describe node").ok();
         assert!(described.contains("Allocated resources"), "{described}");
 
         assert_eq!(kubectl.run(&format!("logs {pod} -n {ns}")).ok(), "ahoy\n");
-        assert_eq!(
-            kubectl
-                .run(&format!("logs deploy/web -n {ns} --tail=1"))
-                .ok(),
-            "ahoy\n"
-        );
+        assert_eq!(kubectl.run(&format!("logs deploy/web -n {ns} --tail=1")).ok(), "ahoy\n");
         let events = kubectl.run(&format!("get events -n {ns}")).ok();
-        assert!(
-            events.contains("Scheduled") && events.contains("Started"),
-            "{events}"
-        );
+        assert!(events.contains("Scheduled") && events.contains("Started"), "{events}");
         if kubectl.minor >= EVENTS_SINCE {
             kubectl.run(&format!("events -n {ns}")).ok();
         }
@@ -110,22 +85,10 @@ fn kubectl_writes() {
         let map = given::config_map("colours", "sky", "blue");
         let file = cluster.file("map.json", &map.to_string());
         let apply = format!("apply -n {ns} -f {file}");
-        assert!(
-            kubectl
-                .run(&apply)
-                .ok()
-                .contains("configmap/colours created")
-        );
-        assert!(
-            kubectl
-                .run(&apply)
-                .ok()
-                .contains("configmap/colours unchanged")
-        );
-        let file = cluster.file(
-            "map.json",
-            &given::config_map("colours", "sea", "green").to_string(),
-        );
+        assert!(kubectl.run(&apply).ok().contains("configmap/colours created"));
+        assert!(kubectl.run(&apply).ok().contains("configmap/colours unchanged"));
+        let file =
+            cluster.file("map.json", &given::config_map("colours", "sea", "green").to_string());
         let differs = kubectl.run(&format!("diff -n {ns} -f {file}"));
         assert_eq!(differs.code, 1, "{}{}", differs.out, differs.err);
         assert!(
@@ -133,30 +96,13 @@ fn kubectl_writes() {
             "{}",
             differs.out
         );
-        assert!(
-            kubectl
-                .run(&apply)
-                .ok()
-                .contains("configmap/colours configured")
-        );
+        assert!(kubectl.run(&apply).ok().contains("configmap/colours configured"));
         assert_eq!(kubectl.run(&format!("diff -n {ns} -f {file}")).code, 0);
 
+        kubectl.run(&format!("label -n {ns} cm/colours tier=front")).ok();
+        kubectl.run(&format!("annotate -n {ns} cm/colours note=old")).ok();
         kubectl
-            .run(&format!("label -n {ns} cm/colours tier=front"))
-            .ok();
-        kubectl
-            .run(&format!("annotate -n {ns} cm/colours note=old"))
-            .ok();
-        kubectl
-            .args(&[
-                "patch",
-                "-n",
-                ns,
-                "cm/colours",
-                "--type=merge",
-                "-p",
-                r#"{"data":{"a":"1"}}"#,
-            ])
+            .args(&["patch", "-n", ns, "cm/colours", "--type=merge", "-p", r#"{"data":{"a":"1"}}"#])
             .ok();
         kubectl
             .args(&[
@@ -171,44 +117,27 @@ fn kubectl_writes() {
             .ok();
         let json =
             r#"[{"op":"add","path":"/data/c","value":"3"},{"op":"remove","path":"/data/a"}]"#;
-        kubectl
-            .args(&["patch", "-n", ns, "cm/colours", "--type=json", "-p", json])
-            .ok();
+        kubectl.args(&["patch", "-n", ns, "cm/colours", "--type=json", "-p", json]).ok();
         let mut edit = kubectl.command();
-        edit.args(["edit", "-n", ns, "cm/colours"])
-            .env("KUBE_EDITOR", "sed -i s/green/grey/");
+        edit.args(["edit", "-n", ns, "cm/colours"]).env("KUBE_EDITOR", "sed -i s/green/grey/");
         skiff_tests::skiff::run(edit.stdin(Stdio::null())).ok();
         let now: Value =
             serde_json::from_str(&kubectl.run(&format!("get -n {ns} cm/colours -o json")).ok())
                 .expect("kubectl prints JSON");
-        assert_eq!(
-            now["data"],
-            serde_json::json!({"sea": "grey", "b": "2", "c": "3"})
-        );
+        assert_eq!(now["data"], serde_json::json!({"sea": "grey", "b": "2", "c": "3"}));
         assert_eq!(now["metadata"]["labels"]["tier"], "front");
         assert_eq!(now["metadata"]["annotations"]["note"], "old");
 
         kubectl
-            .run(&format!(
-                "run -n {ns} once --image {BUSYBOX} --restart=Never -- /bin/echo done"
-            ))
+            .run(&format!("run -n {ns} once --image {BUSYBOX} --restart=Never -- /bin/echo done"))
             .ok();
         wait::until("what was run has ended", PODS_MAX, || {
-            let phase = kubectl
-                .run(&format!(
-                    "get -n {ns} pod/once -o jsonpath={{.status.phase}}"
-                ))
-                .ok();
-            if phase == "Succeeded" {
-                Ok(())
-            } else {
-                Err(phase)
-            }
+            let phase =
+                kubectl.run(&format!("get -n {ns} pod/once -o jsonpath={{.status.phase}}")).ok();
+            if phase == "Succeeded" { Ok(()) } else { Err(phase) }
         });
         assert_eq!(kubectl.run(&format!("logs -n {ns} once")).ok(), "done\n");
-        let said = kubectl
-            .run(&format!("delete -n {ns} cm/colours pod/once"))
-            .ok();
+        let said = kubectl.run(&format!("delete -n {ns} cm/colours pod/once")).ok();
         assert_eq!(said.lines().count(), 2, "{said}");
 
         let bad = kubectl.piped(
@@ -232,15 +161,9 @@ fn creates(cluster: &Cluster, kubectl: &Kubectl, ns: &str) {
         assert!(said.contains("created"), "{line}: {said}");
     }
     cluster.wait_for_pods(ns, "app=made", 1);
-    let value = kubectl
-        .run(&format!(
-            "get secret -n {ns} made -o jsonpath={{.data.key}}"
-        ))
-        .ok();
+    let value = kubectl.run(&format!("get secret -n {ns} made -o jsonpath={{.data.key}}")).ok();
     assert_eq!(value, "dmFsdWU=");
-    kubectl
-        .run(&format!("delete namespace {ns}-more --timeout=60s"))
-        .ok();
+    kubectl.run(&format!("delete namespace {ns}-more --timeout=60s")).ok();
 }
 
 /// Starts a cluster and creates a namespace for each selected kubectl version.
@@ -265,39 +188,23 @@ mod full {
     #[test]
     fn kubectl_drains_a_node() {
         for (cluster, kubectl, ns) in &fresh() {
-            let file = cluster.file(
-                "web.json",
-                &given::deployment("web", 3, FOREVER).to_string(),
-            );
+            let file = cluster.file("web.json", &given::deployment("web", 3, FOREVER).to_string());
             kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
             cluster.wait_for_pods(ns, "app=web", 3);
             let nodes = cluster.api().get("/api/v1/nodes");
-            let node = items(&nodes)
-                .map(|node| text(&node["metadata"]["name"]))
-                .next()
-                .expect("a node");
+            let node =
+                items(&nodes).map(|node| text(&node["metadata"]["name"])).next().expect("a node");
             kubectl.run(&format!("cordon {node}")).ok();
-            kubectl
-                .run(&format!("drain {node} --ignore-daemonsets --timeout=60s"))
-                .ok();
+            kubectl.run(&format!("drain {node} --ignore-daemonsets --timeout=60s")).ok();
             let pods = cluster.wait_for_pods(ns, "app=web", 3);
-            assert!(
-                pods.iter()
-                    .all(|pod| text(&pod["spec"]["nodeName"]) != node)
-            );
+            assert!(pods.iter().all(|pod| text(&pod["spec"]["nodeName"]) != node));
             kubectl.run(&format!("uncordon {node}")).ok();
             let table = kubectl.run(&format!("get node {node}")).ok();
             assert!(!table.contains("SchedulingDisabled"), "{table}");
-            kubectl
-                .run(&format!("delete -n {ns} deploy/web --timeout=60s"))
-                .ok();
+            kubectl.run(&format!("delete -n {ns} deploy/web --timeout=60s")).ok();
             wait::until("its pods are gone", Duration::from_secs(30), || {
                 let left = cluster.pods(ns, "app=web").len();
-                if left == 0 {
-                    Ok(())
-                } else {
-                    Err(format!("{left} are left"))
-                }
+                if left == 0 { Ok(()) } else { Err(format!("{left} are left")) }
             });
         }
     }
@@ -313,54 +220,28 @@ mod full {
             };
             let file = cluster.file("web.json", &deployment.to_string());
             kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
-            kubectl
-                .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
-                .ok();
-            kubectl
-                .run(&format!("scale -n {ns} deploy/web --replicas=3"))
-                .ok();
+            kubectl.run(&format!("rollout status -n {ns} deploy/web --timeout=60s")).ok();
+            kubectl.run(&format!("scale -n {ns} deploy/web --replicas=3")).ok();
             cluster.wait_for_pods(ns, "app=web", 3);
 
-            kubectl
-                .run(&format!("rollout restart -n {ns} deploy/web"))
-                .ok();
-            let said = kubectl
-                .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
-                .ok();
+            kubectl.run(&format!("rollout restart -n {ns} deploy/web")).ok();
+            let said =
+                kubectl.run(&format!("rollout status -n {ns} deploy/web --timeout=60s")).ok();
             assert!(said.contains("successfully rolled out"), "{said}");
             // Use a short progress deadline only for the rollout that must fail. On a busy machine, a healthy pod can take
             // this long to start.
             set_deadline(2);
-            kubectl
-                .run(&format!("set image -n {ns} deploy/web main={NO_IMAGE}"))
-                .ok();
-            let stalled = kubectl
-                .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
-                .refused();
-            assert!(
-                stalled.contains("exceeded its progress deadline"),
-                "{stalled}"
-            );
-            let history = kubectl
-                .run(&format!("rollout history -n {ns} deploy/web"))
-                .ok();
-            assert_eq!(
-                history.trim().lines().count(),
-                5,
-                "three revisions: {history}"
-            );
+            kubectl.run(&format!("set image -n {ns} deploy/web main={NO_IMAGE}")).ok();
+            let stalled =
+                kubectl.run(&format!("rollout status -n {ns} deploy/web --timeout=60s")).refused();
+            assert!(stalled.contains("exceeded its progress deadline"), "{stalled}");
+            let history = kubectl.run(&format!("rollout history -n {ns} deploy/web")).ok();
+            assert_eq!(history.trim().lines().count(), 5, "three revisions: {history}");
             set_deadline(600);
-            kubectl
-                .run(&format!("rollout undo -n {ns} deploy/web"))
-                .ok();
-            kubectl
-                .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
-                .ok();
+            kubectl.run(&format!("rollout undo -n {ns} deploy/web")).ok();
+            kubectl.run(&format!("rollout status -n {ns} deploy/web --timeout=60s")).ok();
             let pods = cluster.wait_for_pods(ns, "app=web", 3);
-            assert!(
-                pods.iter()
-                    .all(|pod| pod["spec"]["containers"][0]["image"] == BUSYBOX)
-            );
+            assert!(pods.iter().all(|pod| pod["spec"]["containers"][0]["image"] == BUSYBOX));
         }
     }
 
@@ -374,11 +255,7 @@ mod full {
             kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
             wait::until("the watch tells of the pod", PODS_MAX, || {
                 let log = watching.log();
-                if log.contains("pod/seen") {
-                    Ok(())
-                } else {
-                    Err(log)
-                }
+                if log.contains("pod/seen") { Ok(()) } else { Err(log) }
             });
             let mut command = kubectl.command();
             command.args(["logs", "-n", ns, "-f", "talker"]);
@@ -386,29 +263,19 @@ mod full {
             let file = cluster.file("talker.json", &given::pod("talker", talk).to_string());
             kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
             kubectl
-                .run(&format!(
-                    "wait -n {ns} --for=condition=Ready pod/talker --timeout=60s"
-                ))
+                .run(&format!("wait -n {ns} --for=condition=Ready pod/talker --timeout=60s"))
                 .ok();
             let following = Process::start(&format!("logs-{ns}"), &mut command, cluster.temp_dir());
             wait::until("new lines arrive while it talks", PODS_MAX, || {
                 let log = following.log();
-                if log.contains("word 3") {
-                    Ok(())
-                } else {
-                    Err(log)
-                }
+                if log.contains("word 3") { Ok(()) } else { Err(log) }
             });
             let last_words = "echo farewell; exit 3";
             let file = cluster.file("dying.json", &given::pod("dying", last_words).to_string());
             kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
             wait::until("the previous life's log is shown", PODS_MAX, || {
                 let said = kubectl.run(&format!("logs -n {ns} -p dying"));
-                if said.out == "farewell\n" {
-                    Ok(())
-                } else {
-                    Err(said.err)
-                }
+                if said.out == "farewell\n" { Ok(()) } else { Err(said.err) }
             });
         }
     }

@@ -59,9 +59,7 @@ fn kubectl_knows_the_kinds_of_the_network() {
     cluster.docker.busybox_image(BUSYBOX);
     for kubectl in Kubectl::selected(&cluster.kubeconfig()) {
         let ns = format!("v{}", kubectl.minor);
-        cluster
-            .api()
-            .create("/api/v1/namespaces", &json!({"metadata": {"name": ns}}));
+        cluster.api().create("/api/v1/namespaces", &json!({"metadata": {"name": ns}}));
         let file = cluster.file("ways.yaml", WAYS_IN);
         let apply = format!("apply -n {ns} -f {file}");
         let made = kubectl.run(&apply).ok();
@@ -77,13 +75,9 @@ fn kubectl_knows_the_kinds_of_the_network() {
         exposes(&cluster, &kubectl, &ns);
         changes(&kubectl, &ns);
         creates(&kubectl, &ns);
-        let said = kubectl
-            .run(&format!("delete -n {ns} -f {file} --timeout=60s"))
-            .ok();
+        let said = kubectl.run(&format!("delete -n {ns} -f {file} --timeout=60s")).ok();
         assert_eq!(said.matches(" deleted").count(), 3, "{said}");
-        kubectl
-            .run(&format!("delete ingressclass {ns} --timeout=60s"))
-            .ok();
+        kubectl.run(&format!("delete ingressclass {ns} --timeout=60s")).ok();
         // The namespace owns the host names that the next version uses.
         cluster.skiff(&format!("delete namespace {ns}")).ok();
     }
@@ -94,18 +88,9 @@ fn reads(kubectl: &Kubectl, ns: &str) {
     kubectl.run(&format!("get {all} -n {ns} -o wide")).ok();
     kubectl.run(&format!("get {all} -A")).ok();
     let tables = [
-        (
-            "svc door",
-            "NAME TYPE CLUSTER-IP EXTERNAL-IP PORT(S) AGE door NodePort",
-        ),
-        (
-            "ing shop",
-            "NAME CLASS HOSTS ADDRESS PORTS AGE shop skiff shop.example",
-        ),
-        (
-            "netpol only-front",
-            "NAME POD-SELECTOR AGE only-front app=web",
-        ),
+        ("svc door", "NAME TYPE CLUSTER-IP EXTERNAL-IP PORT(S) AGE door NodePort"),
+        ("ing shop", "NAME CLASS HOSTS ADDRESS PORTS AGE shop skiff shop.example"),
+        ("netpol only-front", "NAME POD-SELECTOR AGE only-front app=web"),
     ];
     for (what, words) in tables {
         let table = kubectl.run(&format!("get {what} -n {ns}")).ok();
@@ -115,22 +100,11 @@ fn reads(kubectl: &Kubectl, ns: &str) {
     let words = format!("NAME CONTROLLER PARAMETERS AGE {ns} example.com/other <none>");
     assert!(squeezed(&classes).starts_with(&words), "{classes}");
     let described = [
-        (
-            "svc door",
-            [
-                "Selector: app=web",
-                "Type: NodePort",
-                "Session Affinity: None",
-            ],
-        ),
+        ("svc door", ["Selector: app=web", "Type: NodePort", "Session Affinity: None"]),
         ("ing shop", [CLASS_SHOWN, "shop.example", "/cart door:http"]),
         (
             "netpol only-front",
-            [
-                "PodSelector: app=web",
-                "To Port: 8080/TCP",
-                "PodSelector: app=front",
-            ],
+            ["PodSelector: app=web", "To Port: 8080/TCP", "PodSelector: app=front"],
         ),
     ];
     for (what, words) in described {
@@ -147,14 +121,9 @@ fn reads(kubectl: &Kubectl, ns: &str) {
 
 /// Tests `kubectl expose` and the endpoints of the resulting Service.
 fn exposes(cluster: &Cluster, kubectl: &Kubectl, ns: &str) {
-    let file = cluster.file(
-        "web.json",
-        &given::deployment("web", 1, FOREVER).to_string(),
-    );
+    let file = cluster.file("web.json", &given::deployment("web", 1, FOREVER).to_string());
     kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
-    let said = kubectl.run(&format!(
-        "expose -n {ns} deployment web --port=80 --target-port=8080"
-    ));
+    let said = kubectl.run(&format!("expose -n {ns} deployment web --port=80 --target-port=8080"));
     assert!(said.ok().contains("service/web exposed"));
     let service: Value = json_of(kubectl, &format!("get svc web -n {ns} -o json"));
     assert_eq!(service["spec"]["selector"], json!({"app": "web"}));
@@ -167,17 +136,11 @@ fn exposes(cluster: &Cluster, kubectl: &Kubectl, ns: &str) {
     cluster.wait_for_pods(ns, "app=web", 1);
     wait::until("the pod is an endpoint", PODS_MAX, || {
         let table = kubectl.run(&format!("get ep web -n {ns}")).ok();
-        if table.contains(":8080") {
-            Ok(())
-        } else {
-            Err(table)
-        }
+        if table.contains(":8080") { Ok(()) } else { Err(table) }
     });
     let text = kubectl.run(&format!("describe svc web -n {ns}")).ok();
     assert!(text.contains(":8080"), "{text}");
-    kubectl
-        .run(&format!("delete -n {ns} svc/web deploy/web --timeout=60s"))
-        .ok();
+    kubectl.run(&format!("delete -n {ns} svc/web deploy/web --timeout=60s")).ok();
 }
 
 /// Tests the Service updates that `kubectl edit` and `patch` send, and the fields that they must preserve.
@@ -186,24 +149,17 @@ fn changes(kubectl: &Kubectl, ns: &str) {
     let port = before["spec"]["ports"][0]["nodePort"].clone();
     assert!(port.as_i64().is_some(), "{before}");
     let patch = r#"{"spec":{"ports":[{"port":80,"targetPort":9090}]}}"#;
-    kubectl
-        .args(&["patch", "svc", "door", "-n", ns, "-p", patch])
-        .ok();
+    kubectl.args(&["patch", "svc", "door", "-n", ns, "-p", patch]).ok();
     let after = json_of(kubectl, &format!("get svc door -n {ns} -o json"));
     let merged = json!([{"name": "http", "port": 80, "protocol": "TCP", "targetPort": 9090, "nodePort": port}]);
     assert_eq!(after["spec"]["ports"], merged);
     assert_eq!(after["spec"]["clusterIP"], before["spec"]["clusterIP"]);
     let patch = r#"{"spec":{"clusterIP":"10.43.255.9","clusterIPs":["10.43.255.9"]}}"#;
-    let refused = kubectl
-        .args(&["patch", "svc", "door", "-n", ns, "-p", patch])
-        .refused();
+    let refused = kubectl.args(&["patch", "svc", "door", "-n", ns, "-p", patch]).refused();
     assert!(refused.contains("may not change once set"), "{refused}");
     let bad = "apiVersion: v1\nkind: Service\nmetadata: {name: 1.st}\nspec: {ports: [{port: 0}]}\n";
     let refused = kubectl.piped(&format!("apply -n {ns} -f -"), bad).refused();
-    for words in [
-        "metadata.name: Invalid value",
-        "spec.ports[0].port: Invalid value: 0",
-    ] {
+    for words in ["metadata.name: Invalid value", "spec.ports[0].port: Invalid value: 0"] {
         assert!(refused.contains(words), "{refused}");
     }
     let balanced = "apiVersion: v1\nkind: Service\nmetadata: {name: lb}\nspec: {type: LoadBalancer, loadBalancerClass: example.com/lb, ports: [{port: 80}]}\n";
@@ -225,15 +181,8 @@ fn creates(kubectl: &Kubectl, ns: &str) {
         assert!(said.contains("created"), "{line}: {said}");
     }
     let table = kubectl.run(&format!("get svc away -n {ns}")).ok();
-    assert!(
-        squeezed(&table).contains("away ExternalName <none> db.example"),
-        "{table}"
-    );
-    kubectl
-        .run(&format!(
-            "delete -n {ns} svc/inner svc/outer svc/away ing/way"
-        ))
-        .ok();
+    assert!(squeezed(&table).contains("away ExternalName <none> db.example"), "{table}");
+    kubectl.run(&format!("delete -n {ns} svc/inner svc/outer svc/away ing/way")).ok();
 }
 
 fn json_of(kubectl: &Kubectl, line: &str) -> Value {

@@ -21,18 +21,12 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 #[test]
 fn one_deployment_becomes_containers_on_every_node_and_is_gone_again() {
     let cluster = dev(3);
-    let file = cluster.file(
-        "web.json",
-        &given::deployment("web", 3, FOREVER).to_string(),
-    );
+    let file = cluster.file("web.json", &given::deployment("web", 3, FOREVER).to_string());
     let said = cluster.skiff(&format!("apply --wait -f {file}")).ok();
     assert!(said.contains("deployment.apps/web created"), "{said}");
 
     let pods = cluster.wait_for_pods("default", "app=web", 3);
-    let nodes: BTreeSet<String> = pods
-        .iter()
-        .map(|pod| text(&pod["spec"]["nodeName"]))
-        .collect();
+    let nodes: BTreeSet<String> = pods.iter().map(|pod| text(&pod["spec"]["nodeName"])).collect();
     assert_eq!(nodes.len(), 3, "one pod on each node: {nodes:?}");
     for pod in &pods {
         assert_eq!(cluster.containers_of(pod).len(), 1, "{}", summary(pod));
@@ -43,15 +37,9 @@ fn one_deployment_becomes_containers_on_every_node_and_is_gone_again() {
     let said = cluster.skiff(&format!("delete -f {file}")).ok();
     assert!(said.contains("deployment.apps \"web\" deleted"), "{said}");
     wait::until("no container is left", PODS_MAX, || {
-        let left: Vec<String> = nodes
-            .iter()
-            .flat_map(|node| cluster.containers_on(node, true))
-            .collect();
-        if left.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{left:?}"))
-        }
+        let left: Vec<String> =
+            nodes.iter().flat_map(|node| cluster.containers_on(node, true)).collect();
+        if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
     });
 }
 
@@ -61,29 +49,17 @@ fn a_killed_container_is_restarted_in_its_pod() {
     let api = cluster.api();
     api.create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
     let before = cluster.wait_for_pods("default", "app=web", 1).remove(0);
-    let [container] = &cluster.containers_of(&before)[..] else {
-        panic!("one container runs")
-    };
+    let [container] = &cluster.containers_of(&before)[..] else { panic!("one container runs") };
     cluster.docker.kill(std::slice::from_ref(container));
 
     let after = wait::until("the container was restarted", PODS_MAX, || {
         let pod = cluster.pods("default", "app=web").remove(0);
         let status = &pod["status"]["containerStatuses"][0];
         let again = status["restartCount"] == 1 && condition(&pod, "Ready") == "True";
-        if again {
-            Ok(pod.clone())
-        } else {
-            Err(status.to_string())
-        }
+        if again { Ok(pod.clone()) } else { Err(status.to_string()) }
     });
-    assert_eq!(
-        after["metadata"]["uid"], before["metadata"]["uid"],
-        "it is the same pod"
-    );
-    assert_eq!(
-        after["status"]["podIP"], before["status"]["podIP"],
-        "with the same address"
-    );
+    assert_eq!(after["metadata"]["uid"], before["metadata"]["uid"], "it is the same pod");
+    assert_eq!(after["status"]["podIP"], before["status"]["podIP"], "with the same address");
     let last = &after["status"]["containerStatuses"][0]["lastState"]["terminated"];
     assert_eq!(last["exitCode"], 137, "{last}");
 }
@@ -97,35 +73,22 @@ fn a_bad_rollout_stalls_says_why_and_is_undone() {
     api.create(DEPLOYMENTS, &deployment);
     let before = uids(&cluster.wait_for_pods("default", "app=web", 2));
 
-    cluster
-        .skiff(&format!("set image deploy/web -n default main={NO_IMAGE}"))
-        .ok();
+    cluster.skiff(&format!("set image deploy/web -n default main={NO_IMAGE}")).ok();
     let said = cluster.skiff("rollout status deploy/web --timeout 60s");
     assert_ne!(said.code, 0, "a stalled rollout is a failure: {}", said.out);
     let words = format!("{}{}", said.out, said.err);
-    assert!(
-        words.contains("pod") && words.contains("web-"),
-        "names the pod: {words}"
-    );
+    assert!(words.contains("pod") && words.contains("web-"), "names the pod: {words}");
     assert!(words.contains("ImagePull"), "names the cause: {words}");
 
     let kept = uids(&cluster.pods("default", "app=web"));
-    assert!(
-        kept.intersection(&before).count() >= 1,
-        "old pods keep serving"
-    );
+    assert!(kept.intersection(&before).count() >= 1, "old pods keep serving");
     let progressing = api.get(&format!("{DEPLOYMENTS}/web"));
     assert_eq!(condition(&progressing, "Progressing"), "False");
 
     cluster.skiff("rollout undo deploy/web").ok();
-    cluster
-        .skiff("rollout status deploy/web --timeout 60s")
-        .ok();
+    cluster.skiff("rollout status deploy/web --timeout 60s").ok();
     let pods = cluster.wait_for_pods("default", "app=web", 2);
-    assert!(
-        pods.iter()
-            .all(|pod| pod["spec"]["containers"][0]["image"] == BUSYBOX)
-    );
+    assert!(pods.iter().all(|pod| pod["spec"]["containers"][0]["image"] == BUSYBOX));
 }
 
 #[test]
@@ -149,27 +112,18 @@ fn changes_are_watched_described_and_rolled_back() {
     assert!(template(2).contains("restartedAt"), "{}", template(2));
     assert!(!template(1).contains("restartedAt"), "{}", template(1));
 
-    let words = cluster
-        .skiff("rollout undo deploy/web --to-revision 9")
-        .refused();
+    let words = cluster.skiff("rollout undo deploy/web --to-revision 9").refused();
     let known = "unable to find revision 9; available revisions: 1, 2";
     assert!(words.contains(known), "{words}");
-    let said = cluster
-        .skiff("rollout undo deploy/web --to-revision 1")
-        .ok();
+    let said = cluster.skiff("rollout undo deploy/web --to-revision 1").ok();
     assert_eq!(said, "deployment.apps/web rolled back\n");
     history(&cluster, "2 second, 3 first");
-    cluster
-        .skiff("rollout status deploy/web --timeout 60s")
-        .ok();
+    cluster.skiff("rollout status deploy/web --timeout 60s").ok();
     let template = &cluster.api().get(&format!("{DEPLOYMENTS}/web"))["spec"]["template"];
     assert!(template["metadata"]["annotations"].is_null(), "{template}");
 
     let pods = cluster.wait_for_pods("default", "app=web", 2);
-    let names: Vec<String> = pods
-        .iter()
-        .map(|pod| text(&pod["metadata"]["name"]))
-        .collect();
+    let names: Vec<String> = pods.iter().map(|pod| text(&pod["metadata"]["name"])).collect();
     let shown = describe(&cluster, "deployment web");
     for words in [
         "Replicas: 2 desired | 2 updated | 2 total | 2 available | 0 unavailable",
@@ -213,15 +167,8 @@ fn watch_two(cluster: &Cluster) {
     };
     seen("the second pod comes up", &of_both);
     let log = watch.log();
-    assert!(
-        log.contains("0/1     Pending"),
-        "every step is shown: {log}"
-    );
-    assert_eq!(
-        log.matches("NAME").count(),
-        1,
-        "one line of headings: {log}"
-    );
+    assert!(log.contains("0/1     Pending"), "every step is shown: {log}");
+    assert_eq!(log.matches("NAME").count(), 1, "one line of headings: {log}");
 }
 
 /// Waits until the rollout history of `web` equals `expected`, written as `REVISION CAUSE, …`.
@@ -230,11 +177,7 @@ fn history(cluster: &Cluster, expected: &str) {
         let said = cluster.skiff("rollout history deploy/web").ok();
         let rows = said.lines().skip(2).filter(|row| !row.is_empty());
         let rows: Vec<String> = rows.map(squeezed).collect();
-        if rows.join(", ") == expected {
-            Ok(())
-        } else {
-            Err(said)
-        }
+        if rows.join(", ") == expected { Ok(()) } else { Err(said) }
     });
 }
 
@@ -251,9 +194,7 @@ fn squeezed(text: &str) -> String {
 fn a_lost_nodes_pods_run_elsewhere_and_none_runs_twice() {
     let mut cluster = Cluster::with_agents(3);
     cluster.docker.busybox_image(BUSYBOX);
-    cluster
-        .api()
-        .create(DEPLOYMENTS, &given::deployment("web", 3, FOREVER));
+    cluster.api().create(DEPLOYMENTS, &given::deployment("web", 3, FOREVER));
     cluster.wait_for_pods("default", "app=web", 3);
     let lost = format!("{}-2", cluster.prefix);
 
@@ -262,22 +203,14 @@ fn a_lost_nodes_pods_run_elsewhere_and_none_runs_twice() {
     assert!(!containers.is_empty(), "the lost node ran a pod");
     cluster.docker.kill(&containers);
     let began = Instant::now();
-    wait::until(
-        "three pods run on the nodes that are left",
-        Duration::from_secs(60),
-        || {
-            let pods = cluster.pods("default", "app=web");
-            let here = |pod: &&Value| {
-                text(&pod["spec"]["nodeName"]) != lost && condition(pod, "Ready") == "True"
-            };
-            let ready = pods.iter().filter(here).count();
-            if ready == 3 {
-                Ok(())
-            } else {
-                Err(pods.iter().map(summary).collect::<String>())
-            }
-        },
-    );
+    wait::until("three pods run on the nodes that are left", Duration::from_secs(60), || {
+        let pods = cluster.pods("default", "app=web");
+        let here = |pod: &&Value| {
+            text(&pod["spec"]["nodeName"]) != lost && condition(pod, "Ready") == "True"
+        };
+        let ready = pods.iter().filter(here).count();
+        if ready == 3 { Ok(()) } else { Err(pods.iter().map(summary).collect::<String>()) }
+    });
     println!("replaced after {:?}", began.elapsed());
 
     cluster.add_agent(&lost);
@@ -286,11 +219,7 @@ fn a_lost_nodes_pods_run_elsewhere_and_none_runs_twice() {
     wait::until("the lost node's old containers are gone", PODS_MAX, || {
         let labels = [&*cluster.instance(), "io.skiff.container=main"];
         let alive = cluster.docker.containers(&labels, false).len();
-        if alive == 3 {
-            Ok(())
-        } else {
-            Err(format!("{alive} containers run"))
-        }
+        if alive == 3 { Ok(()) } else { Err(format!("{alive} containers run")) }
     });
 }
 
@@ -299,10 +228,7 @@ fn a_pod_gets_its_settings_its_files_and_its_limits() {
     let cluster = dev(1);
     let api = cluster.api();
     let core = "/api/v1/namespaces/default";
-    api.create(
-        &format!("{core}/configmaps"),
-        &given::config_map("colours", "SKY", "blue"),
-    );
+    api.create(&format!("{core}/configmaps"), &given::config_map("colours", "SKY", "blue"));
     let secret = json!({"metadata": {"name": "key"}, "stringData": {"token": "s3cr3t"}});
     api.create(&format!("{core}/secrets"), &secret);
     let script = "echo sky=$SKY token=$TOKEN me=$ME ; cat /etc/colours/SKY ; echo ; \
@@ -331,29 +257,15 @@ fn a_pod_gets_its_settings_its_files_and_its_limits() {
         json!({"requests": {"cpu": "100m"}, "limits": {"cpu": "500m", "memory": "32Mi"}});
     api.create(PODS, &pod);
 
-    let pod = cluster
-        .wait_for_pods("default", "app=settings", 1)
-        .remove(0);
+    let pod = cluster.wait_for_pods("default", "app=settings", 1).remove(0);
     let log = wait::until("all is printed", PODS_MAX, || {
         let log = cluster.skiff("logs settings").result()?;
-        if log.contains("from the host") {
-            Ok(log)
-        } else {
-            Err(log)
-        }
+        if log.contains("from the host") { Ok(log) } else { Err(log) }
     });
-    assert_eq!(
-        log,
-        "sky=blue token=s3cr3t me=settings\nblue\nkept\nfrom the host\n"
-    );
-    let [container] = &cluster.containers_of(&pod)[..] else {
-        panic!("one container runs")
-    };
+    assert_eq!(log, "sky=blue token=s3cr3t me=settings\nblue\nkept\nfrom the host\n");
+    let [container] = &cluster.containers_of(&pod)[..] else { panic!("one container runs") };
     let bounds = "{{.HostConfig.Memory}} {{.HostConfig.CpuShares}} {{.HostConfig.CpuQuota}}";
-    assert_eq!(
-        cluster.docker.inspect(container, bounds),
-        "33554432 102 50000"
-    );
+    assert_eq!(cluster.docker.inspect(container, bounds), "33554432 102 50000");
 }
 
 #[test]
@@ -368,10 +280,8 @@ fn probes_decide_readiness_and_liveness() {
     ill["spec"]["containers"][0]["livenessProbe"] =
         json!({"tcpSocket": {"port": 81}, "periodSeconds": 1, "failureThreshold": 2});
     api.create(PODS, &ill);
-    let mut web = given::pod(
-        "web",
-        "mkdir -p /www; echo hi > /www/index.html; httpd -f -p 80 -h /www",
-    );
+    let mut web =
+        given::pod("web", "mkdir -p /www; echo hi > /www/index.html; httpd -f -p 80 -h /www");
     web["spec"]["containers"][0]["startupProbe"] =
         json!({"httpGet": {"path": "/index.html", "port": 80}, "periodSeconds": 1});
     web["spec"]["containers"][0]["readinessProbe"] =
@@ -379,19 +289,11 @@ fn probes_decide_readiness_and_liveness() {
     api.create(PODS, &web);
 
     cluster.wait_for_pods("default", "app=web", 1);
-    wait::until(
-        "a failing liveness probe restarts the container",
-        PODS_MAX,
-        || {
-            let pod = api.get(&format!("{PODS}/ill"));
-            let restarts = pod["status"]["containerStatuses"][0]["restartCount"].as_u64();
-            if restarts >= Some(1) {
-                Ok(())
-            } else {
-                Err(summary(&pod))
-            }
-        },
-    );
+    wait::until("a failing liveness probe restarts the container", PODS_MAX, || {
+        let pod = api.get(&format!("{PODS}/ill"));
+        let restarts = pod["status"]["containerStatuses"][0]["restartCount"].as_u64();
+        if restarts >= Some(1) { Ok(()) } else { Err(summary(&pod)) }
+    });
     let pod = api.get(&format!("{PODS}/unready"));
     assert_eq!(pod["status"]["phase"], "Running", "{}", summary(&pod));
     assert_eq!(condition(&pod, "Ready"), "False");
@@ -413,11 +315,7 @@ fn logs_are_followed_and_previous_logs_are_kept() {
         let pod = api.get(&format!("{PODS}/phoenix"));
         let status = &pod["status"]["containerStatuses"][0];
         let second = status["restartCount"] == 1 && !status["state"]["running"].is_null();
-        if second {
-            Ok(())
-        } else {
-            Err(status.to_string())
-        }
+        if second { Ok(()) } else { Err(status.to_string()) }
     });
     assert_eq!(cluster.skiff("logs -p phoenix").ok(), "a life of 2\n");
     assert_eq!(cluster.skiff("logs phoenix --tail 1").ok(), "a life of 2\n");
@@ -428,21 +326,13 @@ fn logs_are_followed_and_previous_logs_are_kept() {
     api.create(PODS, &once);
     wait::until("the counter starts", PODS_MAX, || {
         let pod = api.get(&format!("{PODS}/counter"));
-        if pod["status"]["phase"] == "Pending" {
-            Err(summary(&pod))
-        } else {
-            Ok(())
-        }
+        if pod["status"]["phase"] == "Pending" { Err(summary(&pod)) } else { Ok(()) }
     });
     let followed = cluster.skiff("logs -f counter").ok();
     assert_eq!(followed.lines().count(), 5, "{followed}");
     let ended = wait::until("it has ended", PODS_MAX, || {
         let pod = api.get(&format!("{PODS}/counter"));
-        if pod["status"]["phase"] == "Succeeded" {
-            Ok(pod)
-        } else {
-            Err(summary(&pod))
-        }
+        if pod["status"]["phase"] == "Succeeded" { Ok(pod) } else { Err(summary(&pod)) }
     });
     assert_eq!(ended["status"]["containerStatuses"][0]["restartCount"], 0);
 }
@@ -454,18 +344,10 @@ fn a_drained_node_is_empty_and_gets_no_pods_until_uncordoned() {
     api.create(DEPLOYMENTS, &given::deployment("web", 4, FOREVER));
     cluster.wait_for_pods("default", "app=web", 4);
     let nodes = api.get("/api/v1/nodes");
-    let node = items(&nodes)
-        .map(|node| text(&node["metadata"]["name"]))
-        .next()
-        .expect("a node");
-    cluster
-        .skiff(&format!("drain {node} --ignore-daemonsets --timeout 60s"))
-        .ok();
+    let node = items(&nodes).map(|node| text(&node["metadata"]["name"])).next().expect("a node");
+    cluster.skiff(&format!("drain {node} --ignore-daemonsets --timeout 60s")).ok();
     let pods = cluster.wait_for_pods("default", "app=web", 4);
-    assert!(
-        pods.iter()
-            .all(|pod| text(&pod["spec"]["nodeName"]) != node)
-    );
+    assert!(pods.iter().all(|pod| text(&pod["spec"]["nodeName"]) != node));
     let table = cluster.skiff("get nodes").ok();
     assert!(table.contains("Ready,SchedulingDisabled"), "{table}");
 
@@ -473,19 +355,11 @@ fn a_drained_node_is_empty_and_gets_no_pods_until_uncordoned() {
     wait::until("the node is open", PODS_MAX, || {
         let node = api.get(&format!("/api/v1/nodes/{node}"));
         let taints = &node["spec"]["taints"];
-        if taints.is_null() {
-            Ok(())
-        } else {
-            Err(taints.to_string())
-        }
+        if taints.is_null() { Ok(()) } else { Err(taints.to_string()) }
     });
     cluster.skiff("scale deploy/web --replicas=8").ok();
     let pods = cluster.wait_for_pods("default", "app=web", 8);
-    assert!(
-        pods.iter()
-            .any(|pod| text(&pod["spec"]["nodeName"]) == node),
-        "it is used again"
-    );
+    assert!(pods.iter().any(|pod| text(&pod["spec"]["nodeName"]) == node), "it is used again");
 }
 
 #[test]
@@ -495,10 +369,7 @@ fn apply_with_wait_reports_the_real_outcome() {
         let file = cluster.file(&format!("{name}.json"), &object.to_string());
         cluster.skiff(&format!("apply --wait {flags} -f {file}"))
     };
-    assert_eq!(
-        apply("good", &given::deployment("good", 1, FOREVER), "").code,
-        0
-    );
+    assert_eq!(apply("good", &given::deployment("good", 1, FOREVER), "").code, 0);
 
     let mut failing = given::deployment("failing", 1, "exit 1");
     // Without `minReadySeconds`, a pod that exits immediately would briefly count as available.
@@ -506,11 +377,7 @@ fn apply_with_wait_reports_the_real_outcome() {
     failing["spec"]["progressDeadlineSeconds"] = json!(5);
     let said = apply("failing", &failing, "--timeout 60s");
     assert_eq!(said.code, 2, "{}{}", said.out, said.err);
-    assert!(
-        format!("{}{}", said.out, said.err).contains("failing"),
-        "{}",
-        said.err
-    );
+    assert!(format!("{}{}", said.out, said.err).contains("failing"), "{}", said.err);
 
     let mut slow = given::deployment("slow", 1, FOREVER);
     slow["spec"]["template"]["spec"]["containers"][0]["readinessProbe"] =
@@ -522,13 +389,9 @@ fn apply_with_wait_reports_the_real_outcome() {
 #[test]
 fn every_example_is_accepted() {
     let cluster = Cluster::server();
-    cluster
-        .skiff("apply --dry-run=server -f manifests/examples")
-        .ok();
+    cluster.skiff("apply --dry-run=server -f manifests/examples").ok();
     cluster.skiff("apply -f manifests/shop").ok();
-    let answer = cluster
-        .api()
-        .send(&Call::get("/apis/apps/v1/namespaces/shop/deployments"));
+    let answer = cluster.api().send(&Call::get("/apis/apps/v1/namespaces/shop/deployments"));
     assert_eq!(items(&answer.json()).count(), 5);
     assert!(root().join("manifests").is_dir());
 }
@@ -540,27 +403,19 @@ fn dev(nodes: usize) -> Cluster {
 }
 
 fn uids(pods: &[Value]) -> BTreeSet<String> {
-    pods.iter()
-        .map(|pod| text(&pod["metadata"]["uid"]))
-        .collect()
+    pods.iter().map(|pod| text(&pod["metadata"]["uid"])).collect()
 }
 
 /// Sends a POST to the cluster IP of a Service in the namespace `shop`, and returns the raw response.
 fn post(cluster: &Cluster, service: &str, target: &str) -> String {
-    let found = cluster
-        .api()
-        .get(&format!("/api/v1/namespaces/shop/services/{service}"));
-    let address: std::net::IpAddr = text(&found["spec"]["clusterIP"])
-        .parse()
-        .expect("a service has an address");
+    let found = cluster.api().get(&format!("/api/v1/namespaces/shop/services/{service}"));
+    let address: std::net::IpAddr =
+        text(&found["spec"]["clusterIP"]).parse().expect("a service has an address");
     let mut stream = wait::until("the service's address leads to it", PODS_MAX, || {
         TcpStream::connect((address, 80)).map_err(|err| err.to_string())
     });
-    write!(
-        stream,
-        "POST {target} HTTP/1.1\r\nhost: shop\r\nconnection: close\r\n\r\n"
-    )
-    .expect("send a request");
+    write!(stream, "POST {target} HTTP/1.1\r\nhost: shop\r\nconnection: close\r\n\r\n")
+        .expect("send a request");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("read the answer");
     answer
@@ -574,10 +429,7 @@ mod full {
         let cluster = dev(3);
         let said = cluster.skiff("apply --wait -f manifests/shop").ok();
         for name in ["user", "cart", "payment", "order", "front"] {
-            assert!(
-                said.contains(&format!("deployment.apps/{name} created")),
-                "{said}"
-            );
+            assert!(said.contains(&format!("deployment.apps/{name} created")), "{said}");
         }
         let filled = post(&cluster, "cart", "/cart/ann?item=tea");
         assert!(filled.contains(r#""items":["tea"]"#), "{filled}");

@@ -64,12 +64,7 @@ impl Fixture {
         fs::write(&file, nobody).expect("write resolv.conf");
         let flags = ["--resolv-conf", &file.display().to_string()];
         let world = World::new(hosts, NODES, &flags);
-        let mut fixture = Self {
-            pods: world.pods(),
-            world,
-            service: String::new(),
-            folder,
-        };
+        let mut fixture = Self { pods: world.pods(), world, service: String::new(), folder };
         fixture.service = fixture.create_service("far");
         wait::until("the service is reached", SOON, || fixture.all_is_well());
         fixture
@@ -101,11 +96,7 @@ impl Fixture {
         }
         self.pods.iter().try_for_each(|pod| {
             let seen = dig(pod, name)?.0;
-            if seen == self.service {
-                Ok(())
-            } else {
-                Err(seen)
-            }
+            if seen == self.service { Ok(()) } else { Err(seen) }
         })
     }
 
@@ -134,9 +125,7 @@ impl Fixture {
         let instance = self.world.cluster.instance();
         let name = instance.rsplit('=').next().unwrap_or_default();
         let tables = self.world.hosts().run_on(node, "nft list tables ip");
-        let names = tables
-            .lines()
-            .filter_map(|line| line.strip_prefix("table ip "));
+        let names = tables.lines().filter_map(|line| line.strip_prefix("table ip "));
         let mut ours = names.filter(|table| table.starts_with(name));
         ours.next().map(str::to_owned).ok_or(tables.clone())
     }
@@ -218,9 +207,7 @@ impl Fixture {
             self.world.start_agent(node, &flags);
         }
         self.service = late;
-        wait::until("new agents follow what came meanwhile", SOON, || {
-            self.all_is_well_by("late")
-        });
+        wait::until("new agents follow what came meanwhile", SOON, || self.all_is_well_by("late"));
     }
 }
 

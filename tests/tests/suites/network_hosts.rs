@@ -56,14 +56,10 @@ fn route(world: &World, number: usize, pod: &Pod) -> String {
 /// Waits until both nodes of a pair route each other's pods through this device.
 fn wait_for_route(world: &World, pods: &[Pod], [first, second]: [usize; 2], device: &str) {
     for (from, to) in [(first, second), (second, first)] {
-        wait::until(
-            &format!("n{from} reaches n{to} by {device}"),
-            2 * SOON,
-            || {
-                let found = route(world, from, &pods[to]);
-                found.contains(device).then_some(()).ok_or(found)
-            },
-        );
+        wait::until(&format!("n{from} reaches n{to} by {device}"), 2 * SOON, || {
+            let found = route(world, from, &pods[to]);
+            found.contains(device).then_some(()).ok_or(found)
+        });
     }
 }
 
@@ -88,9 +84,7 @@ fn assert_large_datagrams_pass(from: &Pod, to: &Pod) {
     let sender = netns::udp(&from.namespace(), "0.0.0.0:0");
     let receiver = netns::udp(&to.namespace(), &format!("{}:0", to.address));
     let address = receiver.local_addr().expect("its address");
-    receiver
-        .set_read_timeout(Some(Duration::from_secs(2)))
-        .expect("a timeout");
+    receiver.set_read_timeout(Some(Duration::from_secs(2))).expect("a timeout");
     let mut buffer = [0; 9000];
     for (size, attempts) in [(8000, 1), (1472, 2)] {
         let arrives = |_| {
@@ -107,10 +101,7 @@ fn connect(from: &Pod, to: &Pod) -> [TcpStream; 2] {
     let listener = netns::inside(&to.namespace(), bind).expect("a free port");
     let address = listener.local_addr().expect("its address");
     let client = netns::inside(&from.namespace(), || TcpStream::connect(address));
-    [
-        client.expect("connect"),
-        listener.accept().expect("accept").0,
-    ]
+    [client.expect("connect"), listener.accept().expect("accept").0]
 }
 
 fn mtu(pod: &Pod) -> String {
@@ -137,9 +128,7 @@ fn pods_of_hosts_on_one_link_meet_by_routes() {
     let policy = world.hosts().run_on(1, "iptables -S FORWARD");
     assert!(policy.contains("-P FORWARD DROP"), "{policy}");
     for node in ["n0", "n1"] {
-        wait::until("the node says that its network is fine", SOON, || {
-            network(&world, node)
-        });
+        wait::until("the node says that its network is fine", SOON, || network(&world, node));
     }
 
     // A host outside the cluster has no route to pods, so its replies arrive only if the node masquerades the pod's
@@ -178,14 +167,12 @@ fn pods_of_hosts_on_one_link_meet_by_routes() {
 
     world.cluster.agent("n1").kill();
     world.cluster.skiff("delete node n1").ok();
-    wait::until(
-        "the routes to a node that went are gone",
-        SOON,
-        || match world.hosts().run_on(0, "ip route show proto 91").trim() {
+    wait::until("the routes to a node that went are gone", SOON, || {
+        match world.hosts().run_on(0, "ip route show proto 91").trim() {
             "" => Ok(()),
             left => Err(left.to_owned()),
-        },
-    );
+        }
+    });
 }
 
 #[test]
@@ -204,9 +191,7 @@ fn pods_meet_by_vxlan_across_a_router_or_a_switch_that_drops_their_addresses() {
     let mut data = [0; 8000];
     client.write_all(&data).expect("send");
     server.set_read_timeout(Some(SOON)).expect("a timeout");
-    server
-        .read_exact(&mut data)
-        .expect("the connection survives");
+    server.read_exact(&mut data).expect("the connection survives");
     wait_until_all_meet(&world, &pods);
     wait_until_all_pass(&world, "through VXLAN");
 }

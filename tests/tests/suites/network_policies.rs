@@ -84,10 +84,7 @@ fn network_policies_are_enforced() {
     ];
     fixture.until("nothing is forbidden", &all_open);
 
-    fixture.create(
-        "nobody",
-        json!({"podSelector": {}, "policyTypes": ["Ingress"]}),
-    );
+    fixture.create("nobody", json!({"podSelector": {}, "policyTypes": ["Ingress"]}));
     let nobody = [
         ("p0", To::Pod("p1"), Closed),
         ("p1", To::Pod("p0"), Closed),
@@ -136,16 +133,10 @@ fn network_policies_are_enforced() {
     ];
     fixture.until("one pod of a namespace gets in", &by_namespace);
     fixture.relabel_the_other_namespace("strangers");
-    fixture.until(
-        "the namespace is another one",
-        &[("q1", To::Pod("p0"), Closed)],
-    );
+    fixture.until("the namespace is another one", &[("q1", To::Pod("p0"), Closed)]);
 
     let hosts = fixture.world.hosts();
-    let range = hosts
-        .address(STRANGER)
-        .rsplit_once('.')
-        .map(|(net, _)| format!("{net}.0/24"));
+    let range = hosts.address(STRANGER).rsplit_once('.').map(|(net, _)| format!("{net}.0/24"));
     let except = format!("{}/32", hosts.address(STRANGER));
     let block = json!({"cidr": range, "except": [except]});
     fixture.create(
@@ -177,15 +168,8 @@ fn network_policies_are_enforced() {
         ("p1", To::Pod("q0"), Open),
     ];
     fixture.until("one pod goes nowhere", &stays);
-    let named = run(fixture
-        .pod("p0")
-        .command("dig")
-        .args(["+search", "+short", SERVICE_NAME]));
-    assert_eq!(
-        named.out.trim(),
-        fixture.cluster_ip(),
-        "but it is told names"
-    );
+    let named = run(fixture.pod("p0").command("dig").args(["+search", "+short", SERVICE_NAME]));
+    assert_eq!(named.out.trim(), fixture.cluster_ip(), "but it is told names");
     fixture.create(
         "goes",
         json!({"podSelector": {"matchLabels": {"app": "p0"}}, "policyTypes": ["Egress"],
@@ -245,9 +229,7 @@ impl Fixture {
 
     fn relabel_the_other_namespace(&self, team: &str) {
         let patch = json!({"metadata": {"labels": {"team": team}}});
-        let said = self
-            .api
-            .send(&Call::merge("/api/v1/namespaces/other", &patch));
+        let said = self.api.send(&Call::merge("/api/v1/namespaces/other", &patch));
         assert_eq!(said.status, 200, "{}", said.text());
     }
 
@@ -287,9 +269,7 @@ impl Fixture {
 
     /// Waits until every connection in `rows` is allowed or blocked as expected.
     fn until(&self, fact: &str, rows: &[Row]) {
-        wait::until(fact, SOON, || {
-            rows.iter().try_for_each(|row| self.look(row))
-        });
+        wait::until(fact, SOON, || rows.iter().try_for_each(|row| self.look(row)));
     }
 
     fn look(&self, &(asker, to, expected): &Row) -> Result<(), String> {
@@ -303,10 +283,6 @@ impl Fixture {
                 return Err(format!("{asker} to {to:?}: {other:?}"));
             }
         };
-        if seen == expected {
-            Ok(())
-        } else {
-            Err(format!("{asker} to {to:?} is {seen:?}"))
-        }
+        if seen == expected { Ok(()) } else { Err(format!("{asker} to {to:?} is {seen:?}")) }
     }
 }

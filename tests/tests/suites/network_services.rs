@@ -97,11 +97,7 @@ impl Fixture {
             ("all-near", &all, internal),
             ("all-sticky", &all, affinity),
             ("all-named", &all, json!({"clusterIP": "None"})),
-            (
-                "nobody",
-                &json!({"app": "nobody"}),
-                json!({"type": "NodePort"}),
-            ),
+            ("nobody", &json!({"app": "nobody"}), json!({"type": "NodePort"})),
         ] {
             api.create(SERVICES, &service(name, Some(selector), more));
         }
@@ -145,16 +141,9 @@ impl Fixture {
     /// Sends `QUESTIONS` requests and returns the names of the pods that responded.
     fn who_answers(&self, asker: RequestSource<'_>, url: &str) -> Result<BTreeSet<String>, String> {
         // curl expands the range in brackets to that many requests, each on a new connection.
-        let said = self
-            .world
-            .curl(asker, &format!("{url}?[1-{QUESTIONS}]"))
-            .output()?;
+        let said = self.world.curl(asker, &format!("{url}?[1-{QUESTIONS}]")).output()?;
         let names: Vec<String> = said.lines().map(str::to_owned).collect();
-        if names.len() == QUESTIONS {
-            Ok(names.into_iter().collect())
-        } else {
-            Err(said)
-        }
+        if names.len() == QUESTIONS { Ok(names.into_iter().collect()) } else { Err(said) }
     }
 
     fn everybody_reaches_a_cluster_address(&self) {
@@ -163,11 +152,7 @@ impl Fixture {
         for asker in self.everybody() {
             wait::until("every endpoint answers", SOON, || {
                 let seen = self.who_answers(asker, &name)?;
-                if seen == all {
-                    Ok(())
-                } else {
-                    Err(format!("{seen:?}"))
-                }
+                if seen == all { Ok(()) } else { Err(format!("{seen:?}")) }
             });
         }
         let who = self.url("one", "who");
@@ -201,12 +186,7 @@ impl Fixture {
     fn a_pod_reaches_itself(&self) {
         let name = self.url("one", "name");
         let said = CurlOutcome::Said("p1".to_owned());
-        self.until(
-            "a pod is its own",
-            RequestSource::Pod(&self.pods[1]),
-            &name,
-            &said,
-        );
+        self.until("a pod is its own", RequestSource::Pod(&self.pods[1]), &name, &said);
     }
 
     fn node_ports_lead_in_from_outside(&self) {
@@ -228,10 +208,7 @@ impl Fixture {
             assert_eq!(seen, CurlOutcome::TimedOut, "another node may serve");
             // The external traffic policy applies only to clients outside the cluster.
             let said = CurlOutcome::Said("p1".to_owned());
-            for asker in [
-                RequestSource::Host(node),
-                RequestSource::Pod(&self.pods[node]),
-            ] {
+            for asker in [RequestSource::Host(node), RequestSource::Pod(&self.pods[node])] {
                 self.until("from inside by any node", asker, &name, &said);
             }
         }
@@ -284,9 +261,7 @@ impl Fixture {
     /// Sets the label by which the test Services select a pod.
     fn label(&self, pod: &str, value: &Value) {
         let patch = json!({"metadata": {"labels": {EVERYWHERE.0: value}}});
-        let said = self
-            .api
-            .send(&Call::merge(&format!("{PODS}/{pod}"), &patch));
+        let said = self.api.send(&Call::merge(&format!("{PODS}/{pod}"), &patch));
         assert_eq!(said.status, 200, "{}", said.text());
     }
 
@@ -305,37 +280,21 @@ impl Fixture {
         for (name, expected) in [("all-named", &all), ("alias", &alias)] {
             wait::until(&format!("{name} is known"), SOON, || {
                 let seen = dig(name);
-                if seen == *expected {
-                    Ok(())
-                } else {
-                    Err(format!("{seen:?}"))
-                }
+                if seen == *expected { Ok(()) } else { Err(format!("{seen:?}")) }
             });
         }
         for (host, port) in [("all", 80), ("all-named", PORT), ("alias", 80)] {
-            let seen = self
-                .world
-                .curl(RequestSource::Pod(pod), &url(host, port, "name"));
+            let seen = self.world.curl(RequestSource::Pod(pod), &url(host, port, "name"));
             let seen = seen.output();
-            assert!(
-                seen.as_ref().is_ok_and(|seen| seen.starts_with('p')),
-                "{host}: {seen:?}"
-            );
+            assert!(seen.as_ref().is_ok_and(|seen| seen.starts_with('p')), "{host}: {seen:?}");
         }
     }
 
     fn pods_reach_the_servers(&self) {
         for pod in &self.pods {
             // An anonymous request gets an authentication error, which shows that an API server responded.
-            let args = [
-                "--no-fail",
-                "--insecure",
-                "https://kubernetes.default.svc/api/v1/pods",
-            ];
-            let seen = self
-                .world
-                .curl_with(RequestSource::Pod(pod), &args)
-                .output();
+            let args = ["--no-fail", "--insecure", "https://kubernetes.default.svc/api/v1/pods"];
+            let seen = self.world.curl_with(RequestSource::Pod(pod), &args).output();
             assert!(
                 seen.as_ref()
                     .is_ok_and(|seen| seen.contains("Unauthorized") || seen.contains("Forbidden")),
@@ -369,9 +328,7 @@ impl Fixture {
         let node_port = self.url_on(0, "nobody", "name");
         let askers = self.everybody().map(|asker| (asker, &inside));
         for (asker, url) in askers.chain([(RequestSource::Host(OUTSIDE), &node_port)]) {
-            let seen = self
-                .world
-                .curl_with(asker, &["--max-time", REFUSED_MAX, url]);
+            let seen = self.world.curl_with(asker, &["--max-time", REFUSED_MAX, url]);
             assert_eq!(seen, CurlOutcome::Refused, "{url}");
         }
     }
@@ -405,9 +362,7 @@ impl Fixture {
                 self.until("the endpoint by hand answers", asker, &url, &said);
             }
         }
-        let gone = self
-            .api
-            .send(&Call::delete(&format!("{ENDPOINTS}/by-hand")));
+        let gone = self.api.send(&Call::delete(&format!("{ENDPOINTS}/by-hand")));
         assert_eq!(gone.status, 200, "{}", gone.text());
         let pod = RequestSource::Pod(&self.pods[0]);
         self.until("nobody is left", pod, &url, &CurlOutcome::Refused);
@@ -434,11 +389,7 @@ impl Fixture {
         wait::until("there is no place for another one", SOON, || {
             let heir = self.api.get(&format!("{PODS}/heir"));
             let scheduled = condition(&heir, "PodScheduled");
-            if scheduled == "False" {
-                Ok(())
-            } else {
-                Err(heir["status"].to_string())
-            }
+            if scheduled == "False" { Ok(()) } else { Err(heir["status"].to_string()) }
         });
         let heir = self.api.get(&format!("{PODS}/heir"));
         let why = "didn't have free ports for the requested pod ports";
@@ -466,8 +417,7 @@ impl Fixture {
         let selector = json!({"app": "shy"});
         let publish = json!({"publishNotReadyAddresses": true});
         for (name, more) in [("shy", json!({})), ("shy-published", publish)] {
-            self.api
-                .create(SERVICES, &service(name, Some(&selector), more));
+            self.api.create(SERVICES, &service(name, Some(&selector), more));
         }
         self.world.create_pod("default", 1, pod);
         let url = |service: &str| format!("http://{}/", self.address(service));
@@ -512,11 +462,7 @@ impl Fixture {
     fn a_udp_client_is_led_to_the_endpoint_that_is_left(&self) {
         let ports = json!([{"port": 53, "targetPort": UDP_PORT, "protocol": "UDP"}]);
         let selector = json!({"set": "udp"});
-        let created = service(
-            "udp",
-            Some(&selector),
-            json!({"type": "NodePort", "ports": ports}),
-        );
+        let created = service("udp", Some(&selector), json!({"type": "NodePort", "ports": ports}));
         self.api.create(SERVICES, &created);
         let server = udp_address(&self.address("udp"), &json!(53));
         let client = UdpClient::new(&self.pods[0].namespace(), server);

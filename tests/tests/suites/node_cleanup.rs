@@ -107,13 +107,7 @@ impl Dev {
         let data = folder.path().join(name);
         let flags: Vec<String> = flags.iter().map(|&flag| flag.to_owned()).collect();
         let process = start(folder.path(), 1, &data, &flags);
-        Self {
-            data,
-            flags,
-            starts: 1,
-            process,
-            folder,
-        }
+        Self { data, flags, starts: 1, process, folder }
     }
 
     fn restart(&mut self) {
@@ -126,11 +120,7 @@ impl Dev {
         wait::until("the API is up", UP_MAX, || {
             let log = self.process.log();
             // Once the log shows this line, the kubeconfig is from the current start and not from an earlier one.
-            if log.contains("Ctrl-C") && kubeconfig.is_file() {
-                Ok(())
-            } else {
-                Err(log)
-            }
+            if log.contains("Ctrl-C") && kubeconfig.is_file() { Ok(()) } else { Err(log) }
         });
         Api::new(Identity::of(&kubeconfig))
     }
@@ -145,11 +135,7 @@ impl Dev {
         wait::until("the pod runs", PODS_MAX, || {
             let pods = api.get(PODS);
             let ready = items(&pods).any(|pod| condition(pod, "Ready") == "True");
-            if ready {
-                Ok(())
-            } else {
-                Err(items(&pods).map(summary).collect::<String>())
-            }
+            if ready { Ok(()) } else { Err(items(&pods).map(summary).collect::<String>()) }
         });
     }
 
@@ -233,16 +219,11 @@ mod full {
         cluster.docker.busybox_image(given::BUSYBOX);
         let script = "echo -n x >> /data/starts; exec sleep 86400";
         let set = given::stateful_set("db", script, "replicated", "64Mi");
-        cluster
-            .api()
-            .create("/apis/apps/v1/namespaces/default/statefulsets", &set);
+        cluster.api().create("/apis/apps/v1/namespaces/default/statefulsets", &set);
         let dirs = ["agents/node-1", "agents/node-2"].map(|dir| cluster.data().join(dir));
         let found = || {
             let processes = dirs.iter().flat_map(|dir| copies::processes(dir)).count();
-            (
-                processes,
-                dirs.iter().flat_map(|dir| copies::mounts(dir)).count(),
-            )
+            (processes, dirs.iter().flat_map(|dir| copies::mounts(dir)).count())
         };
         let shows = |cluster: &Cluster, line: &str, expected: &str| {
             wait::until(line, RECOVERY_MAX, || {

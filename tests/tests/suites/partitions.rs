@@ -17,10 +17,7 @@ fn a_leader_that_is_cut_off_refuses_and_the_others_go_on() {
     let hosts = cluster.hosts();
     let leader = cluster.leader();
     let others: Vec<usize> = (0..3).filter(|number| *number != leader).collect();
-    let identities: Vec<_> = others
-        .iter()
-        .map(|number| cluster.identity_of(*number))
-        .collect();
+    let identities: Vec<_> = others.iter().map(|number| cluster.identity_of(*number)).collect();
     hosts.isolate(leader);
     let map = given::config_map("lost", "key", "value");
     wait::until("the cut-off leader refuses", ELECTION_MAX, || {
@@ -29,11 +26,7 @@ fn a_leader_that_is_cut_off_refuses_and_the_others_go_on() {
         // Until the isolated leader notices the partition, it cannot know the outcome of the write. It must never
         // report success.
         assert_ne!(answer.status, 201, "{}", answer.text());
-        if answer.status == 503 {
-            Ok(())
-        } else {
-            Err(answer.text())
-        }
+        if answer.status == 503 { Ok(()) } else { Err(answer.text()) }
     });
     let read = cluster.api_of(leader).send(&Call::get(CONFIG_MAPS));
     assert_eq!(read.status, 503, "its state may be old: {}", read.text());
@@ -42,11 +35,7 @@ fn a_leader_that_is_cut_off_refuses_and_the_others_go_on() {
 
     let writers = Writers::start_with_failover(&identities, 4, "cut");
     wait::until("the others go on", ELECTION_MAX, || {
-        if writers.count() > 100 {
-            Ok(())
-        } else {
-            Err(format!("{}", writers.count()))
-        }
+        if writers.count() > 100 { Ok(()) } else { Err(format!("{}", writers.count())) }
     });
     hosts.rejoin(leader);
     wait::until("all hold the same", ELECTION_MAX, || {
@@ -97,9 +86,7 @@ fn without_a_quorum_nothing_is_acknowledged_until_the_network_is_back() {
             _ => Err(answer.text()),
         }
     });
-    let names: Vec<String> = items(&listed)
-        .map(|map| text(&map["metadata"]["name"]))
-        .collect();
+    let names: Vec<String> = items(&listed).map(|map| text(&map["metadata"]["name"])).collect();
     assert!(names.contains(&"before".to_owned()), "{names:?}");
 }
 

@@ -14,48 +14,21 @@ fn containers_get_what_their_pods_ask_for() {
     cluster.docker.busybox_image(BUSYBOX);
     let is_hosts = |kind: &str| {
         let own = std::fs::read_link(format!("/proc/self/ns/{kind}")).expect("a namespace");
-        format!(
-            "[ $(busybox readlink /proc/self/ns/{kind}) = '{}' ]",
-            own.display()
-        )
+        format!("[ $(busybox readlink /proc/self/ns/{kind}) = '{}' ]", own.display())
     };
     let (pid, ipc) = (is_hosts("pid"), is_hosts("ipc"));
     let security = "securityContext";
     let sysctl = json!({"name": "net/ipv4/ip_unprivileged_port_start", "value": "77"});
     let cases: [(&str, Value, &str); 11] = [
-        (
-            "hostPID",
-            false.into(),
-            &format!("[ ${{$}} = 1 ] && ! {ipc}"),
-        ),
+        ("hostPID", false.into(), &format!("[ ${{$}} = 1 ] && ! {ipc}")),
         ("hostPID", true.into(), &pid),
-        (
-            security,
-            json!({"runAsGroup": 33}),
-            "[ $(busybox id -g) = 33 ]",
-        ),
+        (security, json!({"runAsGroup": 33}), "[ $(busybox id -g) = 33 ]"),
         ("hostIPC", true.into(), &ipc),
-        (
-            "shareProcessNamespace",
-            true.into(),
-            &format!("[ ${{$}} != 1 ] && ! {pid}"),
-        ),
+        ("shareProcessNamespace", true.into(), &format!("[ ${{$}} != 1 ] && ! {pid}")),
         (security, json!({"seLinuxOptions": {}}), "true"),
-        (
-            security,
-            json!({"seLinuxOptions": {"user": "system_u", "role": "system_r"}}),
-            "true",
-        ),
-        (
-            security,
-            json!({"seLinuxOptions": {"level": "s0", "type": "spc_t"}}),
-            "true",
-        ),
-        (
-            security,
-            json!({"seccompProfile": {"type": "Unconfined"}}),
-            "true",
-        ),
+        (security, json!({"seLinuxOptions": {"user": "system_u", "role": "system_r"}}), "true"),
+        (security, json!({"seLinuxOptions": {"level": "s0", "type": "spc_t"}}), "true"),
+        (security, json!({"seccompProfile": {"type": "Unconfined"}}), "true"),
         (
             security,
             json!({"supplementalGroups": [4711]}),
@@ -68,10 +41,7 @@ fn containers_get_what_their_pods_ask_for() {
         ),
     ];
     for (number, (field, value, check)) in cases.iter().enumerate() {
-        let mut pod = given::pod(
-            &format!("p{number}"),
-            &format!("{check} && echo -n so >/v/word"),
-        );
+        let mut pod = given::pod(&format!("p{number}"), &format!("{check} && echo -n so >/v/word"));
         let spec = &mut pod["spec"];
         spec[field] = value.clone();
         spec["restartPolicy"] = "Never".into();
@@ -86,9 +56,7 @@ fn containers_get_what_their_pods_ask_for() {
         wait::until(&format!("{field}: {value}"), PODS_MAX, || {
             let pod = cluster.api().get(&format!("{PODS}/p{number}"));
             let ended = &pod["status"]["containerStatuses"][0]["state"]["terminated"];
-            (ended["message"] == "so")
-                .then_some(())
-                .ok_or_else(|| summary(&pod))
+            (ended["message"] == "so").then_some(()).ok_or_else(|| summary(&pod))
         });
     }
 }
@@ -98,14 +66,9 @@ fn containers_have_their_images_user_but_not_its_health_check() {
     const IMAGE: &str = "skiff-test/checked:1";
     let mut cluster = Cluster::server();
     // Start the agent with a relative path as its data directory.
-    let (node, folder) = (
-        format!("{}-1", cluster.prefix),
-        format!("{}/", cluster.temp_dir().display()),
-    );
-    let args = cluster
-        .agent_args(&node)
-        .into_iter()
-        .map(|arg| arg.replace(&folder, ""));
+    let (node, folder) =
+        (format!("{}-1", cluster.prefix), format!("{}/", cluster.temp_dir().display()));
+    let args = cluster.agent_args(&node).into_iter().map(|arg| arg.replace(&folder, ""));
     let mut agent = std::process::Command::new(skiff_tests::skiff::binary());
     cluster.start_agent(&node, agent.args(args).current_dir(&folder));
     let docker = &cluster.docker;
@@ -144,29 +107,20 @@ fn containers_have_their_images_user_but_not_its_health_check() {
 fn replace_and_patch_win_against_controllers() {
     let cluster = Cluster::server();
     let file = |replicas| {
-        cluster.file(
-            "web.json",
-            &given::deployment("web", replicas, FOREVER).to_string(),
-        )
+        cluster.file("web.json", &given::deployment("web", replicas, FOREVER).to_string())
     };
     cluster.skiff(&format!("create -f {}", file(1))).ok();
     let replicas = || {
-        cluster
-            .api()
-            .get("/apis/apps/v1/namespaces/default/deployments/web")["spec"]["replicas"]
+        cluster.api().get("/apis/apps/v1/namespaces/default/deployments/web")["spec"]["replicas"]
             .clone()
     };
     for round in 0..20 {
         let line = match round % 4 {
             0 => format!("replace -f {}", file(round)),
-            1 => format!(
-                "patch deploy/web -p {}",
-                json!({"spec": {"replicas": round}})
-            ),
-            2 => format!(
-                "patch deploy/web --type=merge -p {}",
-                json!({"spec": {"replicas": round}})
-            ),
+            1 => format!("patch deploy/web -p {}", json!({"spec": {"replicas": round}})),
+            2 => {
+                format!("patch deploy/web --type=merge -p {}", json!({"spec": {"replicas": round}}))
+            }
             _ => format!("scale deploy/web --replicas={round}"),
         };
         cluster.skiff(&line).ok();
@@ -174,9 +128,7 @@ fn replace_and_patch_win_against_controllers() {
     }
     cluster.skiff("scale deploy/web --replicas=0").ok();
     for flag in ["-w", "--watch=false"] {
-        let said = cluster
-            .skiff(&format!("rollout status {flag} deploy/web"))
-            .ok();
+        let said = cluster.skiff(&format!("rollout status {flag} deploy/web")).ok();
         assert!(said.contains("successfully rolled out"), "{said}");
     }
 }
@@ -194,9 +146,7 @@ fn a_nodes_lease_has_an_owner_and_a_watch_sees_its_renewals() {
         assert!(lease[field].is_string(), "{field}: {lease}");
     }
     let from = text(&list["metadata"]["resourceVersion"]);
-    let watch = Call::get(&format!(
-        "{leases}?watch=1&timeoutSeconds=5&resourceVersion={from}"
-    ));
+    let watch = Call::get(&format!("{leases}?watch=1&timeoutSeconds=5&resourceVersion={from}"));
     let renewal: Value = wait::until("a watch reports a renewal", PODS_MAX, || {
         let events = api.send(&watch).text();
         serde_json::from_str(events.lines().next().unwrap_or_default()).map_err(|_| events.clone())
@@ -242,23 +192,14 @@ fn the_command_line_explains_and_finds_built_in_and_custom_kinds() {
         "scope": "Namespaced", "versions": [version("v1"), version("v2")],
         "names": {"plural": "gears", "kind": "Gear", "categories": ["parts", "all"]}}});
     let api = cluster.api();
-    api.create(
-        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-        &definition,
-    );
+    api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &definition);
     let gear = json!({"apiVersion": "shop.test/v1", "kind": "Gear", "metadata": {"name": "g"}, "teeth": 12});
     api.create("/apis/shop.test/v1/namespaces/default/gears", &gear);
     let cases = [
         ("explain pods", "  spec\t<PodSpec>\n"),
-        (
-            "explain po.spec.containers",
-            "FIELD: containers <[]Container>",
-        ),
+        ("explain po.spec.containers", "FIELD: containers <[]Container>"),
         ("explain po.spec.containers", "  name\t<string> -required-"),
-        (
-            "explain deploy.spec.strategy --recursive",
-            "\n    maxSurge\t<IntOrString>",
-        ),
+        ("explain deploy.spec.strategy --recursive", "\n    maxSurge\t<IntOrString>"),
         ("explain gears", "  teeth\t<integer>\n    How many.\n"),
         ("get gear g -o go-template={{.teeth}}", "12"),
         ("get parts -o name", "gear.shop.test/g"),

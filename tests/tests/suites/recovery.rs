@@ -67,15 +67,11 @@ fn one_server_that_is_left_goes_on_with_everything_and_others_join_it() {
 
 /// Starts background writers and waits until many of their writes are acknowledged.
 fn write(cluster: &Cluster) -> Writers {
-    let servers: Vec<_> = (0..cluster.count())
-        .map(|number| cluster.identity_of(number))
-        .collect();
+    let servers: Vec<_> = (0..cluster.count()).map(|number| cluster.identity_of(number)).collect();
     let writers = Writers::start_with_failover(&servers, WRITERS, "before");
     wait::until("writes are acknowledged", UP_MAX, || {
         let count = writers.count();
-        (count > WRITES)
-            .then_some(())
-            .ok_or_else(|| format!("{count}"))
+        (count > WRITES).then_some(()).ok_or_else(|| format!("{count}"))
     });
     writers
 }
@@ -119,13 +115,7 @@ fn recover(cluster: &Cluster, lost: &[String]) {
     let done = recover("--yes");
     let words = format!("up to log entry {last}; resourceVersions continue at");
     assert!(done.contains(&words), "{words}: {done}");
-    assert!(
-        done.contains("Never start another server with its old data"),
-        "{done}"
-    );
+    assert!(done.contains("Never start another server with its old data"), "{done}");
     let again = recover("--yes");
-    assert!(
-        again.contains("is already the only member of its cluster"),
-        "{again}"
-    );
+    assert!(again.contains("is already the only member of its cluster"), "{again}");
 }

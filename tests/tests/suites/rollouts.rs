@@ -51,11 +51,7 @@ fn pods_that_end_at_once_lose_no_request() {
     let node = format!("n{}", NODES - 1);
     let api = world.cluster.api();
     let unschedulable = format!("/api/v1/nodes/{node}");
-    patch(
-        &api,
-        &unschedulable,
-        &json!({"spec": {"unschedulable": true}}),
-    );
+    patch(&api, &unschedulable, &json!({"spec": {"unschedulable": true}}));
     api.create(DEPLOYMENTS, &deployment());
     let service = json!({"metadata": {"name": "web"}, "spec": {"selector": {"app": "web"},
         "ports": [{"port": 80, "targetPort": PORT}]}});
@@ -76,10 +72,7 @@ fn pods_that_end_at_once_lose_no_request() {
     for address in [&address, &gateway] {
         let url = format!("http://{address}/");
         wait::until("the service is reached", WHOLE_MAX, || {
-            world
-                .curl(RequestSource::Pod(&client), &url)
-                .output()
-                .map(drop)
+            world.curl(RequestSource::Pod(&client), &url).output().map(drop)
         });
     }
 

@@ -20,37 +20,14 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 fn wrong_objects_are_refused(api: &Api) {
     wait_for(api, CLASSES, "system-node-critical");
-    api.create(
-        CLASSES,
-        &json!({"metadata": {"name": "usual"}, "globalDefault": true}),
-    );
+    api.create(CLASSES, &json!({"metadata": {"name": "usual"}, "globalDefault": true}));
     let cases = [
-        (
-            PODS,
-            json!({"spec": {"priorityClassName": "x"}}),
-            "no PriorityClass with name x",
-        ),
-        (
-            PODS,
-            json!({"spec": {"topologySpreadConstraints": [{}]}}),
-            "maxSkew",
-        ),
-        (
-            CLASSES,
-            json!({"globalDefault": true}),
-            "usual is already marked",
-        ),
+        (PODS, json!({"spec": {"priorityClassName": "x"}}), "no PriorityClass with name x"),
+        (PODS, json!({"spec": {"topologySpreadConstraints": [{}]}}), "maxSkew"),
+        (CLASSES, json!({"globalDefault": true}), "usual is already marked"),
         (GROUPS, json!({"spec": {}}), "exactly one of"),
-        (
-            GROUPS,
-            json!({"spec": {"schedulingPolicy": {"gang": {}}}}),
-            "minCount",
-        ),
-        (
-            GROUPS,
-            json!({"spec": {"disruptionMode": {"all": {}}}}),
-            "not supported",
-        ),
+        (GROUPS, json!({"spec": {"schedulingPolicy": {"gang": {}}}}), "minCount"),
+        (GROUPS, json!({"spec": {"disruptionMode": {"all": {}}}}), "not supported"),
     ];
     for (path, mut object, words) in cases {
         object["metadata"]["name"] = "wrong".into();
@@ -65,10 +42,7 @@ fn away_from_the_gang() -> Value {
 }
 
 fn nodes(pods: &[Value]) -> Vec<String> {
-    let mut nodes: Vec<_> = pods
-        .iter()
-        .map(|pod| text(&pod["spec"]["nodeName"]))
-        .collect();
+    let mut nodes: Vec<_> = pods.iter().map(|pod| text(&pod["spec"]["nodeName"])).collect();
     nodes.sort();
     nodes
 }
@@ -107,28 +81,19 @@ mod full {
         let both = nodes(&world.cluster.wait_for_pods("default", "app=gang", 2));
         assert_eq!(both, ["n0", "n1"]);
         assert_eq!(
-            condition(
-                &api.get(&format!("{GROUPS}/gang")),
-                "PodGroupInitiallyScheduled"
-            ),
+            condition(&api.get(&format!("{GROUPS}/gang")), "PodGroupInitiallyScheduled"),
             "True"
         );
 
         let budget = json!({"minAvailable": 2, "selector": {"matchLabels": {"app": "gang"}}});
-        api.create(
-            BUDGETS,
-            &json!({"metadata": {"name": "gang"}, "spec": budget}),
-        );
+        api.create(BUDGETS, &json!({"metadata": {"name": "gang"}, "spec": budget}));
         api.create(CLASSES, &json!({"metadata": {"name": "high"}, "value": 9}));
         let mut urgent = given::pod("urgent", given::FOREVER);
         urgent["spec"]["priorityClassName"] = "high".into();
         urgent["spec"]["affinity"] = away_from_the_gang();
         assert_eq!(api.create(PODS, &urgent)["spec"]["priority"], 9);
         wait_for(&api, PODS, "No preemption: The disruption budget gang");
-        let relax = Call::merge(
-            &format!("{BUDGETS}/gang"),
-            &json!({"spec": {"minAvailable": 1}}),
-        );
+        let relax = Call::merge(&format!("{BUDGETS}/gang"), &json!({"spec": {"minAvailable": 1}}));
         assert_eq!(api.send(&relax).status, 200);
         world.cluster.wait_for_pods("default", "app=urgent", 1);
         wait_for(&api, EVENTS, "Preempted by pod");
@@ -137,9 +102,7 @@ mod full {
         wait_for(&api, EVENTS, "Rebalanced");
         wait::until("each node has a replica", WAIT_MAX, || {
             let found = nodes(&world.cluster.pods("default", "app=web"));
-            (found == ["n0", "n1", "n2"])
-                .then_some(())
-                .ok_or(format!("{found:?}"))
+            (found == ["n0", "n1", "n2"]).then_some(()).ok_or(format!("{found:?}"))
         });
     }
 }

@@ -17,9 +17,7 @@ const WRITERS: usize = 6;
 const ELECTION_MAX: Duration = Duration::from_secs(60);
 
 fn everybody(cluster: &Cluster) -> Vec<Identity> {
-    (0..cluster.count())
-        .map(|number| cluster.identity_of(number))
-        .collect()
+    (0..cluster.count()).map(|number| cluster.identity_of(number)).collect()
 }
 
 /// Waits until at least one more write is acknowledged, and returns how long that took.
@@ -27,11 +25,7 @@ fn go_on(writers: &Writers, what: &str) -> Duration {
     let (before, began) = (writers.count(), Instant::now());
     wait::until(&format!("writes go on {what}"), ELECTION_MAX, || {
         let now = writers.count();
-        if now > before {
-            Ok(())
-        } else {
-            Err(format!("{now} are acknowledged"))
-        }
+        if now > before { Ok(()) } else { Err(format!("{now} are acknowledged")) }
     });
     began.elapsed()
 }
@@ -45,11 +39,7 @@ fn leaders_are_killed_under_load_and_nothing_acknowledged_is_lost() {
         wait::pause(Duration::from_millis(50 + round * 173 % 400));
         let leader = cluster.leader();
         // In every third round, kill a follower instead of the leader.
-        let victim = if round % 3 == 2 {
-            (leader + 1) % 3
-        } else {
-            leader
-        };
+        let victim = if round % 3 == 2 { (leader + 1) % 3 } else { leader };
         cluster.process(victim).kill();
         go_on(&writers, "without the killed one");
         cluster.start_server_again(victim);
@@ -115,11 +105,7 @@ fn every_server_takes_writes_and_answers_reads_that_see_them() {
     for number in 0..3 {
         let answer = cluster.api_of(number).send(&Call::get(&ahead));
         assert_eq!(answer.status, 504, "{}", answer.text());
-        assert!(
-            answer.message().contains("Too large resource version"),
-            "{}",
-            answer.message()
-        );
+        assert!(answer.message().contains("Too large resource version"), "{}", answer.message());
     }
 }
 
@@ -130,11 +116,7 @@ fn a_server_that_lost_its_disk_is_replaced() {
     go_on(&writers, "at first");
     let victim = (cluster.leader() + 1) % 3;
     // Do not pick server 0, because all other servers use its address in `--join`.
-    let victim = if victim == 0 {
-        (cluster.leader() + 2) % 3
-    } else {
-        victim
-    };
+    let victim = if victim == 0 { (cluster.leader() + 2) % 3 } else { victim };
     cluster.lose_server(victim);
     let status = cluster.status().expect("a status");
     let name = members(&status)
@@ -180,10 +162,7 @@ fn damage(cluster: &Cluster, number: usize) {
     used.sort();
     let log = used.first().expect("a segment in use");
     let mut bytes = fs::read(log).expect("read the log");
-    let end = bytes
-        .iter()
-        .rposition(|byte| *byte != 0)
-        .expect("not empty");
+    let end = bytes.iter().rposition(|byte| *byte != 0).expect("not empty");
     // Frames are padded to sectors of 512 bytes. The start of a sector is never padding, which no checksum covers.
     for byte in bytes.iter_mut().skip(end / 2 / 512 * 512).take(16) {
         *byte ^= 0xFF;
@@ -203,11 +182,7 @@ fn removals_that_would_lose_the_quorum_are_refused_with_a_message() {
         let silent = members(&status)
             .find(|member| member["address"] == address)
             .is_some_and(|member| member["active"] == false);
-        if silent {
-            Ok(())
-        } else {
-            Err(status.to_string())
-        }
+        if silent { Ok(()) } else { Err(status.to_string()) }
     });
     let status = cluster.status().expect("a status");
     let name_of = |number: usize| {
@@ -217,13 +192,9 @@ fn removals_that_would_lose_the_quorum_are_refused_with_a_message() {
             .map(|member| text(&member["name"]))
             .expect("listed")
     };
-    let words = cluster
-        .skiff_at(leader, &format!("cluster remove {}", name_of(alive)))
-        .refused();
+    let words = cluster.skiff_at(leader, &format!("cluster remove {}", name_of(alive))).refused();
     assert!(words.contains("all writes would fail"), "{words}");
-    cluster
-        .skiff_at(leader, &format!("cluster remove {}", name_of(dead)))
-        .ok();
+    cluster.skiff_at(leader, &format!("cluster remove {}", name_of(dead))).ok();
     cluster.wait_for_voters(2);
 }
 
@@ -280,10 +251,7 @@ mod full {
         }
         let log_bytes: u64 = fs::read_dir(cluster.data_of(away).join("db/log"))
             .expect("the log's folder")
-            .map(|file| {
-                file.and_then(|file| file.metadata())
-                    .map_or(0, |of| of.len())
-            })
+            .map(|file| file.and_then(|file| file.metadata()).map_or(0, |of| of.len()))
             .sum();
         assert!(log_bytes < 200 << 20, "54 MB took {log_bytes} bytes of log");
     }
@@ -339,24 +307,17 @@ mod full {
         let scaled = skiff_tests::skiff::skiff(&other, "scale deployment/web --replicas=4");
         scaled.ok();
         let pods = wait::until("four pods are Ready", Duration::from_secs(30), || {
-            let list = cluster
-                .api_of(1)
-                .try_send(&Call::get("/api/v1/namespaces/default/pods"))?
-                .json();
+            let list =
+                cluster.api_of(1).try_send(&Call::get("/api/v1/namespaces/default/pods"))?.json();
             let ready = items(&list)
                 .filter(|pod| skiff_tests::cluster::condition(pod, "Ready") == "True")
                 .cloned()
                 .collect::<Vec<_>>();
-            if ready.len() == 4 {
-                Ok(ready)
-            } else {
-                Err(format!("{} are", ready.len()))
-            }
+            if ready.len() == 4 { Ok(ready) } else { Err(format!("{} are", ready.len())) }
         });
         for pod in &before {
-            let after = pods
-                .iter()
-                .find(|other| other["metadata"]["uid"] == pod["metadata"]["uid"]);
+            let after =
+                pods.iter().find(|other| other["metadata"]["uid"] == pod["metadata"]["uid"]);
             let after = after.unwrap_or_else(|| panic!("{} was replaced", pod["metadata"]["name"]));
             assert_eq!(after["status"]["containerStatuses"][0]["restartCount"], 0);
         }

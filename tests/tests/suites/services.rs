@@ -51,27 +51,18 @@ fn services_that_are_created_together_share_nothing() {
         let found = all.iter().filter_map(|service| service.pointer(pointer));
         found.map(Value::to_string).collect::<BTreeSet<_>>().len()
     };
-    assert_eq!(
-        all.len(),
-        WRITERS * EACH + 1,
-        "and the one of the API servers"
-    );
+    assert_eq!(all.len(), WRITERS * EACH + 1, "and the one of the API servers");
     assert_eq!(distinct("/spec/clusterIP"), WRITERS * EACH + 1);
     assert_eq!(distinct("/spec/ports/0/nodePort"), WRITERS * EACH);
 
-    let taken = all
-        .iter()
-        .find_map(|service| service.pointer("/spec/ports/0/nodePort"));
+    let taken = all.iter().find_map(|service| service.pointer("/spec/ports/0/nodePort"));
     let mut greedy = service("greedy", "NodePort");
     greedy["spec"]["ports"][0]["nodePort"] = taken.unwrap().clone();
     greedy["spec"]["clusterIP"] = all[0]["spec"]["clusterIP"].clone();
     let refused = api.send(&Call::post(SERVICES, &greedy));
     assert_eq!(refused.status, 422, "{}", refused.text());
     let message = refused.message();
-    for words in [
-        "provided IP is already allocated",
-        "provided port is already allocated",
-    ] {
+    for words in ["provided IP is already allocated", "provided port is already allocated"] {
         assert!(message.contains(words), "{message}");
     }
 
@@ -79,11 +70,7 @@ fn services_that_are_created_together_share_nothing() {
     let given = api.create(&dry, &service("dry", "ClusterIP"));
     assert!(given["spec"]["clusterIP"].is_string(), "{given}");
     let path = format!("{SERVICES}/dry");
-    assert_eq!(
-        api.send(&Call::get(&path)).status,
-        404,
-        "nothing was written"
-    );
+    assert_eq!(api.send(&Call::get(&path)).status, 404, "nothing was written");
 }
 
 #[test]
@@ -105,20 +92,11 @@ fn the_api_service_is_there_from_the_start() {
 
 /// The endpoints of the Service `web`, as `name+` if ready and `name-` if not.
 fn endpoints(api: &Api) -> BTreeSet<String> {
-    let listed = api.get(&format!(
-        "{SLICES}?labelSelector=kubernetes.io/service-name=web"
-    ));
+    let listed = api.get(&format!("{SLICES}?labelSelector=kubernetes.io/service-name=web"));
     let endpoints = items(&listed).flat_map(|slice| slice["endpoints"].as_array().cloned());
     let spell = |endpoint: Value| {
-        let sign = if endpoint["conditions"]["ready"] == true {
-            '+'
-        } else {
-            '-'
-        };
-        format!(
-            "{}{sign}",
-            endpoint["targetRef"]["name"].as_str().unwrap_or("?")
-        )
+        let sign = if endpoint["conditions"]["ready"] == true { '+' } else { '-' };
+        format!("{}{sign}", endpoint["targetRef"]["name"].as_str().unwrap_or("?"))
     };
     endpoints.flatten().map(spell).collect()
 }
@@ -133,48 +111,28 @@ fn endpoints_follow_the_pods() {
     api.create("/apis/apps/v1/namespaces/default/deployments", &web);
     let pods = cluster.wait_for_pods("default", "app=web", 3);
     let named = |pods: &[Value]| -> BTreeSet<String> {
-        let names = pods
-            .iter()
-            .map(|pod| pod["metadata"]["name"].as_str().unwrap_or("?"));
+        let names = pods.iter().map(|pod| pod["metadata"]["name"].as_str().unwrap_or("?"));
         names.map(|name| format!("{name}+")).collect()
     };
     wait::until("all pods are endpoints", PODS_MAX, || {
         let found = endpoints(&api);
-        if found == named(&pods) {
-            Ok(())
-        } else {
-            Err(format!("{found:?}"))
-        }
+        if found == named(&pods) { Ok(()) } else { Err(format!("{found:?}")) }
     });
     let scaled = json!({"spec": {"replicas": 1}});
-    let answer = api.send(&Call::merge(
-        "/apis/apps/v1/namespaces/default/deployments/web",
-        &scaled,
-    ));
+    let answer =
+        api.send(&Call::merge("/apis/apps/v1/namespaces/default/deployments/web", &scaled));
     assert_eq!(answer.status, 200, "{}", answer.text());
     wait::until("those that went are no endpoints", PODS_MAX, || {
         let found = endpoints(&api);
-        if found.len() == 1 {
-            Ok(())
-        } else {
-            Err(format!("{found:?}"))
-        }
+        if found.len() == 1 { Ok(()) } else { Err(format!("{found:?}")) }
     });
     wait::until("Endpoints mirror them", RECONCILE_MAX, || {
         let mirrored = api.get("/api/v1/namespaces/default/endpoints/web");
-        let addresses = mirrored["subsets"][0]["addresses"]
-            .as_array()
-            .map_or(0, Vec::len);
-        if addresses == 1 {
-            Ok(())
-        } else {
-            Err(mirrored.to_string())
-        }
+        let addresses = mirrored["subsets"][0]["addresses"].as_array().map_or(0, Vec::len);
+        if addresses == 1 { Ok(()) } else { Err(mirrored.to_string()) }
     });
     let node = api.get("/api/v1/nodes");
-    let cidr = items(&node)
-        .next()
-        .map(|node| node["spec"]["podCIDR"].clone());
+    let cidr = items(&node).next().map(|node| node["spec"]["podCIDR"].clone());
     let first = cluster.pod_cidr().replace("/16", "/24");
     assert_eq!(cidr, Some(first.into()));
 }
@@ -194,10 +152,7 @@ fn policies_are_enforced_on_new_pods_before_they_start() {
     let policy = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
         "metadata": {"name": "nothing-goes-out"}, "spec": {"policyTypes": ["Egress"],
             "podSelector": {"matchLabels": {"kept": "yes"}}}});
-    api.create(
-        "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies",
-        &policy,
-    );
+    api.create("/apis/networking.k8s.io/v1/namespaces/default/networkpolicies", &policy);
     // The script exits with code 7 if the connection succeeds, which means that the policy was not enforced.
     let script = format!("busybox nc -w 2 {address} 8080 </dev/null && exit 7; exit 0");
     let pod = |name: &str, kept: &str| {

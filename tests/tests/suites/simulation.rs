@@ -65,19 +65,10 @@ fn the_first_seeds_of_the_volume_reach_failovers_and_find_nothing() {
         said.out
     };
     let summaries: Vec<String> = (1..=5).map(run).collect();
-    for what in [
-        "flushes",
-        "failovers",
-        "resyncs",
-        "faults during resyncs",
-        "expansions",
-    ] {
+    for what in ["flushes", "failovers", "resyncs", "faults during resyncs", "expansions"] {
         let has_reached =
             |line: &String| line.contains(what) && !line.contains(&format!(" 0 {what}"));
-        assert!(
-            summaries.iter().any(has_reached),
-            "no {what}: {summaries:#?}"
-        );
+        assert!(summaries.iter().any(has_reached), "no {what}: {summaries:#?}");
     }
     assert_eq!(run(1), summaries[0], "a seed must replay identically");
 }
@@ -100,11 +91,7 @@ mod full {
 
     #[test]
     fn clients_must_be_told_the_truth() {
-        is_noticed(
-            "CallUnknownFailed",
-            "--faults partition,transfer",
-            &[LINEARIZABLE],
-        );
+        is_noticed("CallUnknownFailed", "--faults partition,transfer", &[LINEARIZABLE]);
         is_noticed("StaleRead", "", &[LINEARIZABLE, WATCHES]);
         // With this bug, a deposed leader tells an agent that its pod no longer exists, and the agent never retries.
         is_noticed("RefuseUnsure", "--faults pause", &[HEALED, ACKNOWLEDGED]);
@@ -132,11 +119,7 @@ mod full {
         for (mistake, faults, by) in [
             ("IgnoreLease", "partition", "never runs in two places"),
             ("EvictUnguarded", "slow-disk", "eviction never violates"),
-            (
-                "AllocateUnguarded",
-                "slow-disk",
-                "Services share no address",
-            ),
+            ("AllocateUnguarded", "slow-disk", "Services share no address"),
             ("ForgetIndexes", "loss", "completes only once"),
             ("ForgetSchedule", "loss", "one Job per scheduled time"),
             ("ForgetOrder", "loss", "in ascending order"),
@@ -144,30 +127,18 @@ mod full {
             ("ShareClaims", "crash", "never has two writers"),
             ("PreemptEquals", "loss", "equal or higher priority"),
         ] {
-            is_noticed(
-                mistake,
-                &format!("--workload stack --faults {faults}"),
-                &[by],
-            );
+            is_noticed(mistake, &format!("--workload stack --faults {faults}"), &[by]);
         }
     }
 
     #[test]
     fn acknowledged_writes_must_be_durable_and_consistent() {
-        is_noticed(
-            "AcknowledgeBeforeSync",
-            "",
-            &[ALIVE, AGREEMENT, ACKNOWLEDGED],
-        );
+        is_noticed("AcknowledgeBeforeSync", "", &[ALIVE, AGREEMENT, ACKNOWLEDGED]);
         // The log may detect the missing frame, and stop the server, before the server votes twice.
         is_noticed("ForgetVote", "--faults crash,torn-write", &[ALIVE, LEADERS]);
         is_noticed("ForgetDisk", "", &[ALIVE, AGREEMENT, LEADERS, ACKNOWLEDGED]);
         // Agents also act on uncommitted writes, so this bug can violate `HEALED` too.
-        is_noticed(
-            "AcknowledgeBeforeCommit",
-            "",
-            &[ACKNOWLEDGED, LINEARIZABLE, HEALED],
-        );
+        is_noticed("AcknowledgeBeforeCommit", "", &[ACKNOWLEDGED, LINEARIZABLE, HEALED]);
         is_noticed("SkipEntry", "", &[AGREEMENT, "the resourceVersion grows"]);
     }
 
@@ -175,23 +146,11 @@ mod full {
     fn a_replicated_volume_must_keep_its_promises() {
         for (mistake, faults, by) in [
             ("SkipVolumeSync", "loss", "write to a volume is lost"),
-            (
-                "ConfirmOldEpoch",
-                "partition",
-                "a volume never has two writers",
-            ),
+            ("ConfirmOldEpoch", "partition", "a volume never has two writers"),
             ("SkipResyncBlock", "crash", "called in sync is identical"),
-            (
-                "IgnoreVolumeHistory",
-                "rollback,crash",
-                "a disk snapshot lacks",
-            ),
+            ("IgnoreVolumeHistory", "rollback,crash", "a disk snapshot lacks"),
         ] {
-            is_noticed(
-                mistake,
-                &format!("--workload volume --faults {faults}"),
-                &[by],
-            );
+            is_noticed(mistake, &format!("--workload volume --faults {faults}"), &[by]);
         }
     }
 

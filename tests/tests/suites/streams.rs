@@ -39,14 +39,12 @@ fn sessions_work_with_every_client() {
         }
     }
     scene.row("skiff", "bash late_reader.sh $K $POD");
-    tokio::runtime::Runtime::new()
-        .expect("a runtime")
-        .block_on(async {
-            timeout(PODS_MAX, kube_rs(&scene.pods(), &scene.pod))
-                .await
-                .expect("in time")
-                .expect("kube-rs works");
-        });
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        timeout(PODS_MAX, kube_rs(&scene.pods(), &scene.pod))
+            .await
+            .expect("in time")
+            .expect("kube-rs works");
+    });
 }
 
 #[test]
@@ -110,10 +108,8 @@ impl Scene {
     /// Runs one case, written as `SHELL COMMAND => EXPECTED OUTPUT`, with the given client.
     fn row(&self, client: &str, row: &str) {
         let (line, words) = row.split_once(" => ").unwrap_or((row, ""));
-        let (name, kubeconfig) = (
-            client.replace('.', "-"),
-            self.cluster.kubeconfig_of(self.follower),
-        );
+        let (name, kubeconfig) =
+            (client.replace('.', "-"), self.cluster.kubeconfig_of(self.follower));
         let (program, pod, began) = (program(client), &self.pod, Instant::now());
         let line = format!("K={program:?} POD={pod} N={name} KUBECONFIG={kubeconfig:?}; {line}");
         let said = shell(&self.cluster, "python", &line);
@@ -132,18 +128,8 @@ impl Scene {
             .stdout(Stdio::piped())
             .spawn()
             .expect("the client starts");
-        child
-            .stdin
-            .as_mut()
-            .expect("a pipe")
-            .write_all(b"x")
-            .expect("write");
-        child
-            .stdout
-            .as_mut()
-            .expect("a pipe")
-            .read_exact(&mut [0])
-            .expect("an echo");
+        child.stdin.as_mut().expect("a pipe").write_all(b"x").expect("write");
+        child.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("an echo");
         child
     }
 }
@@ -163,14 +149,8 @@ fn new_pods(scene: &Scene) {
             "echo 'echo $((6 * 7))!' | $K run $N -i --image=$IMAGE --restart=Never -- sh => 42!",
         );
     }
-    scene.row(
-        new,
-        "python terminal.py $K run tty -it --image=$IMAGE --restart=Never -- sh",
-    );
-    scene.row(
-        ours,
-        "python terminal.py $K debug tty -it --image=$IMAGE -- sh",
-    );
+    scene.row(new, "python terminal.py $K run tty -it --image=$IMAGE --restart=Never -- sh");
+    scene.row(ours, "python terminal.py $K debug tty -it --image=$IMAGE -- sh");
     scene.row(
         ours,
         "$K debug tty --copy-to=copy --attach --image=$IMAGE -- cat /proc/1/comm => pause",
@@ -187,32 +167,17 @@ fn new_pods(scene: &Scene) {
 
 fn proxy(scene: &Scene) {
     let api = scene.cluster.api_of(scene.follower);
-    let path = |rest: &str| {
-        format!(
-            "/api/v1/namespaces/default/{}",
-            rest.replace("POD", &scene.pod)
-        )
-    };
+    let path =
+        |rest: &str| format!("/api/v1/namespaces/default/{}", rest.replace("POD", &scene.pod));
     let cases = [
         (Call::get(&path("services/host:web/proxy/")), 200, "ahoy"),
-        (
-            Call::post(&path("pods/POD/proxy/cgi-bin/echo?a=%20"), &json!(7)),
-            200,
-            "POST a=%20 7",
-        ),
+        (Call::post(&path("pods/POD/proxy/cgi-bin/echo?a=%20"), &json!(7)), 200, "POST a=%20 7"),
         (Call::get(&path("pods/POD:81/proxy/")), 503, "refused"),
-        (
-            Call::get(&path("pods/POD/portforward")),
-            400,
-            "Upgrade request required",
-        ),
+        (Call::get(&path("pods/POD/portforward")), 400, "Upgrade request required"),
     ];
     for (call, status, words) in cases {
         let answer = api.send(&call);
-        assert!(
-            answer.status == status && answer.text().contains(words),
-            "{call:?}: {answer:?}"
-        );
+        assert!(answer.status == status && answer.text().contains(words), "{call:?}: {answer:?}");
     }
 }
 
@@ -220,16 +185,11 @@ type Pods = Api<k8s_openapi::api::core::v1::Pod>;
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
 fn with_input() -> AttachParams {
-    AttachParams::default()
-        .container("main")
-        .stdin(true)
-        .stderr(false)
+    AttachParams::default().container("main").stdin(true).stderr(false)
 }
 
 async fn kube_rs(pods: &Pods, pod: &str) -> Outcome {
-    let mut copy = pods
-        .exec(pod, ["sh", "-c", "cat >/www/copied; exit 5"], &with_input())
-        .await?;
+    let mut copy = pods.exec(pod, ["sh", "-c", "cat >/www/copied; exit 5"], &with_input()).await?;
     let mut input = copy.stdin().ok_or("no input")?;
     input.write_all(b"by kube-rs").await?;
     input.shutdown().await?;
@@ -268,14 +228,8 @@ async fn crowd(pods: &Pods, scene: &Scene) -> Outcome {
         pipes.push((session, input, output));
     }
     println!("{:.1?} for {SESSIONS} sessions", began.elapsed());
-    scene.row(
-        "skiff",
-        &format!("$K exec $POD -- pidof cat | wc -w => {SESSIONS}"),
-    );
-    scene.row(
-        "skiff",
-        "$K exec -i $POD -- cat <tree/noise | cmp - tree/noise",
-    );
+    scene.row("skiff", &format!("$K exec $POD -- pidof cat | wc -w => {SESSIONS}"));
+    scene.row("skiff", "$K exec -i $POD -- cat <tree/noise | cmp - tree/noise");
     scene.wait_for_exec_count(SESSIONS);
     drop(pipes);
     for mut child in stalled {
@@ -302,13 +256,7 @@ fn losses(scene: &mut Scene) {
     scene.cluster.add_agent(&scene.node);
     scene.wait_for_exec();
     let clients = CLIENTS.map(|client| scene.cat(client));
-    assert!(
-        scene
-            .cluster
-            .process(scene.follower)
-            .terminate(UP_MAX)
-            .success()
-    );
+    assert!(scene.cluster.process(scene.follower).terminate(UP_MAX).success());
     // Skip the oldest kubectl: it uses SPDY, and treats a closed connection as success.
     assert_eq!(clients.map(succeeded)[1..], [false; 2]);
     scene.cluster.start_server_again(scene.follower);
@@ -322,14 +270,12 @@ mod full {
     #[test]
     fn sessions_survive_load_and_end_with_their_agent_or_server() {
         let mut scene = Scene::new();
-        tokio::runtime::Runtime::new()
-            .expect("a runtime")
-            .block_on(async {
-                timeout(2 * PODS_MAX, crowd(&scene.pods(), &scene))
-                    .await
-                    .expect("in time")
-                    .expect("every session answers");
-            });
+        tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+            timeout(2 * PODS_MAX, crowd(&scene.pods(), &scene))
+                .await
+                .expect("in time")
+                .expect("every session answers");
+        });
         losses(&mut scene);
     }
 }

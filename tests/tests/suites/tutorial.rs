@@ -38,9 +38,7 @@ fn the_tutorial_works_as_written() {
                 wait::until(&script, UP_MAX, || session.run(&script, &shown));
             }
             Step::Run { script, shown } => {
-                session
-                    .run(&script, &shown)
-                    .unwrap_or_else(|why| panic!("{why}"));
+                session.run(&script, &shown).unwrap_or_else(|why| panic!("{why}"));
             }
             Step::Text(text) if text.contains("Press Ctrl-C") => session.stop_cluster(),
             Step::Text(_) => {}
@@ -127,23 +125,15 @@ impl Session {
     /// Runs `skiff dev` in the second terminal, and waits for its output.
     fn start_cluster(&mut self, script: &str, shown: &str) {
         let mut command = self.terminal.shell(&format!("exec {script}"));
-        command
-            .env("SKIFF_LISTEN", &self.api)
-            .env("SKIFF_POD_CIDR", &self.pods);
+        command.env("SKIFF_LISTEN", &self.api).env("SKIFF_POD_CIDR", &self.pods);
         let dev = Process::start("dev", &mut command, self.terminal.home());
         let dev = self.dev.insert(dev);
         // The log also has standard error, where warnings about the machine may appear between the lines.
         let shown: String = shown.lines().map(|line| format!("...\n{line}\n")).collect();
-        wait::until("skiff dev is up", 3 * UP_MAX, || {
-            compare(&shown, &dev.log())
-        });
+        wait::until("skiff dev is up", 3 * UP_MAX, || compare(&shown, &dev.log()));
         self.instance = Some(instance_label(&self.data()));
         let kubeconfig = self.data().join("admin.kubeconfig");
-        let nodes = run(self
-            .terminal
-            .shell("skiff get nodes")
-            .env("KUBECONFIG", kubeconfig))
-        .ok();
+        let nodes = run(self.terminal.shell("skiff get nodes").env("KUBECONFIG", kubeconfig)).ok();
         assert!(nodes.contains(" Ready "), "the banner came early: {nodes}");
     }
 
@@ -158,11 +148,7 @@ impl Drop for Session {
     fn drop(&mut self) {
         self.dev = None;
         let (docker, data) = (DockerCli::default(), self.data());
-        let started = || {
-            data.join("agent.token")
-                .exists()
-                .then(|| instance_label(&data))
-        };
+        let started = || data.join("agent.token").exists().then(|| instance_label(&data));
         if let Some(instance) = self.instance.take().or_else(started) {
             clean_up(&docker, &instance, &data, &self.pods);
         }

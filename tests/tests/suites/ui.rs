@@ -29,20 +29,14 @@ fn lose(browser: &Browser, path: &str, losses: &[&str]) {
 
 fn curl(url: &str, args: &[&str]) -> String {
     skiff::run(
-        Command::new("curl")
-            .args(["-si", "--noproxy", "*", "--max-time", "5", url])
-            .args(args),
+        Command::new("curl").args(["-si", "--noproxy", "*", "--max-time", "5", url]).args(args),
     )
     .out
 }
 
 /// Checks that no text has become markup, that no script has failed, and that the page fits a narrow window.
 fn inspect(browser: &Browser, name: &str) {
-    assert_eq!(
-        browser.evaluate("document.querySelector('#injected')"),
-        json!(null),
-        "{name}"
-    );
+    assert_eq!(browser.evaluate("document.querySelector('#injected')"), json!(null), "{name}");
     assert_eq!(json!(browser.errors()), json!([]), "{name}");
     browser.screenshot(name);
     browser.evaluate("document.documentElement.setAttribute('data-theme', 'dark')");
@@ -71,18 +65,9 @@ fn requests_need_the_token_and_the_right_host_and_origin() {
     let login = |code: &str| curl(&format!("{origin}/login"), &["-d", code]);
     assert!(login("guess").starts_with("HTTP/1.1 401"));
     let accepted = login(&code);
-    assert!(
-        accepted.contains("default-src 'self'") && !accepted.contains("cookie"),
-        "{accepted}"
-    );
-    assert!(
-        login(&code).starts_with("HTTP/1.1 401"),
-        "a code works once"
-    );
-    let token = &*format!(
-        "Authorization: Bearer {}",
-        accepted.lines().next_back().unwrap()
-    );
+    assert!(accepted.contains("default-src 'self'") && !accepted.contains("cookie"), "{accepted}");
+    assert!(login(&code).starts_with("HTTP/1.1 401"), "a code works once");
+    let token = &*format!("Authorization: Bearer {}", accepted.lines().next_back().unwrap());
     for (path, headers, status) in [
         ("api/action", [token, &format!("Origin: {origin}")], "200"),
         ("api/action", [token, "Origin: http://127.0.0.1:1"], "403"),
@@ -94,14 +79,9 @@ fn requests_need_the_token_and_the_right_host_and_origin() {
         ("api/logs", ["A: b", "A: b"], "401"),
         ("api/terminal", ["A: b", "A: b"], "401"),
     ] {
-        let said = curl(
-            &format!("{origin}/{path}"),
-            &["-d", "/", "-H", headers[0], "-H", headers[1]],
-        );
-        assert!(
-            said.starts_with(&format!("HTTP/1.1 {status}")),
-            "{path} {headers:?}: {said}"
-        );
+        let said =
+            curl(&format!("{origin}/{path}"), &["-d", "/", "-H", headers[0], "-H", headers[1]]);
+        assert!(said.starts_with(&format!("HTTP/1.1 {status}")), "{path} {headers:?}: {said}");
     }
 }
 
@@ -121,11 +101,7 @@ fn every_page_and_action_works() {
     cluster.add_agent_with(&main, &[&format!("--gateway={gateway}")]);
     cluster.add_agent(&spare);
     cluster.wait_for_nodes(2);
-    cluster
-        .skiff(&format!(
-            "label node {main} node-restriction.kubernetes.io/gateway=true"
-        ))
-        .ok();
+    cluster.skiff(&format!("label node {main} node-restriction.kubernetes.io/gateway=true")).ok();
     let mut web = given::deployment(
         "web",
         2,
@@ -144,23 +120,13 @@ fn every_page_and_action_works() {
     objects.extend((100..160).map(|number| given::config_map(&format!("c{number}"), "a", HOSTILE)));
     cluster.apply(&objects);
     let (_ui, origin, code) = start_ui(&cluster.kubeconfig(), cluster.temp_dir());
-    let mut scene = Scene {
-        browser: Browser::start(cluster.temp_dir()),
-        cluster,
-        origin,
-        spare,
-    };
+    let mut scene = Scene { browser: Browser::start(cluster.temp_dir()), cluster, origin, spare };
     scene.browser.open(&scene.origin);
     scene.browser.sees("#login:not([hidden])", "Log in");
-    scene
-        .browser
-        .open(&format!("{}/#login={code}", scene.origin));
+    scene.browser.open(&format!("{}/#login={code}", scene.origin));
     scene.browser.sees("main > :first-child", "All is well.");
     scene.browser.sees("#risks", "skiff alert add");
-    assert_eq!(
-        scene.browser.evaluate("location.hash + document.cookie"),
-        ""
-    );
+    assert_eq!(scene.browser.evaluate("location.hash + document.cookie"), "");
     scene.workload();
     scene.actions();
     scene.lists(&main);
@@ -199,10 +165,8 @@ impl Scene {
         self.tab("Logs");
         browser.open(&text(&browser.evaluate("location.href")));
         for pod in self.cluster.pods("default", "app=web") {
-            browser.sees(
-                ".log",
-                &format!("{}/main hello {HOSTILE}", text(&pod["metadata"]["name"])),
-            );
+            browser
+                .sees(".log", &format!("{}/main hello {HOSTILE}", text(&pod["metadata"]["name"])));
         }
         self.inspect("logs");
         self.tab("Terminal");
@@ -269,10 +233,7 @@ impl Scene {
         browser.sees("ins", "absent:1");
         self.inspect("changes");
         browser.press("ga");
-        browser.sees(
-            "main > :first-child",
-            "Image pull failing: Deployment default/web",
-        );
+        browser.sees("main > :first-child", "Image pull failing: Deployment default/web");
         browser.press("gh");
         browser.sees("td", "skiff ui edit");
         self.inspect("history");
@@ -324,10 +285,7 @@ impl Scene {
         }
         self.tab("YAML");
         browser.sees("pre", "key: (hidden)");
-        assert_eq!(
-            browser.evaluate("document.body.innerHTML.includes('aHVudGVy')"),
-            false
-        );
+        assert_eq!(browser.evaluate("document.body.innerHTML.includes('aHVudGVy')"), false);
         browser.click("Configuration");
         browser.click("Next");
         browser.sees("tbody tr:first-child", "c150");
@@ -369,7 +327,6 @@ impl Scene {
         self.inspect("stale");
         self.cluster.start_server_again(leader);
         self.cluster.start_server_again((leader + 1) % 3);
-        self.browser
-            .sees("#app:not(.stale) .tiles > :first-child", "3 / 3");
+        self.browser.sees("#app:not(.stale) .tiles > :first-child", "3 / 3");
     }
 }

@@ -26,9 +26,7 @@ fn says(said: &CommandOutput, code: i32, all: &[&str]) {
 
 /// The objects in a namespace, after the namespace itself.
 fn within(namespace: &str, mut objects: Vec<Value>) -> Vec<Value> {
-    objects
-        .iter_mut()
-        .for_each(|one| one["metadata"]["namespace"] = namespace.into());
+    objects.iter_mut().for_each(|one| one["metadata"]["namespace"] = namespace.into());
     objects.insert(
         0,
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}),
@@ -41,13 +39,7 @@ fn object(version: &str, kind: &str, name: &str, field: &str, value: Value) -> V
 }
 
 fn secret(password: &str) -> Value {
-    object(
-        "v1",
-        "Secret",
-        "db",
-        "stringData",
-        json!({"password": password}),
-    )
+    object("v1", "Secret", "db", "stringData", json!({"password": password}))
 }
 
 fn time(cluster: &Cluster) -> String {
@@ -147,11 +139,7 @@ fn undo_random_sequences(seeds: std::ops::Range<u64>) {
         assert!(!earlier.is_empty());
         for (before, command) in earlier.into_iter().rev() {
             let plan = cluster.skiff("undo --yes").ok();
-            assert_eq!(
-                specs(&cluster, &namespace),
-                before,
-                "seed {seed}, {command:?}\n{plan}"
-            );
+            assert_eq!(specs(&cluster, &namespace), before, "seed {seed}, {command:?}\n{plan}");
         }
         says(&cluster.skiff("undo --yes"), 1, &["no command"]);
     }
@@ -172,12 +160,7 @@ fn an_undo_is_atomic_and_survives_a_leader_change_and_a_damaged_journal_stops_no
         .into_iter()
         .max_by_key(|one| one.minor)
         .unwrap();
-    kubectl
-        .run(&format!(
-            "apply -f {}",
-            cluster.manifest(&version(2, "new"))
-        ))
-        .ok();
+    kubectl.run(&format!("apply -f {}", cluster.manifest(&version(2, "new")))).ok();
     let applied = last_id(&cluster);
     cluster.skiff("label deploy/web team=a").ok();
     cluster.skiff("scale deploy/web --replicas 5").ok();
@@ -193,31 +176,19 @@ fn an_undo_is_atomic_and_survives_a_leader_change_and_a_damaged_journal_stops_no
         ],
     );
     says(&cluster.skiff("get cm settings -o yaml"), 0, &["mode: new"]);
-    says(
-        &cluster.skiff("undo"),
-        1,
-        &["spec.replicas: 5 -> 2", "use --yes"],
-    );
+    says(&cluster.skiff("undo"), 1, &["spec.replicas: 5 -> 2", "use --yes"]);
     cluster.skiff("undo --yes").ok();
     says(
         &cluster.skiff(&format!("undo {applied} --yes")),
         0,
-        &[
-            "kubectl",
-            "data.mode: \"new\" -> \"old\"",
-            "spec.replicas: 2 -> 1",
-        ],
+        &["kubectl", "data.mode: \"new\" -> \"old\"", "spec.replicas: 2 -> 1"],
     );
     says(
         &cluster.skiff(&format!("undo {} --yes", last_id(&cluster))),
         0,
         &["spec.replicas: 1 -> 2"],
     );
-    says(
-        &cluster.skiff(&format!("undo {created} --yes")),
-        1,
-        &["metadata.labels.team"],
-    );
+    says(&cluster.skiff(&format!("undo {created} --yes")), 1, &["metadata.labels.team"]);
     says(&cluster.skiff("history"), 0, &["skiff scale (undone)"]);
     says(
         &cluster.skiff("history deploy/web"),
@@ -235,16 +206,8 @@ fn an_undo_is_atomic_and_survives_a_leader_change_and_a_damaged_journal_stops_no
             .for_each(|file| fs::write(file.unwrap().path(), "damaged").unwrap());
     }
     cluster.skiff("delete cm settings").ok();
-    says(
-        &cluster.skiff("get cm --at 1h"),
-        1,
-        &["reaches back only to"],
-    );
-    says(
-        &cluster.skiff("undo --yes"),
-        0,
-        &["create ConfigMap default/settings"],
-    );
+    says(&cluster.skiff("get cm --at 1h"), 1, &["reaches back only to"]);
+    says(&cluster.skiff("undo --yes"), 0, &["create ConfigMap default/settings"]);
 }
 
 #[test]
@@ -267,32 +230,16 @@ fn an_undo_keeps_to_its_namespace_and_deletes_no_claim_unseen() {
     assert!(exists("pvc/data -n a"));
     cluster.skiff(&format!("undo {id} -n a --yes")).ok();
     wait::until("the claim is gone", PODS_MAX, || {
-        (!exists("pvc/data -n a"))
-            .then_some(())
-            .ok_or_else(String::new)
+        (!exists("pvc/data -n a")).then_some(()).ok_or_else(String::new)
     });
 
     let both = ["b", "c"].map(|namespace| within(namespace, vec![secret("both")]));
     cluster.apply(&both.concat());
-    says(
-        &cluster.skiff("undo -n b --yes"),
-        1,
-        &["outside namespace b"],
-    );
+    says(&cluster.skiff("undo -n b --yes"), 1, &["outside namespace b"]);
     assert!(exists("secret/db -n b") && exists("secret/db -n c"));
-    let role = object(
-        "rbac.authorization.k8s.io/v1",
-        "ClusterRole",
-        "r",
-        "rules",
-        json!([]),
-    );
+    let role = object("rbac.authorization.k8s.io/v1", "ClusterRole", "r", "rules", json!([]));
     cluster.apply(&[within("b", vec![secret("role")]), vec![role]].concat());
-    says(
-        &cluster.skiff("undo -n b --yes"),
-        1,
-        &["changed ClusterRole r"],
-    );
+    says(&cluster.skiff("undo -n b --yes"), 1, &["changed ClusterRole r"]);
 }
 
 #[test]
@@ -318,48 +265,26 @@ fn a_definition_returns_with_its_objects_and_their_dependents() {
     cluster.apply(&both[..1]);
     let defined = last_id(&cluster);
     cluster.apply(&both);
-    says(
-        &cluster.skiff(&format!("undo {defined} --yes")),
-        1,
-        &["contains Cog default/c"],
-    );
+    says(&cluster.skiff(&format!("undo {defined} --yes")), 1, &["contains Cog default/c"]);
     let uid = || cluster.skiff("get cog c -o jsonpath={.metadata.uid}").ok();
     let mut owned = secret("generated");
     owned["metadata"]["ownerReferences"] =
         json!([{"apiVersion": "a.example/v1", "kind": "Cog", "name": "c", "uid": uid()}]);
     cluster.apply(&[owned]);
-    cluster
-        .skiff(r#"patch cog c --type merge -p {"status":{"turns":7}}"#)
-        .ok();
+    cluster.skiff(r#"patch cog c --type merge -p {"status":{"turns":7}}"#).ok();
     let then = time(&cluster);
     cluster.skiff("delete crd cogs.a.example").ok();
-    says(
-        &cluster.skiff(&format!("get cog c -o yaml --at {then}")),
-        0,
-        &["teeth: 9"],
-    );
-    says(
-        &cluster.skiff(&format!("get cogs --at {then}")),
-        0,
-        &["NAME"],
-    );
-    says(
-        &cluster.skiff("undo --yes"),
-        0,
-        &["create Cog default/c", "create Secret default/db"],
-    );
+    says(&cluster.skiff(&format!("get cog c -o yaml --at {then}")), 0, &["teeth: 9"]);
+    says(&cluster.skiff(&format!("get cogs --at {then}")), 0, &["NAME"]);
+    says(&cluster.skiff("undo --yes"), 0, &["create Cog default/c", "create Secret default/db"]);
     assert_eq!(
-        cluster
-            .skiff("get secret db -o jsonpath={.metadata.ownerReferences[0].uid}")
-            .ok(),
+        cluster.skiff("get secret db -o jsonpath={.metadata.ownerReferences[0].uid}").ok(),
         uid()
     );
     says(&cluster.skiff("get cog c -o yaml"), 0, &["turns: 7"]);
     let patch =
         json!([{"op": "add", "path": "/spec/versions/0/subresources", "value": {"status": {}}}]);
-    cluster
-        .skiff(&format!("patch crd cogs.a.example --type json -p {patch}"))
-        .ok();
+    cluster.skiff(&format!("patch crd cogs.a.example --type json -p {patch}")).ok();
     cluster.skiff("delete cog c").ok();
     says(&cluster.skiff("undo --yes"), 0, &["without its status"]);
 }
@@ -367,10 +292,7 @@ fn a_definition_returns_with_its_objects_and_their_dependents() {
 #[test]
 fn users_see_and_undo_only_what_their_roles_allow() {
     let cluster = Cluster::server();
-    cluster.apply(&within(
-        "shop",
-        vec![given::config_map("former-tenant", "a", "b")],
-    ));
+    cluster.apply(&within("shop", vec![given::config_map("former-tenant", "a", "b")]));
     let former = time(&cluster);
     cluster.skiff("delete ns shop").ok();
     let (viewer, editor) = {
@@ -378,10 +300,7 @@ fn users_see_and_undo_only_what_their_roles_allow() {
             "shop",
             vec![secret("old"), given::deployment("web", 1, given::FOREVER)],
         ));
-        (
-            cluster.user("vic", "view", "shop"),
-            cluster.user("eda", "edit", "shop"),
-        )
+        (cluster.user("vic", "view", "shop"), cluster.user("eda", "edit", "shop"))
     };
     let then = time(&cluster);
     cluster.apply(&within("shop", vec![secret("new")]));
@@ -397,32 +316,16 @@ fn users_see_and_undo_only_what_their_roles_allow() {
     ] {
         says(&skiff(user, &format!("-n shop {line}")), 1, &["Forbidden"]);
     }
-    says(
-        &skiff(&viewer, &format!("-n shop get deploy --at {then}")),
-        0,
-        &["web"],
-    );
+    says(&skiff(&viewer, &format!("-n shop get deploy --at {then}")), 0, &["web"]);
     assert_eq!(skiff(&viewer, "history").ok(), "");
-    says(
-        &skiff(&viewer, &format!("undo {rotated} --yes")),
-        1,
-        &["no command"],
-    );
-    says(
-        &skiff(&editor, &format!("undo {} --yes", last_id(&cluster))),
-        1,
-        &["no command"],
-    );
+    says(&skiff(&viewer, &format!("undo {rotated} --yes")), 1, &["no command"]);
+    says(&skiff(&editor, &format!("undo {} --yes", last_id(&cluster))), 1, &["no command"]);
     let listed = skiff(&editor, "history -o json").ok();
     assert!(
         listed.contains("web") && !listed.contains("bank") && !listed.contains("former"),
         "{listed}"
     );
-    says(
-        &skiff(&editor, "-n shop history secret/db --show-secrets"),
-        0,
-        &["\"b2xk\" -> \"bmV3\""],
-    );
+    says(&skiff(&editor, "-n shop history secret/db --show-secrets"), 0, &["\"b2xk\" -> \"bmV3\""]);
     says(
         &skiff(&editor, &format!("undo {rotated} --yes")),
         0,
@@ -450,58 +353,31 @@ fn plans_change_nothing_and_a_deleted_namespace_returns_with_its_rows() {
     says(
         &plan_file(&shop(given::FOREVER)),
         2,
-        &[
-            "create Namespace shop",
-            "shop/web: start 2 pods",
-            "shop/db: start 1 pod",
-            "cannot know",
-        ],
+        &["create Namespace shop", "shop/web: start 2 pods", "shop/db: start 1 pod", "cannot know"],
     );
     says(&cluster.skiff("get ns shop"), 1, &["not found"]);
     cluster.apply(&shop(given::FOREVER));
     let database = Client::in_pod(&cluster, "shop", "db-0");
     database.wait_until_up();
-    database
-        .sql("create table orders as select generate_series(1, 100) id")
-        .unwrap();
-    wait::until("the shop is healthy", PODS_MAX, || {
-        cluster.skiff("why ns/shop").result()
-    });
+    database.sql("create table orders as select generate_series(1, 100) id").unwrap();
+    wait::until("the shop is healthy", PODS_MAX, || cluster.skiff("why ns/shop").result());
 
-    let node = cluster
-        .skiff("get pod db-0 -n shop -o jsonpath={.spec.nodeName}")
-        .ok();
+    let node = cluster.skiff("get pod db-0 -n shop -o jsonpath={.spec.nodeName}").ok();
     says(&plan_file(&shop(given::FOREVER)), 0, &["No changes."]);
     says(
         &plan_file(&shop("sleep 1")),
         2,
-        &[
-            "containers[main].command",
-            "stop 2 pods",
-            "2 now, 2 at the lowest, 2 afterwards",
-        ],
+        &["containers[main].command", "stop 2 pods", "2 now, 2 at the lowest, 2 afterwards"],
     );
-    says(
-        &plan_file(&[given::config_map("Bad_Name", "a", "b")]),
-        1,
-        &["Bad_Name"],
-    );
+    says(&plan_file(&[given::config_map("Bad_Name", "a", "b")]), 1, &["Bad_Name"]);
     says(&plan("--scale deploy/web=230"), 3, &["Too many pods"]);
-    says(
-        &plan(&format!("--drain {node}")),
-        3,
-        &["shop/db: 1 pod pending"],
-    );
+    says(&plan(&format!("--drain {node}")), 3, &["shop/db: 1 pod pending"]);
     says(
         &plan(&format!("--without-node {node}")),
         3,
         &["shop/db: 1 now, 0 at the lowest, 0 afterwards"],
     );
-    says(
-        &plan("--delete ns/shop"),
-        2,
-        &["delete StatefulSet shop/db", "moves to the trash"],
-    );
+    says(&plan("--delete ns/shop"), 2, &["delete StatefulSet shop/db", "moves to the trash"]);
 
     cluster.skiff("delete ns shop --wait=false").ok();
     says(
@@ -518,33 +394,19 @@ fn plans_change_nothing_and_a_deleted_namespace_returns_with_its_rows() {
     says(&cluster.skiff("undo --yes"), 0, &["gets its data back"]);
     let policy =
         json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}});
-    cluster
-        .skiff(&format!("patch sts db -n shop -p {policy}"))
-        .ok();
+    cluster.skiff(&format!("patch sts db -n shop -p {policy}")).ok();
     database.wait_until_up();
     cluster.skiff("scale sts/db -n shop --replicas 0").ok();
-    cluster
-        .skiff("wait pvc/data-db-0 -n shop --for delete --timeout 90s")
-        .ok();
+    cluster.skiff("wait pvc/data-db-0 -n shop --for delete --timeout 90s").ok();
     says(&cluster.skiff("undo --yes"), 0, &["gets its data back"]);
     database.wait_until_up();
     let then = time(&cluster);
     cluster.skiff("delete ns shop --wait=false").ok();
-    let plan = cluster
-        .skiff(&format!("undo ns/shop --to {then} --yes"))
-        .ok();
-    assert!(
-        plan.contains("gets its data back") && !plan.contains("trash-"),
-        "{plan}"
-    );
+    let plan = cluster.skiff(&format!("undo ns/shop --to {then} --yes")).ok();
+    assert!(plan.contains("gets its data back") && !plan.contains("trash-"), "{plan}");
     database.wait_until_up();
-    assert_eq!(
-        database.sql("select sum(id) from orders").unwrap().trim(),
-        "5050"
-    );
-    wait::until("the shop is healthy again", PODS_MAX, || {
-        cluster.skiff("why ns/shop").result()
-    });
+    assert_eq!(database.sql("select sum(id) from orders").unwrap().trim(), "5050");
+    wait::until("the shop is healthy again", PODS_MAX, || cluster.skiff("why ns/shop").result());
 }
 
 mod full {

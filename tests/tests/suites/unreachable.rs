@@ -36,9 +36,7 @@ impl Fixture {
         let world = World::new(Hosts::new(NODES), NODES, &[]);
         let web = given::deployment("web", REPLICAS, FOREVER);
         world.cluster.api().create(DEPLOYMENTS, &web);
-        world
-            .cluster
-            .wait_for_pods("default", "app=web", REPLICAS as usize);
+        world.cluster.wait_for_pods("default", "app=web", REPLICAS as usize);
         // Each node also starts with one pod that has no owner.
         assert_eq!(world.pods().len(), NODES);
         let before = running(&world);
@@ -138,10 +136,7 @@ fn running(world: &World) -> BTreeMap<String, String> {
 
 fn ready_of(world: &World, node: usize) -> Value {
     let node = world.cluster.api().get(&format!("/api/v1/nodes/n{node}"));
-    let conditions = node["status"]["conditions"]
-        .as_array()
-        .into_iter()
-        .flatten();
+    let conditions = node["status"]["conditions"].as_array().into_iter().flatten();
     let mut ready = conditions.filter(|condition| condition["type"] == "Ready");
     ready.next().cloned().unwrap_or_default()
 }

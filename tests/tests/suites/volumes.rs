@@ -75,10 +75,7 @@ fn grown(cluster: &Cluster) {
     for (size, status) in [("1Gi", 200), ("1Mi", 422)] {
         let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
         assert_eq!(
-            cluster
-                .api()
-                .send(&Call::merge(&format!("{CLAIMS}/data"), &patch))
-                .status,
+            cluster.api().send(&Call::merge(&format!("{CLAIMS}/data"), &patch)).status,
             status
         );
     }
@@ -99,9 +96,7 @@ fn other_sources(cluster: &Cluster, docker: &DockerCli) {
     let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "docker"},
         "provisioner": "docker.skiff.io", "volumeBindingMode": "WaitForFirstConsumer",
         "parameters": {"driver": "local", "type": "tmpfs", "device": "tmpfs"}});
-    cluster
-        .api()
-        .create("/apis/storage.k8s.io/v1/storageclasses", &class);
+    cluster.api().create("/apis/storage.k8s.io/v1/storageclasses", &class);
     let mut user = pod(HOME, "", "busybox grep 'tmpfs /v ' /proc/mounts");
     let template = json!({"spec": claim("", Some("docker"))["spec"]});
     user["spec"]["volumes"][0] =
@@ -117,21 +112,15 @@ fn other_sources(cluster: &Cluster, docker: &DockerCli) {
 
 fn in_a_file(cluster: &Cluster) {
     let file = cluster.file("data.tar", "");
-    cluster
-        .skiff(&format!("volume backup data --to {file}"))
-        .ok();
+    cluster.skiff(&format!("volume backup data --to {file}")).ok();
     let (cut, before) = (cluster.file("cut.tar", ""), volume_of(cluster, "data"));
     fs::write(&cut, &fs::read(&file).expect("the backup")[..1024]).expect("write");
-    let refused = cluster
-        .skiff(&format!("volume restore data --from {cut}"))
-        .refused();
+    let refused = cluster.skiff(&format!("volume restore data --from {cut}")).refused();
     assert!(refused.contains("truncated"), "{refused}");
     assert_eq!(volume_of(cluster, "data")["spec"], before["spec"]);
 
     cluster.api().create(CLAIMS, &claim("twin", None));
-    let said = cluster
-        .skiff(&format!("volume restore twin --from {file} --node {HOME}"))
-        .ok();
+    let said = cluster.skiff(&format!("volume restore twin --from {file} --node {HOME}")).ok();
     assert!(said.contains("s old"), "{said}");
     run(cluster, &pod(HOME, "twin", INTACT));
     // If a volume's directory is missing, it must not be recreated empty.
@@ -140,9 +129,7 @@ fn in_a_file(cluster: &Cluster) {
     shows(cluster, "get events", "directory is not on this node");
     // The pod that waits for the data does not block its restore, which deletes the pod.
     shows(cluster, "describe pvc twin", "DataMissing");
-    cluster
-        .skiff(&format!("volume restore twin --from {file}"))
-        .ok();
+    cluster.skiff(&format!("volume restore twin --from {file}")).ok();
     run(cluster, &pod(HOME, "twin", INTACT));
 }
 
@@ -158,14 +145,11 @@ fn moved(cluster: &Cluster) {
 }
 
 fn in_a_bucket(cluster: &Cluster) {
-    let (secrets, backup) = (
-        "/api/v1/namespaces/kube-system/secrets",
-        "volume backup data --to s3://plain/dä+ta.tar",
-    );
+    let (secrets, backup) =
+        ("/api/v1/namespaces/kube-system/secrets", "volume backup data --to s3://plain/dä+ta.tar");
     let minio = Minio::start();
-    let proxy = Proxy::start(&cluster.hosts().own_address(), &minio.address, |_| {
-        (Fault::None, None)
-    });
+    let proxy =
+        Proxy::start(&cluster.hosts().own_address(), &minio.address, |_| (Fault::None, None));
     let mut secret = bucket::secret(&proxy.endpoint, minio.keys());
     secret["stringData"]["AWS_SECRET_ACCESS_KEY"] = "wrong".into();
     cluster.api().create(secrets, &secret);
@@ -173,45 +157,28 @@ fn in_a_bucket(cluster: &Cluster) {
     assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
     let right = json!({"stringData": minio.keys()});
     assert_eq!(
-        cluster
-            .api()
-            .send(&Call::merge(&format!("{secrets}/skiff-s3"), &right))
-            .status,
+        cluster.api().send(&Call::merge(&format!("{secrets}/skiff-s3"), &right)).status,
         200
     );
     cluster.skiff(backup).ok();
     let said = cluster.skiff("volume restore data").ok();
-    assert!(
-        said.contains("from s3://plain/") && said.contains("s old"),
-        "{said}"
-    );
+    assert!(said.contains("from s3://plain/") && said.contains("s old"), "{said}");
 }
 
 fn node_lost(cluster: &mut Cluster) {
-    cluster
-        .skiff(&format!("volume backup data --to node/{SPARE} --every 1s"))
-        .ok();
+    cluster.skiff(&format!("volume backup data --to node/{SPARE} --every 1s")).ok();
     run(cluster, &pod(AWAY, "data", "echo >/v/late"));
     wait::until("a scheduled backup has the late file", PODS_MAX, || {
         let last =
             text(&volume_of(cluster, "data")["metadata"]["annotations"]["skiff.io/last-backup"]);
-        let copy = cluster
-            .temp_dir()
-            .join(SPARE)
-            .join(last.replace("pv/", "volumes/"));
+        let copy = cluster.temp_dir().join(SPARE).join(last.replace("pv/", "volumes/"));
         copy.join("late").exists().then_some(()).ok_or(last)
     });
     cluster.agent(AWAY).kill();
     shows(cluster, "get pvc data -o yaml", "NodeNotReady");
     let said = cluster.skiff("volume restore data").ok();
-    assert!(
-        said.contains("on node n0") && said.contains("s old"),
-        "{said}"
-    );
-    run(
-        cluster,
-        &pod(SPARE, "data", &format!("[ -f /v/late ] && {INTACT}")),
-    );
+    assert!(said.contains("on node n0") && said.contains("s old"), "{said}");
+    run(cluster, &pod(SPARE, "data", &format!("[ -f /v/late ] && {INTACT}")));
     shows(cluster, "get events", "BackupFailed");
 }
 
@@ -219,13 +186,7 @@ fn reclaimed(cluster: &Cluster) {
     let dir = directory(cluster, SPARE, "data");
     cluster.api().create(PODS, &pod(SPARE, "data", FOREVER));
     let _pods = cluster.wait_for_pods("default", "app=p", 1);
-    assert!(
-        cluster
-            .api()
-            .send(&Call::delete(&format!("{CLAIMS}/data")))
-            .status
-            < 300
-    );
+    assert!(cluster.api().send(&Call::delete(&format!("{CLAIMS}/data"))).status < 300);
     shows(cluster, "get pvc data -o yaml", "InUse");
     assert!(dir.exists());
     cluster.skiff("delete pod p").ok();
@@ -272,9 +233,7 @@ fn gone(what: &str, exists: impl Fn() -> bool) {
 
 fn volume_of(cluster: &Cluster, claim: &str) -> Value {
     let claim = cluster.api().get(&format!("{CLAIMS}/{claim}"));
-    cluster
-        .api()
-        .get(&format!("{VOLUMES}/{}", text(&claim["spec"]["volumeName"])))
+    cluster.api().get(&format!("{VOLUMES}/{}", text(&claim["spec"]["volumeName"])))
 }
 
 fn directory(cluster: &Cluster, node: &str, claim: &str) -> PathBuf {

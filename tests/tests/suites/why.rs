@@ -28,24 +28,14 @@ const GATE_FILES: [&str; 1] = ["tests/why/cases.yaml"];
 /// Runs the selected cases on one cluster, and fails with the mismatches of all.
 fn run_cases(files: &[PathBuf], is_selected: impl Fn(&str) -> bool) {
     let (cluster, site) = Site::start();
-    let mut cases = Vec::from_iter(
-        files
-            .iter()
-            .flat_map(|file| case::read(&site, file, &is_selected)),
-    );
+    let mut cases =
+        Vec::from_iter(files.iter().flat_map(|file| case::read(&site, file, &is_selected)));
     assert!(!cases.is_empty(), "no case is selected");
     let mut names = BTreeSet::new();
     for case in &cases {
-        assert!(
-            names.insert(&case.name),
-            "two cases are named {}",
-            case.name
-        );
+        assert!(names.insert(&case.name), "two cases are named {}", case.name);
     }
-    if cases
-        .iter()
-        .any(|case| case.setup.to_string().contains(site::PROGRAMS))
-    {
+    if cases.iter().any(|case| case.setup.to_string().contains(site::PROGRAMS)) {
         site::import_programs(&cluster.docker);
     }
     cases.sort_by_key(|case| Reverse(case.after()));
@@ -62,15 +52,9 @@ fn run_cases(files: &[PathBuf], is_selected: impl Fn(&str) -> bool) {
     let mismatches: String = std::thread::scope(|scope| {
         let workers = Vec::from_iter((0..CASES_AT_ONCE).map(|_| scope.spawn(work)));
         let outcomes = workers.into_iter().map(|worker| worker.join());
-        outcomes
-            .map(|lines| lines.unwrap_or_else(|_| "a case panicked\n".to_owned()))
-            .collect()
+        outcomes.map(|lines| lines.unwrap_or_else(|_| "a case panicked\n".to_owned())).collect()
     });
-    assert!(
-        mismatches.is_empty(),
-        "of {} cases:\n{mismatches}",
-        cases.len()
-    );
+    assert!(mismatches.is_empty(), "of {} cases:\n{mismatches}", cases.len());
 }
 
 #[test]

@@ -30,11 +30,7 @@ fn the_mirror_is_debians_own_repository() {
     let default = shell("echo $DEBIAN");
     // Without apt, no source is read.
     let has_apt = crate::tools::on_path("apt-get");
-    let own = if has_apt {
-        "http://mirror.example/debian"
-    } else {
-        &default
-    };
+    let own = if has_apt { "http://mirror.example/debian" } else { &default };
     let cases = [
         ("no sources", ":", &*default),
         ("one line", "line http://mirror.example/debian/ bookworm main Debian Debian", own),

@@ -42,13 +42,8 @@ impl Cluster {
     pub(super) fn start(skiff: Installation, servers: usize) -> Done<Self> {
         let folder = demo_dir();
         fs::create_dir_all(&folder).map_err(Failure::file(&folder))?;
-        let mut cluster = Self {
-            skiff,
-            demo_dir: folder,
-            servers,
-            active_server: 0,
-            processes: BTreeMap::new(),
-        };
+        let mut cluster =
+            Self { skiff, demo_dir: folder, servers, active_server: 0, processes: BTreeMap::new() };
         for number in 0..servers {
             cluster.start_server(number)?;
             cluster.until("the API is up", &["get", "namespaces"], |_| true)?;
@@ -56,9 +51,7 @@ impl Cluster {
         if servers > 1 {
             cluster.until("all servers are voters", &["cluster", "status"], |status| {
                 let roles = status.column("ROLE");
-                let votes = roles
-                    .iter()
-                    .filter(|role| ["leader", "voter"].contains(role));
+                let votes = roles.iter().filter(|role| ["leader", "voter"].contains(role));
                 votes.count() == servers
             })?;
         }
@@ -135,9 +128,7 @@ impl Cluster {
 
     /// Path of a server's admin kubeconfig, which points to that server.
     pub(super) fn kubeconfig(&self, number: usize) -> PathBuf {
-        self.demo_dir
-            .join(server_name(number))
-            .join("admin.kubeconfig")
+        self.demo_dir.join(server_name(number)).join("admin.kubeconfig")
     }
 
     fn token(&self, name: &str) -> Done<String> {
@@ -178,10 +169,7 @@ impl Cluster {
     pub(super) fn show_and_wait(&self, args: &[&str]) -> Done {
         let seconds = shell::scaled(WAIT_TIMEOUT).as_secs();
         let mut waiting = self.skiff(args);
-        shell::run_as(
-            &self.skiff(args),
-            waiting.arg(format!("--timeout={seconds}s")),
-        )
+        shell::run_as(&self.skiff(args), waiting.arg(format!("--timeout={seconds}s")))
     }
 
     /// Runs a `skiff` command and returns its output.
@@ -192,9 +180,7 @@ impl Cluster {
     /// Runs a `kubectl` command and shows it with its output.
     pub(super) fn show_kubectl(&self, args: &[&str]) -> Done {
         let mut kubectl = clients::kubectl();
-        run(kubectl
-            .args(args)
-            .env("KUBECONFIG", self.kubeconfig(self.active_server)))
+        run(kubectl.args(args).env("KUBECONFIG", self.kubeconfig(self.active_server)))
     }
 
     /// The sorted IDs of the shop's running containers, including sandboxes.
@@ -264,26 +250,9 @@ impl Cluster {
     /// Leaves the cluster running and prints how to use it.
     pub(super) fn keep(mut self) -> Done {
         let kubeconfig = self.kubeconfig_of_user()?;
-        self.spawn(
-            "ui",
-            &[
-                "ui",
-                "--port",
-                "0",
-                "--kubeconfig",
-                &kubeconfig.to_string_lossy(),
-            ],
-        )?;
+        self.spawn("ui", &["ui", "--port", "0", "--kubeconfig", &kubeconfig.to_string_lossy()])?;
         let log = self.demo_dir.join("ui.log");
-        let link = || {
-            Some(
-                fs::read_to_string(&log)
-                    .ok()?
-                    .split_once('\n')?
-                    .0
-                    .to_owned(),
-            )
-        };
+        let link = || Some(fs::read_to_string(&log).ok()?.split_once('\n')?.0.to_owned());
         self.until_output("the web UI listens", &["version"], |_| link().is_some())?;
         say(&format!(
             "\nThe web UI: {}\nThe link works once, within ten minutes. For another, run `skiff ui`.",
@@ -350,11 +319,7 @@ impl Cluster {
                 let log = self.demo_dir.join(format!("{name}.log"));
                 let said = fs::read_to_string(log).unwrap_or_default();
                 let command = format!("skiff ({name})");
-                return Err(Failure::Exit {
-                    command,
-                    status,
-                    said,
-                });
+                return Err(Failure::Exit { command, status, said });
             }
         }
         Ok(())
@@ -387,10 +352,7 @@ pub(super) fn kill_recorded(path: &Path) -> Done {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     if String::from_utf8_lossy(&line).contains(&*demo_dir().to_string_lossy()) {
         // Use the shell's built-in `kill`: a minimal Debian has no `kill` program.
-        read(&mut command(
-            "sh",
-            ["-c", "kill -KILL \"$0\"", &pid.to_string()],
-        ))?;
+        read(&mut command("sh", ["-c", "kill -KILL \"$0\"", &pid.to_string()]))?;
     }
     Ok(())
 }
@@ -407,10 +369,7 @@ fn clean(folder: &Path) -> Done {
             &["ps", "--all", "--quiet", "--filter", &label],
             &["rm", "--force", "--volumes"],
         )?;
-        remove_all(
-            &["network", "ls", "--quiet", "--filter", &label],
-            &["network", "rm"],
-        )?;
+        remove_all(&["network", "ls", "--quiet", "--filter", &label], &["network", "rm"])?;
     }
     network::remove_rules(&NODES)?;
     if folder.exists() {

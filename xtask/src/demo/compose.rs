@@ -23,21 +23,10 @@ const GRACE: Duration = Duration::from_secs(5);
 const CALLS: usize = 50;
 const KINDS: [&str; 2] = ["new", "kept"];
 /// Prints one line for each call, such as `kept ok`.
-const READ_CALLS: [&str; 6] = [
-    "exec",
-    "--namespace=calls",
-    "deployment/web",
-    "--",
-    "cat",
-    "/calls",
-];
-const API_PODS: [&str; 5] = [
-    "get",
-    "pods",
-    "--namespace=calls",
-    "--selector=app=api",
-    "--output=wide",
-];
+const READ_CALLS: [&str; 6] =
+    ["exec", "--namespace=calls", "deployment/web", "--", "cat", "/calls"];
+const API_PODS: [&str; 5] =
+    ["get", "pods", "--namespace=calls", "--selector=app=api", "--output=wide"];
 
 pub(super) fn prepare() -> Done {
     tools::provide(tools::Need::Busybox)?;
@@ -73,23 +62,14 @@ pub(super) fn show(cluster: &mut Cluster) -> Done {
         let mut rows = pods.column("NODE").into_iter().zip(pods.column("STATUS"));
         rows.any(|(node, status)| node != lost && status == "Running")
     })?;
-    say(&format!(
-        "the replacement runs after {} ms",
-        began.elapsed().as_millis()
-    ));
+    say(&format!("the replacement runs after {} ms", began.elapsed().as_millis()));
     shell::pause(shell::scaled(GRACE));
     let outage = calls(cluster)?;
-    say(&format!(
-        "until {GRACE:?} later: {}",
-        summary(&outage[before..])
-    ));
+    say(&format!("until {GRACE:?} later: {}", summary(&outage[before..])));
     await_calls(cluster, outage.len(), CALLS)?;
     let after = &calls(cluster)?[outage.len()..];
     if after.iter().any(|call| call.ends_with("failed")) {
-        return Err(Failure::Broken(format!(
-            "calls still fail: {}",
-            summary(after)
-        )));
+        return Err(Failure::Broken(format!("calls still fail: {}", summary(after))));
     }
     say(&format!("from then on, no call fails: {}", summary(after)));
 
@@ -99,11 +79,7 @@ pub(super) fn show(cluster: &mut Cluster) -> Done {
 }
 
 fn calls(cluster: &Cluster) -> Done<Vec<String>> {
-    Ok(cluster
-        .read(&READ_CALLS)?
-        .lines()
-        .map(str::to_owned)
-        .collect())
+    Ok(cluster.read(&READ_CALLS)?.lines().map(str::to_owned).collect())
 }
 
 /// Waits until `wanted` calls of each kind have succeeded after the first `skipped` ones.
@@ -111,11 +87,7 @@ fn await_calls(cluster: &mut Cluster, skipped: usize, wanted: usize) -> Done {
     cluster.until_output("calls of both kinds succeed", &READ_CALLS, |text| {
         KINDS.iter().all(|kind| {
             let success = format!("{kind} ok");
-            text.lines()
-                .skip(skipped)
-                .filter(|call| *call == success)
-                .count()
-                >= wanted
+            text.lines().skip(skipped).filter(|call| *call == success).count() >= wanted
         })
     })
 }
@@ -124,10 +96,7 @@ fn summary(calls: &[String]) -> String {
     let of_kind = |kind| {
         let count = |start: &str| calls.iter().filter(|call| call.starts_with(start)).count();
         let failed = count(&format!("{kind} failed"));
-        format!(
-            "{failed} of {} calls on {kind} connections failed",
-            count(kind)
-        )
+        format!("{failed} of {} calls on {kind} connections failed", count(kind))
     };
     KINDS.map(of_kind).join(", ")
 }

@@ -36,9 +36,7 @@ pub(super) fn start(cluster: &mut Cluster) -> Done {
     title("A database on a replicated volume, and a nightly dump job (every minute in this demo)");
     let mut manifest = include_str!("database.yaml").to_owned();
     if let Err(why) = volumes::provide() {
-        say(&format!(
-            "This machine cannot hold replicated volumes: {why}"
-        ));
+        say(&format!("This machine cannot hold replicated volumes: {why}"));
         say("The demo continues WITHOUT replication, with a directory that all three nodes share.");
         manifest = on_shared_directory(cluster, &manifest);
     }
@@ -56,10 +54,7 @@ fn on_shared_directory(cluster: &Cluster, manifest: &str) -> String {
     let manifest = manifest
         .replace("replicated", "shared")
         .replace("ReadWriteOnce", "ReadWriteMany")
-        .replace(
-            "annotations: {}",
-            r#"annotations: {skiff.io/fenced: "true"}"#,
-        );
+        .replace("annotations: {}", r#"annotations: {skiff.io/fenced: "true"}"#);
     format!("{volume}---\n{manifest}")
 }
 
@@ -68,11 +63,9 @@ pub(super) fn show_copies(cluster: &mut Cluster) -> Done {
     if volumes::provide().is_err() {
         return Ok(());
     }
-    cluster.until_output(
-        "both copies are in sync",
-        &["get", "pv", "-o", "json"],
-        |text| text.contains(r#"\"health\":\"InSync\""#),
-    )?;
+    cluster.until_output("both copies are in sync", &["get", "pv", "-o", "json"], |text| {
+        text.contains(r#"\"health\":\"InSync\""#)
+    })?;
     cluster.show(&["volume", "ls"])
 }
 
@@ -82,22 +75,14 @@ pub(super) fn lose_during_orders(cluster: &mut Cluster, node: &str) -> Done<u64>
     let path = cluster.demo_dir().join("orders.log");
     let log = File::create(&path).map_err(Failure::file(&path))?;
     let mut client = cluster.skiff(&Vec::from_iter(PLACE_ORDERS.split(' ')));
-    client
-        .stdin(Stdio::null())
-        .stdout(log)
-        .stderr(Stdio::null());
+    client.stdin(Stdio::null()).stdout(log).stderr(Stdio::null());
     let client = client.spawn().map_err(Failure::start("skiff exec"))?;
     let confirmed = || {
         let log = fs::read_to_string(&path).unwrap_or_default();
-        log.lines()
-            .filter_map(|line| line.parse().ok())
-            .max()
-            .unwrap_or(0)
+        log.lines().filter_map(|line| line.parse().ok()).max().unwrap_or(0)
     };
     let lost = cluster
-        .until_output("orders are confirmed", &COUNT_ORDERS, |_| {
-            confirmed() >= ORDERS_MIN
-        })
+        .until_output("orders are confirmed", &COUNT_ORDERS, |_| confirmed() >= ORDERS_MIN)
         .and_then(|()| cluster.lose(node));
     kill_process(client);
     lost.map(|()| confirmed())
@@ -110,11 +95,9 @@ pub(super) fn node(cluster: &Cluster) -> Done<String> {
 
 pub(super) fn survives(cluster: &mut Cluster, lost: &str, confirmed: u64) -> Done {
     title("The database was on that node; its replacement starts on another one");
-    cluster.until(
-        "the database runs elsewhere",
-        &["get", "pod", "db-0", "-o", "wide"],
-        |pod| pod.column("READY") == ["1/1"] && pod.column("NODE") != [lost],
-    )?;
+    cluster.until("the database runs elsewhere", &["get", "pod", "db-0", "-o", "wide"], |pod| {
+        pod.column("READY") == ["1/1"] && pod.column("NODE") != [lost]
+    })?;
     cluster.show(&["get", "pod", "db-0", "-o", "wide"])?;
     let stored = cluster.read(&COUNT_ORDERS)?;
     let counts = format!("{confirmed} orders were confirmed, and the database has {stored}");

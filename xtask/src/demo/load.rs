@@ -45,11 +45,7 @@ impl Load {
             let (stop, accounts) = (Arc::clone(&stop), Arc::clone(&accounts));
             std::thread::spawn(move || visit(port, path, &stop, &accounts))
         });
-        Self {
-            threads: threads.into(),
-            stop,
-            accounts,
-        }
+        Self { threads: threads.into(), stop, accounts }
     }
 
     /// Prints the statistics since the last call and resets them.
@@ -89,17 +85,11 @@ impl PathStats {
     }
 
     fn summary(&self) -> String {
-        let Self {
-            sent, failed, why, ..
-        } = self;
+        let Self { sent, failed, why, .. } = self;
         // In hundredths of a percent, rounded up so that a failure never shows as 0.
         let share = (failed * 10_000).div_ceil((*sent).max(1));
         let slowest = self.slowest.as_millis();
-        let last = if *failed > 0 {
-            format!("; last error: {why}")
-        } else {
-            String::new()
-        };
+        let last = if *failed > 0 { format!("; last error: {why}") } else { String::new() };
         format!(
             "{sent} requests, {failed} failed ({}.{:02} %), the slowest took {slowest} ms{last}",
             share / 100,

@@ -15,9 +15,7 @@ pub(super) const PODS: &str = "10.97.0.0/16";
 pub(super) fn remove_rules(nodes: &[&str]) -> Done {
     // If `nft` is not installed, there are no rules.
     let tables = read(&mut command("nft", ["list", "tables", "ip"])).unwrap_or_default();
-    let names = tables
-        .lines()
-        .filter_map(|line| line.strip_prefix("table ip "));
+    let names = tables.lines().filter_map(|line| line.strip_prefix("table ip "));
     let is_of = |name: &str, node: &str| {
         let rest = name.strip_prefix("skiff-");
         rest.is_some_and(|rest| rest.split_once('-').is_some_and(|(_, of)| of == node))

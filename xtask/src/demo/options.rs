@@ -49,11 +49,7 @@ pub(super) struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self {
-            tour: Tour::Whole,
-            servers: 1,
-            keep: false,
-        }
+        Self { tour: Tour::Whole, servers: 1, keep: false }
     }
 }
 
@@ -95,13 +91,7 @@ mod tests {
 
     #[test]
     fn one_server_unless_told_otherwise() {
-        let tour = |tour, servers, keep| {
-            Some(DemoAction::Show(Options {
-                tour,
-                servers,
-                keep,
-            }))
-        };
+        let tour = |tour, servers, keep| Some(DemoAction::Show(Options { tour, servers, keep }));
         let show = |servers, keep| tour(Tour::Whole, servers, keep);
         let cases = [
             ("", show(1, false)),

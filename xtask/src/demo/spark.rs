@@ -34,18 +34,14 @@ pub(super) fn show(cluster: &mut Cluster) -> Done {
         "create clusterrolebinding spark-role --clusterrole=edit --serviceaccount=default:spark";
     cluster.show_kubectl(&Vec::from_iter(binding.split(' ')))?;
     submit(cluster)?;
-    cluster.until(
-        "the driver has created two executors",
-        &["get", "pods"],
-        |pods| pods.column("STATUS") == ["Running"; 3],
-    )?;
+    cluster.until("the driver has created two executors", &["get", "pods"], |pods| {
+        pods.column("STATUS") == ["Running"; 3]
+    })?;
     cluster.show(&["get", "pods", "-A", "-o", "wide"])?;
     let executors = cluster.read(&["get", "pods", "-l", "spark-role=executor", "-o", "name"])?;
-    cluster.until(
-        "the executors have exited with the driver",
-        &["get", "pods"],
-        |pods| pods.column("STATUS") == ["Completed"],
-    )?;
+    cluster.until("the executors have exited with the driver", &["get", "pods"], |pods| {
+        pods.column("STATUS") == ["Completed"]
+    })?;
     cluster.show(&["history", executors.lines().next().unwrap_or_default()])?;
     let log = cluster.read(&["logs", "spark-pi"])?;
     let result = log.lines().find(|line| line.starts_with("Pi is roughly"));

@@ -15,9 +15,7 @@ use crate::tools::{self, Need};
 pub(super) fn provide() -> Done {
     for (device, module) in [("/dev/fuse", "fuse"), ("/dev/loop-control", "loop")] {
         File::open(device).map_err(|why| {
-            Failure::Missing(format!(
-                "cannot open {device}: {why}; try `modprobe {module}`"
-            ))
+            Failure::Missing(format!("cannot open {device}: {why}; try `modprobe {module}`"))
         })?;
     }
     tools::provide(Need::Mounts)
@@ -33,9 +31,7 @@ pub(super) fn unmount(data_dir: &Path) -> Done {
     for image in images(data_dir) {
         let table = fs::read_to_string("/proc/mounts").unwrap_or_default();
         let paths = table.lines().filter_map(|line| line.split(' ').nth(1));
-        let paths = paths
-            .filter(|path| path.starts_with("/run/skiff-volumes-"))
-            .map(Path::new);
+        let paths = paths.filter(|path| path.starts_with("/run/skiff-volumes-")).map(Path::new);
         for path in paths.filter(|path| path.ends_with(image.file_name())) {
             read(command("umount", ["--lazy", "--no-canonicalize"]).arg(path))?;
             for dir in path.ancestors().take(2) {
@@ -48,8 +44,5 @@ pub(super) fn unmount(data_dir: &Path) -> Done {
 }
 
 fn images(data_dir: &Path) -> impl Iterator<Item = fs::DirEntry> {
-    fs::read_dir(data_dir.join("replicated"))
-        .into_iter()
-        .flatten()
-        .flatten()
+    fs::read_dir(data_dir.join("replicated")).into_iter().flatten().flatten()
 }

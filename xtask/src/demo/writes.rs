@@ -74,9 +74,7 @@ impl Writes {
         let stored = read(kubectl(kubeconfig).args(["get", "configmap", OBJECT, "-o", FIELD]))?;
         read(kubectl(kubeconfig).args(["delete", "configmap", OBJECT]))?;
         // The stored value can be higher, because an unacknowledged write may still have been committed.
-        let kept = stored
-            .parse::<u32>()
-            .is_ok_and(|stored| stored >= stats.last);
+        let kept = stored.parse::<u32>().is_ok_and(|stored| stored >= stats.last);
         if kept {
             return Ok(stats);
         }
@@ -117,10 +115,7 @@ fn write(kubeconfigs: &[PathBuf], stop: &AtomicBool) -> WriteStats {
 }
 
 fn kubectl(kubeconfig: &Path) -> Command {
-    let timeout = format!(
-        "--request-timeout={}s",
-        shell::scaled(ATTEMPT_MAX).as_secs()
-    );
+    let timeout = format!("--request-timeout={}s", shell::scaled(ATTEMPT_MAX).as_secs());
     let mut kubectl = clients::kubectl();
     kubectl.args([&timeout, "--namespace=default"]);
     kubectl.env("KUBECONFIG", kubeconfig);

@@ -16,17 +16,8 @@ const STRING_ERRORS: usize = 249;
 /// `io::Error::other`, whose cause is only text.
 const OTHER_ERRORS: usize = 272;
 
-const ROOTS: [&str; 9] = [
-    "metadata",
-    "spec",
-    "status",
-    "data",
-    "stringData",
-    "type",
-    "kind",
-    "apiVersion",
-    "items",
-];
+const ROOTS: [&str; 9] =
+    ["metadata", "spec", "status", "data", "stringData", "type", "kind", "apiVersion", "items"];
 
 /// The beginnings of paths that look like those of an object, and lead into a list, a review, a backup's schedule or the
 /// metrics' view of a container.
@@ -50,11 +41,7 @@ fn what_the_compiler_cannot_check_only_becomes_rarer() {
     let is_field = |name: &&str| fields.contains(*name);
     let starts = || pointers(&code).filter_map(|pointer| pointer.split('/').nth(1));
     let counts = [
-        (
-            "STRING_PATHS",
-            STRING_PATHS,
-            starts().chain(indexes(&code)).filter(is_field).count(),
-        ),
+        ("STRING_PATHS", STRING_PATHS, starts().chain(indexes(&code)).filter(is_field).count()),
         (
             "ROOTED_STRING_PATHS",
             ROOTED_STRING_PATHS,
@@ -67,15 +54,9 @@ fn what_the_compiler_cannot_check_only_becomes_rarer() {
             code.matches("may_contain(").count() + code.matches(".parse_if").count(),
         ),
         ("STRING_ERRORS", STRING_ERRORS, string_errors(&code)),
-        (
-            "OTHER_ERRORS",
-            OTHER_ERRORS,
-            code.matches("Error::other").count(),
-        ),
+        ("OTHER_ERRORS", OTHER_ERRORS, code.matches("Error::other").count()),
     ];
-    let differing = counts
-        .into_iter()
-        .filter(|(_, known, found)| known != found);
+    let differing = counts.into_iter().filter(|(_, known, found)| known != found);
     assert_none(differing.map(|(name, known, found)| {
         if found > known {
             format!("{name}: {found}, at most {known}")
@@ -90,20 +71,12 @@ fn every_path_into_an_object_is_in_the_schema() {
     let code = production_code();
     let schema = Schema::read();
     let is_rooted = |pointer: &&str| {
-        ["/metadata/", "/spec/", "/status/"]
-            .iter()
-            .any(|root| pointer.starts_with(root))
+        ["/metadata/", "/spec/", "/status/"].iter().any(|root| pointer.starts_with(root))
     };
     let rooted = pointers(&code).filter(is_rooted);
-    let own = rooted.filter(|pointer| {
-        !FOREIGN_PATHS
-            .iter()
-            .any(|foreign| pointer.starts_with(foreign))
-    });
-    assert_none(
-        own.filter(|pointer| !schema.has(pointer))
-            .map(str::to_owned),
-    );
+    let own =
+        rooted.filter(|pointer| !FOREIGN_PATHS.iter().any(|foreign| pointer.starts_with(foreign)));
+    assert_none(own.filter(|pointer| !schema.has(pointer)).map(str::to_owned));
 }
 
 /// The lines of the product's crates, without tests and comments.
@@ -118,8 +91,7 @@ fn production_code() -> String {
 
 /// The string literals that start with a slash.
 fn pointers(code: &str) -> impl Iterator<Item = &str> {
-    code.match_indices("\"/")
-        .filter_map(|(start, _)| code[start + 1..].split('"').next())
+    code.match_indices("\"/").filter_map(|(start, _)| code[start + 1..].split('"').next())
 }
 
 /// Whether the bracket that follows `before` is an index, and does not start a list.
@@ -136,9 +108,7 @@ fn indexes(code: &str) -> impl Iterator<Item = &str> {
 }
 
 fn lists(code: &str) -> usize {
-    code.match_indices("[\"")
-        .filter(|(start, _)| !is_indexed(&code[..*start]))
-        .count()
+    code.match_indices("[\"").filter(|(start, _)| !is_indexed(&code[..*start])).count()
 }
 
 fn string_errors(code: &str) -> usize {
@@ -150,9 +120,7 @@ fn string_errors(code: &str) -> usize {
         });
         end.is_some_and(|end| arguments[..end].ends_with(", String"))
     };
-    let results = code
-        .match_indices("Result<")
-        .map(|(start, name)| &code[start + name.len()..]);
+    let results = code.match_indices("Result<").map(|(start, name)| &code[start + name.len()..]);
     results.filter(is_string_error).count()
 }
 
@@ -179,18 +147,13 @@ impl Schema {
     }
 
     fn field_names(&self) -> BTreeSet<String> {
-        self.0
-            .values()
-            .flat_map(|fields| fields.keys().cloned())
-            .collect()
+        self.0.values().flat_map(|fields| fields.keys().cloned()).collect()
     }
 
     /// Whether any type has the path. It ends where a placeholder or a user's key begins.
     fn has(&self, pointer: &str) -> bool {
-        let fixed = pointer
-            .split('/')
-            .skip(1)
-            .take_while(|step| !step.is_empty() && !step.contains('{'));
+        let fixed =
+            pointer.split('/').skip(1).take_while(|step| !step.is_empty() && !step.contains('{'));
         let steps = Vec::from_iter(fixed);
         self.0.keys().any(|name| self.leads(name, &steps))
     }

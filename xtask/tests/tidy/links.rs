@@ -4,13 +4,8 @@ use std::path::{Path, PathBuf};
 
 use super::{assert_none, files_below, read, root};
 
-const TOP_PAGES: [&str; 5] = [
-    "README.md",
-    "ARCHITECTURE.md",
-    "CHANGELOG.md",
-    "CONTRIBUTING.md",
-    "SECURITY.md",
-];
+const TOP_PAGES: [&str; 5] =
+    ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"];
 
 #[test]
 fn every_link_in_the_manual_has_its_target() {

@@ -80,9 +80,7 @@ fn target(args: AddAlertArgs) -> Result<Target, CliError> {
             ));
         }
         (false, _, Some(_)) => {
-            return Err(CliError::usage(
-                "--every needs --format heartbeat; alerts are sent once",
-            ));
+            return Err(CliError::usage("--every needs --format heartbeat; alerts are sent once"));
         }
     };
     let ca = args
@@ -99,21 +97,10 @@ fn target(args: AddAlertArgs) -> Result<Target, CliError> {
 }
 
 fn table(targets: Vec<TargetStatus>) -> Table {
-    let mut table = Table::new(&[
-        "NAME",
-        "FORMAT",
-        "HOST",
-        "TIMING",
-        "LOGS",
-        "FIRING",
-        "LAST ERROR",
-    ]);
+    let mut table =
+        Table::new(&["NAME", "FORMAT", "HOST", "TIMING", "LOGS", "FIRING", "LAST ERROR"]);
     for target in targets {
-        let when = if target.format == Format::Heartbeat {
-            "every"
-        } else {
-            "after"
-        };
+        let when = if target.format == Format::Heartbeat { "every" } else { "after" };
         let delay = age::human(Duration::from_secs(target.delay_seconds.into()));
         table.row(vec![
             target.name,

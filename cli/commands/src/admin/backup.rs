@@ -59,13 +59,8 @@ async fn now(session: &Session, name: Option<&str>, output: Output) -> Result<()
 
 /// Prints the errors, and fails if there is one.
 fn fail_on(errors: &[String], summary: &str) -> Result<(), CliError> {
-    errors
-        .iter()
-        .for_each(|error| print::error(&CliError::Failed(error.clone())));
-    errors
-        .is_empty()
-        .then_some(())
-        .ok_or_else(|| CliError::Failed(summary.into()))
+    errors.iter().for_each(|error| print::error(&CliError::Failed(error.clone())));
+    errors.is_empty().then_some(()).ok_or_else(|| CliError::Failed(summary.into()))
 }
 
 fn list(catalog: &Catalog, id: Option<&str>, output: Output) -> Result<(), CliError> {
@@ -84,30 +79,11 @@ fn list(catalog: &Catalog, id: Option<&str>, output: Output) -> Result<(), CliEr
             backup.ended.clone(),
             age::since(&backup.time, age::now()),
             backup.schedule.clone(),
-            if backup.cluster == catalog.cluster {
-                "this"
-            } else {
-                &backup.cluster
-            }
-            .to_owned(),
+            if backup.cluster == catalog.cluster { "this" } else { &backup.cluster }.to_owned(),
             backup.verdict(),
-            format!(
-                "{}/{}",
-                backup.claims_that_are(Coverage::Saved).count(),
-                backup.claims.len()
-            ),
-            size(
-                backup
-                    .snapshots()
-                    .map(|data| data.bytes)
-                    .fold(0, u64::saturating_add),
-            ),
-            size(
-                backup
-                    .snapshots()
-                    .map(|data| data.added_bytes)
-                    .fold(0, u64::saturating_add),
-            ),
+            format!("{}/{}", backup.claims_that_are(Coverage::Saved).count(), backup.claims.len()),
+            size(backup.snapshots().map(|data| data.bytes).fold(0, u64::saturating_add)),
+            size(backup.snapshots().map(|data| data.added_bytes).fold(0, u64::saturating_add)),
         ]);
     }
     print::table(&table, "No backups found; take one with `skiff backup now`")
@@ -122,18 +98,14 @@ fn show(backup: &Backup) -> Result<(), CliError> {
     ))?;
     let mut table = Table::new(&["CLAIM", "DATA", "SIZE", "ADDED", "PAUSE"]);
     for (name, claim) in &backup.claims {
-        let figures = claim
-            .data
-            .as_ref()
-            .map_or(["-"; 3].map(str::to_owned), |data| {
-                let unpaused = if data.hook { "hook" } else { "none" }.to_owned();
-                [
-                    size(data.bytes),
-                    size(data.added_bytes),
-                    data.paused_millis
-                        .map_or(unpaused, |millis| format!("{millis}ms")),
-                ]
-            });
+        let figures = claim.data.as_ref().map_or(["-"; 3].map(str::to_owned), |data| {
+            let unpaused = if data.hook { "hook" } else { "none" }.to_owned();
+            [
+                size(data.bytes),
+                size(data.added_bytes),
+                data.paused_millis.map_or(unpaused, |millis| format!("{millis}ms")),
+            ]
+        });
         table.row(
             [name.clone(), format!("{:?}", claim.state).to_lowercase()]
                 .into_iter()
@@ -151,16 +123,9 @@ fn show(backup: &Backup) -> Result<(), CliError> {
 }
 
 fn report_verification(found: &Verification, output: Output) -> Result<(), CliError> {
-    let damaged = found
-        .damaged_backups
-        .iter()
-        .map(|id| format!("backup {id} is damaged"));
+    let damaged = found.damaged_backups.iter().map(|id| format!("backup {id} is damaged"));
     let errors: Vec<String> = found.problems.iter().cloned().chain(damaged).collect();
-    let verdict = if errors.is_empty() {
-        "No damage found"
-    } else {
-        "The repository is damaged"
-    };
+    let verdict = if errors.is_empty() { "No damage found" } else { "The repository is damaged" };
     match output {
         Some(format) => print::document(format, &json!(found))?,
         None => print::line(&format!(

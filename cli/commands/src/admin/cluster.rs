@@ -26,11 +26,11 @@ pub(crate) async fn run(connection: &Connection, command: ClusterCommand) -> Res
         ClusterCommand::Backup(args) => {
             backup::run::<skiff_backup::file::ChecksumsOnly>(&cluster()?, &args).await
         }
-        ClusterCommand::Restore(_) => Err(CliError::Usage(crate::args::absent::error(
-            "cluster restore",
-        ))),
-        ClusterCommand::Recover(_) => Err(CliError::Usage(crate::args::absent::error(
-            "cluster recover",
-        ))),
+        ClusterCommand::Restore(_) => {
+            Err(CliError::Usage(crate::args::absent::error("cluster restore")))
+        }
+        ClusterCommand::Recover(_) => {
+            Err(CliError::Usage(crate::args::absent::error("cluster recover")))
+        }
     }
 }

@@ -12,9 +12,9 @@ pub(crate) async fn run(connection: &Connection, command: GatewayCommand) -> Res
     let cluster = connect::connect(connection)?;
     match command {
         GatewayCommand::Status(args) => status::run(&cluster, &args).await,
-        GatewayCommand::Routes(_) => Err(CliError::Usage(crate::args::absent::error(
-            "gateway routes",
-        ))),
+        GatewayCommand::Routes(_) => {
+            Err(CliError::Usage(crate::args::absent::error("gateway routes")))
+        }
         GatewayCommand::Hosts(args) => hosts::list(&cluster, &args).await,
         GatewayCommand::Transfer(args) => hosts::transfer(&cluster, &args).await,
         GatewayCommand::Share(args) => hosts::share(&cluster, &args).await,

@@ -38,9 +38,7 @@ pub(crate) async fn run(connection: &Connection, command: ImageCommand) -> Resul
             for name in names {
                 let request =
                     Request::new(Method::DELETE, protocol::IMAGE_RECORDS).query("name", &name);
-                client
-                    .bytes(request.query("force", force.to_string()))
-                    .await?;
+                client.bytes(request.query("force", force.to_string())).await?;
                 print::line(&format!("image {name} removed"))?;
             }
         }
@@ -84,11 +82,7 @@ async fn load(client: &Client, image: &str, args: &LoadArgs) -> Result<(), CliEr
         catalog => Some(catalog?),
     };
     let has_records = catalog.is_some();
-    let sender = Sender {
-        client,
-        catalog: &catalog.unwrap_or_default(),
-        nodes: &args.nodes,
-    };
+    let sender = Sender { client, catalog: &catalog.unwrap_or_default(), nodes: &args.nodes };
     if has_records && let Ok(saved) = sender.open(archive.try_clone().map_err(unreadable)?).await {
         return report(&send_layers(&sender, &saved).await?);
     }
@@ -96,9 +90,7 @@ async fn load(client: &Client, image: &str, args: &LoadArgs) -> Result<(), CliEr
     archive.rewind().map_err(unreadable)?;
     let size = archive.metadata().map_err(unreadable)?.len();
     let request = Request::new(Method::POST, protocol::IMAGES);
-    let deliveries = sender
-        .upload(request, chunks(Box::new(archive)), Some(size))
-        .await?;
+    let deliveries = sender.upload(request, chunks(Box::new(archive)), Some(size)).await?;
     if !images::has_arrived(&deliveries) && (image == "-" || Path::new(image).is_file()) {
         print::note(advice);
     }
@@ -189,20 +181,14 @@ async fn export(image: &str, docker_host: &str, failure: String) -> Result<File,
     match command.status().await {
         Ok(status) if status.success() => file.rewind().map(|()| file).map_err(unreadable),
         Ok(status) => Err(CliError::process(failure, status.to_string())),
-        Err(error) => Err(CliError::process(
-            failure,
-            format!("cannot run `docker`: {error}"),
-        )),
+        Err(error) => Err(CliError::process(failure, format!("cannot run `docker`: {error}"))),
     }
 }
 
 async fn save(docker_host: &str, image: &str) -> Result<Chunks, bollard::errors::Error> {
     let docker = Docker::connect_with_unix(docker_host, EXPORT_SECONDS_MAX, API_DEFAULT_VERSION)?;
     docker.inspect_image(image).await?;
-    Ok(docker
-        .export_image(image)
-        .map_err(std::io::Error::other)
-        .boxed())
+    Ok(docker.export_image(image).map_err(std::io::Error::other).boxed())
 }
 
 async fn spool(stream: Chunks) -> Result<File, CliError> {

@@ -35,11 +35,7 @@ pub(crate) async fn run(connection: &Connection, args: &FindingsArgs) -> Result<
             let root_cause = Some(finding.cause);
             Status {
                 verdict: Verdict::Unhealthy,
-                findings: vec![Entry {
-                    finding,
-                    root_cause,
-                    effects: Vec::new(),
-                }],
+                findings: vec![Entry { finding, root_cause, effects: Vec::new() }],
                 ..Status::default()
             }
         }
@@ -85,26 +81,16 @@ fn outage(error: ClientError) -> Result<Finding, CliError> {
 
 fn heading(finding: &Finding, now: Millis) -> String {
     let severity = finding.severity.word().to_ascii_uppercase();
-    let lasted = finding
-        .since
-        .as_ref()
-        .map(|since| format!(", for {}", age::since(since, now)));
+    let lasted = finding.since.as_ref().map(|since| format!(", for {}", age::since(since, now)));
     let (title, subject) = (finding.cause.title(), finding.subject());
-    format!(
-        "{severity}: {title}: {subject}{}",
-        lasted.unwrap_or_default()
-    )
+    format!("{severity}: {title}: {subject}{}", lasted.unwrap_or_default())
 }
 
 fn screen(report: &Status, all: bool, now: Millis) -> String {
     let mut blocks = Vec::from_iter(report.headline("the part of the cluster that was checked"));
     let mut findings = report.findings.iter().map(|one| &one.finding);
     let problems = findings.clone().filter(|one| one.is_problem()).count();
-    let detailed = if all {
-        report.findings.len()
-    } else {
-        problems.min(DETAILED)
-    };
+    let detailed = if all { report.findings.len() } else { problems.min(DETAILED) };
     for finding in findings.by_ref().take(detailed) {
         blocks.push(format!(
             "{}\n  {}\n  {}",
@@ -113,17 +99,12 @@ fn screen(report: &Status, all: bool, now: Millis) -> String {
             finding.remedy
         ));
     }
-    let mut brief: Vec<String> = findings
-        .by_ref()
-        .take(BRIEF)
-        .map(|one| heading(one, now))
-        .collect();
+    let mut brief: Vec<String> =
+        findings.by_ref().take(BRIEF).map(|one| heading(one, now)).collect();
     match findings.count() + report.omitted {
         0 if brief.is_empty() => {}
         0 => brief.push("For details: skiff status --all".to_owned()),
-        more if all => brief.push(format!(
-            "And {more} more; narrow the report with --namespace"
-        )),
+        more if all => brief.push(format!("And {more} more; narrow the report with --namespace")),
         more => brief.push(format!("And {more} more. For details: skiff status --all")),
     }
     // Beside a problem, the screen has no room for these.
@@ -139,13 +120,11 @@ fn overview(report: &Status) -> String {
         count.map(|Count { ready, total }| format!("{ready}/{total} {what}"))
     };
     let alerts =
-        report
-            .alert_targets
-            .map(|Count { ready, total }| match total - ready.min(total) {
-                _ if total == 0 => "no alert target (skiff alert add)".to_owned(),
-                0 => format!("{ready}/{total} alert targets working"),
-                failing => format!("{failing}/{total} alert targets FAILING (skiff alert list)"),
-            });
+        report.alert_targets.map(|Count { ready, total }| match total - ready.min(total) {
+            _ if total == 0 => "no alert target (skiff alert add)".to_owned(),
+            0 => format!("{ready}/{total} alert targets working"),
+            failing => format!("{failing}/{total} alert targets FAILING (skiff alert list)"),
+        });
     let parts = [
         part(report.servers, "servers up"),
         part(report.nodes, "nodes ready"),
@@ -187,10 +166,7 @@ mod tests {
     #[test]
     fn many_findings_fit_on_one_screen() {
         let shown = screen(&report(50), false, Millis(0));
-        assert!(
-            shown.lines().count() <= 24 && shown.contains("And 39 more"),
-            "{shown}"
-        );
+        assert!(shown.lines().count() <= 24 && shown.contains("And 39 more"), "{shown}");
         let all = screen(&report(50), true, Millis(0));
         assert_eq!(all.matches("It exits.").count(), 50);
     }

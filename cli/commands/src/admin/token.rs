@@ -53,9 +53,7 @@ async fn create(cluster: &Cluster, args: &CreateTokenArgs) -> Result<(), CliErro
 
 async fn list(cluster: &Cluster) -> Result<(), CliError> {
     let options = ListOptions::field(format!("type={TYPE}"));
-    let secrets = cluster
-        .list(Kind::Secret, Some(NAMESPACE), &options)
-        .await?;
+    let secrets = cluster.list(Kind::Secret, Some(NAMESPACE), &options).await?;
     print::table(&table(&secrets, age::now()), "No join tokens found")
 }
 
@@ -64,9 +62,8 @@ fn table(secrets: &[Value], now: Millis) -> Table {
     for secret in secrets {
         let data = |name: &str| data(secret, name);
         let usages = [("join-node", "agents"), ("join-server", "servers")];
-        let usages = usages
-            .iter()
-            .filter(|(usage, _)| data(&format!("usage-skiff-{usage}")) == "true");
+        let usages =
+            usages.iter().filter(|(usage, _)| data(&format!("usage-skiff-{usage}")) == "true");
         let usages: Vec<&str> = usages.map(|(_, whom)| *whom).collect();
         let expires = data("expiration");
         let left = match Millis::parse(&expires) {
@@ -120,11 +117,7 @@ mod tests {
         };
         let node = ("usage-skiff-join-node", "true");
         let secrets = [
-            secret(&[
-                ("token-id", "a"),
-                node,
-                ("expiration", "1970-01-01T05:00:00Z"),
-            ]),
+            secret(&[("token-id", "a"), node, ("expiration", "1970-01-01T05:00:00Z")]),
             secret(&[
                 ("token-id", "b"),
                 ("usage-skiff-join-server", "true"),
@@ -136,12 +129,7 @@ mod tests {
         let found = table(&secrets, Millis(0)).text(true);
         let words: Vec<Vec<&str>> = found
             .lines()
-            .map(|line| {
-                line.split("   ")
-                    .map(str::trim)
-                    .filter(|cell| !cell.is_empty())
-                    .collect()
-            })
+            .map(|line| line.split("   ").map(str::trim).filter(|cell| !cell.is_empty()).collect())
             .collect();
         assert_eq!(
             words,

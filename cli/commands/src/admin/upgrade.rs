@@ -72,9 +72,7 @@ async fn upgrade(
     let Some(main) = needed.first() else {
         return Err(CliError::usage("--skip leaves no process to upgrade"));
     };
-    let builds = needed
-        .iter()
-        .map(|binary| (binary.architecture.clone(), binary.build.clone()));
+    let builds = needed.iter().map(|binary| (binary.architecture.clone(), binary.build.clone()));
     let builds = BTreeMap::from_iter(builds);
     let earlier = plan::earlier(&view, &builds).map_err(CliError::Usage)?;
     let from = goal.outdated(&view);
@@ -207,11 +205,7 @@ async fn distribute(
 /// Switches back the processes that this command has upgraded, after one of them rejected the binary.
 async fn undo(cluster: &Cluster, pending: Pending, skip: &[String], why: &str) -> CliError {
     print::warning(&format!("{why}; undoing the upgrade"));
-    let goal = Goal {
-        builds: pending.from.clone(),
-        skip,
-        order: Order::AgentsFirst,
-    };
+    let goal = Goal { builds: pending.from.clone(), skip, order: Order::AgentsFirst };
     let undone = async {
         rollout::run(cluster, &goal).await?;
         // An earlier run may have upgraded other processes. Those stay, and so does the record.
@@ -246,11 +240,7 @@ async fn confirm(cluster: &Cluster, view: &View, pending: Pending) -> Result<(),
 }
 
 async fn roll_back(cluster: &Cluster, pending: Pending, skip: &[String]) -> Result<(), CliError> {
-    let goal = Goal {
-        builds: pending.from.clone(),
-        skip,
-        order: Order::AgentsFirst,
-    };
+    let goal = Goal { builds: pending.from.clone(), skip, order: Order::AgentsFirst };
     rollout::run(cluster, &goal).await?;
     let view = rollout::view(cluster, None).await?;
     let label = build::label(&pending.version, &pending.build);

@@ -70,9 +70,7 @@ async fn add(
         )
     };
     let expires = json::text(&made, "/expires");
-    print::note(&format!(
-        "The certificate is valid until {expires}. {advice}"
-    ));
+    print::note(&format!("The certificate is valid until {expires}. {advice}"));
     Ok(())
 }
 
@@ -110,9 +108,8 @@ async fn check_read_only(cluster: &Cluster, name: &str) -> Result<(), CliError> 
 
 async fn records(cluster: &Cluster) -> Result<Vec<ConfigMap>, CliError> {
     let options = ListOptions::labels(USER_RECORD);
-    let mut records = cluster
-        .list_as::<ConfigMap>(Kind::ConfigMap, Some(NAMESPACE), &options)
-        .await?;
+    let mut records =
+        cluster.list_as::<ConfigMap>(Kind::ConfigMap, Some(NAMESPACE), &options).await?;
     records.retain(|record| json::name(record).starts_with("skiff-user-"));
     records.sort_by(|a, b| user(a).cmp(user(b)));
     Ok(records)
@@ -154,9 +151,9 @@ async fn revoke(cluster: &Cluster, names: &[String]) -> Result<(), CliError> {
     }
     let is_unknown = |name: &&String| !records.iter().any(|record| is_of(record, name));
     match names.iter().find(is_unknown) {
-        Some(name) => Err(CliError::Failed(format!(
-            "user {name:?} not found; see `skiff user list`"
-        ))),
+        Some(name) => {
+            Err(CliError::Failed(format!("user {name:?} not found; see `skiff user list`")))
+        }
         None => Ok(()),
     }
 }

@@ -36,21 +36,14 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
         VolumeCommand::Ls { all_namespaces } => {
             list::run(cluster, cluster.scope(all_namespaces)).await
         }
-        VolumeCommand::Backup {
-            claim, to, every, ..
-        } => {
+        VolumeCommand::Backup { claim, to, every, .. } => {
             let claim = Claim::read(cluster, &claim).await?;
             match to {
                 Some(to) => claim.back_up(&to, every.as_deref()).await,
                 None => claim.schedule(None).await,
             }
         }
-        VolumeCommand::Restore {
-            claim,
-            from,
-            node,
-            restart_pods,
-        } => {
+        VolumeCommand::Restore { claim, from, node, restart_pods } => {
             let recovery = Recovery {
                 session: operation::session(cluster),
                 claim: cluster.key(Kind::PersistentVolumeClaim, &claim),
@@ -68,20 +61,14 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
             }
         }
         VolumeCommand::Convert { claim, node } => {
-            Claim::read(cluster, &claim)
-                .await?
-                .convert(node.as_deref())
-                .await
+            Claim::read(cluster, &claim).await?.convert(node.as_deref()).await
         }
         VolumeCommand::Scrub { claim, keep } => {
             let claim = Claim::read(cluster, &claim).await?;
             claim.scrub(keep.as_deref()).await
         }
         VolumeCommand::Promote { claim, node, yes } => {
-            Claim::read(cluster, &claim)
-                .await?
-                .promote(&node, yes)
-                .await
+            Claim::read(cluster, &claim).await?.promote(&node, yes).await
         }
     }
 }
@@ -138,20 +125,14 @@ impl Claim {
     }
 
     pub(crate) async fn at(client: &Client, key: Key) -> Result<Self, CliError> {
-        let session = Session {
-            client: client.clone(),
-            observer: operation::printer(),
-        };
+        let session = Session { client: client.clone(), observer: operation::printer() };
         Ok(Self(operations::Claim::at(&session, key).await?))
     }
 
     fn volume_name(&self) -> Result<&str, CliError> {
         let name = Some(json::name(&self.volume)).filter(|name| !name.is_empty());
         name.ok_or_else(|| {
-            CliError::Failed(format!(
-                "claim {} is not bound, so it has no data",
-                self.key.name
-            ))
+            CliError::Failed(format!("claim {} is not bound, so it has no data", self.key.name))
         })
     }
 
@@ -200,8 +181,7 @@ impl Claim {
     async fn schedule(&self, target_and_interval: Option<(&str, &str)>) -> Result<(), CliError> {
         let (to, every) = target_and_interval.unzip();
         let annotations = json!({BACKUP_TO: to, BACKUP_EVERY: every});
-        self.set_annotations(self.volume_name()?, annotations)
-            .await?;
+        self.set_annotations(self.volume_name()?, annotations).await?;
         print::line(&every.map_or_else(
             || "The backup schedule is removed".into(),
             |every| format!("The backup will repeat every {every}"),

@@ -22,11 +22,7 @@ const NODE_COMMANDS: [&str; 12] = [
 
 /// The commands that a binary lacks, such as `node add`.
 pub(super) fn commands(root: &Command) -> &'static [&'static str] {
-    if root.find_subcommand("server").is_some() {
-        &[]
-    } else {
-        &NODE_COMMANDS
-    }
+    if root.find_subcommand("server").is_some() { &[] } else { &NODE_COMMANDS }
 }
 
 /// The error for one of those commands.
@@ -38,12 +34,10 @@ pub(crate) fn error(path: &str) -> String {
 
 /// The error for a command line that a client cannot run.
 pub fn refusal(client: Command, line: &[OsString]) -> Option<String> {
-    let lenient = client
-        .allow_external_subcommands(true)
-        .mut_subcommands(|command| {
-            let is_group = command.has_subcommands();
-            command.allow_external_subcommands(is_group)
-        });
+    let lenient = client.allow_external_subcommands(true).mut_subcommands(|command| {
+        let is_group = command.has_subcommands();
+        command.allow_external_subcommands(is_group)
+    });
     let matches = lenient.try_get_matches_from(line).ok()?;
     let (first, below) = matches.subcommand()?;
     let path = match below.subcommand_name() {
@@ -64,9 +58,8 @@ mod tests {
     fn the_help_of_a_client_shows_none_of_them() {
         let root = crate::args::help::definition(Cli::command());
         for path in NODE_COMMANDS {
-            let found = path
-                .split(' ')
-                .try_fold(&root, |command, name| command.find_subcommand(name));
+            let found =
+                path.split(' ').try_fold(&root, |command, name| command.find_subcommand(name));
             assert!(found.is_none_or(Command::is_hide_set), "{path}");
         }
     }
@@ -89,11 +82,7 @@ mod tests {
             let words = Vec::from_iter(line.split(' ').map(OsString::from));
             let message = refusal(client.clone(), &words);
             let named = message.as_deref().and_then(|text| text.split('`').nth(1));
-            assert_eq!(
-                named.and_then(|text| text.strip_prefix("skiff ")),
-                path,
-                "{line}"
-            );
+            assert_eq!(named.and_then(|text| text.strip_prefix("skiff ")), path, "{line}");
         }
     }
 }

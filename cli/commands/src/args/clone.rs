@@ -68,9 +68,7 @@ enum Invalid {
 
 fn period(text: &str) -> Result<Duration, Invalid> {
     let parsed = parse_duration(text).ok();
-    parsed
-        .filter(|period| (1..=SECONDS_MAX).contains(&period.as_secs()))
-        .ok_or(Invalid::Period)
+    parsed.filter(|period| (1..=SECONDS_MAX).contains(&period.as_secs())).ok_or(Invalid::Period)
 }
 
 fn check(text: &str) -> Result<Check, Invalid> {
@@ -91,10 +89,7 @@ mod tests {
     #[test]
     fn a_check_needs_a_target_and_a_command() {
         let cases = [
-            (
-                "deploy/db: wget a:80",
-                Some("deploy/db /bin/sh|-c|wget a:80"),
-            ),
+            ("deploy/db: wget a:80", Some("deploy/db /bin/sh|-c|wget a:80")),
             (r#"db-0:["a", "b"]"#, Some("db-0 a|b")),
             ("wget http://a", None),
             ("deploy/db: ", None),

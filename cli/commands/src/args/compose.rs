@@ -137,12 +137,7 @@ pub struct ProjectArgs {
     #[arg(short, long, value_name = "NAME", env = "COMPOSE_PROJECT_NAME", value_parser = docker::project_name)]
     pub project_name: Option<String>,
     /// Also include the services of this profile, or of all with '*'; may be repeated
-    #[arg(
-        long = "profile",
-        value_name = "NAME",
-        env = "COMPOSE_PROFILES",
-        value_delimiter = ','
-    )]
+    #[arg(long = "profile", value_name = "NAME", env = "COMPOSE_PROFILES", value_delimiter = ',')]
     pub profiles: Vec<String>,
     /// File of variables to read instead of .env; may be repeated
     #[arg(long = "env-file", value_name = "FILE")]

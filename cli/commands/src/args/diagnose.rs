@@ -111,12 +111,7 @@ pub struct UndoCommandArgs {
 #[derive(Clone, Debug, Args)]
 pub struct UiArgs {
     /// Port on 127.0.0.1; 0 chooses a free one
-    #[arg(
-        long,
-        value_name = "PORT",
-        default_value_t = 8801,
-        env = "SKIFF_UI_PORT"
-    )]
+    #[arg(long, value_name = "PORT", default_value_t = 8801, env = "SKIFF_UI_PORT")]
     pub port: u16,
 }
 
@@ -137,9 +132,7 @@ impl std::str::FromStr for Moment {
                 .ok()
                 .filter(|_| text.ends_with(char::is_alphabetic))
         };
-        let found = Millis::parse(text)
-            .map(Self::At)
-            .or_else(|| ago().map(Self::Ago));
+        let found = Millis::parse(text).map(Self::At).or_else(|| ago().map(Self::Ago));
         found.ok_or(
             "write a duration such as 10m, or a time with its zone such as 2026-12-24T18:00:00Z",
         )

@@ -9,29 +9,14 @@ use super::absent;
 
 /// The headings of `skiff --help`, each with its commands. The daily ones come first.
 pub const GROUPS: [(&str, &str); 9] = [
-    (
-        "Daily work",
-        "deploy releases rollback status why logs plan apply undo history ui compose",
-    ),
+    ("Daily work", "deploy releases rollback status why logs plan apply undo history ui compose"),
     ("Inspect", "get describe events top explain wait"),
-    (
-        "Run workloads",
-        "rollout scale autoscale set expose image gateway",
-    ),
-    (
-        "Change objects",
-        "create edit patch replace label annotate delete",
-    ),
+    ("Run workloads", "rollout scale autoscale set expose image gateway"),
+    ("Change objects", "create edit patch replace label annotate delete"),
     ("Debug containers", "exec attach port-forward cp debug"),
     ("Protect data", "backup volume clone"),
-    (
-        "Operate the cluster",
-        "node cluster upgrade alert user token drain cordon uncordon",
-    ),
-    (
-        "Set up this machine",
-        "dev doctor install uninstall server agent",
-    ),
+    ("Operate the cluster", "node cluster upgrade alert user token drain cordon uncordon"),
+    ("Set up this machine", "dev doctor install uninstall server agent"),
     ("Other", "version completion sim"),
 ];
 
@@ -79,11 +64,8 @@ pub fn without_env(command: Command) -> Command {
 fn overview(root: &Command) -> String {
     let mut text = String::new();
     for (heading, names) in GROUPS {
-        let names = Vec::from_iter(
-            names
-                .split(' ')
-                .filter(|name| root.find_subcommand(name).is_some()),
-        );
+        let names =
+            Vec::from_iter(names.split(' ').filter(|name| root.find_subcommand(name).is_some()));
         if !names.is_empty() {
             text += &format!("\n{heading}:\n");
         }
@@ -118,17 +100,10 @@ fn with_synonyms(command: Command) -> Command {
 fn examples(path: &str, absent: &[&str]) -> Vec<&'static str> {
     let mut lines = Vec::new();
     for paragraph in EXAMPLES.iter() {
-        if paragraph
-            .lines()
-            .next()
-            .is_some_and(|name| absent.contains(&name))
-        {
+        if paragraph.lines().next().is_some_and(|name| absent.contains(&name)) {
             continue;
         }
-        let count = match paragraph
-            .strip_prefix(path)
-            .and_then(|rest| rest.chars().next())
-        {
+        let count = match paragraph.strip_prefix(path).and_then(|rest| rest.chars().next()) {
             Some('\n') => usize::MAX,
             Some(' ') => 2,
             Some(_) | None => continue,

@@ -40,8 +40,6 @@ pub struct LoadArgs {
 
 /// The Docker address that the `docker` CLI would use: `$DOCKER_HOST`, or the default socket.
 pub fn docker_host() -> String {
-    let named = std::env::var("DOCKER_HOST")
-        .ok()
-        .filter(|url| !url.is_empty());
+    let named = std::env::var("DOCKER_HOST").ok().filter(|url| !url.is_empty());
     named.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned())
 }

@@ -23,18 +23,12 @@ pub enum DryRun {
 impl DryRun {
     /// The options for a write by the field manager `manager`.
     pub(crate) fn options(self, manager: &'static str) -> WriteOptions {
-        WriteOptions {
-            dry_run: self == Self::Server,
-            ..WriteOptions::by(manager)
-        }
+        WriteOptions { dry_run: self == Self::Server, ..WriteOptions::by(manager) }
     }
 
     /// Like [`DryRun::options`], but the server rejects unknown fields.
     pub(crate) fn strict_options(self, manager: &'static str) -> WriteOptions {
-        WriteOptions {
-            field_validation: Some("Strict"),
-            ..self.options(manager)
-        }
+        WriteOptions { field_validation: Some("Strict"), ..self.options(manager) }
     }
 
     /// The suffix of result lines, such as ` (dry run)`.
@@ -212,11 +206,7 @@ pub struct UndoArgs {
 #[derive(Clone, Debug, Args)]
 pub struct DeleteArgs {
     /// Objects as TYPE NAME… or TYPE/NAME…
-    #[arg(
-        value_name = "TYPE",
-        required_unless_present = "files",
-        conflicts_with = "files"
-    )]
+    #[arg(value_name = "TYPE", required_unless_present = "files", conflicts_with = "files")]
     pub resources: Vec<String>,
     /// Delete the objects in this manifest file or directory, or - for standard input; may be repeated
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
@@ -303,11 +293,7 @@ pub struct DrainArgs {
 #[derive(Clone, Debug, Args)]
 pub struct ChangeArgs {
     /// Objects as TYPE NAME… or TYPE/NAME…, then KEY=VALUE to set a key or KEY- to remove it
-    #[arg(
-        required = true,
-        value_name = "TYPE/NAME KEY=VALUE",
-        allow_hyphen_values = false
-    )]
+    #[arg(required = true, value_name = "TYPE/NAME KEY=VALUE", allow_hyphen_values = false)]
     pub items: Vec<String>,
     /// Select objects by label
     #[arg(short = 'l', long, value_name = "LABELS")]
@@ -333,12 +319,7 @@ pub struct PatchArgs {
     #[arg(long, value_name = "FILE")]
     pub patch_file: Option<std::path::PathBuf>,
     /// Patch type
-    #[arg(
-        long = "type",
-        value_enum,
-        default_value = "strategic",
-        value_name = "KIND"
-    )]
+    #[arg(long = "type", value_enum, default_value = "strategic", value_name = "KIND")]
     pub patch_type: PatchType,
     /// Patch a subresource: status, scale or resize
     #[arg(long, value_name = "NAME")]

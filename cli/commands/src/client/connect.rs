@@ -97,19 +97,8 @@ fn files(connection: &Connection) -> Vec<PathBuf> {
 
 /// The name of the context in use, if it has one.
 pub(crate) fn context_name(connection: &Connection) -> Option<String> {
-    let current = || {
-        Some(
-            Kubeconfig::read(&files(connection))
-                .ok()?
-                .current_context()
-                .to_owned(),
-        )
-    };
-    connection
-        .context
-        .clone()
-        .or_else(current)
-        .filter(|name| !name.is_empty())
+    let current = || Some(Kubeconfig::read(&files(connection)).ok()?.current_context().to_owned());
+    connection.context.clone().or_else(current).filter(|name| !name.is_empty())
 }
 
 /// Builds the client config from the kubeconfig, overridden by the flags.
@@ -184,13 +173,7 @@ fn needs_root() -> bool {
 /// which does not tell the user the cause.
 fn expired(identity: &Identity) -> Option<String> {
     let (_, certificate) = x509_parser::parse_x509_certificate(identity.chain().first()?).ok()?;
-    let until = Millis(
-        certificate
-            .validity()
-            .not_after
-            .timestamp()
-            .saturating_mul(1000),
-    );
+    let until = Millis(certificate.validity().not_after.timestamp().saturating_mul(1000));
     (until < age::now()).then(|| {
         format!(
             "the client certificate of this kubeconfig expired on {} and will be rejected; an administrator makes \
@@ -313,10 +296,7 @@ mod tests {
         std::fs::write(&admin, "").unwrap();
         assert!(unconfigured(dir.path(), true).contains("use sudo"));
         let said = unconfigured(dir.path(), false);
-        assert!(
-            said.ends_with(&format!("KUBECONFIG={}", admin.display())),
-            "{said}"
-        );
+        assert!(said.ends_with(&format!("KUBECONFIG={}", admin.display())), "{said}");
     }
 
     #[test]
@@ -336,9 +316,7 @@ mod tests {
 
     #[test]
     fn servers_of_the_command_line_replace_those_of_the_file() {
-        let given: Vec<Server> = ["https://a:1", "https://b:2"]
-            .map(|s| s.parse().unwrap())
-            .into();
+        let given: Vec<Server> = ["https://a:1", "https://b:2"].map(|s| s.parse().unwrap()).into();
         let cases = [(None, ["a", "b"]), (Some("skiff"), ["skiff", "skiff"])];
         for (expected, names) in cases {
             let file = Server::at("old", 6443).with_tls_name(expected.map(str::to_owned));

@@ -25,10 +25,7 @@ pub(crate) async fn catalog(client: &Client) -> Result<Catalog, ClientError> {
 
 /// The records of a name, one for each platform.
 pub(crate) async fn resolve(client: &Client, name: &str) -> Result<Vec<Record>, ClientError> {
-    match client
-        .json(Request::get(protocol::IMAGE_RESOLVE).query("name", name))
-        .await
-    {
+    match client.json(Request::get(protocol::IMAGE_RESOLVE).query("name", name)).await {
         Err(error) if error.is(Reason::Forbidden) => Ok(Vec::new()),
         records => records,
     }
@@ -59,10 +56,7 @@ pub(crate) fn temporary() -> Result<File, CliError> {
 
 /// Whether any node has succeeded.
 pub(crate) fn has_arrived(deliveries: &Deliveries) -> bool {
-    deliveries
-        .nodes
-        .iter()
-        .any(|one| matches!(one.outcome, Outcome::Images(_)))
+    deliveries.nodes.iter().any(|one| matches!(one.outcome, Outcome::Images(_)))
 }
 
 /// Sends images to some nodes.
@@ -76,15 +70,9 @@ pub(crate) struct Sender<'a> {
 impl Sender<'_> {
     /// The sizes of the layers that ready nodes have.
     pub(crate) fn known_layers(&self) -> BTreeMap<Digest, u64> {
-        let held = self
-            .catalog
-            .items
-            .iter()
-            .filter(|item| !item.nodes.is_empty());
+        let held = self.catalog.items.iter().filter(|item| !item.nodes.is_empty());
         let layers = held.flat_map(|item| &item.record.layers);
-        layers
-            .map(|layer| (layer.digest.clone(), layer.size))
-            .collect()
+        layers.map(|layer| (layer.digest.clone(), layer.size)).collect()
     }
 
     /// Reads the index of an archive.
@@ -111,9 +99,8 @@ impl Sender<'_> {
         let request =
             Request::new(Method::POST, protocol::IMAGE_SOURCES).json("application/json", image)?;
         let sources: Sources = self.client.json(request).await?;
-        let (present, missing): (BTreeSet<_>, _) = image
-            .blobs()
-            .partition(|blob| sources.contains_key(&blob.digest));
+        let (present, missing): (BTreeSet<_>, _) =
+            image.blobs().partition(|blob| sources.contains_key(&blob.digest));
         let mut deliveries = self.attempt(saved, image, &missing).await?;
         if !has_arrived(&deliveries) && !present.is_empty() {
             print::note("No node has loaded the image; trying again with its other layers");
@@ -145,18 +132,12 @@ impl Sender<'_> {
             let sent = Arc::clone(&sent);
             let body = chunks(reader)
                 .inspect_ok(move |piece| _ = sent.fetch_add(piece.len() as u64, Ordering::Relaxed));
-            deliveries = self
-                .upload_after(deliveries, request, body.boxed(), None)
-                .await?;
+            deliveries = self.upload_after(deliveries, request, body.boxed(), None).await?;
             if !has_arrived(&deliveries) {
                 return Ok(deliveries);
             }
         }
-        let layers = image
-            .layers
-            .iter()
-            .filter(|layer| blobs.contains(layer))
-            .count();
+        let layers = image.layers.iter().filter(|layer| blobs.contains(layer)).count();
         let size = progress::size(sent.load(Ordering::Relaxed));
         print::note(&format!(
             "Sent {layers} of {} layers of {}, {size}",
@@ -166,8 +147,7 @@ impl Sender<'_> {
         let body = serde_json::json!(image).to_string();
         let total = Some(body.len() as u64);
         let body = stream::iter([Ok(body.into())]).boxed();
-        self.upload_after(deliveries, post(protocol::IMAGE_INSTALL), body, total)
-            .await
+        self.upload_after(deliveries, post(protocol::IMAGE_INSTALL), body, total).await
     }
 
     /// Like [`Self::upload`], but leaves out the nodes that have failed, each of which may cost another timeout.
@@ -178,16 +158,12 @@ impl Sender<'_> {
         body: Chunks,
         total: Option<u64>,
     ) -> Result<Deliveries, CliError> {
-        let good = earlier
-            .nodes
-            .extract_if(.., |one| matches!(one.outcome, Outcome::Images(_)));
+        let good = earlier.nodes.extract_if(.., |one| matches!(one.outcome, Outcome::Images(_)));
         let nodes = &Vec::from_iter(good.map(|one| one.node));
         if earlier.nodes.is_empty() {
             return self.upload(request, body, total).await;
         }
-        let later = Sender { nodes, ..*self }
-            .upload(request, body, total)
-            .await?;
+        let later = Sender { nodes, ..*self }.upload(request, body, total).await?;
         earlier.nodes.extend(later.nodes);
         Ok(earlier)
     }
@@ -199,10 +175,7 @@ impl Sender<'_> {
         body: Chunks,
         total: Option<u64>,
     ) -> Result<Deliveries, CliError> {
-        let request = self
-            .nodes
-            .iter()
-            .fold(request, |request, node| request.query("node", node));
+        let request = self.nodes.iter().fold(request, |request, node| request.query("node", node));
         let response = progress::upload(self.client, request, body, total).await?;
         Ok(serde_json::from_slice(&response).map_err(ClientError::Decode)?)
     }

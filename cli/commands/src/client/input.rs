@@ -85,10 +85,8 @@ fn read_documents(files: &[PathBuf]) -> Result<Vec<Document>, CliError> {
 
 fn read_text(name: &str, path: &Path, from: impl Read) -> Result<Vec<Document>, CliError> {
     let mut bytes = Vec::new();
-    let size = from
-        .take(INPUT_MAX + 1)
-        .read_to_end(&mut bytes)
-        .map_err(CliError::file("read", path))?;
+    let size =
+        from.take(INPUT_MAX + 1).read_to_end(&mut bytes).map_err(CliError::file("read", path))?;
     if u64::try_from(size).unwrap_or(u64::MAX) > INPUT_MAX {
         return Err(CliError::Usage(format!(
             "the manifest {} is larger than {INPUT_MAX} bytes; split it into several files",
@@ -96,10 +94,7 @@ fn read_text(name: &str, path: &Path, from: impl Read) -> Result<Vec<Document>, 
         )));
     }
     let text = skiff_api::manifest::to_text(bytes).ok_or_else(|| {
-        CliError::Usage(format!(
-            "{} is not a text file; save it as UTF-8",
-            path.display()
-        ))
+        CliError::Usage(format!("{} is not a text file; save it as UTF-8", path.display()))
     })?;
     for warning in manifest::warnings(name, &text) {
         print::warning(&warning);
@@ -125,10 +120,7 @@ fn expand(path: &Path) -> Result<Vec<PathBuf>, CliError> {
 }
 
 fn resolve(cluster: &Cluster, document: Document) -> Result<Manifest, CliError> {
-    let wrong = |message: String| CliError::Document {
-        place: document.place.clone(),
-        message,
-    };
+    let wrong = |message: String| CliError::Document { place: document.place.clone(), message };
     let kind = document.known_kind().ok_or_else(|| {
         let hint = intended_kind(&document.api_version, &document.kind);
         wrong(format!(
@@ -145,11 +137,7 @@ fn resolve(cluster: &Cluster, document: Document) -> Result<Manifest, CliError> 
     {
         meta.insert("namespace".into(), namespace.into());
     }
-    Ok(Manifest {
-        place: document.place,
-        key,
-        value,
-    })
+    Ok(Manifest { place: document.place, key, value })
 }
 
 /// Advice for an unknown kind: the known one that differs only in its version, its group or its spelling.
@@ -166,10 +154,8 @@ fn intended_kind(api_version: &str, name: &str) -> String {
         return "the server does not serve it".to_owned();
     };
     let info = kind.info();
-    let fields = [
-        ("apiVersion", api_version, info.api_version()),
-        ("kind", name, info.name.to_owned()),
-    ];
+    let fields =
+        [("apiVersion", api_version, info.api_version()), ("kind", name, info.name.to_owned())];
     let wrong = fields.iter().filter(|(_, given, known)| given != known);
     let lines = Vec::from_iter(wrong.map(|(key, _, known)| format!("{key}: {known}")));
     format!("write {}", lines.join(" and "))
@@ -225,10 +211,7 @@ impl Manifest {
     pub fn named(&self) -> Result<(), CliError> {
         if self.key.name.is_empty() {
             let message = "metadata.name is required; generateName works only with `create`".into();
-            return Err(CliError::Document {
-                place: self.place.clone(),
-                message,
-            });
+            return Err(CliError::Document { place: self.place.clone(), message });
         }
         Ok(())
     }
@@ -244,16 +227,8 @@ mod tests {
             ("v1", "Deployment", "write apiVersion: apps/v1"),
             ("apps/v1", "deployment", "write kind: Deployment"),
             ("batch/v1beta1", "CronJob", "write apiVersion: batch/v1"),
-            (
-                "V1",
-                "Configmap",
-                "write apiVersion: v1 and kind: ConfigMap",
-            ),
-            (
-                "serving.knative.dev/v1",
-                "Service",
-                "the server does not serve it",
-            ),
+            ("V1", "Configmap", "write apiVersion: v1 and kind: ConfigMap"),
+            ("serving.knative.dev/v1", "Service", "the server does not serve it"),
             ("v1", "Boat", "the server does not serve it"),
         ];
         for (api_version, kind, expected) in rows {
@@ -269,10 +244,7 @@ mod tests {
         }
         fs::create_dir(folder.path().join("d.yaml")).unwrap();
         let found = expand(folder.path()).unwrap();
-        let names: Vec<_> = found
-            .iter()
-            .filter_map(|p| p.file_name()?.to_str())
-            .collect();
+        let names: Vec<_> = found.iter().filter_map(|p| p.file_name()?.to_str()).collect();
         assert_eq!(names, ["a.yml", "b.yaml", "c.json"]);
     }
 

@@ -33,11 +33,7 @@ pub(crate) struct Filter<'a> {
 impl<'a> Filter<'a> {
     /// A filter with an optional label selector and no field selector.
     pub(crate) fn by_labels(labels: Option<&'a str>, all_namespaces: bool) -> Self {
-        Self {
-            labels,
-            fields: None,
-            all_namespaces,
-        }
+        Self { labels, fields: None, all_namespaces }
     }
 
     /// Fails if there is a selector. Called when the user has named objects.
@@ -65,9 +61,7 @@ pub(crate) fn parse(words: &[String]) -> Result<Vec<Target>, CliError> {
         return targets.collect::<Result<_, _>>().map(join);
     }
     let Some((types, names)) = words.split_first() else {
-        return Err(CliError::usage(
-            "specify a resource: TYPE, TYPE NAME or TYPE/NAME",
-        ));
+        return Err(CliError::usage("specify a resource: TYPE, TYPE NAME or TYPE/NAME"));
     };
     let mut targets = Vec::new();
     for word in types.split(',').filter(|word| !word.is_empty()) {
@@ -79,10 +73,7 @@ pub(crate) fn parse(words: &[String]) -> Result<Vec<Target>, CliError> {
                 "object names cannot be combined with the resource category `{word}`"
             )));
         }
-        targets.extend(kinds.into_iter().map(|kind| Target {
-            kind,
-            names: names.to_vec(),
-        }));
+        targets.extend(kinds.into_iter().map(|kind| Target { kind, names: names.to_vec() }));
     }
     Ok(targets)
 }
@@ -104,9 +95,7 @@ pub(crate) fn parse_named(words: &[String]) -> Result<Vec<Target>, CliError> {
     match targets.iter().find(|target| target.names.is_empty()) {
         Some(target) => {
             let singular = target.kind.info().singular;
-            Err(CliError::Usage(format!(
-                "specify a {singular} name: {singular}/NAME"
-            )))
+            Err(CliError::Usage(format!("specify a {singular} name: {singular}/NAME")))
         }
         None => Ok(targets),
     }
@@ -130,10 +119,7 @@ pub(crate) fn kind(word: &str) -> Result<Kind, CliError> {
 pub(crate) fn parse_slashed(word: &str) -> Result<Target, CliError> {
     match word.split_once('/') {
         Some((alias, name)) if !alias.is_empty() && !name.is_empty() && !name.contains('/') => {
-            Ok(Target {
-                kind: kind(alias)?,
-                names: vec![name.to_owned()],
-            })
+            Ok(Target { kind: kind(alias)?, names: vec![name.to_owned()] })
         }
         _ => Err(CliError::Usage(format!(
             "{word:?} is not TYPE/NAME; if one argument has a slash, all must have one"
@@ -182,9 +168,7 @@ pub(crate) async fn fetch(
 pub(crate) fn stamp(kind: Kind, object: &mut Value) {
     if let Some(fields) = object.as_object_mut() {
         let info = kind.info();
-        fields
-            .entry("apiVersion")
-            .or_insert_with(|| info.api_version().into());
+        fields.entry("apiVersion").or_insert_with(|| info.api_version().into());
         fields.entry("kind").or_insert_with(|| info.name.into());
     }
 }
@@ -247,22 +231,10 @@ mod tests {
                 "Pod[] Service[] ReplicationController[] DaemonSet[] Deployment[] ReplicaSet[] StatefulSet[] \
                  HorizontalPodAutoscaler[] CronJob[] Job[]",
             ),
-            (
-                "widgets",
-                "the server doesn't have a resource type \"widgets\"",
-            ),
-            (
-                "pod/a b",
-                "\"b\" is not TYPE/NAME; if one argument has a slash, all must have one",
-            ),
-            (
-                "pod/",
-                "\"pod/\" is not TYPE/NAME; if one argument has a slash, all must have one",
-            ),
-            (
-                "all a",
-                "object names cannot be combined with the resource category `all`",
-            ),
+            ("widgets", "the server doesn't have a resource type \"widgets\""),
+            ("pod/a b", "\"b\" is not TYPE/NAME; if one argument has a slash, all must have one"),
+            ("pod/", "\"pod/\" is not TYPE/NAME; if one argument has a slash, all must have one"),
+            ("all a", "object names cannot be combined with the resource category `all`"),
         ];
         for (words, expected) in cases {
             assert_eq!(shown(words), expected, "{words}");

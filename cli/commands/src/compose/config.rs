@@ -32,11 +32,7 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), CliError> {
     let mut profiles = BTreeSet::new();
     if let Some(Value::Object(services)) = file.get_mut("services") {
         services.retain(|name, service| {
-            let listed = service
-                .get("profiles")
-                .and_then(Value::as_array)
-                .into_iter()
-                .flatten();
+            let listed = service.get("profiles").and_then(Value::as_array).into_iter().flatten();
             profiles.extend(listed.filter_map(Value::as_str).map(str::to_owned));
             service.as_object_mut().map(|fields| fields.remove(ORIGINS));
             steps.iter().any(|step| step.unit.name == text::name(name))
@@ -52,21 +48,13 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), CliError> {
     };
     let workloads = steps.iter().filter_map(|step| step.unit.objects.first());
     let names: Option<BTreeSet<String>> = match args {
-        ConfigArgs {
-            only_services: true,
-            ..
-        } => Some(keys("services")),
+        ConfigArgs { only_services: true, .. } => Some(keys("services")),
         ConfigArgs { volumes: true, .. } => Some(keys("volumes")),
         ConfigArgs { networks: true, .. } => Some(keys("networks")),
-        ConfigArgs {
-            only_profiles: true,
-            ..
-        } => Some(profiles),
-        ConfigArgs { images: true, .. } => Some(
-            workloads
-                .map(|workload| Template::of(workload).image().name)
-                .collect(),
-        ),
+        ConfigArgs { only_profiles: true, .. } => Some(profiles),
+        ConfigArgs { images: true, .. } => {
+            Some(workloads.map(|workload| Template::of(workload).image().name).collect())
+        }
         _ => None,
     };
     let printed = match (names, args.format) {

@@ -59,20 +59,8 @@ pub(super) async fn run_restart(cluster: &Cluster, args: &RestartArgs) -> Result
     if !args.keep_files {
         Box::pin(stale::check(cluster, &control.of.project, &deployed)).await?;
     }
-    let restarted = bring_up(
-        cluster,
-        &deployed.all,
-        &deployed.names,
-        true,
-        control.timeout,
-    );
-    grace::within(
-        cluster,
-        deployed.selected(),
-        args.stop.grace,
-        Box::pin(restarted),
-    )
-    .await
+    let restarted = bring_up(cluster, &deployed.all, &deployed.names, true, control.timeout);
+    grace::within(cluster, deployed.selected(), args.stop.grace, Box::pin(restarted)).await
 }
 
 /// Restarts those of the services that ran `before` a release, and whose pods it has not replaced.
@@ -82,10 +70,7 @@ pub(super) async fn restart_unchanged(
     timeout: Duration,
 ) -> Result<(), CliError> {
     let mut names = Names::new();
-    for (key, former) in before
-        .iter()
-        .filter(|(key, _)| key.kind == Kind::Deployment)
-    {
+    for (key, former) in before.iter().filter(|(key, _)| key.kind == Kind::Deployment) {
         let present: Option<Value> = cluster.client.get_opt(key).await?;
         if start_patch(former).is_none()
             && present.is_some_and(|present| view::pod(&present) == view::pod(former))
@@ -124,10 +109,7 @@ async fn run_completed_again(
     for pod in inspect::pods(cluster, name).await? {
         if pod.status().phase() == "Succeeded" {
             let key = cluster.key(Kind::Pod, pod.metadata().name());
-            let _: Value = cluster
-                .client
-                .delete(&key, &DeleteOptions::default())
-                .await?;
+            let _: Value = cluster.client.delete(&key, &DeleteOptions::default()).await?;
         }
     }
     Ok(())
@@ -138,10 +120,7 @@ async fn mark_stopped_pods(cluster: &Cluster, deployed: &Deployed) -> Result<(),
     let project = marks::project(cluster, &deployed.id);
     for (pod, _) in deployed.selected().filter(|(key, _)| key.kind == Kind::Pod) {
         let basis = project.preview().await?;
-        let mark = basis
-            .record
-            .current()
-            .map(|release| release.stop_mark(&pod.name));
+        let mark = basis.record.current().map(|release| release.stop_mark(&pod.name));
         let patch = Patch::Merge(json!({"metadata": {"annotations": {STOPPED: mark}}}));
         let is_own = |(key, object): &&Stored| {
             key.kind == Kind::Service && service_of(object).as_deref() == Some(&pod.name)
@@ -158,10 +137,7 @@ async fn patch(cluster: &Cluster, key: &Key, patch: Value, done: &str) -> Result
     let patch = Patch::Merge(patch);
     let options = WriteOptions::default();
     let _: Value = cluster.client.patch(key, None, &patch, &options).await?;
-    print::line(&format!(
-        "{} {done}",
-        resource::display(key.kind, &key.name)
-    ))
+    print::line(&format!("{} {done}", resource::display(key.kind, &key.name)))
 }
 
 /// Stops the named ones of `all` services, each after those that depend on it. A scheduled run goes on to its end.
@@ -178,10 +154,8 @@ pub(super) async fn stop(
             begin_stop(cluster, key, object).await?;
         }
         for (key, _) in wave {
-            until(cluster, &key.name, "stopped", deadline, |pods| {
-                pods.iter().all(Pod::has_ended)
-            })
-            .await?;
+            until(cluster, &key.name, "stopped", deadline, |pods| pods.iter().all(Pod::has_ended))
+                .await?;
         }
     }
     Ok(())
@@ -190,26 +164,15 @@ pub(super) async fn stop(
 async fn begin_stop(cluster: &Cluster, key: &Key, object: &Value) -> Result<(), CliError> {
     let count = Workload::of(object).spec().replicas();
     if key.kind == Kind::CronJob {
-        patch(
-            cluster,
-            key,
-            json!({"spec": {"suspend": true}}),
-            "suspended",
-        )
-        .await?;
+        patch(cluster, key, json!({"spec": {"suspend": true}}), "suspended").await?;
     } else if count > 0 {
         let meta = json!({"annotations": {STOPPED: count.to_string()}});
         let stop = json!({"metadata": meta, "spec": {"replicas": 0}});
         patch(cluster, key, stop, "scaled to 0").await?;
     } else if key.kind == Kind::Pod && !Pod::of(object).has_ended() {
-        let _: Value = cluster
-            .client
-            .delete(key, &DeleteOptions::default())
-            .await?;
+        let _: Value = cluster.client.delete(key, &DeleteOptions::default()).await?;
         let name = &key.name;
-        print::line(&format!(
-            "pod/{name} deleted; `skiff compose up` creates it again"
-        ))?;
+        print::line(&format!("pod/{name} deleted; `skiff compose up` creates it again"))?;
     }
     Ok(())
 }
@@ -261,10 +224,7 @@ async fn bring_up(
         if !names.contains(&*key.name) || key.kind == Kind::Pod {
             continue;
         }
-        for link in links(workload)
-            .iter()
-            .filter(|link| begun.contains(&link.name))
-        {
+        for link in links(workload).iter().filter(|link| begun.contains(&link.name)) {
             reach(cluster, &link.name, link.until, deadline).await?;
         }
         let stored: Value = cluster.client.get(key).await?;
@@ -300,16 +260,9 @@ async fn reach(
         let left = deadline.saturating_duration_since(Instant::now());
         let timeout = format!("--timeout={}s", left.as_secs().max(1));
         let name = resource::display(Kind::Deployment, name);
-        return rollout::run(
-            cluster,
-            &Rollout::Status(inspect::parse(&[&name, &timeout])?),
-        )
-        .await;
+        return rollout::run(cluster, &Rollout::Status(inspect::parse(&[&name, &timeout])?)).await;
     }
-    let deployment: Workload = cluster
-        .client
-        .get(&cluster.key(Kind::Deployment, name))
-        .await?;
+    let deployment: Workload = cluster.client.get(&cluster.key(Kind::Deployment, name)).await?;
     let spec = deployment.spec();
     let restarted = spec.template().metadata().annotations().get(RESTARTED);
     let has_started = |pod: &Pod| {

@@ -135,9 +135,7 @@ struct Shared<'r> {
 impl Shared<'_> {
     /// Whether a service waits for the service `name` to reach this state.
     fn is_awaited(&self, name: &str, until: Until) -> bool {
-        self.dependencies
-            .iter()
-            .any(|one| one.name == name && one.until == until)
+        self.dependencies.iter().any(|one| one.name == name && one.until == until)
     }
 }
 
@@ -228,9 +226,7 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
     for draft in &drafts {
         shared.dependencies.extend(draft.after.iter().cloned());
         let written = draft.mounts.iter().filter_map(Mount::written_path);
-        shared
-            .written
-            .extend(written.map(|path| context.absolute(path)));
+        shared.written.extend(written.map(|path| context.absolute(path)));
     }
     let names = BTreeSet::from_iter(drafts.iter().map(|draft| draft.name.clone()));
     let mut steps = Vec::new();
@@ -239,10 +235,8 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         let after = draft.after.clone();
         let (hooks, unit) = service::unit(draft, context, &mut shared);
         if let Some(hook) = hooks.iter().find(|hook| names.contains(&hook.name)) {
-            let text = format!(
-                "a step of pre_start is named {}, like a service; rename that",
-                hook.name
-            );
+            let text =
+                format!("a step of pre_start is named {}, like a service; rename that", hook.name);
             remarks.error(&spot, text);
         }
         steps.extend(pre_start::in_order(hooks, Step { unit, after }));
@@ -257,11 +251,7 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         shared.variables,
         shared.networks.policies(),
     ];
-    let mut conversion = Conversion {
-        shared: objects.concat(),
-        steps,
-        wishes,
-    };
+    let mut conversion = Conversion { shared: objects.concat(), steps, wishes };
     selection::narrow(&mut conversion, context.target, remarks);
     conversion
 }
@@ -304,9 +294,7 @@ fn drafts<'r>(
             after,
         };
         let aliases = shared.networks.join(&draft.name, &mut draft.fields);
-        shared
-            .names
-            .add(&mut draft, aliases, &shared.networks, context);
+        shared.names.add(&mut draft, aliases, &shared.networks, context);
         drafts.push(draft);
     }
     if drafts.is_empty() {
@@ -319,9 +307,7 @@ fn drafts<'r>(
             let name = &dependency.name;
             let is_there = names.contains(name);
             if !is_there && dependency.is_required {
-                fields.error(format!(
-                    "depends on {name}, which is not defined or needs --profile"
-                ));
+                fields.error(format!("depends on {name}, which is not defined or needs --profile"));
             }
             is_there
         });
@@ -343,9 +329,7 @@ fn dependencies(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Dependen
         let until = condition.map_or(Some(Until::Started), |condition| {
             condition.read("a condition such as service_healthy", read)
         });
-        let is_required = fields
-            .take("required")
-            .is_none_or(|required| required.is_on());
+        let is_required = fields.take("required").is_none_or(|required| required.is_on());
         let restarts = fields.take_switch("restart");
         fields.finish();
         let until = until.unwrap_or(Until::Started);
@@ -356,12 +340,7 @@ fn dependencies(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Dependen
             );
         }
         let name = text::name(&name);
-        after.push(Dependency {
-            name,
-            until,
-            is_required,
-            restarts,
-        });
+        after.push(Dependency { name, until, is_required, restarts });
     }
     after
 }
@@ -372,9 +351,7 @@ fn add_implied_dependencies(service: &Fields<'_>, after: &mut Vec<Dependency>) {
         let value = service.peek(field).unwrap_or(&Value::Null);
         let listed = crate::json::texts(value, "").filter(|text| !text.starts_with("container:"));
         let listed = listed.filter_map(|text| text.split(':').next());
-        let shared = value
-            .as_str()
-            .and_then(|mode| mode.strip_prefix("service:"));
+        let shared = value.as_str().and_then(|mode| mode.strip_prefix("service:"));
         for name in listed.chain(shared).map(text::name) {
             if after.iter().all(|other| other.name != name) {
                 after.push(Dependency {

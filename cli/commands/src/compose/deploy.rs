@@ -28,11 +28,7 @@ const SHELL_CHARACTERS: [char; 10] = ['&', '|', ';', '<', '>', '$', '`', '*', '(
 
 /// Runs `skiff deploy`.
 pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<(), CliError> {
-    let up = UpArgs {
-        build: true,
-        release: args.release.clone(),
-        ..UpArgs::default()
-    };
+    let up = UpArgs { build: true, release: args.release.clone(), ..UpArgs::default() };
     let read = || {
         let dir = directory(&args.dir)?;
         Ok((name(args, &dir)?, dir, given_variables(&args.env)?))
@@ -56,13 +52,8 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
         project.migrate = migrate;
         Ok(project)
     };
-    let request = up::Request {
-        id: &id,
-        dir: &dir,
-        files: Vec::new(),
-        args: &up,
-        project: &project,
-    };
+    let request =
+        up::Request { id: &id, dir: &dir, files: Vec::new(), args: &up, project: &project };
     Box::pin(request.run(connection)).await
 }
 
@@ -107,18 +98,11 @@ pub(super) fn given_variables(words: &[String]) -> Result<Variables, CliError> {
 }
 
 fn directory(given: &Path) -> Result<PathBuf, CliError> {
-    let dir = given
-        .canonicalize()
-        .map_err(CliError::file("find", given))?;
+    let dir = given.canonicalize().map_err(CliError::file("find", given))?;
     if let Some(file) = project::NAMES.iter().find(|name| dir.join(name).is_file()) {
-        print::note(&format!(
-            "{file} is not used; `skiff compose up --build` deploys it."
-        ));
+        print::note(&format!("{file} is not used; `skiff compose up --build` deploys it."));
     }
-    if !["Dockerfile", "dockerfile"]
-        .iter()
-        .any(|name| dir.join(name).is_file())
-    {
+    if !["Dockerfile", "dockerfile"].iter().any(|name| dir.join(name).is_file()) {
         return Err(CliError::Usage(format!(
             "{} is not a directory with a Dockerfile",
             dir.display()
@@ -153,9 +137,7 @@ fn service(args: &DeployArgs, name: &str, basis: &Basis, migrate: &str) -> Resul
     };
     hosts.retain(|host| !host.is_empty());
     let template = Template::of(object(Kind::Deployment));
-    let port = args
-        .port
-        .or_else(|| template.annotations().get(GIVEN_PORT)?.parse().ok());
+    let port = args.port.or_else(|| template.annotations().get(GIVEN_PORT)?.parse().ok());
     let replicas = args.replicas.map(i64::from);
     let replicas = replicas.or(basis.replicas(name).map(i64::from));
     let mut files = Vec::new();
@@ -190,12 +172,7 @@ fn variables(basis: &Basis, name: &str) -> Result<Variables, CliError> {
     let applied = Template::of(&applied.unwrap_or_default());
     let mut all = Variables::new();
     for variable in Template::of(workload).container().env() {
-        if applied
-            .container()
-            .env()
-            .iter()
-            .any(|own| own.name() == variable.name())
-        {
+        if applied.container().env().iter().any(|own| own.name() == variable.name()) {
             all.insert(variable.name().to_owned(), value_of(basis, variable)?);
         }
     }
@@ -207,12 +184,10 @@ fn value_of(basis: &Basis, variable: &EnvVar) -> Result<String, CliError> {
         return Ok(variable.value().to_owned());
     }
     let reference = variable.value_from().secret_key_ref();
-    let stored = basis
-        .object(Kind::Secret, reference.name())
-        .and_then(|secret| {
-            let encoded = Secret::of(secret).data().get(reference.key())?;
-            String::from_utf8(STANDARD.decode(encoded).ok()?).ok()
-        });
+    let stored = basis.object(Kind::Secret, reference.name()).and_then(|secret| {
+        let encoded = Secret::of(secret).data().get(reference.key())?;
+        String::from_utf8(STANDARD.decode(encoded).ok()?).ok()
+    });
     stored.ok_or_else(|| {
         let name = variable.name();
         CliError::Usage(format!(

@@ -59,11 +59,7 @@ impl Diagnostics {
 
     fn add(&self, spot: &KeyPath, severity: Severity, text: String) {
         let spot = spot.clone();
-        let remark = Diagnostic {
-            spot,
-            severity,
-            text,
-        };
+        let remark = Diagnostic { spot, severity, text };
         let mut all = self.0.borrow_mut();
         if !all.contains(&remark) {
             all.push(remark);
@@ -140,9 +136,7 @@ volumes:
             ("networks", (1, 0)),
         ];
         for (keys, expected) in cases {
-            let spot = keys
-                .split(' ')
-                .fold(KeyPath::default(), |at, key| at.at(key));
+            let spot = keys.split(' ').fold(KeyPath::default(), |at, key| at.at(key));
             assert_eq!(line_of(text, &spot), expected, "{spot}");
         }
     }

@@ -45,10 +45,7 @@ pub(super) async fn run(
         staying.needs(stored) || key.kind == Kind::PersistentVolumeClaim && !is_deleted
     };
     if existing.iter().all(is_kept) {
-        print::note(&format!(
-            "No objects of project {} found in namespace {namespace}.",
-            id.name
-        ));
+        print::note(&format!("No objects of project {} found in namespace {namespace}.", id.name));
     } else {
         let leaving = existing.iter().filter(|stored| !is_kept(stored));
         let removed = async { Ok(Box::pin(project.remove(args.timeout, is_kept)).await?) };
@@ -58,25 +55,17 @@ pub(super) async fn run(
         if key.kind == Kind::PersistentVolumeClaim {
             print::note(&format!("The claim {} stays.", key.name));
         } else if is_workload(key) && args.services.is_empty() {
-            print::note(&format!(
-                "The service {} stays; `--profile '*'` includes it.",
-                key.name
-            ));
+            print::note(&format!("The service {} stays; `--profile '*'` includes it.", key.name));
         }
     }
     if let Some(claims) = purged {
         for backup in Box::pin(project.purge(&claims, args.timeout)).await? {
             print::note(&format!("The backups of {backup} still have its data."));
         }
-        print::note(&format!(
-            "Project {} is removed for good. Its namespace stays.",
-            id.name
-        ));
+        print::note(&format!("Project {} is removed for good. Its namespace stays.", id.name));
     }
     for name in data.directories {
-        print::note(&format!(
-            "The volume {VOLUMES}/{namespace}/{name} stays on its node."
-        ));
+        print::note(&format!("The volume {VOLUMES}/{namespace}/{name} stays on its node."));
     }
     Ok(())
 }
@@ -97,59 +86,38 @@ impl Staying {
             return Ok(Self::default());
         }
         let project = super::project::Project::read(&args.project).ok();
-        let known = Target {
-            namespace: namespace.to_owned(),
-            is_up: true,
-            ..Target::default()
-        };
+        let known = Target { namespace: namespace.to_owned(), is_up: true, ..Target::default() };
         let all = project
             .iter()
             .flat_map(|project| project.with_all_profiles().try_convert(&known).0.steps);
-        let defined: Vec<_> = all
-            .filter_map(|step| step.unit.objects.into_iter().next())
-            .collect();
-        let deployed = existing
-            .iter()
-            .filter(|(key, _)| is_workload(key))
-            .map(|(_, workload)| workload);
+        let defined: Vec<_> = all.filter_map(|step| step.unit.objects.into_iter().next()).collect();
+        let deployed =
+            existing.iter().filter(|(key, _)| is_workload(key)).map(|(_, workload)| workload);
         let workloads: Vec<&Value> = defined.iter().chain(deployed.clone()).collect();
         let service = |workload: &Value| {
-            marks::label(workload, PRECEDES)
-                .unwrap_or(json::name(workload))
-                .to_owned()
+            marks::label(workload, PRECEDES).unwrap_or(json::name(workload)).to_owned()
         };
         let mut named = text::names(&args.services);
-        if let Some(unknown) = named
-            .iter()
-            .find(|name| workloads.iter().all(|workload| service(workload) != **name))
+        if let Some(unknown) =
+            named.iter().find(|name| workloads.iter().all(|workload| service(workload) != **name))
         {
             return Err(CliError::Usage(format!("there is no service {unknown}")));
         }
         add_dependents(existing, &mut named, |_| true);
-        let enabled = project
-            .as_ref()
-            .map(super::project::Project::enabled)
-            .unwrap_or_default();
+        let enabled = project.as_ref().map(super::project::Project::enabled).unwrap_or_default();
         let stays = |workload: &&Value| {
             let name = service(workload);
             if named.is_empty() {
                 !enabled.contains(&name)
-                    && project
-                        .as_ref()
-                        .is_some_and(|project| project.defines(&name))
+                    && project.as_ref().is_some_and(|project| project.defines(&name))
             } else {
                 !named.contains(&name)
             }
         };
         let staying = workloads.into_iter().filter(stays);
         Ok(Self {
-            services: staying
-                .clone()
-                .map(|workload| json::name(workload).to_owned())
-                .collect(),
-            references: staying
-                .flat_map(|workload| Template::of(workload).references())
-                .collect(),
+            services: staying.clone().map(|workload| json::name(workload).to_owned()).collect(),
+            references: staying.flat_map(|workload| Template::of(workload).references()).collect(),
             is_any_deployed: deployed.clone().any(|workload| stays(&workload)),
         })
     }
@@ -159,9 +127,8 @@ impl Staying {
         if key.kind == Kind::PersistentVolumeClaim {
             return is_used;
         }
-        let is_own = service_of(object).map_or(key.kind == Kind::NetworkPolicy, |name| {
-            self.services.contains(&name)
-        });
+        let is_own = service_of(object)
+            .map_or(key.kind == Kind::NetworkPolicy, |name| self.services.contains(&name));
         self.is_any_deployed && (is_used || is_own)
     }
 }
@@ -177,10 +144,7 @@ async fn confirm_purge(
     let one = Request::get(collection_path(Kind::PersistentVolume, None)).query("limit", "1");
     cluster.client.bytes(one).await?;
     let mut claims = project.former_claims().await?;
-    for (key, _) in existing
-        .iter()
-        .filter(|(_, one)| !json::annotation(one, EXTERNAL).is_empty())
-    {
+    for (key, _) in existing.iter().filter(|(_, one)| !json::annotation(one, EXTERNAL).is_empty()) {
         claims.remove(&*key.name);
     }
     let names = Vec::from_iter(claims.iter().map(String::as_str)).join(", ");

@@ -25,9 +25,7 @@ pub(super) async fn within<T>(
     };
     let mut names = Vec::new();
     for (key, workload) in services.into_iter().filter(|(key, _)| is_workload(key)) {
-        let own = Template::of(workload)
-            .spec()
-            .termination_grace_period_seconds_opt();
+        let own = Template::of(workload).spec().termination_grace_period_seconds_opt();
         if let Some(own) = own.filter(|own| *own < seconds.into()) {
             return Err(CliError::Usage(format!(
                 "a pod's grace period cannot be extended, and {} has {own}s; deploy it with `stop_grace_period: {seconds}s`",

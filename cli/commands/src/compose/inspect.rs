@@ -75,9 +75,7 @@ impl Deployed {
     }
 
     pub(super) fn selected(&self) -> impl Iterator<Item = &Stored> {
-        self.all
-            .iter()
-            .filter(|(key, _)| self.names.contains(&*key.name))
+        self.all.iter().filter(|(key, _)| self.names.contains(&*key.name))
     }
 
     /// The label selector of the selected services' pods.
@@ -116,9 +114,7 @@ impl Deployed {
 /// The pods of a service, in the order of their names.
 pub(super) async fn pods(cluster: &Cluster, service: &str) -> Result<Vec<Pod>, CliError> {
     let own = ListOptions::labels(format!("app={service}"));
-    Ok(cluster
-        .list_as(Kind::Pod, Some(&cluster.namespace), &own)
-        .await?)
+    Ok(cluster.list_as(Kind::Pod, Some(&cluster.namespace), &own).await?)
 }
 
 pub(super) async fn logs(cluster: &Cluster, args: &ComposeLogsArgs) -> Result<(), CliError> {
@@ -160,19 +156,12 @@ pub(super) async fn exec(cluster: &Cluster, args: &ComposeExecArgs) -> Result<()
         None => resource::display(key.kind, &key.name),
         index => deployed.replicas(cluster, index).await?.concat(),
     };
-    let streams = if wants_terminal(&args.of) {
-        "-qit"
-    } else {
-        "-qi"
-    };
+    let streams = if wants_terminal(&args.of) { "-qit" } else { "-qi" };
     let variables = deploy::given_variables(&args.of.env)?;
     let overrides = Overrides {
         user: args.of.user.clone(),
         workdir: args.of.workdir.clone(),
-        env: variables
-            .iter()
-            .map(|(name, value)| format!("{name}={value}"))
-            .collect(),
+        env: variables.iter().map(|(name, value)| format!("{name}={value}")).collect(),
     };
     verbs::session::exec::run_with(cluster, &parse(&[streams, &target])?, command, overrides).await
 }
@@ -187,9 +176,7 @@ pub(super) async fn copy(cluster: &Cluster, args: &ComposeCopyArgs) -> Result<()
     }
     let is_download = in_pod(&args.from).is_some();
     let Some((service, path)) = in_pod(&args.from).xor(in_pod(&args.to)) else {
-        return Err(CliError::usage(
-            "specify one local path and one SERVICE:PATH",
-        ));
+        return Err(CliError::usage("specify one local path and one SERVICE:PATH"));
     };
     let deployed = Deployed::find(cluster, &args.project, &[service.to_owned()]).await?;
     let index = args.replica.index.or(is_download.then_some(1));
@@ -200,11 +187,7 @@ pub(super) async fn copy(cluster: &Cluster, args: &ComposeCopyArgs) -> Result<()
             container: None,
             no_preserve: !args.archive,
         };
-        *(if is_download {
-            &mut copy.from
-        } else {
-            &mut copy.to
-        }) = format!("{pod}:{path}");
+        *(if is_download { &mut copy.from } else { &mut copy.to }) = format!("{pod}:{path}");
         run(cluster, &copy).await?;
     }
     Ok(())
@@ -225,8 +208,6 @@ pub(super) fn service_and_command(args: &ServiceCommand) -> (&[String], &[String
 /// The arguments of another command, with its defaults.
 pub(super) fn parse<T: Args>(words: &[&str]) -> Result<T, CliError> {
     let command = T::augment_args(Command::new("skiff").no_binary_name(true));
-    let parsed = command
-        .try_get_matches_from(words)
-        .and_then(|found| T::from_arg_matches(&found));
+    let parsed = command.try_get_matches_from(words).and_then(|found| T::from_arg_matches(&found));
     parsed.map_err(|error| CliError::Usage(error.to_string()))
 }

@@ -20,20 +20,12 @@ impl<'r> Item<'r> {
     /// The top-level value of a file.
     pub(super) fn root(value: Value, remarks: &'r Diagnostics) -> Self {
         let spot = KeyPath::default();
-        Self {
-            spot,
-            value,
-            remarks,
-        }
+        Self { spot, value, remarks }
     }
 
     /// A null value that stands for a mapping in messages.
     pub(super) fn at(fields: &Fields<'r>) -> Self {
-        Self {
-            spot: fields.spot.clone(),
-            value: Value::Null,
-            remarks: fields.remarks,
-        }
+        Self { spot: fields.spot.clone(), value: Value::Null, remarks: fields.remarks }
     }
 
     /// Adds a warning: the manifests will behave differently from this value.
@@ -56,11 +48,7 @@ impl<'r> Item<'r> {
                 Map::new()
             }
         };
-        Fields {
-            spot: self.spot,
-            map,
-            remarks: self.remarks,
-        }
+        Fields { spot: self.spot, map, remarks: self.remarks }
     }
 
     /// The items of a list. As in Compose, any other value is treated as a list of one.
@@ -68,11 +56,7 @@ impl<'r> Item<'r> {
         let Value::Array(values) = self.value else {
             return vec![self];
         };
-        let item = |value| Self {
-            spot: self.spot.clone(),
-            value,
-            remarks: self.remarks,
-        };
+        let item = |value| Self { spot: self.spot.clone(), value, remarks: self.remarks };
         values.into_iter().map(item).collect()
     }
 
@@ -128,14 +112,9 @@ impl<'r> Item<'r> {
     /// The value as an amount of memory. `None` also for 0 and -1, which mean no limit.
     pub(super) fn bytes(&self) -> Option<i64> {
         let read = |text: &str| {
-            if text == "-1" {
-                Some(0)
-            } else {
-                text::bytes(text)
-            }
+            if text == "-1" { Some(0) } else { text::bytes(text) }
         };
-        self.read("an amount of memory such as 512m or 1gb", read)
-            .filter(|bytes| *bytes > 0)
+        self.read("an amount of memory such as 512m or 1gb", read).filter(|bytes| *bytes > 0)
     }
 
     /// The value as a command: either a list of words, or a string that is split as a shell would.
@@ -145,9 +124,7 @@ impl<'r> Item<'r> {
         }
         let text = self.text().unwrap_or_default();
         let Some((words, operator)) = text::split(&text) else {
-            self.error(format!(
-                "{text:?} is not a valid command: a quote is not closed"
-            ));
+            self.error(format!("{text:?} is not a valid command: a quote is not closed"));
             return Vec::new();
         };
         if let Some(operator) = operator {
@@ -236,11 +213,7 @@ impl<'r> Fields<'r> {
     }
 
     fn item(&self, name: &str, value: Value) -> Item<'r> {
-        Item {
-            spot: self.spot.at(name),
-            value,
-            remarks: self.remarks,
-        }
+        Item { spot: self.spot.at(name), value, remarks: self.remarks }
     }
 
     /// Warns that the remaining fields are not supported. Skips `x-` extension fields and values that are null, false

@@ -30,9 +30,7 @@ pub(super) async fn ps(cluster: &Cluster, args: &PsArgs) -> Result<(), CliError>
         return Ok(());
     }
     let own = ListOptions::labels(deployed.selector());
-    let mut pods: Vec<Pod> = cluster
-        .list_as(Kind::Pod, Some(&cluster.namespace), &own)
-        .await?;
+    let mut pods: Vec<Pod> = cluster.list_as(Kind::Pod, Some(&cluster.namespace), &own).await?;
     pods.retain(|pod| match args.status[..] {
         [] => listing.all || matches!(state(pod), "running" | "restarting"),
         _ => args.status.iter().any(|wanted| wanted == state(pod)),
@@ -44,9 +42,7 @@ pub(super) async fn ps(cluster: &Cluster, args: &PsArgs) -> Result<(), CliError>
     } else if listing.quiet {
         names.map(str::to_owned).collect()
     } else if !is_table {
-        pods.iter()
-            .map(|pod| fields(&deployed.id.name, pod).to_string())
-            .collect()
+        pods.iter().map(|pod| fields(&deployed.id.name, pod).to_string()).collect()
     } else if pods.is_empty() {
         Vec::new()
     } else {
@@ -73,10 +69,8 @@ fn state(pod: &Pod) -> &'static str {
 }
 
 fn fields(project: &str, pod: &Pod) -> Value {
-    let (container, status) = (
-        pod.spec().containers().first(),
-        pod.status().container_statuses().first(),
-    );
+    let (container, status) =
+        (pod.spec().containers().first(), pod.status().container_statuses().first());
     let is_ready = status.is_some_and(|status| status.ready());
     let has_check = container.is_some_and(|container| container.readiness_probe().exists());
     // Only the node knows whether the image has a check, unless that fails.
@@ -109,9 +103,7 @@ pub(super) async fn ls(cluster: &Cluster, args: &LsArgs) -> Result<(), CliError>
         for workload in &workloads {
             let metadata = workload.metadata();
             let project = metadata.labels().text(marks::LABEL).to_owned();
-            let counts = projects
-                .entry((project, metadata.namespace().to_owned()))
-                .or_default();
+            let counts = projects.entry((project, metadata.namespace().to_owned())).or_default();
             *counts.entry(service_state(kind, workload)).or_default() += 1;
         }
     }
@@ -120,16 +112,12 @@ pub(super) async fn ls(cluster: &Cluster, args: &LsArgs) -> Result<(), CliError>
             && args.filter.as_ref().is_none_or(|part| name.contains(part))
     });
     let rows = projects.into_iter().map(|((name, namespace), counts)| {
-        let states: Vec<_> = counts
-            .iter()
-            .map(|(state, count)| format!("{state}({count})"))
-            .collect();
+        let states: Vec<_> =
+            counts.iter().map(|(state, count)| format!("{state}({count})")).collect();
         [name, namespace, states.join(", ")]
     });
     if args.listing.quiet {
-        return rows
-            .into_iter()
-            .try_for_each(|[name, ..]| print::line(&name));
+        return rows.into_iter().try_for_each(|[name, ..]| print::line(&name));
     }
     if args.listing.format == ListingFormat::Json {
         let items = rows.map(|[name, namespace, status]| json!({"Name": name, "Namespace": namespace, "Status": status}));

@@ -39,10 +39,7 @@ pub(super) struct Source {
 impl Source {
     /// A file that is named by its path.
     pub(super) fn at(path: PathBuf) -> Self {
-        Self {
-            name: path.display().to_string(),
-            path,
-        }
+        Self { name: path.display().to_string(), path }
     }
 
     fn dir(&self) -> &Path {
@@ -74,12 +71,7 @@ pub(super) struct Loader<'a> {
 impl<'a> Loader<'a> {
     /// Creates a loader.
     pub(super) fn new(read_path: PathReader<'a>, remarks: &'a Diagnostics) -> Self {
-        Self {
-            read_path,
-            remarks,
-            texts: Vec::new(),
-            reads: 0,
-        }
+        Self { read_path, remarks, texts: Vec::new(), reads: 0 }
     }
 
     /// The last top-level `name` in `files`; empty if there is none.
@@ -112,14 +104,7 @@ impl<'a> Loader<'a> {
         files: &[Source],
         variables: &Variables,
     ) -> Result<Value, CliError> {
-        self.project(
-            files,
-            Scope {
-                dir: Path::new(""),
-                variables,
-                depth: 0,
-            },
-        )
+        self.project(files, Scope { dir: Path::new(""), variables, depth: 0 })
     }
 
     /// Adds the variables of `files`, or else of the `.env` in `dir`, to `variables`. Existing ones take precedence.
@@ -131,10 +116,7 @@ impl<'a> Loader<'a> {
     ) -> Result<(), CliError> {
         let own = Source::at(dir.join(".env"));
         let is_absent = || {
-            matches!(
-                (self.read_path)(&own.path),
-                Ok(PathEntry::Missing | PathEntry::Directory(_))
-            )
+            matches!((self.read_path)(&own.path), Ok(PathEntry::Missing | PathEntry::Directory(_)))
         };
         let default = (files.is_empty() && !is_absent()).then_some(&own);
         let mut read = Variables::new();
@@ -176,9 +158,8 @@ impl<'a> Loader<'a> {
     fn parse(&mut self, file: &Source) -> Result<Vec<Document>, CliError> {
         self.reads += 1;
         if self.reads > READS_MAX {
-            return Err(file.error(format!(
-                "include and extends refer to files more than {READS_MAX} times"
-            )));
+            return Err(file
+                .error(format!("include and extends refer to files more than {READS_MAX} times")));
         }
         let text = read_text(self.read_path, file)?;
         let documents = yaml::parse(&text).map_err(|why| file.error(why));
@@ -213,48 +194,27 @@ impl<'a> Loader<'a> {
 
     /// Replaces a document's `include` with the definitions of the included projects.
     fn include(&mut self, document: &mut Document, scope: Scope<'_>) -> Result<(), CliError> {
-        let entries = document
-            .value
-            .as_object_mut()
-            .and_then(|map| map.remove("include"));
+        let entries = document.value.as_object_mut().and_then(|map| map.remove("include"));
         for entry in one_or_many(entries.as_ref()) {
-            let entry = if entry.is_object() {
-                entry.clone()
-            } else {
-                json!({"path": entry})
-            };
-            let mut fields = Item::root(json!({"include": entry}), self.remarks)
-                .fields()
-                .take_fields("include");
+            let entry = if entry.is_object() { entry.clone() } else { json!({"path": entry}) };
+            let mut fields =
+                Item::root(json!({"include": entry}), self.remarks).fields().take_fields("include");
             let [files, env_files] = ["path", "env_file"].map(|field| {
                 Vec::from_iter(
-                    fields
-                        .take_texts(field)
-                        .iter()
-                        .map(|path| Source::at(scope.dir.join(path))),
+                    fields.take_texts(field).iter().map(|path| Source::at(scope.dir.join(path))),
                 )
             });
-            let dir = fields
-                .take_text("project_directory")
-                .map(|dir| scope.dir.join(dir));
+            let dir = fields.take_text("project_directory").map(|dir| scope.dir.join(dir));
             let Some(first) = files.first() else {
                 fields.error("path is missing");
                 continue;
             };
             fields.finish();
-            let (dir, variables) = (
-                dir.as_deref().unwrap_or(first.dir()),
-                &mut scope.variables.clone(),
-            );
+            let (dir, variables) =
+                (dir.as_deref().unwrap_or(first.dir()), &mut scope.variables.clone());
             self.add_variables(&env_files, dir, variables)?;
-            let mut below = self.project(
-                &files,
-                Scope {
-                    dir,
-                    variables,
-                    depth: scope.depth + 1,
-                },
-            )?;
+            let mut below =
+                self.project(&files, Scope { dir, variables, depth: scope.depth + 1 })?;
             merge::reset(&mut below, &[], &document.resets);
             merge::merge(&[], &mut below, document.value.take());
             document.value = below;
@@ -274,9 +234,7 @@ impl<'a> Loader<'a> {
         let mut service = found.ok_or_else(|| {
             file.error(format!("cannot extend service {name:?}: it is not defined"))
         })?;
-        let Some(extends) = service
-            .as_object_mut()
-            .and_then(|fields| fields.remove("extends"))
+        let Some(extends) = service.as_object_mut().and_then(|fields| fields.remove("extends"))
         else {
             return Ok(service);
         };
@@ -291,14 +249,8 @@ impl<'a> Loader<'a> {
             None => self.extended(document, base, file, scope)?,
             Some(path) => {
                 let file = Source::at(scope.dir.join(path));
-                let scope = Scope {
-                    dir: file.dir(),
-                    ..scope
-                };
-                let mut other = Document {
-                    value: Value::Null,
-                    resets: Vec::new(),
-                };
+                let scope = Scope { dir: file.dir(), ..scope };
+                let mut other = Document { value: Value::Null, resets: Vec::new() };
                 for Document { value, resets } in self.documents(&file, scope)? {
                     merge::reset(&mut other.value, &[], &resets);
                     merge::merge(&[], &mut other.value, value);
@@ -317,13 +269,8 @@ impl<'a> Loader<'a> {
 /// configs and secrets.
 fn inherit_variables(project: &mut Value, variables: &Variables) {
     for service in merge::section(project, "services") {
-        let environment = service
-            .get_mut("environment")
-            .and_then(Value::as_object_mut);
-        for (name, value) in environment
-            .into_iter()
-            .flatten()
-            .filter(|(_, value)| value.is_null())
+        let environment = service.get_mut("environment").and_then(Value::as_object_mut);
+        for (name, value) in environment.into_iter().flatten().filter(|(_, value)| value.is_null())
         {
             *value = variables.get(name).cloned().into();
         }
@@ -358,17 +305,9 @@ pub(super) fn read_variables(
         true => env_file::parse_raw(&text, outer, read).map(|()| Vec::new()),
         false => env_file::parse(&text, outer, read),
     };
-    let warning = |name| {
-        format!(
-            "{}: the variable {name} is not set; using an empty string",
-            file.name
-        )
-    };
-    Ok(unset
-        .map_err(|why| file.error(why))?
-        .into_iter()
-        .map(warning)
-        .collect())
+    let warning =
+        |name| format!("{}: the variable {name} is not set; using an empty string", file.name);
+    Ok(unset.map_err(|why| file.error(why))?.into_iter().map(warning).collect())
 }
 
 /// Reads a file as text, without its byte order mark. The name `-` stands for standard input.

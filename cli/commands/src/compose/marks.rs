@@ -40,9 +40,7 @@ pub(super) fn project(cluster: &Cluster, id: &ProjectName) -> release::Project {
 
 /// One of the existing objects; null if there is none.
 pub(super) fn find<'a>(existing: &'a [(Key, Value)], kinds: &[Kind], name: &str) -> &'a Value {
-    let found = existing
-        .iter()
-        .find(|(key, _)| kinds.contains(&key.kind) && &*key.name == name);
+    let found = existing.iter().find(|(key, _)| kinds.contains(&key.kind) && &*key.name == name);
     found.map_or(&Value::Null, |(_, object)| object)
 }
 
@@ -76,11 +74,7 @@ pub(super) fn annotate_hashes(conversion: &mut Conversion) {
         let restarting = step.after.iter().filter(|one| one.restarts);
         let dependencies = Vec::from_iter(restarting.filter_map(|one| workloads.get(&one.name)));
         if let Some(workload) = step.unit.objects.first_mut() {
-            annotate_hash(
-                Workload::of_mut(workload),
-                &conversion.shared,
-                &dependencies,
-            );
+            annotate_hash(Workload::of_mut(workload), &conversion.shared, &dependencies);
             workloads.insert(step.unit.name.clone(), pod(workload).clone());
         }
     }

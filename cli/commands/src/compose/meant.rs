@@ -13,22 +13,11 @@ use crate::output::error::CliError;
 use crate::output::table::non_empty_or;
 use crate::verbs;
 
-const WORKLOADS: [Kind; 6] = [
-    Kind::Deployment,
-    Kind::StatefulSet,
-    Kind::DaemonSet,
-    Kind::CronJob,
-    Kind::Job,
-    Kind::Pod,
-];
+const WORKLOADS: [Kind; 6] =
+    [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::CronJob, Kind::Job, Kind::Pod];
 
 /// The other kinds that a name may stand for.
-const OTHERS: [Kind; 4] = [
-    Kind::Service,
-    Kind::PersistentVolumeClaim,
-    Kind::Node,
-    Kind::Namespace,
-];
+const OTHERS: [Kind; 4] = [Kind::Service, Kind::PersistentVolumeClaim, Kind::Node, Kind::Namespace];
 
 pub(crate) async fn logs(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliError> {
     let result = Box::pin(verbs::logs::run(cluster, args)).await;
@@ -65,22 +54,15 @@ pub(crate) async fn why(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliErro
     }
     let Some(key) = Box::pin(object(cluster, &name)).await else {
         // A server that does not answer is not a missing object.
-        Box::pin(cluster.list(
-            Kind::Deployment,
-            Some(&cluster.namespace),
-            &ListOptions::default(),
-        ))
-        .await?;
+        Box::pin(cluster.list(Kind::Deployment, Some(&cluster.namespace), &ListOptions::default()))
+            .await?;
         return Err(CliError::Usage(format!(
             "namespace {} has no workload or host name {name:?}; choose another with -n, or give TYPE/NAME",
             cluster.namespace
         )));
     };
     let (cluster, target) = address(cluster, &key);
-    let args = WhyArgs {
-        object: vec![target],
-        ..args.clone()
-    };
+    let args = WhyArgs { object: vec![target], ..args.clone() };
     Box::pin(verbs::why::run(&cluster, &args)).await
 }
 
@@ -119,11 +101,7 @@ async fn workload(cluster: &Cluster, name: &str) -> Option<Key> {
         return own;
     }
     let namespace = super::namespace(&ProjectArgs::default())?;
-    first(
-        cluster,
-        WORKLOADS.map(|kind| Key::new(kind, &namespace, name)),
-    )
-    .await
+    first(cluster, WORKLOADS.map(|kind| Key::new(kind, &namespace, name))).await
 }
 
 /// A workload, the Ingress with this host name, or another object.
@@ -152,12 +130,8 @@ async fn ingress(cluster: &Cluster, host: &str) -> Option<Key> {
     if !cluster.namespace_named {
         scopes.extend([super::namespace(&ProjectArgs::default()), None]);
     }
-    let has_host = |one: &&Value| {
-        Route::of(one)
-            .hosts
-            .iter()
-            .any(|own| own.eq_ignore_ascii_case(host))
-    };
+    let has_host =
+        |one: &&Value| Route::of(one).hosts.iter().any(|own| own.eq_ignore_ascii_case(host));
     for scope in scopes {
         let all = ListOptions::default();
         let listed = cluster.list(Kind::Ingress, scope.as_deref(), &all).await;

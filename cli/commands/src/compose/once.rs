@@ -39,34 +39,18 @@ pub(super) async fn run(
     args: &ComposeRunArgs,
 ) -> Result<(), CliError> {
     let (service, command) = inspect::service_and_command(&args.of);
-    let task = Task {
-        args,
-        command,
-        variables: deploy::given_variables(&args.of.env)?,
-    };
+    let task = Task { args, command, variables: deploy::given_variables(&args.of.env)? };
     let deployed = Deployed::read(cluster, &args.of.project, service).await?;
     let name = &text::name(&service.concat());
-    let known = Target {
-        is_up: true,
-        selected: deployed.names.clone(),
-        ..Target::default()
-    };
-    let project = Project::read(&args.of.project)
-        .ok()
-        .filter(|project| project.defines(name));
-    let steps = project
-        .iter()
-        .flat_map(|project| project.try_convert(&known).0.steps);
+    let known = Target { is_up: true, selected: deployed.names.clone(), ..Target::default() };
+    let project = Project::read(&args.of.project).ok().filter(|project| project.defines(name));
+    let steps = project.iter().flat_map(|project| project.try_convert(&known).0.steps);
     let steps: Vec<Step> = steps.collect();
     let stored = deployed.selected().next();
     let disconnection = cluster.key(Kind::NetworkPolicy, &format!("{name}-no-network"));
     let mut objects = steps.iter().flat_map(|step| &step.unit.objects);
     if objects.any(|object| json::name(object) == &*disconnection.name)
-        || cluster
-            .client
-            .get_opt::<Value>(&disconnection)
-            .await?
-            .is_some()
+        || cluster.client.get_opt::<Value>(&disconnection).await?.is_some()
     {
         return Err(CliError::Usage(format!(
             "{name} has `network_mode: none`, which another pod would not get; use `skiff compose exec`"
@@ -91,9 +75,7 @@ pub(super) async fn run(
             (up.no_deps, up.release.force) = (true, true);
             let prepared = undeployed::prepare(cluster, project, name, &up);
             let service = print::as_notes(Box::pin(prepared)).await?;
-            service
-                .workload()
-                .map(|workload| task.pod(name, &workload.value))
+            service.workload().map(|workload| task.pod(name, &workload.value))
         }
         (_, stored) => stored.map(|stored| task.owned_pod(stored)),
     };
@@ -102,16 +84,10 @@ pub(super) async fn run(
 
 fn up_args(args: &ComposeRunArgs, services: Vec<String>) -> UpArgs {
     UpArgs {
-        target: TargetArgs {
-            project: args.of.project.clone(),
-            ..TargetArgs::default()
-        },
+        target: TargetArgs { project: args.of.project.clone(), ..TargetArgs::default() },
         services,
         build: args.build,
-        release: ReleaseArgs {
-            timeout: args.timeout,
-            ..ReleaseArgs::default()
-        },
+        release: ReleaseArgs { timeout: args.timeout, ..ReleaseArgs::default() },
         ..UpArgs::default()
     }
 }
@@ -132,9 +108,7 @@ async fn start_dependencies(
     needed.retain(|name| !deployed.names.contains(name));
     let workload = |name: &str| marks::find(&deployed.all, &[Kind::Deployment, Kind::Pod], name);
     let is_defined = |name: &str| {
-        steps
-            .iter()
-            .any(|step| step.unit.name == name && step.unit.precedes.is_none())
+        steps.iter().any(|step| step.unit.name == name && step.unit.precedes.is_none())
     };
     let missing: Vec<String> = needed
         .iter()
@@ -211,19 +185,12 @@ impl Task<'_> {
             container.remove_args();
         }
         if !command.is_empty() {
-            container.set_args(
-                command
-                    .iter()
-                    .cloned()
-                    .map(text::literal)
-                    .collect::<Value>(),
-            );
+            container.set_args(command.iter().cloned().map(text::literal).collect::<Value>());
         }
         container.retain_env(|variable| !self.variables.contains_key(variable.name()));
         for (name, value) in &self.variables {
-            container.push_env(EnvVar(
-                json!({"name": name, "value": text::literal(value.clone())}),
-            ));
+            container
+                .push_env(EnvVar(json!({"name": name, "value": text::literal(value.clone())})));
         }
     }
 }

@@ -42,11 +42,7 @@ impl HostData {
             let pod = Pod::of(pod);
             let node = pod.spec().node_selector().get("kubernetes.io/hostname");
             data.node = data.node.or(node.map(str::to_owned));
-            let paths = pod
-                .spec()
-                .volumes()
-                .iter()
-                .map(|volume| volume.host_path().path());
+            let paths = pod.spec().volumes().iter().map(|volume| volume.host_path().path());
             data.directories
                 .extend(paths.filter_map(|path| Some(path.strip_prefix(&prefix)?.to_owned())));
         }
@@ -73,16 +69,8 @@ impl HostData {
             "metadata": {"name": name, "labels": {RECORD: text::label(&project.name)}},
             "data": {"node": node, "directories": Vec::from_iter(directories).join(",")}});
         let _: Value = match old {
-            Some(_) => {
-                client
-                    .patch(&key, None, &Patch::Merge(new), &options)
-                    .await?
-            }
-            None => {
-                client
-                    .create(key.kind, Some(&cluster.namespace), &new, &options)
-                    .await?
-            }
+            Some(_) => client.patch(&key, None, &Patch::Merge(new), &options).await?,
+            None => client.create(key.kind, Some(&cluster.namespace), &new, &options).await?,
         };
         Ok(())
     }
@@ -101,10 +89,7 @@ fn listed(list: &str, prefix: &str) -> BTreeSet<String> {
 
 /// The namespace's volume directories on this machine.
 pub(super) fn local_directories(namespace: &str) -> BTreeSet<String> {
-    listed(
-        &host::directories().unwrap_or_default(),
-        &format!("{namespace}/"),
-    )
+    listed(&host::directories().unwrap_or_default(), &format!("{namespace}/"))
 }
 
 /// What matters of a node.
@@ -121,10 +106,7 @@ struct Node {
 
 /// The nodes whose agents have run. Empty if the user may not list nodes.
 async fn nodes(cluster: &Cluster) -> Result<Vec<Node>, CliError> {
-    let all = match cluster
-        .list_as(Kind::Node, None, &ListOptions::default())
-        .await
-    {
+    let all = match cluster.list_as(Kind::Node, None, &ListOptions::default()).await {
         Err(error) if error.is(Reason::Forbidden) => Vec::new(),
         all => all?,
     };
@@ -161,17 +143,10 @@ pub(super) async fn target(
 ) -> Result<Target, CliError> {
     let (namespace, id) = (cluster.namespace.as_str(), &project.id);
     let nodes = nodes(cluster).await?;
-    let claims = cluster
-        .list(
-            Kind::PersistentVolumeClaim,
-            Some(namespace),
-            &ListOptions::default(),
-        )
-        .await?;
+    let claims =
+        cluster.list(Kind::PersistentVolumeClaim, Some(namespace), &ListOptions::default()).await?;
     let (known, directories) = host_data(cluster, id, existing, &nodes).await?;
-    let own_claims = existing
-        .iter()
-        .filter(|(key, _)| key.kind == Kind::PersistentVolumeClaim);
+    let own_claims = existing.iter().filter(|(key, _)| key.kind == Kind::PersistentVolumeClaim);
     // A user who may not list nodes can have created directories only with `--node`.
     let is_unknown = nodes.iter().any(|node| node.directories.is_none())
         || nodes.is_empty() && args.node.is_some();
@@ -179,10 +154,7 @@ pub(super) async fn target(
         namespace: namespace.to_owned(),
         node: None,
         is_up: true,
-        claims: claims
-            .iter()
-            .map(|claim| json::name(claim).to_owned())
-            .collect(),
+        claims: claims.iter().map(|claim| json::name(claim).to_owned()).collect(),
         own_claims: own_claims.map(|(key, _)| key.name.to_string()).collect(),
         directories,
         avoids_claims: args.volume_dirs || is_unknown,
@@ -217,19 +189,12 @@ async fn host_data(
     let namespace = cluster.namespace.as_str();
     let mut known = HostData::of(existing.iter().map(|(_, object)| object), namespace);
     let mut of_others = BTreeSet::new();
-    for record in cluster
-        .list(
-            Kind::ConfigMap,
-            Some(namespace),
-            &ListOptions::labels(RECORD),
-        )
-        .await?
+    for record in
+        cluster.list(Kind::ConfigMap, Some(namespace), &ListOptions::labels(RECORD)).await?
     {
         let record = ConfigMap::of(&record);
         if marks::label(record, RECORD) == Some(&text::label(&id.name)) {
-            known
-                .node
-                .get_or_insert_with(|| record.data().text("node").to_owned());
+            known.node.get_or_insert_with(|| record.data().text("node").to_owned());
             known.directories.extend(recorded(record));
         } else {
             of_others.extend(recorded(record));
@@ -238,21 +203,14 @@ async fn host_data(
     // A directory with the former name is not this project's if another project has taken it, or if this one already
     // uses a directory with its present name.
     let is_foreign = |name: &String| {
-        let key = name
-            .strip_prefix(&format!("{}_", id.former))
-            .filter(|_| id.former != id.name);
+        let key = name.strip_prefix(&format!("{}_", id.former)).filter(|_| id.former != id.name);
         key.is_some_and(|key| {
             of_others.contains(name) || known.directories.contains(&format!("{}_{key}", id.name))
         })
     };
-    let reported = nodes
-        .iter()
-        .flat_map(|node| node.directories.iter().flatten());
-    let all = reported
-        .filter(|name| !is_foreign(name))
-        .chain(&known.directories)
-        .cloned()
-        .collect();
+    let reported = nodes.iter().flat_map(|node| node.directories.iter().flatten());
+    let all =
+        reported.filter(|name| !is_foreign(name)).chain(&known.directories).cloned().collect();
     Ok((known, all))
 }
 
@@ -288,10 +246,8 @@ impl Needs {
             let Some(found) = claims.iter().find(|claim| json::name(claim) == name) else {
                 continue;
             };
-            let (volume, node) = (
-                json::annotation(found, VOLUME),
-                json::annotation(found, SELECTED_NODE),
-            );
+            let (volume, node) =
+                (json::annotation(found, VOLUME), json::annotation(found, SELECTED_NODE));
             if !volume.is_empty() && volume != json::annotation(wanted, VOLUME) {
                 return Err(CliError::Usage(format!(
                     "the claim {name} holds another volume, {volume}; choose another namespace with --namespace"
@@ -320,9 +276,7 @@ fn choose<'a>(
         return Ok((None, None));
     }
     let has_data = |node: &&Node| {
-        node.directories
-            .as_ref()
-            .is_some_and(|all| !all.is_disjoint(&needs.directories))
+        node.directories.as_ref().is_some_and(|all| !all.is_disjoint(&needs.directories))
     };
     let mut holders = Vec::from_iter(nodes.iter().filter(has_data));
     holders.sort_by_key(|node| (Some(node.name.as_str()) != asked, !node.takes_pods));
@@ -364,10 +318,10 @@ fn choose<'a>(
         .find(|node| node.takes_pods && (needs.has_host_paths || !needs.has_replicated))
         .map(|node| node.name.as_str());
     match previous.or(of_claims).or(first_ready) {
-        None if needs.has_host_paths => Err(
-            "found no node that is ready and schedulable; see `skiff get nodes`, or use --node"
-                .to_owned(),
-        ),
+        None if needs.has_host_paths => {
+            Err("found no node that is ready and schedulable; see `skiff get nodes`, or use --node"
+                .to_owned())
+        }
         node => Ok((node, None)),
     }
 }
@@ -384,62 +338,13 @@ mod tests {
         let cases = [
             ("new", None, None, None, "", "Some(\"a\"), None"),
             ("recorded", None, Some("b"), None, "ab", "Some(\"b\"), None"),
-            (
-                "beside its claim",
-                None,
-                None,
-                Some("b"),
-                "",
-                "Some(\"b\"), None",
-            ),
-            (
-                "only the node knows",
-                None,
-                None,
-                None,
-                "c",
-                "Some(\"c\"), None",
-            ),
-            (
-                "two copies",
-                None,
-                None,
-                None,
-                "bc",
-                "nodes b and c both have",
-            ),
-            (
-                "one copy chosen",
-                Some("c"),
-                None,
-                None,
-                "bc",
-                "Some(\"c\"), None",
-            ),
-            (
-                "away from directories",
-                Some("a"),
-                Some("b"),
-                None,
-                "b",
-                "on node b are not copied",
-            ),
-            (
-                "away from a claim",
-                Some("a"),
-                None,
-                Some("b"),
-                "",
-                "skiff volume move db a",
-            ),
-            (
-                "its node was removed",
-                None,
-                Some("x"),
-                None,
-                "",
-                "does not exist",
-            ),
+            ("beside its claim", None, None, Some("b"), "", "Some(\"b\"), None"),
+            ("only the node knows", None, None, None, "c", "Some(\"c\"), None"),
+            ("two copies", None, None, None, "bc", "nodes b and c both have"),
+            ("one copy chosen", Some("c"), None, None, "bc", "Some(\"c\"), None"),
+            ("away from directories", Some("a"), Some("b"), None, "b", "on node b are not copied"),
+            ("away from a claim", Some("a"), None, Some("b"), "", "skiff volume move db a"),
+            ("its node was removed", None, Some("x"), None, "", "does not exist"),
         ];
         for (case, asked, known, claim, holders, expected) in cases {
             let nodes = ["a", "b", "c"].map(|name| Node {
@@ -447,11 +352,7 @@ mod tests {
                 boot_id: name.into(),
                 takes_pods: name != "c",
                 directories: Some(listed(
-                    if holders.contains(name) {
-                        "data"
-                    } else {
-                        "other"
-                    },
+                    if holders.contains(name) { "data" } else { "other" },
                     "",
                 )),
                 ..Node::default()

@@ -16,12 +16,8 @@ use crate::output::print;
 use crate::output::table::non_empty_or;
 
 /// Default names of a Compose file, in order of preference.
-pub(super) const NAMES: [&str; 4] = [
-    "compose.yaml",
-    "compose.yml",
-    "docker-compose.yml",
-    "docker-compose.yaml",
-];
+pub(super) const NAMES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 
 /// Default names of the override file, in order of preference.
 const OVERRIDES: [&str; 4] = [
@@ -94,10 +90,7 @@ pub(super) struct Project {
 impl Project {
     /// The names of its Compose files, without their directories.
     pub(super) fn file_names(&self) -> Vec<String> {
-        let names = self
-            .texts
-            .iter()
-            .filter_map(|(name, _)| name.rsplit('/').next());
+        let names = self.texts.iter().filter_map(|(name, _)| name.rsplit('/').next());
         names.map(str::to_owned).collect()
     }
 
@@ -113,29 +106,16 @@ impl Project {
         let written = loader.name(&sources, &variables)?;
         let name = |of_variables: &str, dir: &Path| {
             let base = dir.file_name().unwrap_or_default().to_string_lossy();
-            let names = [
-                args.project_name.as_deref().unwrap_or_default(),
-                of_variables,
-                &written,
-            ];
-            names
-                .into_iter()
-                .find(|name| !name.is_empty())
-                .unwrap_or(&base)
-                .to_owned()
+            let names = [args.project_name.as_deref().unwrap_or_default(), of_variables, &written];
+            names.into_iter().find(|name| !name.is_empty()).unwrap_or(&base).to_owned()
         };
-        let id = ProjectName::new(
-            &name(setting(&variables, PROJECT_NAME), &dir),
-            &name("", &given_dir),
-        );
+        let id =
+            ProjectName::new(&name(setting(&variables, PROJECT_NAME), &dir), &name("", &given_dir));
         variables.insert(PROJECT_NAME.to_owned(), id.name.clone());
         let value = loader.load(&sources, &variables)?;
         let texts = loader.into_texts();
         let profiles = args.profiles.join(",");
-        let profiles = list(
-            non_empty_or(&profiles, setting(&variables, "COMPOSE_PROFILES")),
-            ",",
-        );
+        let profiles = list(non_empty_or(&profiles, setting(&variables, "COMPOSE_PROFILES")), ",");
         Ok(Self {
             id,
             kept_variables: Variables::new(),
@@ -177,16 +157,9 @@ impl Project {
     /// Like [`Self::convert`], but prints only if there is an error.
     pub(super) fn check(&self, target: &Target) -> Result<Conversion, CliError> {
         let (conversion, remarks) = self.try_convert(target);
-        let has_error = self
-            .remarks
-            .iter()
-            .chain(&remarks)
-            .any(|one| one.severity == Severity::Error);
-        if has_error {
-            self.convert(target)
-        } else {
-            Ok(conversion)
-        }
+        let has_error =
+            self.remarks.iter().chain(&remarks).any(|one| one.severity == Severity::Error);
+        if has_error { self.convert(target) } else { Ok(conversion) }
     }
 
     /// Whether one of Compose's own boolean variables is true.
@@ -217,18 +190,12 @@ impl Project {
 
     /// The same project with all of its profiles.
     pub(super) fn with_all_profiles(&self) -> Self {
-        Self {
-            profiles: vec!["*".to_owned()],
-            ..self.clone()
-        }
+        Self { profiles: vec!["*".to_owned()], ..self.clone() }
     }
 
     /// Replaces the number of a service's replicas.
     pub(super) fn scale(&mut self, name: &str, count: u32) -> Result<(), CliError> {
-        let service = self
-            .value
-            .get_mut("services")
-            .and_then(|services| services.get_mut(name));
+        let service = self.value.get_mut("services").and_then(|services| services.get_mut(name));
         let deploy = service.and_then(|service| {
             service.as_object_mut()?.remove("scale");
             crate::json::map_at(service, "deploy")
@@ -241,10 +208,7 @@ impl Project {
 
     /// The namespace that the files name.
     pub(super) fn namespace(&self) -> Option<String> {
-        let named = self
-            .value
-            .get(convert::extension::FIELD)?
-            .get("namespace")?;
+        let named = self.value.get(convert::extension::FIELD)?.get("namespace")?;
         super::text::namespace(named.as_str()?)
     }
 
@@ -294,18 +258,11 @@ impl Project {
 
     /// The file and line of a key path. Picks the file that contains the longest prefix of the path; on a tie, the last one.
     pub(super) fn place(&self, spot: &KeyPath) -> Place {
-        let lines = self
-            .texts
-            .iter()
-            .map(|(name, text)| (name, line_of(text, spot)));
+        let lines = self.texts.iter().map(|(name, text)| (name, line_of(text, spot)));
         let best = lines.max_by_key(|(_, (_, depth))| *depth);
         let (file, line) =
             best.map_or(("Dockerfile", 1), |(name, (line, _))| (name.as_str(), line));
-        Place {
-            file: file.into(),
-            line,
-            column: None,
-        }
+        Place { file: file.into(), line, column: None }
     }
 }
 
@@ -316,10 +273,7 @@ fn environment() -> Variables {
 }
 
 fn named(here: &Path, file: &Path) -> Source {
-    Source {
-        name: file.display().to_string(),
-        path: here.join(file),
-    }
+    Source { name: file.display().to_string(), path: here.join(file) }
 }
 
 /// Finds the nearest Compose file in `here` or its parents, and its override file if there is one.
@@ -330,10 +284,7 @@ fn find(here: &Path) -> Result<Vec<Source>, CliError> {
         };
         let overriding = OVERRIDES.into_iter().find(|name| dir.join(name).is_file());
         let names = std::iter::once(name).chain(overriding);
-        let source = |name: &str| Source {
-            path: dir.join(name),
-            name: name.to_owned(),
-        };
+        let source = |name: &str| Source { path: dir.join(name), name: name.to_owned() };
         return Ok(names.map(source).collect());
     }
     Err(CliError::usage(
@@ -356,17 +307,9 @@ fn locate(
     };
     let dir_of = |files: &[Source]| match &args.project_directory {
         Some(dir) => here.join(dir),
-        None => files
-            .first()
-            .and_then(|file| file.path.parent())
-            .unwrap_or(here)
-            .to_owned(),
+        None => files.first().and_then(|file| file.path.parent()).unwrap_or(here).to_owned(),
     };
-    let env_files = sources(
-        &args.env_files,
-        setting(variables, "COMPOSE_ENV_FILES"),
-        ",",
-    );
+    let env_files = sources(&args.env_files, setting(variables, "COMPOSE_ENV_FILES"), ",");
     let has_env_file = !env_files.is_empty() || !is_on(variables, "COMPOSE_DISABLE_ENV_FILE");
     let read_path = files::on_disk(here);
     let loader = Loader::new(&read_path, remarks);
@@ -398,16 +341,10 @@ fn setting<'a>(variables: &'a Variables, name: &str) -> &'a str {
 }
 
 fn is_on(variables: &Variables, name: &str) -> bool {
-    matches!(
-        setting(variables, name).to_ascii_lowercase().as_str(),
-        "1" | "t" | "y" | "true"
-    )
+    matches!(setting(variables, name).to_ascii_lowercase().as_str(), "1" | "t" | "y" | "true")
 }
 
 fn list<T: From<String>>(text: &str, separator: &str) -> Vec<T> {
-    let items = text
-        .split(separator)
-        .map(str::trim)
-        .filter(|item| !item.is_empty());
+    let items = text.split(separator).map(str::trim).filter(|item| !item.is_empty());
     items.map(|item| item.to_owned().into()).collect()
 }

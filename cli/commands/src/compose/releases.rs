@@ -23,24 +23,17 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
         record.items.retain(|one| one.number == number);
         if record.items.is_empty() {
             let name = &project.name;
-            return Err(CliError::Usage(format!(
-                "project {name} has no release {number}"
-            )));
+            return Err(CliError::Usage(format!("project {name} has no release {number}")));
         }
     }
     // Only who may release the project can ask.
     let points = project.restore_points().await.ok();
-    let has_point = |release: &Release| {
-        points
-            .iter()
-            .flatten()
-            .any(|one| one.before == release.into())
-    };
+    let has_point =
+        |release: &Release| points.iter().flatten().any(|one| one.before == release.into());
     if let Some(format) = args.output {
         let with_points = record.items.iter().filter(|one| has_point(one));
-        let with_points = points
-            .is_some()
-            .then(|| Vec::from_iter(with_points.map(|one| one.number)));
+        let with_points =
+            points.is_some().then(|| Vec::from_iter(with_points.map(|one| one.number)));
         let document = json!({"project": project.name, "current": current, "state": state, "items": record.items, "restorePoints": with_points});
         return print::document(format, &document);
     }
@@ -54,17 +47,13 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
             release.describe((Some(release.number) == current).then_some(state)),
         ]);
     }
-    let none = format!(
-        "Project {} has no release in namespace {}",
-        project.name, project.namespace
-    );
+    let none =
+        format!("Project {} has no release in namespace {}", project.name, project.namespace);
     print::table(&table, &none)?;
     let numbers = record.items.iter().filter(|one| has_point(one));
     let numbers = Vec::from_iter(numbers.map(|one| one.number.to_string())).join(", ");
     if !numbers.is_empty() {
-        print::note(&format!(
-            "Restore points hold the data from before release {numbers}."
-        ));
+        print::note(&format!("Restore points hold the data from before release {numbers}."));
     }
     match args.number.and(record.items.first()) {
         Some(release) => print_details(release),

@@ -24,11 +24,7 @@ pub(crate) async fn run(connection: &Connection, args: &RollbackArgs) -> Result<
     if asks || args.dry_run {
         plan::show(&rollback.plan, None)?;
     } else {
-        rollback
-            .plan
-            .notes
-            .iter()
-            .for_each(|note| print::note(note));
+        rollback.plan.notes.iter().for_each(|note| print::note(note));
     }
     let question = rollback.to.question(&project.name);
     if args.dry_run {

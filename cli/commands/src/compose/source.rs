@@ -8,10 +8,7 @@ use tokio::process::Command;
 
 pub(super) async fn of(dir: &Path, files: Vec<String>) -> Source {
     let Some(commit) = git(dir, &["rev-parse", "HEAD"]).await else {
-        return Source {
-            files,
-            ..Source::default()
-        };
+        return Source { files, ..Source::default() };
     };
     let changes = git(dir, &["--no-optional-locks", "status", "--porcelain", "."]).await;
     let remote = git(dir, &["remote", "get-url", "origin"]).await;
@@ -35,9 +32,7 @@ async fn git(dir: &Path, args: &[&str]) -> Option<String> {
 fn repository(url: &str) -> Option<String> {
     let (authority, path) = match url.split_once("://") {
         Some((_, rest)) => rest.split_once('/')?,
-        None => url
-            .split_once(':')
-            .filter(|(host, _)| !host.contains('/'))?,
+        None => url.split_once(':').filter(|(host, _)| !host.contains('/'))?,
     };
     let host = authority.rsplit('@').next()?.split(':').next()?;
     let path = path.split('?').next()?.trim_matches('/');

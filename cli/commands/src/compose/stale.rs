@@ -21,26 +21,16 @@ pub(super) async fn check(
     let Ok(project) = Project::read(args) else {
         return Ok(());
     };
-    let known = Target {
-        namespace: cluster.namespace.clone(),
-        is_up: true,
-        ..Target::default()
-    };
+    let known = Target { namespace: cluster.namespace.clone(), is_up: true, ..Target::default() };
     let shared = project.with_all_profiles().try_convert(&known).0.shared;
     let local = marks::desired(&deployed.id, &cluster.namespace, &shared);
     let mut outdated = Vec::new();
-    for (key, workload) in deployed
-        .selected()
-        .filter(|(key, _)| key.kind == Kind::Deployment)
-    {
+    for (key, workload) in deployed.selected().filter(|(key, _)| key.kind == Kind::Deployment) {
         let mut template = Template::of(workload);
         // Variables are no files.
         template.0.spec_mut().remove_containers();
         let mounted = template.references();
-        for wanted in local
-            .iter()
-            .filter(|wanted| wanted.key.kind != Kind::PersistentVolumeClaim)
-        {
+        for wanted in local.iter().filter(|wanted| wanted.key.kind != Kind::PersistentVolumeClaim) {
             if mounted.contains(&(wanted.key.kind, wanted.key.name.to_string()))
                 && let Some(stored) = cluster.client.get_opt(&wanted.key).await?
                 && wanted.differs_from(&stored)

@@ -31,11 +31,7 @@ fn converted_for(files: Files<'_>, profiles: &[&str], target: Target) -> (Conver
         let name = normalize_path(path);
         let is_inside = |(file, _): &&(&str, &str)| file.starts_with(&format!("{name}/"));
         if let Some((_, text)) = files.iter().find(|(file, _)| *file == name) {
-            let (mode, id) = if name.ends_with(".key") {
-                (0o600, 1000)
-            } else {
-                (0o644, 0)
-            };
+            let (mode, id) = if name.ends_with(".key") { (0o600, 1000) } else { (0o644, 0) };
             return Ok(PathEntry::File(LocalFile {
                 content: text.as_bytes().to_vec(),
                 mode,
@@ -43,9 +39,8 @@ fn converted_for(files: Files<'_>, profiles: &[&str], target: Target) -> (Conver
             }));
         }
         let inside = files.iter().filter(is_inside);
-        let names: Vec<String> = inside
-            .filter_map(|(file, _)| Some(file.rsplit_once('/')?.1.to_owned()))
-            .collect();
+        let names: Vec<String> =
+            inside.filter_map(|(file, _)| Some(file.rsplit_once('/')?.1.to_owned())).collect();
         Ok(match names.is_empty() {
             true => PathEntry::Missing,
             false => PathEntry::Directory(names),
@@ -66,11 +61,7 @@ fn converted_for(files: Files<'_>, profiles: &[&str], target: Target) -> (Conver
         project_dir: Path::new("/home/ann/shop"),
         variables: &variables,
         profiles: &profiles,
-        target: &Target {
-            namespace: "default".into(),
-            node: Some("n1".into()),
-            ..target
-        },
+        target: &Target { namespace: "default".into(), node: Some("n1".into()), ..target },
         read_path: &look,
     };
     let conversion = convert::convert(value, &context, &remarks);
@@ -88,11 +79,7 @@ fn converted_for(files: Files<'_>, profiles: &[&str], target: Target) -> (Conver
 
 /// Converts a project whose service `web` has the given fields. Returns the objects and the warnings.
 fn web(fields: &str) -> (Vec<Value>, Vec<String>) {
-    let image = if fields.contains("image:") {
-        ""
-    } else {
-        "image: 'web:1', "
-    };
+    let image = if fields.contains("image:") { "" } else { "image: 'web:1', " };
     let text = format!(
         "services:\n  web: {{{image}{fields}}}\n  db: {{image: 'db:1'}}\nvolumes: {{data: }}\n"
     );
@@ -107,11 +94,8 @@ const SHOP: &str = include_str!("../../tests/compose/compose.yaml");
 
 #[test]
 fn a_project_becomes_manifests_that_people_can_read() {
-    let files = [
-        ("compose.yaml", SHOP),
-        ("web.conf", "root = /srv\n"),
-        ("db_password.txt", "s3cret"),
-    ];
+    let files =
+        [("compose.yaml", SHOP), ("web.conf", "root = /srv\n"), ("db_password.txt", "s3cret")];
     let (conversion, remarks) = converted(&files, &[]);
     let texts: Vec<String> = files_of(&conversion)
         .into_iter()
@@ -134,18 +118,8 @@ fn fields_of_a_service_are_carried_over() {
     let container = "/spec/template/spec/containers/0";
     let pod = "/spec/template/spec";
     let cases = [
-        (
-            "command: npm run 'a b'",
-            container,
-            "args",
-            json!(["npm", "run", "a b"]),
-        ),
-        (
-            "entrypoint: [sh, -c], command: 'ls'",
-            container,
-            "command",
-            json!(["sh", "-c"]),
-        ),
+        ("command: npm run 'a b'", container, "args", json!(["npm", "run", "a b"])),
+        ("entrypoint: [sh, -c], command: 'ls'", container, "command", json!(["sh", "-c"])),
         (
             "expose: [80, '53/udp']",
             container,
@@ -166,12 +140,7 @@ fn fields_of_a_service_are_carried_over() {
             json!({"exec": {"command": ["a"]}, "periodSeconds": 30, "timeoutSeconds": 2,
                 "failureThreshold": 3}),
         ),
-        (
-            "healthcheck: {disable: true, test: a}",
-            container,
-            "readinessProbe",
-            Value::Null,
-        ),
+        ("healthcheck: {disable: true, test: a}", container, "readinessProbe", Value::Null),
         (
             "user: '1:2', cap_add: [CAP_CHOWN], read_only: true",
             container,
@@ -185,24 +154,9 @@ fn fields_of_a_service_are_carried_over() {
             "resources",
             json!({"limits": {"cpu": "1500m", "memory": "1Gi"}, "requests": {"cpu": "0", "memory": "64Mi"}}),
         ),
-        (
-            "image: web",
-            container,
-            "imagePullPolicy",
-            json!("IfNotPresent"),
-        ),
-        (
-            "image: 'host:5000/web'",
-            container,
-            "imagePullPolicy",
-            json!("IfNotPresent"),
-        ),
-        (
-            "image: 'web@sha256:ab'",
-            container,
-            "imagePullPolicy",
-            Value::Null,
-        ),
+        ("image: web", container, "imagePullPolicy", json!("IfNotPresent")),
+        ("image: 'host:5000/web'", container, "imagePullPolicy", json!("IfNotPresent")),
+        ("image: 'web@sha256:ab'", container, "imagePullPolicy", Value::Null),
         (
             "tmpfs: '/run:size=1m'",
             pod,
@@ -227,58 +181,19 @@ fn fields_of_a_service_are_carried_over() {
             "hostAliases",
             json!([{"ip": "10.0.0.1", "hostnames": ["a"]}, {"ip": "::1", "hostnames": ["b"]}]),
         ),
-        (
-            "stop_grace_period: 1m30s",
-            pod,
-            "terminationGracePeriodSeconds",
-            json!(90),
-        ),
-        (
-            "network_mode: host, ports: ['80:80']",
-            pod,
-            "hostNetwork",
-            json!(true),
-        ),
-        (
-            "platform: linux/aarch64/v8",
-            pod,
-            "nodeSelector",
-            json!({"kubernetes.io/arch": "arm64"}),
-        ),
+        ("stop_grace_period: 1m30s", pod, "terminationGracePeriodSeconds", json!(90)),
+        ("network_mode: host, ports: ['80:80']", pod, "hostNetwork", json!(true)),
+        ("platform: linux/aarch64/v8", pod, "nodeSelector", json!({"kubernetes.io/arch": "arm64"})),
         ("scale: 3", "/spec", "replicas", json!(3)),
-        (
-            "deploy: {replicas: '2'}, scale: 3",
-            "/spec",
-            "replicas",
-            json!(2),
-        ),
-        (
-            "ports: ['80:80']",
-            "/spec",
-            "strategy",
-            json!({"type": "Recreate"}),
-        ),
-        (
-            "restart: on-failure",
-            "/spec",
-            "restartPolicy",
-            json!("OnFailure"),
-        ),
-        (
-            "restart: no, labels: [a=b]",
-            "/metadata",
-            "annotations/a",
-            json!("b"),
-        ),
+        ("deploy: {replicas: '2'}, scale: 3", "/spec", "replicas", json!(2)),
+        ("ports: ['80:80']", "/spec", "strategy", json!({"type": "Recreate"})),
+        ("restart: on-failure", "/spec", "restartPolicy", json!("OnFailure")),
+        ("restart: no, labels: [a=b]", "/metadata", "annotations/a", json!("b")),
     ];
     for (fields, at, name, expected) in cases {
         let (objects, remarks) = web(fields);
         let found = objects[0].pointer(&format!("{at}/{name}"));
-        assert_eq!(
-            *found.unwrap_or(&Value::Null),
-            expected,
-            "{fields}: {remarks:?}"
-        );
+        assert_eq!(*found.unwrap_or(&Value::Null), expected, "{fields}: {remarks:?}");
     }
 }
 
@@ -290,10 +205,7 @@ fn unsupported_fields_are_reported() {
             "ulimits: {nofile: 1, rtprio: 5}",
             "services.web.ulimits.rtprio: left out; this limit needs `cap_add: [SYS_NICE]`",
         ),
-        (
-            "oom_score_adj: 5",
-            "services.web.oom_score_adj: not supported; ignored",
-        ),
+        ("oom_score_adj: 5", "services.web.oom_score_adj: not supported; ignored"),
         ("x-own: 5, tty: false, links: []", ""),
         (
             "deploy: {update_config: {delay: 1s}}",
@@ -360,18 +272,9 @@ fn unsupported_fields_are_reported() {
             "container_name: db",
             "services.web: the DNS name db is also used by service db and resolves only to that service",
         ),
-        (
-            "depends_on: [web]",
-            "! services: dependency cycle among web",
-        ),
-        (
-            "volumes: ['none:/data']",
-            "! services.web.volumes: volume \"none\" is not defined",
-        ),
-        (
-            "secrets: [none]",
-            "! services.web.secrets: \"none\" is not defined",
-        ),
+        ("depends_on: [web]", "! services: dependency cycle among web"),
+        ("volumes: ['none:/data']", "! services.web.volumes: volume \"none\" is not defined"),
+        ("secrets: [none]", "! services.web.secrets: \"none\" is not defined"),
         (
             "ports: ['80:http']",
             "! services.web.ports: \"80:http\" is not a port such as 8080:80 or \
@@ -409,17 +312,11 @@ services:
 ";
     let services = |profiles: &[&str]| {
         let (conversion, _) = converted(&[("compose.yaml", text)], profiles);
-        let objects = conversion
-            .steps
-            .into_iter()
-            .flat_map(|step| step.unit.objects);
+        let objects = conversion.steps.into_iter().flat_map(|step| step.unit.objects);
         let services = objects.filter(|object| object["kind"] == "Service");
         let shown = services.map(|service| {
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-            let (name, app) = (
-                &service["metadata"]["name"],
-                &service["spec"]["selector"]["app"],
-            );
+            let (name, app) = (&service["metadata"]["name"], &service["spec"]["selector"]["app"]);
             format!("{}→{}", text(name), text(app))
         });
         shown.collect::<Vec<_>>().join(" ")

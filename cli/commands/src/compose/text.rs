@@ -66,18 +66,14 @@ pub(super) fn seconds(text: &str) -> Option<i32> {
         };
         (rest, total) = (after, total + number.parse::<f64>().ok()? * unit);
     }
-    let nanos = std::time::Duration::try_from_secs_f64(total)
-        .ok()?
-        .as_nanos();
+    let nanos = std::time::Duration::try_from_secs_f64(total).ok()?.as_nanos();
     nanos.div_ceil(1_000_000_000).try_into().ok()
 }
 
 /// Parses a memory size such as `512m`, `1.5gb` or `1048576`. Units are powers of 1024.
 pub(super) fn bytes(text: &str) -> Option<i64> {
     let text = text.to_ascii_lowercase();
-    let end = text
-        .find(|c: char| !(c.is_ascii_digit() || c == '.'))
-        .unwrap_or(text.len());
+    let end = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
     let suffix = match unit.trim() {
         "" | "b" => "",
@@ -132,18 +128,12 @@ pub(super) fn is_label(text: &str) -> bool {
     let is_inner = |c: char| matches!(c, '-' | '_' | '.');
     (1..=NAME_MAX).contains(&text.len())
         && text.trim_matches(is_inner) == text
-        && text
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || is_inner(c))
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || is_inner(c))
 }
 
 /// `text` itself if it is valid as a label's value, and otherwise a name derived from it.
 pub(super) fn label(text: &str) -> String {
-    if is_label(text) {
-        text.to_owned()
-    } else {
-        distinct_name(text)
-    }
+    if is_label(text) { text.to_owned() } else { distinct_name(text) }
 }
 
 /// Whether `text` is a domain name that Kubernetes accepts.
@@ -153,11 +143,7 @@ pub(super) fn is_domain(text: &str) -> bool {
 
 /// Escapes `$` so that Kubernetes does not expand `$(NAME)` in a command or environment variable.
 pub(super) fn literal(text: String) -> String {
-    if text.contains("$(") || text.contains("$$") {
-        text.replace('$', "$$")
-    } else {
-        text
-    }
+    if text.contains("$(") || text.contains("$$") { text.replace('$', "$$") } else { text }
 }
 
 #[cfg(test)]
@@ -168,10 +154,7 @@ mod tests {
     fn commands_are_split_like_a_shell() {
         let cases: [(&str, Option<&[&str]>); 9] = [
             ("npm  run start", Some(&["npm", "run", "start"])),
-            (
-                "sh -c 'echo \"a b\"; x'",
-                Some(&["sh", "-c", "echo \"a b\"; x"]),
-            ),
+            ("sh -c 'echo \"a b\"; x'", Some(&["sh", "-c", "echo \"a b\"; x"])),
             ("a\"b c\"d ''", Some(&["ab cd", ""])),
             (r#"a\ b "c\"d\n" '\'"#, Some(&["a b", "c\"d\n", "\\"])),
             ("  ", Some(&[])),
@@ -182,9 +165,8 @@ mod tests {
         ];
         for (text, expected) in cases {
             let words = split(text);
-            let words: Option<Vec<&str>> = words
-                .as_ref()
-                .map(|(w, _)| w.iter().map(String::as_str).collect());
+            let words: Option<Vec<&str>> =
+                words.as_ref().map(|(w, _)| w.iter().map(String::as_str).collect());
             assert_eq!(words.as_deref(), expected, "{text:?}");
         }
     }
@@ -208,12 +190,7 @@ mod tests {
     #[test]
     fn names_are_made_to_fit() {
         let long = "a".repeat(80);
-        let cases = [
-            ("my_DB", "my-db"),
-            ("_", "x"),
-            (".env", "env"),
-            (&long, &long[..63]),
-        ];
+        let cases = [("my_DB", "my-db"), ("_", "x"), (".env", "env"), (&long, &long[..63])];
         for (text, expected) in cases {
             assert_eq!(name(text), expected);
         }
@@ -221,11 +198,7 @@ mod tests {
 
     #[test]
     fn literal_text_is_escaped_from_kubernetes_expansion() {
-        let cases = [
-            ("$HOME", "$HOME"),
-            ("$(date)", "$$(date)"),
-            ("a$$b $c", "a$$$$b $$c"),
-        ];
+        let cases = [("$HOME", "$HOME"), ("$(date)", "$$(date)"), ("a$$b $c", "a$$$$b $$c")];
         for (text, expected) in cases {
             assert_eq!(literal(text.to_owned()), expected);
         }

@@ -116,9 +116,7 @@ pub(super) async fn or_refused<T>(
     result: Result<T, CliError>,
 ) -> Result<T, CliError> {
     if result.is_err() && !args.release.dry_run {
-        tokio::time::timeout(REFUSAL_TIMEOUT, Box::pin(note_refusal(connection)))
-            .await
-            .ok();
+        tokio::time::timeout(REFUSAL_TIMEOUT, Box::pin(note_refusal(connection))).await.ok();
     }
     result
 }
@@ -127,17 +125,10 @@ pub(super) async fn or_refused<T>(
 async fn note_refusal(connection: &Connection) -> Option<()> {
     let cluster = connect::connect(connection).ok()?;
     let noted = release::note_refusal(&cluster.client, &cluster.namespace).await;
-    noted
-        .err()
-        .filter(skiff_client::ClientError::is_not_found)?;
-    let unnamed = Connection {
-        namespace: None,
-        ..connection.clone()
-    };
+    noted.err().filter(skiff_client::ClientError::is_not_found)?;
+    let unnamed = Connection { namespace: None, ..connection.clone() };
     let namespace = connect::config(&unnamed).ok()?.namespace;
-    release::note_refusal(&cluster.client, &namespace)
-        .await
-        .ok()
+    release::note_refusal(&cluster.client, &namespace).await.ok()
 }
 
 impl Request<'_> {
@@ -194,10 +185,7 @@ impl Request<'_> {
             let change = namespace.write(&cluster.client, Reach::Store).await?;
             apply::print_change(&namespace.key, change, DryRun::None)?;
         }
-        let intent = Intent {
-            action: Action::Deploy,
-            source,
-        };
+        let intent = Intent { action: Action::Deploy, source };
         let project = marks::project(cluster, self.id);
         let attempt = Attempt::begin(&project, intent, self.args.release.timeout).await?;
         // Another command may have made the first release meanwhile.
@@ -281,15 +269,9 @@ impl Request<'_> {
         let steps = &draft.steps;
         let logins = logins::prepare(project, steps, &basis.live, known, args.with_registry_auth);
         let logins = logins.await?;
-        let inspector = pull::Inspector {
-            cluster,
-            basis,
-            logins: &logins,
-            timeout: args.release.timeout,
-        };
-        inspector
-            .complete(steps, known, args.pull, &args.release)
-            .await?;
+        let inspector =
+            pull::Inspector { cluster, basis, logins: &logins, timeout: args.release.timeout };
+        inspector.complete(steps, known, args.pull, &args.release).await?;
         let pulled = inspector.records(steps);
         Ok((logins, pulled))
     }
@@ -334,9 +316,7 @@ impl Request<'_> {
             attempt.release.source = kept.source.clone();
         }
         let located = |error| target::locate(error, project, target);
-        Box::pin(attempt.check(target, args.force))
-            .await
-            .map_err(located)?;
+        Box::pin(attempt.check(target, args.force)).await.map_err(located)?;
         Box::pin(prepared.images.send()).await?;
         let options = Options {
             timeout: args.timeout,
@@ -412,12 +392,7 @@ fn address(pod: &Pod, port: &ContainerPort) -> Option<String> {
 /// Prints the addresses of a service's published ports.
 fn print_addresses(name: &str, running: &Running) -> Result<(), CliError> {
     for pod in &running.pods {
-        let ports = pod
-            .spec()
-            .containers()
-            .iter()
-            .take(1)
-            .flat_map(|container| container.ports());
+        let ports = pod.spec().containers().iter().take(1).flat_map(|container| container.ports());
         for address in ports.filter_map(|port| address(pod, port)) {
             print::line(&format!("{name} listens at {address}"))?;
         }

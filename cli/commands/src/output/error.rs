@@ -144,11 +144,7 @@ impl CliError {
 
     /// A function for `map_err` that turns an I/O error on `path` into a [`CliError::File`].
     pub fn file(doing: &'static str, path: &Path) -> impl Fn(std::io::Error) -> Self + Copy {
-        move |source| Self::File {
-            doing,
-            path: path.to_owned(),
-            source,
-        }
+        move |source| Self::File { doing, path: path.to_owned(), source }
     }
 
     /// The exit code of the process.
@@ -233,11 +229,7 @@ mod tests {
     #[test]
     fn errors_are_one_line_that_says_what_to_do() {
         let status = Status::not_found(Kind::Pod, &Key::new(Kind::Pod, "a", "front").name);
-        let place = Place {
-            file: Arc::from("web.yaml"),
-            line: 7,
-            column: None,
-        };
+        let place = Place { file: Arc::from("web.yaml"), line: 7, column: None };
         let refused = || ClientError::Unreachable {
             server: "https://127.0.0.1:6443".into(),
             source: io::Error::from(io::ErrorKind::ConnectionRefused),
@@ -248,10 +240,7 @@ mod tests {
                 "Error from server (NotFound): pods \"front\" not found",
             ),
             (
-                CliError::At {
-                    place,
-                    source: ClientError::Status(Box::new(status)),
-                },
+                CliError::At { place, source: ClientError::Status(Box::new(status)) },
                 "error: web.yaml:7: Error from server (NotFound): pods \"front\" not found",
             ),
             (
@@ -259,10 +248,7 @@ mod tests {
                 "error: cannot reach https://127.0.0.1:6443; check the address and that the \
                  server is running: connection refused",
             ),
-            (
-                CliError::Failed("rollout failed".into()),
-                "error: rollout failed",
-            ),
+            (CliError::Failed("rollout failed".into()), "error: rollout failed"),
         ];
         for (error, expected) in cases {
             assert_eq!(error.line(), expected);

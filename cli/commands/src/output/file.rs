@@ -16,9 +16,7 @@ fn directory_of(path: &Path) -> &Path {
 
 /// Creates a file with mode 0600 in the directory of `path`. It is deleted unless `persist` renames it.
 pub(crate) fn temporary(path: &Path, prefix: &str) -> Result<NamedTempFile, CliError> {
-    let created = tempfile::Builder::new()
-        .prefix(prefix)
-        .tempfile_in(directory_of(path));
+    let created = tempfile::Builder::new().prefix(prefix).tempfile_in(directory_of(path));
     created.map_err(|error| CliError::file("write", path)(explain(path, error)))
 }
 

@@ -117,11 +117,7 @@ pub fn note(text: &str) {
 
 /// Prints a warning to standard error.
 pub fn warning(text: &str) {
-    let (on, off) = if coloured() {
-        ("\x1b[33m", "\x1b[0m")
-    } else {
-        ("", "")
-    };
+    let (on, off) = if coloured() { ("\x1b[33m", "\x1b[0m") } else { ("", "") };
     let text = escape_controls(text);
     to_stderr(format_args!("{on}Warning:{off} {text}\n"));
 }

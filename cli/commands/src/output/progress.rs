@@ -42,11 +42,7 @@ impl Meter {
     pub fn new(total: Option<u64>) -> Self {
         Self {
             line: print::Progress::default(),
-            every: if print::stderr_is_terminal() {
-                TERMINAL_EVERY
-            } else {
-                LOG_EVERY
-            },
+            every: if print::stderr_is_terminal() { TERMINAL_EVERY } else { LOG_EVERY },
             began: Instant::now(),
             shown_at: Instant::now(),
             bytes: 0,
@@ -93,10 +89,7 @@ fn describe(bytes: u64, total: Option<u64>, elapsed: Duration, retrying: &str) -
     let seconds = elapsed.as_secs();
     let line = match retrying {
         "" if total == Some(bytes.max(1)) => {
-            format!(
-                "Copied {}; waiting for the cluster to finish ({seconds}s)",
-                size(bytes)
-            )
+            format!("Copied {}; waiting for the cluster to finish ({seconds}s)", size(bytes))
         }
         "" => format!("Copied {amount} in {seconds}s, {rate}/s"),
         cause => format!("Copied {amount} in {seconds}s, retrying: {cause}"),
@@ -158,10 +151,7 @@ pub(crate) async fn upload(
         }
         meter.set(bytes, "");
     }
-    Err(ClientError::Timeout {
-        server: "the server".into(),
-        after: UPLOAD_IDLE_MAX,
-    })
+    Err(ClientError::Timeout { server: "the server".into(), after: UPLOAD_IDLE_MAX })
 }
 
 #[cfg(test)]
@@ -179,10 +169,7 @@ mod tests {
             (1_000_000, None, "503 SlowDown", "Copied 976.5 KiB in 10s, retrying: 503 SlowDown"),
         ];
         for (bytes, total, retrying, line) in cases {
-            assert_eq!(
-                describe(bytes, total, Duration::from_secs(10), retrying),
-                line
-            );
+            assert_eq!(describe(bytes, total, Duration::from_secs(10), retrying), line);
         }
     }
 }

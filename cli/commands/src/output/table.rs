@@ -38,10 +38,7 @@ pub(crate) struct Extra<'a> {
 impl Table {
     /// Creates an empty table with the given headings.
     pub fn new(headings: &[&str]) -> Self {
-        Self {
-            headings: headings.iter().map(|text| (*text).to_owned()).collect(),
-            rows: vec![],
-        }
+        Self { headings: headings.iter().map(|text| (*text).to_owned()).collect(), rows: vec![] }
     }
 
     /// Adds a row.
@@ -63,13 +60,9 @@ impl Table {
             .collect();
         let pick = |cells: Vec<String>| -> Vec<String> {
             let cells = cells.into_iter().zip(&shown);
-            cells
-                .filter_map(|(cell, shown)| shown.then_some(cell))
-                .collect()
+            cells.filter_map(|(cell, shown)| shown.then_some(cell)).collect()
         };
-        let name_at = definitions
-            .iter()
-            .position(|column| json::text(column, "/format") == "name");
+        let name_at = definitions.iter().position(|column| json::text(column, "/format") == "name");
         let heading = |column| json::text(column, "/name").to_uppercase();
         let mut headings = pick(definitions.iter().map(heading).collect());
         if extra.namespace {
@@ -92,10 +85,7 @@ impl Table {
             }
             cells
         };
-        Self {
-            headings,
-            rows: json::items(table, "/rows").iter().map(read).collect(),
-        }
+        Self { headings, rows: json::items(table, "/rows").iter().map(read).collect() }
     }
 
     /// Renders the table; every line ends with a newline.
@@ -192,11 +182,7 @@ b             0/1     12 (3m ago)
 
 "#]]
         );
-        let extra = Extra {
-            namespace: true,
-            prefix: "pod/",
-            labels: true,
-        };
+        let extra = Extra { namespace: true, prefix: "pod/", labels: true };
         let wide = Table::from_server(&pods(), Columns::Wide, &extra);
         assert_data_eq!(
             wide.text(true),

@@ -76,9 +76,7 @@ fn split(items: &[String], field: Field) -> Result<(Vec<String>, Vec<Change<'_>>
             (Some((key, value)), _) if !key.is_empty() => (key, Some(value)),
             (None, Some(key)) if !key.is_empty() => (key, None),
             _ => {
-                return Err(CliError::Usage(format!(
-                    "{word:?} is not KEY=VALUE or KEY-"
-                )));
+                return Err(CliError::Usage(format!("{word:?} is not KEY=VALUE or KEY-")));
             }
         });
     }

@@ -35,9 +35,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &AutoscaleArgs) -> Result<(), C
     let (client, namespace) = (&cluster.client, Some(cluster.namespace.as_str()));
     let kind = Kind::HorizontalPodAutoscaler;
     let options = WriteOptions::by("kubectl-autoscale");
-    let _: Value = client
-        .create(kind, namespace, &autoscaler, &options)
-        .await?;
+    let _: Value = client.create(kind, namespace, &autoscaler, &options).await?;
     print::line(&format!("{} autoscaled", resource::display(kind, name)))
 }
 
@@ -61,9 +59,7 @@ fn metrics(args: &AutoscaleArgs, service: &str) -> Value {
     let all = [
         args.cpu.as_ref().map(|target| of_pods("cpu", target)),
         args.memory.as_ref().map(|target| of_pods("memory", target)),
-        args.requests
-            .as_ref()
-            .map(|rate| of_service(REQUESTS, average(rate))),
+        args.requests.as_ref().map(|rate| of_service(REQUESTS, average(rate))),
         latency.map(|target| of_service(LATENCY, target)),
     ];
     all.into_iter().flatten().collect()

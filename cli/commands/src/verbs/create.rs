@@ -46,10 +46,7 @@ async fn create_generated(
     }
     if args.dry_run != DryRun::Client {
         let options = args.dry_run.strict_options("kubectl-create");
-        object = cluster
-            .client
-            .create(kind, namespace, &object, &options)
-            .await?;
+        object = cluster.client.create(kind, namespace, &object, &options).await?;
     }
     match new.output {
         Some(format) => print::document(format, &object),

@@ -119,10 +119,7 @@ async fn drain_node(
     }
     if args.dry_run != DryRun::Client {
         // A pod that must wait does not hold up the others.
-        let evictions = steps
-            .evict
-            .iter()
-            .map(|pod| evict(cluster, args, pod, deadline));
+        let evictions = steps.evict.iter().map(|pod| evict(cluster, args, pod, deadline));
         try_join_all(evictions).await?;
     }
     if args.dry_run != DryRun::None {
@@ -158,15 +155,9 @@ fn actions<'a>(pods: &'a [Value], args: &DrainArgs) -> DrainActions<'a> {
         let over = pod.has_ended();
         let controller = json::controller(pod).map(|(kind, _)| kind);
         let mirror = !json::annotation(pod, "kubernetes.io/config.mirror").is_empty();
-        let has_data = pod
-            .spec()
-            .volumes()
-            .iter()
-            .any(|volume| volume.get("emptyDir").is_some());
+        let has_data = pod.spec().volumes().iter().any(|volume| volume.get("emptyDir").is_some());
         if mirror {
-            steps.notes.push(format!(
-                "skipping static pod {shown}; its node would restart it"
-            ));
+            steps.notes.push(format!("skipping static pod {shown}; its node would restart it"));
         } else if controller == Some("DaemonSet") && !over {
             if args.ignore_daemonsets {
                 steps.notes.push(format!("skipping DaemonSet pod {shown}"));
@@ -180,14 +171,12 @@ fn actions<'a>(pods: &'a [Value], args: &DrainArgs) -> DrainActions<'a> {
                 "pod {shown} has local data (use --delete-emptydir-data to discard it)"
             ));
         } else if controller.is_none() && !over && !args.force {
-            steps.refused.push(format!(
-                "pod {shown} has no controller (use --force to delete it anyway)"
-            ));
+            steps
+                .refused
+                .push(format!("pod {shown} has no controller (use --force to delete it anyway)"));
         } else {
             if controller.is_none() && !over {
-                steps.notes.push(format!(
-                    "pod {shown} has no controller and will not be replaced"
-                ));
+                steps.notes.push(format!("pod {shown} has no controller and will not be replaced"));
             }
             steps.evict.push(pod);
         }
@@ -212,16 +201,11 @@ async fn evict(
         "metadata": {"name": &*key.name, "namespace": &*key.namespace}, "deleteOptions": options,
     });
     let dry_run = args.dry_run == DryRun::Server;
-    let write = WriteOptions {
-        dry_run,
-        ..WriteOptions::default()
-    };
+    let write = WriteOptions { dry_run, ..WriteOptions::default() };
     let mut losses = 0;
     loop {
-        let sent: Result<Value, _> = cluster
-            .client
-            .create_subresource(&key, Subresource::Eviction, &eviction, &write)
-            .await;
+        let sent: Result<Value, _> =
+            cluster.client.create_subresource(&key, Subresource::Eviction, &eviction, &write).await;
         match sent {
             Ok(_) => return Ok(()),
             // The pod is gone, or a new pod has taken its name and must not be evicted.
@@ -285,9 +269,7 @@ mod tests {
     use clap::Parser;
 
     fn args(flags: &str) -> DrainArgs {
-        let words = ["skiff", "drain", "n1"]
-            .into_iter()
-            .chain(flags.split_whitespace());
+        let words = ["skiff", "drain", "n1"].into_iter().chain(flags.split_whitespace());
         let Command::Api(ApiCommand::Drain(args)) = Cli::parse_from(words).command else {
             panic!("the words are those of drain");
         };
@@ -295,10 +277,8 @@ mod tests {
     }
 
     fn pod(owner: Option<&str>, more: Value) -> Value {
-        let owners: Vec<Value> = owner
-            .iter()
-            .map(|kind| json!({"controller": true, "kind": kind}))
-            .collect();
+        let owners: Vec<Value> =
+            owner.iter().map(|kind| json!({"controller": true, "kind": kind})).collect();
         let mut pod =
             json!({"metadata": {"name": "p", "namespace": "d", "ownerReferences": owners}});
         if let (Some(pod), Some(more)) = (pod.as_object_mut(), more.as_object()) {
@@ -324,12 +304,7 @@ mod tests {
         let over = json!({"status": {"phase": "Succeeded"}});
         // The last column counts the pods that are evicted, warned about and refused.
         let cases = [
-            (
-                "a replaceable pod goes",
-                pod(Some("ReplicaSet"), json!({})),
-                "",
-                (1, 0, 0),
-            ),
+            ("a replaceable pod goes", pod(Some("ReplicaSet"), json!({})), "", (1, 0, 0)),
             ("a bare pod is refused", pod(None, json!({})), "", (0, 0, 1)),
             (
                 "a bare pod goes with force, and it is said",
@@ -338,24 +313,14 @@ mod tests {
                 (1, 1, 0),
             ),
             ("a finished bare pod goes", pod(None, over), "", (1, 0, 0)),
-            (
-                "data is refused",
-                pod(Some("ReplicaSet"), data.clone()),
-                "",
-                (0, 0, 1),
-            ),
+            ("data is refused", pod(Some("ReplicaSet"), data.clone()), "", (0, 0, 1)),
             (
                 "data goes when asked",
                 pod(Some("ReplicaSet"), data),
                 "--delete-emptydir-data",
                 (1, 0, 0),
             ),
-            (
-                "a daemon is refused",
-                pod(Some("DaemonSet"), json!({})),
-                "--force",
-                (0, 0, 1),
-            ),
+            ("a daemon is refused", pod(Some("DaemonSet"), json!({})), "--force", (0, 0, 1)),
             (
                 "a daemon stays when asked, and it is said",
                 pod(Some("DaemonSet"), json!({})),

@@ -70,16 +70,12 @@ fn read(edited: &str, object: &Value) -> Result<Option<Value>, CliError> {
         return Ok(None);
     };
     if !documents.is_empty() {
-        return Err(CliError::usage(
-            "the edited file must contain exactly one object",
-        ));
+        return Err(CliError::usage("the edited file must contain exactly one object"));
     }
     let same = |pointer: &str| document.value.pointer(pointer) == object.pointer(pointer);
     let same_type = same("/apiVersion") && same("/kind");
     if !(same_type && same("/metadata/name") && same("/metadata/namespace")) {
-        return Err(CliError::usage(
-            "apiVersion, kind, name and namespace cannot be edited",
-        ));
+        return Err(CliError::usage("apiVersion, kind, name and namespace cannot be edited"));
     }
     let Some(mut patch) = merge::diff(object, &document.value) else {
         return Ok(None);
@@ -102,14 +98,9 @@ fn with_reason(edited: &str, reason: &str) -> String {
 
 /// The user's editor command. An empty variable counts as unset.
 fn editor(variable: impl Fn(&str) -> Option<std::ffi::OsString>) -> String {
-    let mut named = ["KUBE_EDITOR", "EDITOR", "VISUAL"]
-        .into_iter()
-        .filter_map(variable);
+    let mut named = ["KUBE_EDITOR", "EDITOR", "VISUAL"].into_iter().filter_map(variable);
     let program = named.find(|program| !program.is_empty());
-    program.map_or_else(
-        || "vi".to_owned(),
-        |program| program.to_string_lossy().into_owned(),
-    )
+    program.map_or_else(|| "vi".to_owned(), |program| program.to_string_lossy().into_owned())
 }
 
 fn in_editor(text: &str) -> Result<String, CliError> {
@@ -158,14 +149,8 @@ mod tests {
     fn an_edit_is_the_patch_between_the_original_and_the_edited_text() {
         let text = manifest::to_yaml(&object());
         assert_eq!(read(&text, &object()).unwrap(), None, "no change");
-        assert_eq!(
-            read("# only comments\n", &object()).unwrap(),
-            None,
-            "emptied"
-        );
-        let edited = text
-            .replace("a: \"1\"", "a: \"9\"")
-            .replace("  b: \"2\"\n", "");
+        assert_eq!(read("# only comments\n", &object()).unwrap(), None, "emptied");
+        let edited = text.replace("a: \"1\"", "a: \"9\"").replace("  b: \"2\"\n", "");
         let expected = json!({"data": {"a": "9", "b": null}, "metadata": {"resourceVersion": "7"}});
         assert_eq!(read(&edited, &object()).unwrap(), Some(expected));
         assert!(read(&text.replace("name: c", "name: x"), &object()).is_err());

@@ -19,15 +19,11 @@ pub(crate) async fn run(cluster: &Cluster, args: &EventsArgs) -> Result<(), CliE
         let target = resource::parse_slashed(about)?;
         let kind = target.kind.info().name;
         let name = target.names.concat();
-        options = ListOptions::field(format!(
-            "involvedObject.kind={kind},involvedObject.name={name}"
-        ));
+        options =
+            ListOptions::field(format!("involvedObject.kind={kind},involvedObject.name={name}"));
     }
     let scope = cluster.scope(args.all_namespaces);
-    let list = cluster
-        .client
-        .list::<Value>(Kind::Event, scope, &options)
-        .await?;
+    let list = cluster.client.list::<Value>(Kind::Event, scope, &options).await?;
     let mut events = wanted(list.items, &args.types);
     events.sort_by_key(last_seen);
     let mut widths = Vec::new();
@@ -42,9 +38,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &EventsArgs) -> Result<(), CliE
     if !args.watch {
         return Ok(());
     }
-    let mut watcher = cluster
-        .watch(Kind::Event, scope, options)
-        .from_revision(list.revision);
+    let mut watcher = cluster.watch(Kind::Event, scope, options).from_revision(list.revision);
     loop {
         let more = match next_event(&mut watcher).await {
             Event::Applied(event) => vec![event],
@@ -75,14 +69,7 @@ fn wanted(mut events: Vec<Value>, types: &[String]) -> Vec<Value> {
 }
 
 fn table(events: &[Value], with_namespace: bool) -> Table {
-    let headings = [
-        "NAMESPACE",
-        "LAST SEEN",
-        "TYPE",
-        "REASON",
-        "OBJECT",
-        "MESSAGE",
-    ];
+    let headings = ["NAMESPACE", "LAST SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"];
     let skipped = usize::from(!with_namespace);
     let mut table = Table::new(headings.get(skipped..).unwrap_or_default());
     let now = age::now();
@@ -138,16 +125,11 @@ fn last_seen(event: &Value) -> Millis {
 }
 
 fn last_text(event: &Value) -> &str {
-    [
-        "/series/lastObservedTime",
-        "/lastTimestamp",
-        "/eventTime",
-        "/metadata/creationTimestamp",
-    ]
-    .iter()
-    .map(|pointer| json::text(event, pointer))
-    .find(|text| !text.is_empty())
-    .unwrap_or_default()
+    ["/series/lastObservedTime", "/lastTimestamp", "/eventTime", "/metadata/creationTimestamp"]
+        .iter()
+        .map(|pointer| json::text(event, pointer))
+        .find(|text| !text.is_empty())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -164,10 +146,7 @@ mod tests {
             "firstTimestamp": "2026-11-23T01:00:00Z"});
         let new_form = json!({"eventTime": "2026-11-23T01:09:50.000000Z", "lastTimestamp": null});
         assert_eq!(seen(skiff_objects::Event::of(&once), now), "60s");
-        assert_eq!(
-            seen(skiff_objects::Event::of(&often), now),
-            "60s (x5 over 10m)"
-        );
+        assert_eq!(seen(skiff_objects::Event::of(&often), now), "60s (x5 over 10m)");
         assert_eq!(seen(skiff_objects::Event::of(&new_form), now), "10s");
     }
 }

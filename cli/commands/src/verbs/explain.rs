@@ -33,10 +33,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ExplainArgs) -> Result<(), Cli
     if !info.group.is_empty() {
         print::line(&format!("GROUP:      {}", info.group))?;
     }
-    print::text(&format!(
-        "KIND:       {}\nVERSION:    {}\n{heading}",
-        info.name, info.version
-    ))?;
+    print::text(&format!("KIND:       {}\nVERSION:    {}\n{heading}", info.name, info.version))?;
     describe(schema)?;
     let (_, object) = unwrapped(&document, schema);
     if object.get("properties").is_some() {
@@ -53,10 +50,7 @@ fn unwrapped<'a>(document: &'a Value, mut schema: &'a Value) -> (String, &'a Val
         let reference = schema.get("$ref").or(schema.pointer("/allOf/0/$ref"));
         if let Some(reference) = reference.and_then(Value::as_str) {
             let name = reference.rsplit('.').next().unwrap_or_default();
-            return (
-                around + name,
-                at(document, reference.trim_start_matches('#')),
-            );
+            return (around + name, at(document, reference.trim_start_matches('#')));
         }
         let (word, inner) = match (schema.get("items"), schema.get("additionalProperties")) {
             (Some(item), _) => ("[]", item),

@@ -30,9 +30,7 @@ async fn create(cluster: &Cluster, service: &Value, dry_run: DryRun) -> Result<(
         let options = dry_run.strict_options("kubectl-expose");
         let namespace = Some(cluster.namespace.as_str());
         let client = &cluster.client;
-        let _: Value = client
-            .create(Kind::Service, namespace, service, &options)
-            .await?;
+        let _: Value = client.create(Kind::Service, namespace, service, &options).await?;
     }
     let name = resource::display(Kind::Service, json::name(service));
     print::line(&format!("{name} exposed{}", dry_run.suffix()))
@@ -52,9 +50,7 @@ fn service(kind: Kind, exposed: &Workload, args: &ExposeArgs) -> Result<Value, C
     let many = ports.len() > 1;
     let ports = ports.into_iter().enumerate().map(|(index, mut port)| {
         if let Some(target) = &args.target_port {
-            let target = target
-                .parse::<u16>()
-                .map_or_else(|_| json!(target), Value::from);
+            let target = target.parse::<u16>().map_or_else(|_| json!(target), Value::from);
             ServicePort::of_mut(&mut port).set_target_port(target);
         }
         if many {
@@ -111,10 +107,7 @@ fn container_ports(kind: Kind, exposed: &Value) -> Vec<Value> {
         let plain = |port: &ServicePort| json!({"port": port.port_json(), "protocol": port.protocol_json()});
         return ports.map(plain).collect();
     }
-    let containers = exposed
-        .pod(kind)
-        .into_iter()
-        .flat_map(|pod| pod.spec().containers());
+    let containers = exposed.pod(kind).into_iter().flat_map(|pod| pod.spec().containers());
     let ports = containers.flat_map(Container::ports);
     ports
         .map(|port| json!({"port": port.container_port_json(), "protocol": port.protocol_json()}))

@@ -49,11 +49,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &GetArgs) -> Result<(), CliErro
         fields: args.field_selector.as_deref(),
         all_namespaces: args.all_namespaces,
     };
-    let view = View {
-        cluster,
-        args,
-        filter,
-    };
+    let view = View { cluster, args, filter };
     if args.watch {
         if args.sort_by.is_some() {
             print::warning("--watch requested, --sort-by will be ignored");
@@ -110,9 +106,7 @@ impl View<'_> {
     /// Builds a request for a table. With `--sort-by`, the rows must include the full objects.
     fn table_request(&self, path: String) -> Request {
         let objects = self.args.sort_by.as_ref().map(|_| "Object");
-        Request::get(path)
-            .accept(TABLE)
-            .query_opt("includeObject", objects)
+        Request::get(path).accept(TABLE).query_opt("includeObject", objects)
     }
 
     /// Fetches the server-side table for a target. Prints an error for each name that does not exist.
@@ -174,11 +168,8 @@ impl View<'_> {
 
     fn read(&self, kind: Kind, table: &Value, several: bool) -> Table {
         let wide = self.args.output == Some(OutputFormat::Wide);
-        let prefix = if several {
-            format!("{}/", resource::qualified(kind))
-        } else {
-            String::new()
-        };
+        let prefix =
+            if several { format!("{}/", resource::qualified(kind)) } else { String::new() };
         let extra = Extra {
             namespace: self.args.all_namespaces && kind.info().scope == Scope::Namespaced,
             prefix: &prefix,
@@ -197,10 +188,7 @@ impl View<'_> {
                 found.extend(resource::fetch(self.cluster, one, &self.filter).await?);
             }
             for name in &target.names {
-                let one = Target {
-                    kind: target.kind,
-                    names: vec![name.clone()],
-                };
+                let one = Target { kind: target.kind, names: vec![name.clone()] };
                 match resource::fetch(self.cluster, &[one], &self.filter).await {
                     Ok(objects) => found.extend(objects),
                     Err(CliError::Client(error)) => self.report_not_found(error, &mut outcome)?,
@@ -252,10 +240,7 @@ impl View<'_> {
     /// Removes `managedFields` unless `--show-managed-fields` is set. A past manifest also loses the fields that a
     /// write takes as preconditions, so that it can be applied.
     fn plain(&self, mut object: Value) -> Value {
-        let is_manifest = matches!(
-            self.args.output,
-            Some(OutputFormat::Yaml | OutputFormat::Json)
-        );
+        let is_manifest = matches!(self.args.output, Some(OutputFormat::Yaml | OutputFormat::Json));
         if let Some(Value::Object(meta)) = object.get_mut("metadata") {
             if !self.args.show_managed_fields {
                 meta.remove("managedFields");

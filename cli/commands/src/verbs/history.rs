@@ -28,10 +28,7 @@ struct Items<T> {
 
 /// A moment on the server's clock.
 pub(super) async fn server_time(cluster: &Cluster, moment: Moment) -> Result<Millis, CliError> {
-    let clock: Value = cluster
-        .client
-        .json(Request::get(protocol::JOURNAL_TIME))
-        .await?;
+    let clock: Value = cluster.client.json(Request::get(protocol::JOURNAL_TIME)).await?;
     let now = Millis::parse(json::text(&clock, "/time")).unwrap_or_default();
     match moment {
         Moment::Ago(duration) => Ok(now.before(duration).max(Millis(0))),
@@ -95,16 +92,12 @@ pub(crate) async fn run(cluster: &Cluster, args: &HistoryArgs) -> Result<(), Cli
         print::note(&format!("No changes to {key} by a client found"));
         return Ok(());
     }
-    list::lines(&changes, requests)
-        .iter()
-        .try_for_each(|line| print::line(line))
+    list::lines(&changes, requests).iter().try_for_each(|line| print::line(line))
 }
 
 async fn commands(cluster: &Cluster, args: &HistoryArgs) -> Result<(), CliError> {
-    let request = Request::get(protocol::JOURNAL_COMMANDS).query_opt(
-        "namespace",
-        cluster.namespace_named.then_some(&cluster.namespace),
-    );
+    let request = Request::get(protocol::JOURNAL_COMMANDS)
+        .query_opt("namespace", cluster.namespace_named.then_some(&cluster.namespace));
     let Items::<CommandView> { items } = cluster.client.json(request).await?;
     if let Some(format) = args.output {
         return print::document(format, &json!({"items": items}));
@@ -112,21 +105,12 @@ async fn commands(cluster: &Cluster, args: &HistoryArgs) -> Result<(), CliError>
     let mut table = Table::new(&["ID", "TIME", "USER", "COMMAND", "OBJECTS"]);
     for one in items.into_iter().take(COMMANDS_SHOWN).rev() {
         let undoes = one.undoes.map(|id| format!(" {id}")).unwrap_or_default();
-        let program = format!(
-            "{}{undoes}{}",
-            one.program,
-            if one.undone { " (undone)" } else { "" }
-        );
+        let program =
+            format!("{}{undoes}{}", one.program, if one.undone { " (undone)" } else { "" });
         let mut objects = Vec::from_iter(one.objects.iter().take(2).map(ToString::to_string));
         let more = one.objects.len() + one.more_objects - objects.len();
         objects.extend((more > 0).then(|| format!("{more} more")));
-        table.row(vec![
-            one.id.to_string(),
-            one.time,
-            one.user,
-            program,
-            objects.join(", "),
-        ]);
+        table.row(vec![one.id.to_string(), one.time, one.user, program, objects.join(", ")]);
     }
     print::table(&table, "The journal has no command that you may see")
 }

@@ -187,9 +187,7 @@ async fn pick(cluster: &Cluster, group: &Group, pods: &[Value]) -> Option<Value>
             ),
         };
         let (count, name) = (pods.len(), json::name(pod));
-        print::note(&format!(
-            "Found {count} pods, using pod/{name}\nFor all of them: {all}"
-        ));
+        print::note(&format!("Found {count} pods, using pod/{name}\nFor all of them: {all}"));
     }
     Some(pod.clone())
 }
@@ -202,13 +200,9 @@ pub(crate) fn containers(
 ) -> Result<Vec<String>, CliError> {
     let of = |field: &str| {
         let items = json::items(pod, &format!("/spec/{field}")).iter();
-        items
-            .map(|container| Container::of(container).name().to_owned())
-            .collect::<Vec<_>>()
+        items.map(|container| Container::of(container).name().to_owned()).collect::<Vec<_>>()
     };
-    let every = ["initContainers", "containers", "ephemeralContainers"]
-        .map(of)
-        .concat();
+    let every = ["initContainers", "containers", "ephemeralContainers"].map(of).concat();
     let pod_name = json::name(pod);
     if let Some(name) = named {
         if every.iter().any(|container| container == name) {
@@ -227,10 +221,7 @@ pub(crate) fn containers(
     let chosen =
         chosen.ok_or_else(|| CliError::Usage(format!("pod {pod_name} has no container")))?;
     if every.len() > 1 && default.is_empty() {
-        print::note(&format!(
-            "Defaulted container {chosen:?} out of: {}",
-            every.join(", ")
-        ));
+        print::note(&format!("Defaulted container {chosen:?} out of: {}", every.join(", ")));
     }
     Ok(vec![chosen])
 }

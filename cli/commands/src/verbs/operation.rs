@@ -18,10 +18,7 @@ use crate::output::progress::Meter;
 
 /// A connection whose operations print their progress.
 pub(crate) fn session(cluster: &Cluster) -> Session {
-    Session {
-        client: cluster.client.clone(),
-        observer: printer(),
-    }
+    Session { client: cluster.client.clone(), observer: printer() }
 }
 
 /// An observer that prints each event.
@@ -48,10 +45,7 @@ fn show(
     match progress {
         Progress::Written(key, change) => apply::print_change(&key, change, DryRun::None)?,
         Progress::Deleted(key) => {
-            print::line(&format!(
-                "{} deleted",
-                resource::display(key.kind, &key.name)
-            ))?;
+            print::line(&format!("{} deleted", resource::display(key.kind, &key.name)))?;
         }
         Progress::Ready(key) => {
             print::line(&format!("{} ready", resource::display(key.kind, &key.name)))?;
@@ -60,25 +54,19 @@ fn show(
         Progress::Adopted(number) => print::note(&format!(
             "What runs now is in no release, and is recorded as release {number}."
         )),
-        Progress::Problem {
-            service,
-            has_completed: true,
-            ..
-        } => print::warning(&format!(
+        Progress::Problem { service, has_completed: true, .. } => print::warning(&format!(
             "service {service}: it has exited and is restarted; if it should run once, set `restart: \"no\"`"
         )),
-        Progress::Problem {
-            service, problem, ..
-        } => print::warning(&format!("service {service}: {}", blocking::line(&problem))),
+        Progress::Problem { service, problem, .. } => {
+            print::warning(&format!("service {service}: {}", blocking::line(&problem)))
+        }
         Progress::BadAnswer { service, message } => print::warning(&format!(
             "service {service}: {message}; that is accepted, because no running version does better"
         )),
         Progress::Unchecked(what) | Progress::Warning(what) => print::warning(&what),
         Progress::Note(text) => print::note(&text),
         Progress::Done(text) => print::line(&text)?,
-        Progress::Copied(copied) => meter
-            .get_or_insert_with(|| Meter::new(None))
-            .report(&copied),
+        Progress::Copied(copied) => meter.get_or_insert_with(|| Meter::new(None)).report(&copied),
         Progress::Output(bytes) => print::note(String::from_utf8_lossy(&bytes).trim_end()),
         Progress::Failing(diagnosis) => show_diagnosis(&diagnosis),
         Progress::TakingBack(number) => print::note(&format!("Returning to release {number}.")),
@@ -131,13 +119,9 @@ impl From<Error> for CliError {
             Error::Busy(_)
             | Error::Migrating(..)
             | Error::NotReady { .. }
-            | Error::Service {
-                fault: Fault::Timeout(..),
-                ..
-            } => Self::Timeout {
-                message,
-                code: EXIT_TIMEOUT,
-            },
+            | Error::Service { fault: Fault::Timeout(..), .. } => {
+                Self::Timeout { message, code: EXIT_TIMEOUT }
+            }
             Error::TakenOver
             | Error::Service { .. }
             | Error::Data(_)

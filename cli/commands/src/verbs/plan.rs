@@ -27,10 +27,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &PlanArgs) -> Result<(), CliErr
     for (word, replicas) in &args.scale {
         let key = key_of(word)?;
         if !key.kind.info().has(Subresource::Scale) {
-            return Err(CliError::Usage(format!(
-                "{} cannot be scaled",
-                key.kind.info().plural
-            )));
+            return Err(CliError::Usage(format!("{} cannot be scaled", key.kind.info().plural)));
         }
         others.push(plan::Request::new(
             "PATCH",
@@ -41,11 +38,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &PlanArgs) -> Result<(), CliErr
     for word in &args.delete {
         others.push(delete::request(&key_of(word)?));
     }
-    let mut manifests = if args.files.is_empty() {
-        Vec::new()
-    } else {
-        input::read(cluster, &args.files).await?
-    };
+    let mut manifests =
+        if args.files.is_empty() { Vec::new() } else { input::read(cluster, &args.files).await? };
     super::apply::prune::select(&args.pruning, &mut manifests)?;
     let obsolete = super::apply::prune::obsolete(cluster, &args.pruning, &manifests).await?;
     let mut requests = apply_requests(cluster, &manifests).await?;
@@ -87,11 +81,7 @@ async fn apply_requests(
     for (index, manifest) in manifests.iter().enumerate() {
         manifest.named()?;
         // Of several manifests for one object, the last takes effect.
-        if manifests
-            .iter()
-            .skip(index + 1)
-            .all(|later| later.key != manifest.key)
-        {
+        if manifests.iter().skip(index + 1).all(|later| later.key != manifest.key) {
             requests.extend(apply_request(cluster, manifest).await?);
         }
     }
@@ -106,10 +96,7 @@ pub(super) async fn forecast(cluster: &Cluster, question: &Question) -> Result<P
 /// Sends requests that the leader has prepared.
 pub(super) async fn send(cluster: &Cluster, requests: &[plan::Request]) -> Result<(), CliError> {
     for request in requests {
-        cluster
-            .client
-            .json::<Value>(skiff_ui::to_request(request))
-            .await?;
+        cluster.client.json::<Value>(skiff_ui::to_request(request)).await?;
     }
     Ok(())
 }
@@ -128,10 +115,7 @@ pub(crate) fn show(plan: &Plan, format: Option<VersionFormat>) -> Result<(), Cli
         return print::document(format, &json!(plan));
     }
     let mut lines = Vec::from_iter(plan.undoes.iter().map(|one| {
-        format!(
-            "Undo command {}: {}, by {} at {}\n",
-            one.id, one.program, one.user, one.time
-        )
+        format!("Undo command {}: {}, by {} at {}\n", one.id, one.program, one.user, one.time)
     }));
     for change in &plan.changes {
         lines.push(format!("{} {}", change.action.word(), change.object));

@@ -46,9 +46,7 @@ impl Container<'_> {
         let Overrides { user, workdir, env } = self.overrides.clone();
         request.query.extend(user.map(|user| ("user", user)));
         request.query.extend(workdir.map(|dir| ("workdir", dir)));
-        request
-            .query
-            .extend(env.into_iter().map(|pair| ("env", pair)));
+        request.query.extend(env.into_iter().map(|pair| ("env", pair)));
         connect(self.client, &request).await
     }
 }
@@ -67,10 +65,8 @@ async fn relay_streams(
     input: Option<Box<dyn Read + Send>>,
     [out, err]: [Option<OwnedFd>; 2],
 ) -> Result<(), CliError> {
-    let file = |fd: io::Result<OwnedFd>| {
-        fd.map(|fd| File::from_std(fd.into()))
-            .map_err(CliError::Output)
-    };
+    let file =
+        |fd: io::Result<OwnedFd>| fd.map(|fd| File::from_std(fd.into())).map_err(CliError::Output);
     let mut out = file(out.map_or_else(|| io::stdout().as_fd().try_clone_to_owned(), Ok))?;
     let mut err = file(err.map_or_else(|| io::stderr().as_fd().try_clone_to_owned(), Ok))?;
     let up = async {
@@ -96,10 +92,7 @@ async fn relay_streams(
                 Some(Output::End(End::Exited(0))) => return Ok(()),
                 Some(Output::End(End::Exited(code))) => return Err(CliError::Exited(code)),
                 Some(Output::End(End::Failed(why))) => {
-                    return Err(CliError::process(
-                        "the session with the container failed",
-                        why,
-                    ));
+                    return Err(CliError::process("the session with the container failed", why));
                 }
                 None => continue,
             };

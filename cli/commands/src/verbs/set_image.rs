@@ -69,10 +69,7 @@ fn patch(object: &Value, pod_spec: &str, images: &[Image]) -> Result<Option<Valu
             let container = Container::of(container);
             let name = container.name();
             known.insert(name);
-            let wanted = images
-                .iter()
-                .rev()
-                .find(|i| i.container == name || i.container == "*");
+            let wanted = images.iter().rev().find(|i| i.container == name || i.container == "*");
             if let Some(image) = wanted.filter(|i| i.image != container.image()) {
                 updates.push(json!({"name": name, "image": image.image}));
             }
@@ -81,9 +78,7 @@ fn patch(object: &Value, pod_spec: &str, images: &[Image]) -> Result<Option<Valu
             spec.insert(field.to_owned(), updates.into());
         }
     }
-    if let Some(image) = images
-        .iter()
-        .find(|i| i.container != "*" && !known.contains(i.container))
+    if let Some(image) = images.iter().find(|i| i.container != "*" && !known.contains(i.container))
     {
         let names: Vec<&str> = known.into_iter().collect();
         return Err(CliError::Usage(format!(
@@ -122,20 +117,11 @@ mod tests {
             ),
         ];
         for (name, images, expected) in cases {
-            let images: Vec<Image> = images
-                .iter()
-                .map(|(container, image)| Image { container, image })
-                .collect();
-            assert_eq!(
-                patch(&object, "/spec/template/spec", &images).unwrap(),
-                expected,
-                "{name}"
-            );
+            let images: Vec<Image> =
+                images.iter().map(|(container, image)| Image { container, image }).collect();
+            assert_eq!(patch(&object, "/spec/template/spec", &images).unwrap(), expected, "{name}");
         }
-        let unknown = [Image {
-            container: "c",
-            image: "x",
-        }];
+        let unknown = [Image { container: "c", image: "x" }];
         let error = patch(&object, "/spec/template/spec", &unknown).unwrap_err();
         assert_eq!(
             error.to_string(),

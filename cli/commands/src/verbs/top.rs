@@ -33,9 +33,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &TopArgs) -> Result<(), CliErro
             &fetch(cluster, args, Kind::Node, &metrics).await?,
         ),
         _ => {
-            return Err(CliError::usage(
-                "metrics are available only for pods and nodes",
-            ));
+            return Err(CliError::usage("metrics are available only for pods and nodes"));
         }
     };
     if rows.is_empty() {
@@ -63,10 +61,7 @@ async fn fetch(
 ) -> Result<Vec<Value>, CliError> {
     let path = match &args.name {
         Some(name) => object_path(&Key::new(kind, &cluster.namespace, name), None),
-        None => collection_path(
-            kind,
-            cluster.scope(args.all_namespaces || kind == Kind::Node),
-        ),
+        None => collection_path(kind, cluster.scope(args.all_namespaces || kind == Kind::Node)),
     };
     let request = Request::get(path.replacen("/api/v1", root, 1))
         .query_opt("labelSelector", args.selector.as_ref());

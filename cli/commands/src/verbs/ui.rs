@@ -24,11 +24,7 @@ pub(crate) async fn run(
         Ok(_) | Err(_) => Some(cluster.namespace.clone()),
     };
     let context = context_name(connection);
-    let server = cluster
-        .client
-        .servers()
-        .first()
-        .map(|server| server.host().to_owned());
+    let server = cluster.client.servers().first().map(|server| server.host().to_owned());
     let settings = Settings {
         client: cluster.client.clone(),
         cluster: Vec::from_iter(context.iter().cloned().chain(server)).join(" at "),
@@ -37,10 +33,7 @@ pub(crate) async fn run(
     let bound = Ui::bind(settings, args.port).await;
     let ui = bound.map_err(|error| {
         CliError::process(
-            format!(
-                "cannot listen on port {}; choose another with --port",
-                args.port
-            ),
+            format!("cannot listen on port {}; choose another with --port", args.port),
             error,
         )
     })?;

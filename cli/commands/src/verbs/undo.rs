@@ -26,10 +26,7 @@ fn awaits_deletion(error: &ClientError) -> bool {
     let details = error.status().and_then(|status| status.details.as_ref());
     details.is_some_and(|details| {
         !details.causes.is_empty()
-            && details
-                .causes
-                .iter()
-                .all(|cause| cause.reason == STILL_DELETING)
+            && details.causes.iter().all(|cause| cause.reason == STILL_DELETING)
     })
 }
 
@@ -171,15 +168,11 @@ pub(crate) async fn run(cluster: &Cluster, args: &UndoCommandArgs) -> Result<(),
         Undo::Journal => reverse(cluster, subject, answer?, args).await,
         Undo::Refused => {
             print::note("The failed deployment has left nothing to take back.");
-            args.output.map_or(Ok(()), |format| {
-                super::plan::show(&Plan::default(), Some(format))
-            })
+            args.output.map_or(Ok(()), |format| super::plan::show(&Plan::default(), Some(format)))
         }
-        Undo::Release {
-            project,
-            goal,
-            command,
-        } => Box::pin(roll_back(cluster, project, goal, *command, args)).await,
+        Undo::Release { project, goal, command } => {
+            Box::pin(roll_back(cluster, project, goal, *command, args)).await
+        }
     }
 }
 
@@ -266,12 +259,8 @@ async fn offer_restarts(
 ) -> Result<(), CliError> {
     for outdated in &plan.outdated {
         let workload = &outdated.workload;
-        let ask = || {
-            print::confirm(
-                &format!("Restart {workload}, whose pods hold an undone value?"),
-                "",
-            )
-        };
+        let ask =
+            || print::confirm(&format!("Restart {workload}, whose pods hold an undone value?"), "");
         if !outdated.restart.is_empty() && (args.restart || (!args.yes && ask()?)) {
             super::plan::send(cluster, &outdated.restart).await?;
             print::note(&format!("{workload} is restarting."));

@@ -14,11 +14,7 @@ const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 
 /// Runs `skiff version`. If the server is unreachable, prints the client version and then fails.
 pub(crate) async fn run(connection: &Connection, args: &VersionArgs) -> Result<(), CliError> {
-    let server = if args.client {
-        Ok(None)
-    } else {
-        server(connection).await.map(Some)
-    };
+    let server = if args.client { Ok(None) } else { server(connection).await.map(Some) };
     let known = server.as_ref().ok().and_then(Option::as_ref);
     let mut all = json!({"clientVersion": {"gitVersion": VERSION}});
     if let (Some(version), Some(fields)) = (known, all.as_object_mut()) {

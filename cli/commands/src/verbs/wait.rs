@@ -31,25 +31,16 @@ impl WaitCondition {
         }
         if let Some(condition) = text.strip_prefix("condition=") {
             let (name, status) = condition.split_once('=').unwrap_or((condition, "True"));
-            return Ok(Self::Condition {
-                name: name.to_owned(),
-                status: status.to_owned(),
-            });
+            return Ok(Self::Condition { name: name.to_owned(), status: status.to_owned() });
         }
         if let Some(path) = text.strip_prefix("jsonpath=") {
             // Split off the expected value after the last closing brace, not at the first `=`, because JSONPath
             // filters can contain `=`.
-            let end = path
-                .rfind('}')
-                .map_or_else(|| path.find('=').unwrap_or(path.len()), |at| at + 1);
+            let end =
+                path.rfind('}').map_or_else(|| path.find('=').unwrap_or(path.len()), |at| at + 1);
             let (path, value) = path.split_at(end);
-            let value = value
-                .strip_prefix('=')
-                .map(|value| value.trim_matches('"').to_owned());
-            return Ok(Self::Field {
-                path: Path::parse(path.trim_matches('\''))?,
-                value,
-            });
+            let value = value.strip_prefix('=').map(|value| value.trim_matches('"').to_owned());
+            return Ok(Self::Field { path: Path::parse(path.trim_matches('\''))?, value });
         }
         Err(CliError::Usage(format!(
             "unrecognized condition {text:?}; use condition=NAME, delete or jsonpath=PATH=VALUE"
@@ -79,11 +70,7 @@ impl WaitCondition {
     }
 
     fn met(&self) -> &'static str {
-        if *self == Self::Deleted {
-            "deleted"
-        } else {
-            "condition met"
-        }
+        if *self == Self::Deleted { "deleted" } else { "condition met" }
     }
 }
 
@@ -169,18 +156,11 @@ mod tests {
             ("jsonpath={.status.replicas}=3", true),
             ("jsonpath=.status.phase=Running", true),
             ("jsonpath={.status.phase}", true),
-            (
-                "jsonpath={.status.conditions[?(@.type==\"Ready\")].status}=True",
-                true,
-            ),
+            ("jsonpath={.status.conditions[?(@.type==\"Ready\")].status}=True", true),
             ("jsonpath={.nosuch}", false),
         ];
         for (text, expected) in cases {
-            assert_eq!(
-                WaitCondition::parse(text).unwrap().holds(Some(&pod)),
-                expected,
-                "{text}"
-            );
+            assert_eq!(WaitCondition::parse(text).unwrap().holds(Some(&pod)), expected, "{text}");
         }
         assert!(WaitCondition::parse("delete").unwrap().holds(None));
         assert!(WaitCondition::parse("ready").is_err());

@@ -39,18 +39,11 @@ pub(crate) async fn run(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliErro
         }
         Some(_) | None => {
             let target = resource::parse_slashed(&object)?;
-            about(
-                protocol::WHY,
-                &cluster.key(target.kind, &target.names.concat()),
-            )
+            about(protocol::WHY, &cluster.key(target.kind, &target.names.concat()))
         }
     };
-    let request = request.query_opt(
-        "from",
-        args.from
-            .as_ref()
-            .map(|pod| pod.strip_prefix("pod/").unwrap_or(pod)),
-    );
+    let request = request
+        .query_opt("from", args.from.as_ref().map(|pod| pod.strip_prefix("pod/").unwrap_or(pod)));
     let found: Explanation = cluster.client.json(request).await?;
     let printed = match args.output {
         Some(format) => print::document(format, &serde_json::json!(found)),
@@ -73,10 +66,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliErro
 }
 
 async fn fix(cluster: &Cluster, repair: &Repair, args: &WhyArgs) -> Result<(), CliError> {
-    let question = Question {
-        requests: repair.requests.clone(),
-        ..Question::default()
-    };
+    let question = Question { requests: repair.requests.clone(), ..Question::default() };
     let plan = super::plan::forecast(cluster, &question).await?;
     print::line(&format!("\n{}\n", repair.headline()))?;
     super::plan::show(&plan, None)?;
@@ -97,12 +87,8 @@ async fn fix(cluster: &Cluster, repair: &Repair, args: &WhyArgs) -> Result<(), C
 
 fn labelled(label: &str, lines: impl IntoIterator<Item = String>) -> String {
     let labels = std::iter::once(label).chain(std::iter::repeat(""));
-    Vec::from_iter(
-        labels
-            .zip(lines)
-            .map(|(label, line)| format!("  {label:<12} {line}\n")),
-    )
-    .concat()
+    Vec::from_iter(labels.zip(lines).map(|(label, line)| format!("  {label:<12} {line}\n")))
+        .concat()
 }
 
 pub(crate) fn screen(found: &Explanation) -> String {
@@ -110,11 +96,7 @@ pub(crate) fn screen(found: &Explanation) -> String {
     blocks.extend(found.headline().map(|line| line + "\n"));
     blocks.push(labelled(
         "Also:",
-        found
-            .problems
-            .iter()
-            .skip(DETAILED)
-            .map(|one| format!("{}: {}", one.object, one.summary)),
+        found.problems.iter().skip(DETAILED).map(|one| format!("{}: {}", one.object, one.summary)),
     ));
     blocks.push(
         labelled("Not checked:", found.unchecked.clone())
@@ -125,11 +107,7 @@ pub(crate) fn screen(found: &Explanation) -> String {
 }
 
 fn lead(problem: &Problem) -> String {
-    let remark = if problem.is_alarming() {
-        ""
-    } else {
-        " (No alarm.)"
-    };
+    let remark = if problem.is_alarming() { "" } else { " (No alarm.)" };
     let lines = problem.lead().into_iter().map(|(label, line)| match label {
         "" => format!("{:?}: {line}{remark}\n", problem.cause),
         _ => labelled(&format!("{label}:"), [line.to_owned()]),
@@ -138,12 +116,8 @@ fn lead(problem: &Problem) -> String {
 }
 
 fn detailed(problem: &Problem) -> String {
-    let chain = Vec::from_iter(
-        problem
-            .chain
-            .iter()
-            .map(|one| format!("{} {}", one.kind, one.name)),
-    );
+    let chain =
+        Vec::from_iter(problem.chain.iter().map(|one| format!("{} {}", one.kind, one.name)));
     let change = problem.last_change.iter().flat_map(|one| {
         let heading = format!(
             "{} {}d {} {} ago with {} (revision {})",
@@ -154,37 +128,23 @@ fn detailed(problem: &Problem) -> String {
             one.program,
             one.revision
         );
-        std::iter::once(heading).chain(
-            one.fields
-                .iter()
-                .take(FIELDS_SHOWN)
-                .map(ToString::to_string),
-        )
+        std::iter::once(heading)
+            .chain(one.fields.iter().take(FIELDS_SHOWN).map(ToString::to_string))
     });
     [
         lead(problem),
         labelled("Chain:", [chain.join(" -> ")]),
         labelled(
             "Field:",
-            problem
-                .field
-                .iter()
-                .map(|field| format!("{field} of {}", problem.object)),
+            problem.field.iter().map(|field| format!("{field} of {}", problem.object)),
         ),
         labelled("Evidence:", problem.evidence.clone()),
-        labelled(
-            "Output:",
-            problem.log.iter().map(|line| format!("| {line}")),
-        ),
+        labelled("Output:", problem.log.iter().map(|line| format!("| {line}"))),
         labelled("Last change:", change),
         labelled("Fix:", [problem.fix.clone()]),
         labelled(
             "If so:",
-            problem
-                .guess
-                .iter()
-                .map(|one| one.fix.clone())
-                .filter(|fix| !fix.is_empty()),
+            problem.guess.iter().map(|one| one.fix.clone()).filter(|fix| !fix.is_empty()),
         ),
         labelled("With --fix:", problem.repair.iter().map(Repair::headline)),
         labelled("Manual:", [manual_entry(problem.cause)]),

@@ -30,9 +30,8 @@ pub(super) async fn share(
     url: &str,
     local: &Settings,
 ) -> Result<Option<String>, CliError> {
-    let advertised = url
-        .strip_prefix("https://")
-        .and_then(|address| address.parse::<SocketAddr>().ok());
+    let advertised =
+        url.strip_prefix("https://").and_then(|address| address.parse::<SocketAddr>().ok());
     let Some(advertised) = advertised.filter(|address| is_automatic(local, address.ip())) else {
         return Ok(None);
     };
@@ -98,10 +97,7 @@ fn decide(view: View, advertised: SocketAddr, has_source: bool) -> Option<Settin
         return None;
     }
     let mut flags = Settings::default();
-    flags.set(
-        "advertise",
-        SocketAddr::new(view.source, advertised.port()).to_string(),
-    );
+    flags.set("advertise", SocketAddr::new(view.source, advertised.port()).to_string());
     if !is_private {
         flags.set("network", "wireguard");
     }
@@ -120,43 +116,14 @@ mod tests {
     fn the_server_moves_only_to_a_better_address_that_works() {
         let cases = [
             ("the same link", "10.0.0.1 true true", true, ""),
-            (
-                "SSH over the public link",
-                "198.51.100.1 true true",
-                true,
-                "",
-            ),
-            (
-                "another private link",
-                "10.1.0.1 true true",
-                true,
-                "advertise",
-            ),
-            (
-                "no shared private link",
-                "198.51.100.1 true false",
-                true,
-                "advertise network",
-            ),
-            (
-                "NAT",
-                "198.51.100.1 true false",
-                false,
-                "advertise network node-external-ip node-ip",
-            ),
-            (
-                "a firewall or a jump host",
-                "198.51.100.1 false false",
-                false,
-                "",
-            ),
+            ("SSH over the public link", "198.51.100.1 true true", true, ""),
+            ("another private link", "10.1.0.1 true true", true, "advertise"),
+            ("no shared private link", "198.51.100.1 true false", true, "advertise network"),
+            ("NAT", "198.51.100.1 true false", false, "advertise network node-external-ip node-ip"),
+            ("a firewall or a jump host", "198.51.100.1 false false", false, ""),
         ];
         for (name, output, has_source, expected) in cases {
-            let flags = decide(
-                parse(output).unwrap(),
-                ([10, 0, 0, 1], 6443).into(),
-                has_source,
-            );
+            let flags = decide(parse(output).unwrap(), ([10, 0, 0, 1], 6443).into(), has_source);
             assert_eq!(
                 Vec::from_iter(flags.unwrap_or_default().0.into_keys()).join(" "),
                 expected,

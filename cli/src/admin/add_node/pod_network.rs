@@ -156,11 +156,7 @@ fn is_running(node: &Node) -> bool {
 /// Whether other nodes check this one.
 fn has_probe(node: &Node) -> bool {
     is_running(node)
-        && node
-            .status()
-            .addresses()
-            .iter()
-            .any(|address| address.type_() == ADDRESS_TYPE)
+        && node.status().addresses().iter().any(|address| address.type_() == ADDRESS_TYPE)
 }
 
 #[cfg(test)]
@@ -176,25 +172,14 @@ mod tests {
         let cases = [
             ("Ready=True", Seen::Nothing),
             ("Ready=True NetworkDegraded=False", Seen::NoFault),
-            (
-                "Ready=True NetworkDegraded=False PeersReached=True",
-                reached,
-            ),
+            ("Ready=True NetworkDegraded=False PeersReached=True", reached),
             ("Ready=Unknown PeersReached=True", Seen::Nothing),
             ("Ready=True NetworkDegraded=True", broken("NetworkDegraded")),
-            (
-                "Ready=True NetworkUnavailable=True PeersReached=True",
-                broken("NetworkUnavailable"),
-            ),
-            (
-                "Ready=True NetworkDegraded=Unknown",
-                Seen::Unchecked("NetworkDegraded".to_owned()),
-            ),
+            ("Ready=True NetworkUnavailable=True PeersReached=True", broken("NetworkUnavailable")),
+            ("Ready=True NetworkDegraded=Unknown", Seen::Unchecked("NetworkDegraded".to_owned())),
         ];
         for (conditions, expected) in cases {
-            let pairs = conditions
-                .split(' ')
-                .filter_map(|pair| pair.split_once('='));
+            let pairs = conditions.split(' ').filter_map(|pair| pair.split_once('='));
             let all: Vec<_> = pairs
                 .map(|(type_, status)| json!({"type": type_, "status": status, "message": type_}))
                 .collect();

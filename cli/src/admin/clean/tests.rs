@@ -9,10 +9,7 @@ use skiff_commands::args::{Cli, Command, NodeCommand};
 
 #[test]
 fn only_orphaned_or_requested_resources_are_removed() {
-    let whose = || AgentId {
-        instance: "skiff-a1b2c3".into(),
-        node: "n1".into(),
-    };
+    let whose = || AgentId { instance: "skiff-a1b2c3".into(), node: "n1".into() };
     let (runs, ended) = (true, false);
     let (there, gone) = (DataDirOwner::Of(whose()), DataDirOwner::Nobody);
     let cases = [
@@ -20,33 +17,13 @@ fn only_orphaned_or_requested_resources_are_removed() {
         ("it runs", runs, &there, "--all", false),
         ("it runs without its directory", runs, &gone, "--all", false),
         ("it is gone", ended, &gone, "", true),
-        (
-            "of this cluster",
-            ended,
-            &gone,
-            "--instance skiff-a1b2c3",
-            true,
-        ),
-        (
-            "of another one",
-            ended,
-            &gone,
-            "--instance skiff-ffffff --all",
-            false,
-        ),
+        ("of this cluster", ended, &gone, "--instance skiff-a1b2c3", true),
+        ("of another one", ended, &gone, "--instance skiff-ffffff --all", false),
         ("it is stopped", ended, &there, "", false),
-        (
-            "it is stopped and not wanted back",
-            ended,
-            &there,
-            "--all",
-            true,
-        ),
+        ("it is stopped and not wanted back", ended, &there, "--all", true),
     ];
     for (case, runs, home, flags, expected) in cases {
-        let line = ["skiff", "node", "clean"]
-            .into_iter()
-            .chain(flags.split_whitespace());
+        let line = ["skiff", "node", "clean"].into_iter().chain(flags.split_whitespace());
         let parsed = <Cli as clap::Parser>::try_parse_from(line).unwrap();
         let Command::Node(NodeCommand::Clean(args)) = parsed.command else {
             panic!("{case}: another verb")
@@ -67,17 +44,9 @@ fn only_orphaned_or_requested_resources_are_removed() {
 
 #[test]
 fn resources_of_unknown_state_must_be_named_explicitly() {
-    let seen = MachineScan {
-        tables: vec!["skiff-a1b2c3-n1".into()],
-        ..MachineScan::default()
-    };
+    let seen = MachineScan { tables: vec!["skiff-a1b2c3-n1".into()], ..MachineScan::default() };
     let traces = group_by_agent(&seen).remove(0);
-    let mut args = CleanArgs {
-        yes: true,
-        all: true,
-        instance: None,
-        docker_host: String::new(),
-    };
+    let mut args = CleanArgs { yes: true, all: true, instance: None, docker_host: String::new() };
     assert!(!is_wanted(&traces, &args));
     args.instance = Some("skiff-a1b2c3".into());
     assert!(is_wanted(&traces, &args));

@@ -11,16 +11,14 @@ use super::plan::{Request, Service};
 use crate::args::{AgentArgs, ServerArgs};
 
 /// How the names of bridges for containers and virtual machines start. They lead to no other machine.
-const LOCAL_LINKS: [&str; 10] = [
-    "docker", "br-", "sk", "veth", "virbr", "lxdbr", "lxcbr", "cni", "flannel", "podman",
-];
+const LOCAL_LINKS: [&str; 10] =
+    ["docker", "br-", "sk", "veth", "virbr", "lxdbr", "lxcbr", "cni", "flannel", "podman"];
 
 /// This machine's address on its first private link. A private address beside a public one is on the public link.
 pub(crate) fn private() -> Option<IpAddr> {
     let all = skiff_network::floating::own_addresses().ok()?;
     let is_private = |link: &str| {
-        all.iter()
-            .all(|(name, address)| name != link || !is_public((*address).into()))
+        all.iter().all(|(name, address)| name != link || !is_public((*address).into()))
     };
     let is_local = |link: &str| LOCAL_LINKS.iter().any(|start| link.starts_with(start));
     let found = all
@@ -40,10 +38,7 @@ impl Request {
 
     /// The address to which NAT translates this machine's, if the cluster's nodes meet at such addresses.
     fn translated(&self) -> Option<IpAddr> {
-        let cluster = self
-            .cluster
-            .as_ref()
-            .filter(|cluster| cluster.meets_externally)?;
+        let cluster = self.cluster.as_ref().filter(|cluster| cluster.meets_externally)?;
         cluster.client.filter(|client| self.lacks(*client))
     }
 }
@@ -54,9 +49,7 @@ pub(super) fn to_advertise(
     args: &ServerArgs,
     agent: Option<AgentArgs>,
 ) -> Option<SocketAddr> {
-    let of_node = agent
-        .and_then(|agent| agent.node_ip)
-        .filter(|address| request.lacks(*address));
+    let of_node = agent.and_then(|agent| agent.node_ip).filter(|address| request.lacks(*address));
     let listen = Some(args.listen()).filter(|listen| listen.ip().is_unspecified())?;
     let default = request.source_toward(ANYWHERE);
     let own = match args.join.first() {
@@ -79,9 +72,7 @@ pub(super) fn configure(
     let translated = advertised.filter(|address| is_public(*address) && request.lacks(*address));
     if let Some(address) = translated.or_else(|| request.translated()) {
         agent.settings.set_default("node-ip", address.to_string());
-        agent
-            .settings
-            .set_default("node-external-ip", address.to_string());
+        agent.settings.set_default("node-external-ip", address.to_string());
     }
     let is_exposed = node_address(request, &agent.args()?).is_some_and(is_public);
     let is_encrypted = match &request.cluster {
@@ -95,10 +86,8 @@ pub(super) fn configure(
     if is_encrypted {
         agent.settings.set_default("network", "wireguard");
     }
-    let is_private_cluster = request
-        .cluster
-        .as_ref()
-        .is_some_and(|cluster| !cluster.meets_externally);
+    let is_private_cluster =
+        request.cluster.as_ref().is_some_and(|cluster| !cluster.meets_externally);
     if is_exposed && is_private_cluster && !agent.settings.has("network") {
         return Err("nothing was changed: this machine would send unencrypted pod traffic from its public address. Join at a server's \
             private address, switch the cluster to --network wireguard first, or accept that with --network auto".to_owned());
@@ -108,14 +97,9 @@ pub(super) fn configure(
 
 /// The address that an agent with these settings takes.
 fn node_address(request: &Request, args: &AgentArgs) -> Option<IpAddr> {
-    let found = args
-        .server
-        .iter()
-        .find_map(|server| request.source_toward(&server.authority()));
+    let found = args.server.iter().find_map(|server| request.source_toward(&server.authority()));
     let found = found.filter(|address| !address.is_loopback());
-    args.node_ip
-        .or(found)
-        .or_else(|| request.source_toward(ANYWHERE))
+    args.node_ip.or(found).or_else(|| request.source_toward(ANYWHERE))
 }
 
 /// Tells the user how other nodes reach this one.
@@ -130,7 +114,5 @@ pub(super) fn describe(request: &Request, agent: &Service) -> Option<String> {
         Some("wireguard") => "encrypted with WireGuard",
         _ => "not encrypted",
     };
-    Some(format!(
-        "Other nodes reach this one at {address}, {link}; pod traffic is {traffic}"
-    ))
+    Some(format!("Other nodes reach this one at {address}, {link}; pod traffic is {traffic}"))
 }

@@ -54,11 +54,7 @@ pub(super) struct Check {
 
 impl Outcome {
     pub(super) fn of(self, name: &'static str, detail: impl Into<String>) -> Check {
-        Check {
-            name,
-            outcome: self,
-            detail: detail.into(),
-        }
+        Check { name, outcome: self, detail: detail.into() }
     }
 }
 
@@ -73,9 +69,7 @@ pub(super) fn require(checks: &[Check]) -> Result<(), CliError> {
         let failures = failures.join(". Also, ");
         return Err(CliError::Usage(format!("nothing was changed: {failures}")));
     }
-    details(Warning)
-        .chain(details(Unknown))
-        .for_each(print::warning);
+    details(Warning).chain(details(Unknown)).for_each(print::warning);
     Ok(())
 }
 
@@ -153,14 +147,9 @@ fn virtual_ip(services: &[Service], subnets: Option<&[(Ipv4Addr, u8)]>) -> Optio
             format!("cannot list this machine's subnets to check --virtual-ip {address}"),
         ));
     };
-    let ranges = subnets
-        .iter()
-        .map(|(own, prefix)| Cidr::new((*own).into(), *prefix));
+    let ranges = subnets.iter().map(|(own, prefix)| Cidr::new((*own).into(), *prefix));
     if ranges.clone().any(|range| range.contains(address.into())) {
-        return Some(Passed.of(
-            "virtual-ip",
-            format!("{address} is in a subnet of this machine"),
-        ));
+        return Some(Passed.of("virtual-ip", format!("{address} is in a subnet of this machine")));
     }
     let ranges: Vec<String> = ranges.map(|range| range.to_string()).collect();
     let why = format!(
@@ -211,12 +200,8 @@ fn disk(service: &Service, is_new: bool) -> Check {
 
 /// Warns about a data directory that the system cleans.
 fn cleaned_by_the_system(directory: &Path) -> Option<Check> {
-    let real = directory
-        .ancestors()
-        .find_map(|path| path.canonicalize().ok())?;
-    let cleaned = CLEANED
-        .into_iter()
-        .find(|parent| real.starts_with(parent))?;
+    let real = directory.ancestors().find_map(|path| path.canonicalize().ok())?;
+    let cleaned = CLEANED.into_iter().find(|parent| real.starts_with(parent))?;
     let why = format!(
         "{} is in {cleaned}, where the system deletes files; choose another data directory",
         directory.display()
@@ -225,10 +210,7 @@ fn cleaned_by_the_system(directory: &Path) -> Option<Check> {
 }
 
 async fn docker(host: &str) -> Vec<Check> {
-    let config = DockerConfig {
-        host: host.to_owned(),
-        ..DockerConfig::new("")
-    };
+    let config = DockerConfig { host: host.to_owned(), ..DockerConfig::new("") };
     let found = async {
         let docker = DockerRuntime::connect(config)?;
         let version = docker.info().await?.version;
@@ -246,20 +228,16 @@ async fn docker(host: &str) -> Vec<Check> {
         }
     };
     let mut checks = vec![match is_too_old(&version) {
-        Some(true) => Failed.of(
-            "docker",
-            format!("Docker {version} is too old; install 20.10 or later"),
-        ),
+        Some(true) => {
+            Failed.of("docker", format!("Docker {version} is too old; install 20.10 or later"))
+        }
         Some(false) => Passed.of("docker", format!("version {version}")),
         None => Unknown.of(
             "docker",
             format!("Docker's version is {version:?}; check that it is 20.10 or later"),
         ),
     }];
-    let major = version
-        .split('.')
-        .next()
-        .and_then(|major| major.parse::<u32>().ok());
+    let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
     let settings = std::fs::read_to_string("/etc/docker/daemon.json").unwrap_or_default();
     let settings: serde_json::Value = serde_json::from_str(&settings).unwrap_or_default();
     if major >= Some(29) && settings.pointer("/default-ulimits/nofile").is_none() {
@@ -285,43 +263,30 @@ fn is_too_old(version: &str) -> Option<bool> {
 
 /// The programs that an agent runs, and whether the kernel has nftables.
 async fn programs() -> Check {
-    let needed = [
-        ("nft", "nftables"),
-        ("iptables", "iptables"),
-        ("modprobe", "kmod"),
-    ];
+    let needed = [("nft", "nftables"), ("iptables", "iptables"), ("modprobe", "kmod")];
     let missing = needed.into_iter();
-    let (names, packages): (Vec<_>, Vec<_>) = missing
-        .filter(|(name, _)| find_program(name).is_none())
-        .unzip();
+    let (names, packages): (Vec<_>, Vec<_>) =
+        missing.filter(|(name, _)| find_program(name).is_none()).unzip();
     if !names.is_empty() {
         let (names, packages) = (names.join(", "), packages.join(" "));
         let why = format!("programs are missing ({names}); run `apt-get install {packages}`");
         return Failed.of("nftables", why);
     }
     match output("nft", &["list", "tables"]).await {
-        Err(error) if rustix::process::geteuid().is_root() => Failed.of(
-            "nftables",
-            format!("{}; use a kernel with nf_tables", Chain(&error)),
-        ),
-        Err(_) => Unknown.of(
-            "nftables",
-            "only root can check that the kernel has nf_tables",
-        ),
+        Err(error) if rustix::process::geteuid().is_root() => {
+            Failed.of("nftables", format!("{}; use a kernel with nf_tables", Chain(&error)))
+        }
+        Err(_) => Unknown.of("nftables", "only root can check that the kernel has nf_tables"),
         Ok(_) => Passed.of("nftables", "nft, iptables and modprobe are installed"),
     }
 }
 
 fn replication() -> Check {
     match skiff_node_agent::volumes::replicated::missing_prerequisite() {
-        None => Passed.of(
-            "replication",
-            "FUSE, loop devices and e2fsprogs are present",
-        ),
-        Some(why) => Warning.of(
-            "replication",
-            format!("this node cannot hold replicated volumes: {why}"),
-        ),
+        None => Passed.of("replication", "FUSE, loop devices and e2fsprogs are present"),
+        Some(why) => {
+            Warning.of("replication", format!("this node cannot hold replicated volumes: {why}"))
+        }
     }
 }
 

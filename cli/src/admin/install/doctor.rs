@@ -56,10 +56,7 @@ fn binaries() -> Vec<Check> {
         let why = "the services do not run the binary of the package that was installed after them; run `skiff upgrade /usr/bin/skiff` on a server that has it";
         checks.push(Warning.of("binary", why));
     }
-    let installed = Role::ALL
-        .map(Role::link)
-        .into_iter()
-        .find(|link| link.exists());
+    let installed = Role::ALL.map(Role::link).into_iter().find(|link| link.exists());
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut commands = std::env::split_paths(&path).map(|directory| directory.join("skiff"));
     if let Some(command) = commands.find(|command| command.is_file()) {

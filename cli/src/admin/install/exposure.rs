@@ -66,10 +66,7 @@ pub(super) async fn report(machine: &Machine) -> String {
     let mut all = published::by_rules(&objects);
     let mut owners = published::by_sockets(&objects);
     owners.extend(own_ports(server.as_ref(), agent.as_ref(), &objects));
-    match sockets(
-        &owners,
-        objects.settings.data().text("podCIDR").parse().ok(),
-    ) {
+    match sockets(&owners, objects.settings.data().text("podCIDR").parse().ok()) {
         Ok(sockets) => all.extend(sockets),
         Err(error) => return format!("\nThe open ports were not checked: {error}\n"),
     }
@@ -80,17 +77,14 @@ async fn fetch(agent: &AgentArgs) -> Result<Objects, String> {
     let name = agent.name.clone().unwrap_or_else(AgentConfig::default_name);
     let client = node_client(agent, &name)?;
     let fetched = timeout(API_TIMEOUT, Box::pin(read(&client, &name))).await;
-    fetched
-        .map_err(|_| "the API does not respond")?
-        .map_err(cause)
+    fetched.map_err(|_| "the API does not respond")?.map_err(cause)
 }
 
 async fn read(client: &Client, node: &str) -> Result<Objects, ClientError> {
     let all = ListOptions::default();
     let own = ListOptions::field(format!("spec.nodeName={node}"));
-    let settings = client
-        .get_opt(&Key::new(Kind::ConfigMap, "kube-system", "skiff-network"))
-        .await?;
+    let settings =
+        client.get_opt(&Key::new(Kind::ConfigMap, "kube-system", "skiff-network")).await?;
     Ok(Objects {
         node: client.get(&Key::cluster(Kind::Node, node)).await?,
         settings: settings.unwrap_or_default(),
@@ -110,10 +104,7 @@ fn is_closed(settings: &Value) -> bool {
 }
 
 fn pod_access(agent: &AgentArgs, settings: &Value) -> String {
-    let allowed = agent
-        .allow_pod_access_from
-        .iter()
-        .map(|range| format!(", and {range}"));
+    let allowed = agent.allow_pod_access_from.iter().map(|range| format!(", and {range}"));
     let who = match agent.network {
         routes::Mode::Wireguard => "only the cluster".to_owned(),
         _ if is_closed(settings) => format!("only the cluster{}", String::from_iter(allowed)),
@@ -132,32 +123,19 @@ fn own_ports(
 ) -> BTreeMap<Port, String> {
     let tcp = |port: u16, reason: &str| ((port, "tcp".to_owned()), reason.to_owned());
     let udp = |port: u16, reason: &str| ((port, "udp".to_owned()), reason.to_owned());
-    let vxlan = if is_closed(&objects.settings) {
-        "VXLAN, only from nodes"
-    } else {
-        "VXLAN"
-    };
-    let mut ports = BTreeMap::from([
-        udp(routes::VXLAN_PORT, vxlan),
-        udp(routes::wireguard::PORT, "WireGuard"),
-    ]);
+    let vxlan = if is_closed(&objects.settings) { "VXLAN, only from nodes" } else { "VXLAN" };
+    let mut ports =
+        BTreeMap::from([udp(routes::VXLAN_PORT, vxlan), udp(routes::wireguard::PORT, "WireGuard")]);
     ports.extend(server.map(|server| tcp(server.listen().port(), "the API")));
     ports.extend(agent.map(|agent| tcp(agent.replication_port, "replicated volumes")));
     let reason = published::gateway(&objects.ingresses);
-    let gateways = [
-        server.map(|server| &server.gateway),
-        agent.map(|agent| &agent.gateway),
-    ];
+    let gateways = [server.map(|server| &server.gateway), agent.map(|agent| &agent.gateway)];
     for gateway in gateways.into_iter().flatten() {
-        let addresses = gateway
-            .gateway
-            .iter()
-            .flat_map(|listen| listen.https.into_iter().chain([listen.http]));
+        let addresses =
+            gateway.gateway.iter().flat_map(|listen| listen.https.into_iter().chain([listen.http]));
         ports.extend(addresses.map(|address| tcp(address.port(), &reason)));
         ports.extend(
-            gateway
-                .gateway_admin
-                .map(|address| tcp(address.port(), "the gateway's metrics")),
+            gateway.gateway_admin.map(|address| tcp(address.port(), "the gateway's metrics")),
         );
     }
     ports
@@ -171,14 +149,8 @@ fn sockets(owners: &BTreeMap<Port, String>, pods: Option<Cidr>) -> std::io::Resu
     });
     let exposed = all.into_iter().map(|(protocol, socket)| {
         let port = (socket.port(), protocol.as_str().to_owned());
-        let reason = owners
-            .get(&port)
-            .map_or("another program; see `ss -ltunp`", String::as_str);
-        Exposed {
-            address: socket.ip(),
-            reason: reason.to_owned(),
-            port,
-        }
+        let reason = owners.get(&port).map_or("another program; see `ss -ltunp`", String::as_str);
+        Exposed { address: socket.ip(), reason: reason.to_owned(), port }
     });
     Ok(exposed.collect())
 }
@@ -186,9 +158,7 @@ fn sockets(owners: &BTreeMap<Port, String>, pods: Option<Cidr>) -> std::io::Resu
 fn table(all: Vec<Exposed>) -> String {
     let mut rows = BTreeMap::<(Port, String), BTreeSet<IpAddr>>::new();
     for exposed in all {
-        rows.entry((exposed.port, exposed.reason))
-            .or_default()
-            .insert(exposed.address);
+        rows.entry((exposed.port, exposed.reason)).or_default().insert(exposed.address);
     }
     let mut table = Table::new(&["EXPOSED PORT", "ADDRESSES", "BECAUSE OF"]);
     for (((number, protocol), reason), addresses) in rows {

@@ -117,9 +117,7 @@ pub(super) fn write_unit(role: Role) -> Result<(), CliError> {
         let (file, copy) = (file.display(), copy.display());
         print::note(&format!("Replacing {file}; the old file is {copy}"));
     }
-    super::units::all(role)
-        .iter()
-        .try_for_each(|(path, text)| write(path, text.as_bytes(), 0o644))
+    super::units::all(role).iter().try_for_each(|(path, text)| write(path, text.as_bytes(), 0o644))
 }
 
 /// Installs the running binary for a role. A service that has run keeps its binary: only `skiff upgrade` changes the
@@ -136,9 +134,8 @@ pub(super) fn install_binary(role: Role) -> Result<(), CliError> {
             redirect(versions, Path::new(layout::SELINUX_VERSIONS))?;
         }
         if !binary.exists() {
-            let copied = replace(&binary, 0o755, |to| {
-                io::copy(&mut File::open(OWN_BINARY)?, to).map(drop)
-            });
+            let copied =
+                replace(&binary, 0o755, |to| io::copy(&mut File::open(OWN_BINARY)?, to).map(drop));
             copied.map_err(CliError::file("write", &binary))?;
         }
         link(&role.link(), &binary)?;
@@ -223,11 +220,7 @@ fn replace(
 ) -> io::Result<()> {
     rename_into_place(path, |draft| {
         let mut options = OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .open(draft)?;
+        let mut file = options.write(true).create_new(true).mode(mode).open(draft)?;
         file.set_permissions(Permissions::from_mode(mode))?;
         fill(&mut file)?;
         file.sync_all()

@@ -96,9 +96,8 @@ async fn tables() -> Result<Vec<Table>, CliError> {
 /// show all of their conditions.
 fn merge(mut translated: Vec<Table>, mut native: Vec<Table>) -> Vec<Table> {
     for table in &mut native {
-        let twin = translated
-            .iter()
-            .find(|twin| twin.family == table.family && twin.name == table.name);
+        let twin =
+            translated.iter().find(|twin| twin.family == table.family && twin.name == table.name);
         for (name, chain) in &mut table.chains {
             let known = twin.and_then(|twin| twin.chains.get(name));
             if known.is_some_and(|known| known.policy.is_some()) {
@@ -150,16 +149,10 @@ fn is_open(
         let mut all = port.addresses.iter();
         all.any(|at| Family::of(*at) == family && (at.is_unspecified() || *at == own))
     };
-    let served = addresses
-        .iter()
-        .filter(|(_, own)| Family::of(*own) == family && serves(*own));
+    let served = addresses.iter().filter(|(_, own)| Family::of(*own) == family && serves(*own));
     let verdicts = served.map(|(link, destination)| {
-        let packet = Packet {
-            link,
-            destination: *destination,
-            protocol: port.protocol,
-            port: port.number,
-        };
+        let packet =
+            Packet { link, destination: *destination, protocol: port.protocol, port: port.number };
         filter::accepts(tables, &packet)
     });
     verdicts.reduce(|all, next| all.filter(|_| all == next))
@@ -174,11 +167,7 @@ fn judge(tables: &[Table], addresses: &[Address], ports: &[Port]) -> Check {
         let v6 = is_open(tables, addresses, port, Family::V6).filter(|v6| Some(*v6) != v4);
         // It listens on a link that was not examined, such as a VPN.
         let is_elsewhere = v4.or(v6).is_none() && !port.addresses.iter().all(IpAddr::is_loopback);
-        let verdicts = [
-            (v4, ""),
-            (v6, " over IPv6"),
-            (is_elsewhere.then_some(None), ""),
-        ];
+        let verdicts = [(v4, ""), (v6, " over IPv6"), (is_elsewhere.then_some(None), "")];
         for (verdict, suffix) in verdicts {
             match verdict {
                 Some(Some(true)) => open.push(label(port, suffix)),
@@ -193,10 +182,8 @@ fn judge(tables: &[Table], addresses: &[Address], ports: &[Port]) -> Check {
     links.dedup();
     let links = links.join(", ");
     let (manager, remedy) = manager(tables);
-    let doubt = format!(
-        "{manager} may block {} for some clients; check its rules",
-        listed(unclear.iter())
-    );
+    let doubt =
+        format!("{manager} may block {} for some clients; check its rules", listed(unclear.iter()));
     match (closed.as_slice(), unclear.as_slice()) {
         ([], []) if open.is_empty() => Passed.of(NAME, "Skiff listens only on loopback"),
         ([], []) => Passed.of(NAME, format!("accepts {} on {links}", listed(open.iter()))),

@@ -36,14 +36,9 @@ pub(super) async fn survey(
         return Ok(None);
     };
     // Through a load balancer, the servers may see its address instead.
-    let is_direct = servers
-        .iter()
-        .all(|server| network.servers.contains(&server.authority()));
+    let is_direct = servers.iter().all(|server| network.servers.contains(&server.authority()));
     network.client.take_if(|_| !is_direct);
-    if services
-        .iter()
-        .any(|service| service.role == Role::Agent && request.is_new(service))
-    {
+    if services.iter().any(|service| service.role == Role::Agent && request.is_new(service)) {
         let wanted = Vec::from_iter(network.ranges.iter().filter_map(|range| range.parse().ok()));
         check_ranges(&wanted, &ranges::of_kernel().await)?;
     }
@@ -56,12 +51,7 @@ fn invitation(service: &Service) -> Option<(Vec<Server>, &'static str, JoinToken
         Role::Server => ("join", protocol::SERVER_JOIN),
         Role::Agent => ("server", protocol::JOIN),
     };
-    let urls = service
-        .settings
-        .0
-        .get(key)?
-        .iter()
-        .flat_map(|list| list.split(','));
+    let urls = service.settings.0.get(key)?.iter().flat_map(|list| list.split(','));
     let servers = urls.map(|url| url.parse().ok()).collect::<Option<_>>()?;
     let token = match service.settings.get("token") {
         Some(token) => token.to_owned(),
@@ -75,10 +65,7 @@ async fn describe(servers: &[Server], path: &str, token: &JoinToken) -> Option<J
     loop {
         let asked = async {
             let client = join::connect(servers, token).await?;
-            client
-                .json(skiff_client::Request::get(path))
-                .await
-                .map_err(JoinError::Ask)
+            client.json(skiff_client::Request::get(path)).await.map_err(JoinError::Ask)
         };
         match Box::pin(asked).await {
             Err(JoinError::Ask(error))

@@ -97,11 +97,7 @@ impl Existing {
         let is_service = unit.is_active() && running::is_installed(role, unit.pid);
         Ok(Self {
             stored: stored.transpose()?,
-            running: if is_service {
-                None
-            } else {
-                running::find(role)?
-            },
+            running: if is_service { None } else { running::find(role)? },
             unit,
             has_foreign_unit: files::has_foreign_unit(role),
         })
@@ -220,10 +216,7 @@ fn split(
         let (to_server, to_agent) = match key.as_str() {
             DATA_DIR | "token" => (true, false),
             _ if key.starts_with("gateway") => (gateway_in_server, !gateway_in_server),
-            _ => (
-                find(&of_server, key).is_some(),
-                with_agent && find(&of_agent, key).is_some(),
-            ),
+            _ => (find(&of_server, key).is_some(), with_agent && find(&of_agent, key).is_some()),
         };
         if !to_server && !to_agent {
             return Err(format!(
@@ -261,10 +254,7 @@ fn merged(
         ));
     }
     let mut settings = existing.settings().unwrap_or_default();
-    let stored = existing
-        .stored
-        .as_ref()
-        .map(|stored| data_dir(role, stored));
+    let stored = existing.stored.as_ref().map(|stored| data_dir(role, stored));
     let stored = stored.filter(|directory| (request.has_data)(role, directory));
     let old = stored.unwrap_or_else(|| data_dir(role, &settings));
     settings.merge(flags);
@@ -289,16 +279,12 @@ fn server(request: &Request, machine: &Machine, flags: Settings) -> Result<Servi
         return Ok(server);
     }
     if args.join.is_empty() == has_token {
-        return Err(
-            "joining a cluster needs both --join and --token-file; create a token with \
+        return Err("joining a cluster needs both --join and --token-file; create a token with \
                     `skiff token create --for-server`"
-                .to_owned(),
-        );
+            .to_owned());
     }
     if let Some(address) = addresses::to_advertise(request, &args, machine.args(Role::Agent)) {
-        server
-            .settings
-            .set_default("advertise", address.to_string());
+        server.settings.set_default("advertise", address.to_string());
     }
     Ok(server)
 }

@@ -31,11 +31,7 @@ pub(super) struct Listener {
 pub(super) fn listeners(service: &Service) -> Result<Vec<Listener>, CliError> {
     let mut all = Vec::new();
     let mut add = |flag, address, adds_ipv6| {
-        all.push(Listener {
-            flag,
-            address,
-            adds_ipv6,
-        });
+        all.push(Listener { flag, address, adds_ipv6 });
     };
     let gateway = match service.role {
         Role::Server => {
@@ -68,12 +64,7 @@ impl Listener {
         if self.address.ip() == Ipv6Addr::UNSPECIFIED {
             addresses.push([0; 4].into());
         }
-        Port {
-            number: self.address.port(),
-            protocol: "tcp",
-            addresses,
-            remark: "",
-        }
+        Port { number: self.address.port(), protocol: "tcp", addresses, remark: "" }
     }
 
     pub(super) fn check(&self, machine: &Machine) -> Check {

@@ -31,10 +31,7 @@ pub(super) async fn wait(services: &[Service]) -> Result<(), CliError> {
     for service in services {
         if service.role == Role::Server {
             let kubeconfig = Some(service.data_dir().join(ADMIN));
-            let connection = Connection {
-                kubeconfig,
-                ..Connection::default()
-            };
+            let connection = Connection { kubeconfig, ..Connection::default() };
             let client = connect::connect_locally(&connection)?.client;
             until(Role::Server, || is_voter(&client, service)).await?;
             continue;

@@ -21,14 +21,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Environment variables without a flag that Skiff reads, in upper case.
-const INHERITED: [&str; 6] = [
-    "ALL_PROXY",
-    "HTTP_PROXY",
-    "HTTPS_PROXY",
-    "NO_PROXY",
-    "SSL_CERT_DIR",
-    "SSL_CERT_FILE",
-];
+const INHERITED: [&str; 6] =
+    ["ALL_PROXY", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_DIR", "SSL_CERT_FILE"];
 
 /// A process that was started by hand, or by a unit that was written by hand.
 #[derive(Clone, Debug)]
@@ -125,9 +119,8 @@ fn read(role: Role, pid: u32) -> Result<Running, CliError> {
     let directory = directory.map_err(|source| CliError::process(&doing, source))?;
     let variables = strings(pid, "environ");
     let pairs = variables.iter().filter_map(|pair| pair.split_once('='));
-    let mut environment: BTreeMap<String, String> = pairs
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect();
+    let mut environment: BTreeMap<String, String> =
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let command = config::flags_of(role);
     let lenient = crate::args::help::without_env(command.clone()).mut_args(|arg| {
         let none = clap::builder::Resettable::<clap::Id>::Reset;
@@ -148,12 +141,7 @@ fn read(role: Role, pid: u32) -> Result<Running, CliError> {
         settings.set_default("docker-host", url);
     }
     environment.retain(|name, _| INHERITED.contains(&name.to_uppercase().as_str()));
-    Ok(Running {
-        role,
-        pid,
-        settings,
-        environment,
-    })
+    Ok(Running { role, pid, settings, environment })
 }
 
 /// The flags that another process has in its environment.

@@ -34,9 +34,8 @@ fn label(path: &Path) -> Option<String> {
 
 /// A label has the form `USER:ROLE:TYPE:LEVEL`, and is `None` if it cannot be read.
 fn judge(labels: &[Option<String>]) -> Check {
-    let types = labels
-        .iter()
-        .map(|label| Some(label.as_ref()?.split(':').nth(2)?.trim_end_matches('\0')));
+    let types =
+        labels.iter().map(|label| Some(label.as_ref()?.split(':').nth(2)?.trim_end_matches('\0')));
     let Some(types) = types.collect::<Option<Vec<_>>>() else {
         return Unknown.of(NAME, "cannot read the SELinux label of Skiff's binary");
     };

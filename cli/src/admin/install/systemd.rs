@@ -169,10 +169,7 @@ pub(super) async fn failure(role: Role, what: &str) -> CliError {
         let mut marks = ["error: ", "ERROR", "WARN"].into_iter();
         marks.any(|mark| line.contains(mark))
     };
-    let cause = log
-        .lines()
-        .rfind(is_problem)
-        .unwrap_or("its log has no error");
+    let cause = log.lines().rfind(is_problem).unwrap_or("its log has no error");
     CliError::Usage(format!(
         "the {role} {what} (see `journalctl -u {}`, then repeat this command): {}",
         role.unit(),

@@ -46,10 +46,7 @@ pub(crate) async fn run(args: &UninstallArgs) -> Result<(), CliError> {
     }
     let mut directories: Vec<PathBuf> = services.iter().map(Service::data_dir).collect();
     directories.extend(Some(PathBuf::from(VOLUMES)).filter(|dir| dir.exists()));
-    let shown: Vec<_> = directories
-        .iter()
-        .map(|dir| dir.to_string_lossy())
-        .collect();
+    let shown: Vec<_> = directories.iter().map(|dir| dir.to_string_lossy()).collect();
     let shown = shown.join(", ");
     if args.purge && !args.yes && !confirm(&shown)? {
         return print::line("Nothing was removed.");
@@ -186,10 +183,7 @@ async fn remove_unit(role: Role) -> Result<(), CliError> {
     files::remove(&file.with_extension("service.d"))?;
     // This fails if there is no such unit.
     systemctl(&["stop", super::units::PODS_UNIT]).await.ok();
-    super::units::all(role)
-        .iter()
-        .rev()
-        .try_for_each(|(path, _)| files::remove(path))?;
+    super::units::all(role).iter().rev().try_for_each(|(path, _)| files::remove(path))?;
     systemctl(&["daemon-reload"]).await.map(drop)
 }
 
@@ -208,10 +202,7 @@ async fn remove_pods(agent: &Service, docker: Option<DockerRuntime>) -> Result<(
     };
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
     // What this cannot stop, the removal kills.
-    cleanup::halt(&Vec::from_iter(
-        own.iter().filter_map(|one| one.note.clone()),
-    ))
-    .await;
+    cleanup::halt(&Vec::from_iter(own.iter().filter_map(|one| one.note.clone()))).await;
     cleanup::remove(&own, &others).await.map_err(incomplete)?;
     if !others.is_empty() {
         print::note("Other agents have resources on this machine; see `skiff node clean`");
@@ -234,11 +225,7 @@ pub(crate) async fn halt_pods() -> Result<(), CliError> {
         return Ok(());
     }
     let failures = cleanup::halt(&record::all()).await;
-    if failures.is_empty() {
-        Ok(())
-    } else {
-        Err(incomplete(failures))
-    }
+    if failures.is_empty() { Ok(()) } else { Err(incomplete(failures)) }
 }
 
 /// Deletes a data directory. If it is a mount point or a symbolic link, its contents are deleted.

@@ -55,10 +55,7 @@ pub(crate) fn read_text(path: &Path) -> Result<String, ConfigFileError> {
     let mut bytes = Vec::new();
     let limit = FILE_MAX as u64 + 1;
     let read = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
-    let size = read.map_err(|source| ConfigFileError::Read {
-        path: path.to_owned(),
-        source,
-    })?;
+    let size = read.map_err(|source| ConfigFileError::Read { path: path.to_owned(), source })?;
     let text = manifest::to_text(bytes).filter(|_| size <= FILE_MAX);
     let text = text.ok_or_else(|| ConfigFileError::NotText(path.to_owned()))?;
     let text = text.trim_start_matches('\u{feff}');
@@ -112,10 +109,9 @@ fn values(arg: &Arg, value: &Value, rest: &[&str]) -> Result<Vec<String>, String
     match value {
         Value::Null if is_list(arg) => Ok(Vec::new()),
         Value::Array(items) if is_list(arg) => items.iter().map(scalar).collect(),
-        Value::Object(pairs) if is_list(arg) => pairs
-            .iter()
-            .map(|(key, value)| Ok(format!("{key}={}", scalar(value)?)))
-            .collect(),
+        Value::Object(pairs) if is_list(arg) => {
+            pairs.iter().map(|(key, value)| Ok(format!("{key}={}", scalar(value)?))).collect()
+        }
         Value::Null
         | Value::Bool(_)
         | Value::Number(_)
@@ -146,9 +142,9 @@ fn scalar(value: &Value, rest: &[&str]) -> Result<String, String> {
             let mut words = rest.iter().flat_map(|line| line.split(is_gap));
             match words.any(|word| word == text) {
                 true => Ok(text),
-                false => Err(format!(
-                    "YAML reads the value as the number {text}; put it in quotes"
-                )),
+                false => {
+                    Err(format!("YAML reads the value as the number {text}; put it in quotes"))
+                }
             }
         }
         Value::Null => Err("the value is missing; add one, or remove the line".to_owned()),

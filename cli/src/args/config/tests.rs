@@ -8,10 +8,7 @@ fn added(flags: &str, bytes: &[u8]) -> String {
     let line = format!("skiff agent --config {} {flags}", path.display());
     let line: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
     match expand(line.clone()) {
-        Ok(all) => all[line.len()..]
-            .join(std::ffi::OsStr::new(" "))
-            .into_string()
-            .unwrap(),
+        Ok(all) => all[line.len()..].join(std::ffi::OsStr::new(" ")).into_string().unwrap(),
         Err(error) => error.to_string(),
     }
 }
@@ -27,11 +24,7 @@ fn keys_become_flags() {
         ("list", b"label: [a=1, b=2]", "--label=a=1 --label=b=2"),
         ("map", b"label: {a: 1}", "--label=a=1"),
         ("empty list", b"label:\n#- a=1\n", ""),
-        (
-            "on",
-            b"gateway: true\nlog-json: yes",
-            "--gateway --log-json",
-        ),
+        ("on", b"gateway: true\nlog-json: yes", "--gateway --log-json"),
         ("off", b"gateway: false\nlog-json: off", ""),
         ("address", b"gateway: 0.0.0.0:81", "--gateway=0.0.0.0:81"),
         ("negative", b"pod-pids-limit: -1", "--pod-pids-limit=-1"),
@@ -62,10 +55,7 @@ fn errors_name_the_line() {
         (b"log-json: maybe", ":1: log-json: expected true or false"),
         (b"# a\n--name=a", ":2: expected lines of the form"),
         (b"```yaml\nname: a\n```", ":1: remove the Markdown fence"),
-        (
-            b"log: off\nname:\xc2\xa0a\na: b",
-            ":2: replace the no-break",
-        ),
+        (b"log: off\nname:\xc2\xa0a\na: b", ":2: replace the no-break"),
         (b"name: \xfc", "save it as UTF-8"),
     ];
     for (bytes, expected) in cases {

@@ -121,9 +121,7 @@ fn is_placeholder(word: &str) -> bool {
 
 /// Makes the argument that errors show as `shown`, such as `--to <TIME>` or `[ROLE]`, accept any value.
 fn relax(command: Command, shown: &str) -> Command {
-    let mut parts = shown
-        .trim_start_matches(['-', '<', '['])
-        .split([' ', '[', ']', '>']);
+    let mut parts = shown.trim_start_matches(['-', '<', '[']).split([' ', '[', ']', '>']);
     let name = parts.next();
     let is_named = |arg: &Arg| {
         let value_name = arg.get_value_names().and_then(<[_]>::first);
@@ -191,9 +189,7 @@ fn fault(root: &Command, mut form: Form, written: &[String]) -> Option<String> {
 fn check(root: &Command, lines: &Lines) -> Vec<Option<String>> {
     let mut outcomes = Vec::new();
     for (form, line) in lines.iter().filter(|(_, line)| line.contains("skiff")) {
-        let faults = shell::invocations(line)
-            .into_iter()
-            .map(|words| fault(root, *form, &words));
+        let faults = shell::invocations(line).into_iter().map(|words| fault(root, *form, &words));
         outcomes.extend(faults.map(|fault| fault.map(|why| format!("`{line}`: {why}"))));
     }
     outcomes
@@ -201,17 +197,11 @@ fn check(root: &Command, lines: &Lines) -> Vec<Option<String>> {
 
 /// The files at or below `path`, except tests.
 fn files(path: &Path) -> Vec<PathBuf> {
-    if path
-        .file_stem()
-        .is_some_and(|name| name == "tests" || name == "target")
-    {
+    if path.file_stem().is_some_and(|name| name == "tests" || name == "target") {
         return Vec::new();
     }
     match fs::read_dir(path) {
-        Ok(entries) => entries
-            .flatten()
-            .flat_map(|one| files(&one.path()))
-            .collect(),
+        Ok(entries) => entries.flatten().flat_map(|one| files(&one.path())).collect(),
         Err(_) => vec![path.to_owned()],
     }
 }
@@ -223,10 +213,7 @@ fn assert_valid(places: &str, least: usize, extract: impl Fn(&Path, &str) -> Lin
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut count = 0;
     let mut faults = BTreeSet::new();
-    for path in places
-        .split(' ')
-        .flat_map(|place| files(&repository.join(place)))
-    {
+    for path in places.split(' ').flat_map(|place| files(&repository.join(place))) {
         let name = path.strip_prefix(&repository).unwrap_or(&path);
         let bytes = fs::read(&path).unwrap_or_else(|error| panic!("{name:?}: {error}"));
         let outcomes = check(&root, &extract(name, &String::from_utf8_lossy(&bytes)));
@@ -239,9 +226,7 @@ fn assert_valid(places: &str, least: usize, extract: impl Fn(&Path, &str) -> Lin
 }
 
 fn extension(path: &Path) -> &str {
-    path.extension()
-        .and_then(|one| one.to_str())
-        .unwrap_or_default()
+    path.extension().and_then(|one| one.to_str()).unwrap_or_default()
 }
 
 #[test]
@@ -279,20 +264,14 @@ fn wrong_command_lines_are_found() {
         ("```sh\nskiff agent … --gateway\n```", None),
         ("```sh\nskiff scale a/b \\\n  --replicas N\n```", None),
         ("```sh\nskiff backup restore\n```", Some("required")),
-        (
-            "```console\n$ sudo skiff scale a/b\nskiff no\n```",
-            Some("--replicas"),
-        ),
+        ("```console\n$ sudo skiff scale a/b\nskiff no\n```", Some("--replicas")),
         ("```text\nFix: skiff edti a/b\n```", Some("'edti'")),
         ("```sh\nls # or: skiff volume lst\n```", Some("'lst'")),
         ("Run `skiff status\n--everything`.", Some("'--everything'")),
         ("`ssh HOST sudo skiff ui --port high`", Some("'high'")),
         ("`skiff undo NAME --to TIME -o table`", Some("'table'")),
         ("`skiff status NAME`", Some("'NAME'")),
-        (
-            "`skiff get pods -o jsonpath={.a[0,1]}`",
-            Some("not supported"),
-        ),
+        ("`skiff get pods -o jsonpath={.a[0,1]}`", Some("not supported")),
     ];
     let root = definition();
     for (text, expected) in cases {

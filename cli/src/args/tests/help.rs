@@ -95,9 +95,7 @@ fn synonyms_work_wherever_one_of_them_does() {
     let root = definition();
     let commands = walk(&root, "");
     for row in [&["ls", "list"][..], &["rm", "remove", "delete"]] {
-        let below = commands
-            .iter()
-            .filter_map(|(path, _)| path.rsplit_once(' '));
+        let below = commands.iter().filter_map(|(path, _)| path.rsplit_once(' '));
         let found = Vec::from_iter(below.filter(|(_, name)| row.contains(name)));
         assert!(found.len() > 1, "{row:?}");
         for (parent, name) in found {

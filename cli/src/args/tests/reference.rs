@@ -28,14 +28,10 @@ fn the_cli_reference_matches_the_definitions() {
     let mut index = String::new();
     let mut sections = String::new();
     for (heading, names) in GROUPS {
-        let links = names
-            .split(' ')
-            .map(|name| format!("[{name}](#skiff-{name})"));
+        let links = names.split(' ').map(|name| format!("[{name}](#skiff-{name})"));
         index += &format!("| {heading} | {} |\n", Vec::from_iter(links).join(", "));
         sections += &format!("\n## {heading}\n");
-        let commands = names
-            .split(' ')
-            .filter_map(|name| root.find_subcommand(name));
+        let commands = names.split(' ').filter_map(|name| root.find_subcommand(name));
         sections.extend(commands.map(|command| section(command, "###")));
     }
     let page = format!(
@@ -56,12 +52,7 @@ fn section(command: &Command, level: &str) -> String {
     let name = command.get_bin_name().unwrap();
     let about = command.get_long_about().or(command.get_about());
     let about = about.unwrap_or_else(|| panic!("{name} has no help text"));
-    let about = escape(
-        about
-            .to_string()
-            .replace("\n\n", ". ")
-            .trim_end_matches('.'),
-    );
+    let about = escape(about.to_string().replace("\n\n", ". ").trim_end_matches('.'));
     let mut text = format!("\n{level} {name}\n\n{about}.");
     let below = String::from_iter(subcommands(command).map(|sub| section(sub, "####")));
     let also_runs_alone = command.is_subcommand_negates_reqs_set();
@@ -69,21 +60,15 @@ fn section(command: &Command, level: &str) -> String {
         return text + "\n" + &below;
     }
     let usage = command.clone().render_usage().to_string();
-    let usage = usage
-        .lines()
-        .next()
-        .unwrap()
-        .trim_start_matches("Usage: ")
-        .replace(" [OPTIONS]", "");
+    let usage =
+        usage.lines().next().unwrap().trim_start_matches("Usage: ").replace(" [OPTIONS]", "");
     if usage != name {
         text += &format!(" Usage: `{usage}`");
     }
     let is_own = |arg: &Arg| {
         !arg.is_global_set()
             || (also_runs_alone
-                && Cli::command()
-                    .get_arguments()
-                    .all(|top| top.get_id() != arg.get_id()))
+                && Cli::command().get_arguments().all(|top| top.get_id() != arg.get_id()))
     };
     let mut args: Vec<&Arg> = command
         .get_arguments()
@@ -115,20 +100,15 @@ fn table<'a>(args: impl Iterator<Item = &'a Arg>) -> String {
         format!("| {} |\n", cells.collect::<Vec<_>>().join(" | "))
     };
     let mut text = format!("\n{}{}|\n", line(HEADINGS), "|---".repeat(used.len()));
-    text.extend(
-        rows.iter()
-            .map(|row| line(row.each_ref().map(String::as_str))),
-    );
+    text.extend(rows.iter().map(|row| line(row.each_ref().map(String::as_str))));
     text
 }
 
 fn row(arg: &Arg) -> [String; 4] {
     let short = arg.get_short().map(|short| format!("-{short}"));
     let aliases = arg.get_all_aliases().into_iter().flatten();
-    let names = short
-        .into_iter()
-        .chain([arg.to_string()])
-        .chain(aliases.map(|alias| format!("--{alias}")));
+    let names =
+        short.into_iter().chain([arg.to_string()]).chain(aliases.map(|alias| format!("--{alias}")));
     let help = arg.get_long_help().or(arg.get_help());
     let help = help.unwrap_or_else(|| panic!("{arg} has no help text"));
     let help = escape(&help.to_string());
@@ -138,12 +118,7 @@ fn row(arg: &Arg) -> [String; 4] {
         None => (help.as_str(), default(arg)),
     };
     let variable = arg.get_env().map(|name| name.display().to_string());
-    [
-        code(names),
-        format!("{help}{}", values(arg)),
-        default,
-        code(variable),
-    ]
+    [code(names), format!("{help}{}", values(arg)), default, code(variable)]
 }
 
 fn default(arg: &Arg) -> String {
@@ -179,12 +154,9 @@ fn code(items: impl IntoIterator<Item = String>) -> String {
 
 /// Escapes asterisks outside of code spans, which Markdown would read as emphasis.
 fn escape(text: &str) -> String {
-    let parts = text
-        .split('`')
-        .enumerate()
-        .map(|(index, part)| match index % 2 {
-            0 => part.replace('*', "\\*"),
-            _ => part.to_owned(),
-        });
+    let parts = text.split('`').enumerate().map(|(index, part)| match index % 2 {
+        0 => part.replace('*', "\\*"),
+        _ => part.to_owned(),
+    });
     parts.collect::<Vec<_>>().join("`")
 }

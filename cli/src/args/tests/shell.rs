@@ -28,9 +28,7 @@ fn of_skiff(words: &[String]) -> Vec<Vec<String>> {
         [first, rest @ ..] if first == "ssh" => {
             // ssh joins its arguments, and the remote shell splits them again.
             let starts = |word: &str| {
-                word.split(' ')
-                    .next()
-                    .is_some_and(|one| one == "sudo" || is_skiff(one))
+                word.split(' ').next().is_some_and(|one| one == "sudo" || is_skiff(one))
             };
             let remote = rest.iter().skip_while(|word| !starts(word));
             invocations(&Vec::from_iter(remote.cloned()).join(" "))
@@ -102,10 +100,7 @@ fn invocations_are_found_in_shell_lines() {
         ("skiff get pods # skiff no", "get,pods"),
         ("A=b sudo -E -u ann ./skiff ui", "ui"),
         ("skiff a 2>&1 | grep b && skiff c > d; skiff e <f", "a c e"),
-        (
-            r#"skiff a '{"b": "|"}' "c;d" <E>"#,
-            r#"a,{"b": "|"},c;d,<E>"#,
-        ),
+        (r#"skiff a '{"b": "|"}' "c;d" <E>"#, r#"a,{"b": "|"},c;d,<E>"#),
         ("ssh -L 1:b:2 HOST sudo skiff ui", "ui"),
         ("ssh HOST 'skiff a; skiff b'", "a b"),
         ("x=$(skiff a) skiff b c-$(date +%F)", "a b,c-$OUTPUT"),

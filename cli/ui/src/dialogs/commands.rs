@@ -45,10 +45,8 @@ fn choice(form: &Link, options: [(&str, &str); 2]) -> Markup {
 }
 
 /// The patterns and descriptions by which the browser checks a field before the command does.
-const NAME: [&str; 2] = [
-    r"[a-z0-9]([a-z0-9.\-]*[a-z0-9])?",
-    "Lower-case letters, digits and dashes",
-];
+const NAME: [&str; 2] =
+    [r"[a-z0-9]([a-z0-9.\-]*[a-z0-9])?", "Lower-case letters, digits and dashes"];
 const PERIOD: [&str; 2] = ["[1-9][0-9]*[smhd]", "Such as 4h or 3d"];
 
 fn field(form: &Link, label: &str, name: &str, [pattern, hint]: [&str; 2]) -> Markup {
@@ -87,15 +85,9 @@ fn restore(key: Key, form: &Link) -> Result<Task, Invalid> {
         Scope::Project { namespace, name }
     } else if key.kind == Kind::Namespace {
         let from = key.name.to_string();
-        Scope::Namespace {
-            to: from.clone(),
-            from,
-        }
+        Scope::Namespace { to: from.clone(), from }
     } else if replaces {
-        Scope::Claim {
-            to: key.clone(),
-            from: key,
-        }
+        Scope::Claim { to: key.clone(), from: key }
     } else {
         let new = given(form, "new").filter(|new| **new != *key.name);
         let to = Key::new(key.kind, &key.namespace, &new.ok_or(Invalid::NoName)?);
@@ -118,9 +110,7 @@ impl Task {
             Command::Restore => restore(key()?, form)?,
             Command::Clone => {
                 let at = given(form, "at").map(|at| Millis::parse(&at).ok_or(Invalid::NoObject));
-                let ttl = settings::CLONE_TTL
-                    .parse(form.get("ttl"))
-                    .filter(|ttl| !ttl.is_zero());
+                let ttl = settings::CLONE_TTL.parse(form.get("ttl")).filter(|ttl| !ttl.is_zero());
                 Self::Clone(clone::Request {
                     original: key()?.name.to_string(),
                     new: form.get("new").to_owned(),
@@ -131,11 +121,9 @@ impl Task {
                 })
             }
             Command::Drill => Self::Drill(key()?.name.to_string(), given(form, "schedule")),
-            Command::Recover => Self::Recover(
-                key()?,
-                form.get("from").to_owned(),
-                form.get("mode") == "restart",
-            ),
+            Command::Recover => {
+                Self::Recover(key()?, form.get("from").to_owned(), form.get("mode") == "restart")
+            }
             Command::Purge => {
                 let volume = form.get("from").strip_prefix("pv/");
                 Self::Purge(volume.ok_or(Invalid::NoObject)?.to_owned())
@@ -148,25 +136,13 @@ impl Task {
             Self::Backup(_) => {
                 "Runs the schedule now. Containers that write to a local claim are paused briefly."
             }
-            Self::Restore(
-                _,
-                Scope::Claim { .. },
-                Options {
-                    overwrite: true, ..
-                },
-            ) => {
+            Self::Restore(_, Scope::Claim { .. }, Options { overwrite: true, .. }) => {
                 "Replaces the claim's data, and restarts the pods that use it. The present data is kept as a copy."
             }
             Self::Restore(_, Scope::Claim { .. }, _) => {
                 "Creates a new claim with the data of this backup."
             }
-            Self::Restore(
-                _,
-                _,
-                Options {
-                    overwrite: true, ..
-                },
-            ) => {
+            Self::Restore(_, _, Options { overwrite: true, .. }) => {
                 "Replaces existing objects, and keeps no copy of them. Replaces the data of all claims at once, and restarts their pods. The present data is kept as a copy."
             }
             Self::Restore(..) => {
@@ -189,14 +165,8 @@ impl Task {
     const fn is_dangerous(&self) -> bool {
         matches!(
             self,
-            Self::Restore(
-                _,
-                _,
-                Options {
-                    overwrite: true,
-                    ..
-                }
-            ) | Self::Recover(..)
+            Self::Restore(_, _, Options { overwrite: true, .. })
+                | Self::Recover(..)
                 | Self::Purge(_)
         )
     }
@@ -231,12 +201,8 @@ impl Task {
                 None
             }
             Self::Recover(claim, from, restarts_pods) => {
-                let recovery = Recovery {
-                    session: session.clone(),
-                    claim,
-                    node: None,
-                    restarts_pods,
-                };
+                let recovery =
+                    Recovery { session: session.clone(), claim, node: None, restarts_pods };
                 Box::pin(recovery.run(Some(from))).await?
             }
             Self::Purge(volume) => recover::purge(&session, &volume).await.map(|()| None)?,
@@ -295,9 +261,7 @@ impl Dialog<'_> {
                 lines.push_back(line);
             }
         }
-        let errors = work
-            .await?
-            .unwrap_or_else(|error| vec![Chain(&error).to_string()]);
+        let errors = work.await?.unwrap_or_else(|error| vec![Chain(&error).to_string()]);
         lines.extend(errors.iter().map(|error| format!("error: {error}")));
         Ok((errors.is_empty(), output(&lines)))
     }
@@ -353,10 +317,7 @@ mod tests {
     #[test]
     fn a_copy_without_a_name_of_its_own_does_not_replace_the_claim() {
         let task = |rest: &str| {
-            Task::of(
-                Command::Restore,
-                &Link::parse(&format!("?kind=pvc&in=a&name=c&{rest}")),
-            )
+            Task::of(Command::Restore, &Link::parse(&format!("?kind=pvc&in=a&name=c&{rest}")))
         };
         assert!(task("mode=copy").is_err());
         assert!(task("mode=copy&new=c").is_err());

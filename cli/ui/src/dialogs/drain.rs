@@ -17,14 +17,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 pub(super) async fn evict_all(client: &Client, node: &str) -> Outcome<()> {
     let began = Instant::now();
     let mut pods: Items<Value> = client
-        .json(listing(
-            Kind::Pod,
-            "",
-            &ListOptions::field(format!("spec.nodeName={node}")),
-        ))
+        .json(listing(Kind::Pod, "", &ListOptions::field(format!("spec.nodeName={node}"))))
         .await?;
-    pods.items
-        .retain(|pod| read::controller(pod).is_none_or(|(kind, _)| kind != "DaemonSet"));
+    pods.items.retain(|pod| read::controller(pod).is_none_or(|(kind, _)| kind != "DaemonSet"));
     for pod in &pods.items {
         let key = read::key(Kind::Pod, pod);
         let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": key.name}, "deleteOptions": {"preconditions": {"uid": pod.metadata().uid()}}});
@@ -51,11 +46,7 @@ pub(super) async fn evict_all(client: &Client, node: &str) -> Outcome<()> {
     for pod in &pods.items {
         let key = read::key(Kind::Pod, pod);
         let uid = pod.metadata().uid();
-        while client
-            .get_opt::<Value>(&key)
-            .await?
-            .is_some_and(|now| now.metadata().uid() == uid)
-        {
+        while client.get_opt::<Value>(&key).await?.is_some_and(|now| now.metadata().uid() == uid) {
             if began.elapsed() > DRAIN_TIMEOUT {
                 return Err(format!("pod {} has not stopped yet", key.name).into());
             }

@@ -8,13 +8,8 @@ use skiff_api::{Kind, json, manifest};
 use super::{Invalid, Outcome};
 
 /// The fields of `metadata` that only the server writes.
-const BOOKKEEPING: [&str; 5] = [
-    "managedFields",
-    "resourceVersion",
-    "generation",
-    "uid",
-    "creationTimestamp",
-];
+const BOOKKEEPING: [&str; 5] =
+    ["managedFields", "resourceVersion", "generation", "uid", "creationTimestamp"];
 
 /// The part of an object that a user edits.
 pub(super) fn editable(mut object: Value) -> Value {
@@ -38,16 +33,13 @@ pub(super) fn to_text(kind: Kind, mut object: Value) -> String {
     if let Some(fields) = object.as_object_mut().filter(|_| kind == Kind::Secret)
         && let Some(Value::Object(mut data)) = fields.remove("data")
     {
-        let texts = data
-            .iter()
-            .filter_map(|(name, value)| Some((name.clone(), decoded(value)?.into())));
+        let texts =
+            data.iter().filter_map(|(name, value)| Some((name.clone(), decoded(value)?.into())));
         let texts = Map::from_iter(texts);
         data.retain(|name, _| !texts.contains_key(name));
         let parts = [("data", data), ("stringData", texts)].into_iter();
         fields.extend(
-            parts
-                .filter(|(_, map)| !map.is_empty())
-                .map(|(name, map)| (name.into(), map.into())),
+            parts.filter(|(_, map)| !map.is_empty()).map(|(name, map)| (name.into(), map.into())),
         );
     }
     manifest::to_yaml(&object)
@@ -58,13 +50,9 @@ pub(super) fn from_text(kind: Kind, text: &str) -> Outcome<Value> {
         <[_; 1]>::try_from(manifest::parse("YAML", text)?).map_err(|_| Invalid::NotOneObject)?;
     let mut object = document.value;
     let fields = object.as_object_mut().filter(|_| kind == Kind::Secret);
-    let texts = fields
-        .and_then(|fields| fields.remove("stringData"))
-        .unwrap_or_default();
+    let texts = fields.and_then(|fields| fields.remove("stringData")).unwrap_or_default();
     for (name, value) in json::entries(&texts, "") {
-        let text = value
-            .as_str()
-            .ok_or_else(|| Invalid::NotText(name.into()))?;
+        let text = value.as_str().ok_or_else(|| Invalid::NotText(name.into()))?;
         if let Some(data) = json::map_at(&mut object, "data") {
             data.insert(name.into(), STANDARD.encode(text).into());
         }
@@ -94,11 +82,7 @@ mod tests {
             let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "data": {"k": STANDARD.encode(bytes)}});
             let text = to_text(Kind::Secret, secret.clone());
             assert_eq!(text.contains("stringData"), is_text, "{name}");
-            assert_eq!(
-                from_text(Kind::Secret, &text).unwrap(),
-                secret,
-                "{name}: {text}"
-            );
+            assert_eq!(from_text(Kind::Secret, &text).unwrap(), secret, "{name}: {text}");
         }
     }
 }

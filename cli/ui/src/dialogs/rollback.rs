@@ -18,11 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 impl Dialog<'_> {
     pub(super) async fn roll_back(&self) -> Outcome<()> {
         let key = self.form.key().ok_or(Invalid::NoObject)?;
-        let number = self
-            .form
-            .get("release")
-            .parse()
-            .map_err(|_| Invalid::NoObject)?;
+        let number = self.form.get("release").parse().map_err(|_| Invalid::NoObject)?;
         let name = self.form.get("project");
         let project = Project {
             client: self.client(),
@@ -36,9 +32,7 @@ impl Dialog<'_> {
 
     pub(super) async fn undo(&self) -> Outcome<()> {
         let client = self.client();
-        let answer = client
-            .json(writes::undo(&self.form)?.query("dryRun", "All"))
-            .await;
+        let answer = client.json(writes::undo(&self.form)?.query("dryRun", "All")).await;
         match Box::pin(Undo::of(&client, &answer, self.observer())).await? {
             Undo::Release { project, goal, .. } => Box::pin(self.return_to(project, goal)).await,
             _ if self.form.get("step") == "apply" => Box::pin(self.apply(Write::Undo)).await,

@@ -34,15 +34,12 @@ pub(super) async fn prefill(api: &Api, write: Write, form: &Link) -> Outcome<Lin
     }
     let (key, object) = current(api, form).await?;
     if write == Write::Scale {
-        let scale: Scale = api
-            .get(Request::get(object_path(&key, Some(Subresource::Scale))))
-            .await?;
+        let scale: Scale =
+            api.get(Request::get(object_path(&key, Some(Subresource::Scale)))).await?;
         return Ok(form.with("replicas", &scale.spec().replicas().to_string()));
     }
     let object = editor::editable(object);
-    Ok(form
-        .with("original", &object.to_string())
-        .with("yaml", &editor::to_text(key.kind, object)))
+    Ok(form.with("original", &object.to_string()).with("yaml", &editor::to_text(key.kind, object)))
 }
 
 fn skeleton(kind: Kind) -> String {
@@ -66,11 +63,7 @@ async fn current(api: &Api, form: &Link) -> Outcome<(Key, Value)> {
 }
 
 fn post(kind: Kind, namespace: &str, object: &Value) -> plan::Request {
-    plan::Request::new(
-        "POST",
-        collection_path(kind, Some(namespace)) + OPTIONS,
-        object,
-    )
+    plan::Request::new("POST", collection_path(kind, Some(namespace)) + OPTIONS, object)
 }
 
 async fn creations(api: &Api, form: &Link) -> Outcome<Vec<plan::Request>> {
@@ -82,11 +75,7 @@ async fn creations(api: &Api, form: &Link) -> Outcome<Vec<plan::Request>> {
             kind: document.kind.clone(),
             version: document.api_version.clone(),
         })?;
-        all.push(post(
-            kind,
-            document.namespace().unwrap_or(form.get("in")),
-            &document.value,
-        ));
+        all.push(post(kind, document.namespace().unwrap_or(form.get("in")), &document.value));
     }
     if all.is_empty() {
         return Err(Invalid::Empty.into());
@@ -97,12 +86,8 @@ async fn creations(api: &Api, form: &Link) -> Outcome<Vec<plan::Request>> {
 /// A run of a CronJob, as `kubectl create job --from` makes it.
 fn manual_job(key: &Key, cron_job: &CronJob) -> Value {
     let template = cron_job.spec().job_template();
-    let mut annotations = template
-        .metadata()
-        .annotations()
-        .as_object()
-        .cloned()
-        .unwrap_or_default();
+    let mut annotations =
+        template.metadata().annotations().as_object().cloned().unwrap_or_default();
     annotations.insert("cronjob.kubernetes.io/instantiate".into(), "manual".into());
     let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": &*key.name, "uid": cron_job.metadata().uid_json(), "controller": true});
     let metadata = json!({
@@ -117,11 +102,8 @@ fn manual_job(key: &Key, cron_job: &CronJob) -> Value {
 /// The object with the user's changes, and with those that others have made since the editor was opened.
 fn edited(form: &Link, key: &Key, current: &Value, is_guarded: bool) -> Outcome<Value> {
     let original = serde_json::from_str(form.get("original"))?;
-    let merged = diff::carry_over(
-        &original,
-        &editor::from_text(key.kind, form.get("yaml"))?,
-        current,
-    );
+    let merged =
+        diff::carry_over(&original, &editor::from_text(key.kind, form.get("yaml"))?, current);
     let mut merged = merged.map_err(|fields| Invalid::Changed(fields.join(", ")))?;
     if let Some(meta) = read::map_at(&mut merged, "metadata").filter(|_| !is_guarded) {
         meta.remove("resourceVersion");
@@ -159,18 +141,12 @@ async fn requests(
         Write::Fix => return fix(api, form).await,
         Write::Create => return creations(api, form).await,
         Write::Scale => {
-            let replicas = form
-                .get("replicas")
-                .parse::<u32>()
-                .map_err(|_| Invalid::Replicas)?;
+            let replicas = form.get("replicas").parse::<u32>().map_err(|_| Invalid::Replicas)?;
             patch(Some(Subresource::Scale), json!({"replicas": replicas}))?
         }
         Write::Restart => {
             let annotations = json!({"kubectl.kubernetes.io/restartedAt": now().rfc3339()});
-            patch(
-                None,
-                json!({"template": {"metadata": {"annotations": annotations}}}),
-            )?
+            patch(None, json!({"template": {"metadata": {"annotations": annotations}}}))?
         }
         Write::Drain => patch(None, json!({"unschedulable": true}))?,
         Write::Uncordon => patch(None, json!({"unschedulable": null}))?,
@@ -180,11 +156,7 @@ async fn requests(
         }
         Write::Run => {
             let (key, object) = current(api, form).await?;
-            post(
-                Kind::Job,
-                &key.namespace,
-                &manual_job(&key, CronJob::of(&object)),
-            )
+            post(Kind::Job, &key.namespace, &manual_job(&key, CronJob::of(&object)))
         }
         Write::Edit => {
             let (key, object) = current(api, form).await?;
@@ -205,10 +177,7 @@ pub fn to_request(planned: &plan::Request) -> Request {
     Request {
         content_type: Some(media.unwrap_or("application/json")),
         body: planned.body.clone().into(),
-        ..Request::new(
-            planned.method.parse().unwrap_or_default(),
-            planned.path.clone(),
-        )
+        ..Request::new(planned.method.parse().unwrap_or_default(), planned.path.clone())
     }
 }
 
@@ -216,10 +185,7 @@ impl Dialog<'_> {
     pub(super) async fn forecast(&self, write: Write) -> Outcome<()> {
         let mut question = Question::default();
         if write == Write::Drain {
-            question
-                .scenario
-                .drain
-                .push(self.form.get("name").to_owned());
+            question.scenario.drain.push(self.form.get("name").to_owned());
         } else {
             question.requests = requests(self.api, write, &self.form, false).await?;
         }
@@ -231,11 +197,7 @@ impl Dialog<'_> {
         };
         let plan: Plan = self.api.get(request).await?;
         let deletes = reports::deletions(&plan) > 0;
-        let label = if deletes {
-            "Confirm and delete"
-        } else {
-            "Confirm"
-        };
+        let label = if deletes { "Confirm and delete" } else { "Confirm" };
         self.ask(
             &reports::plan(&plan),
             plan.has_changes().then_some(label),
@@ -247,10 +209,7 @@ impl Dialog<'_> {
     pub(super) async fn apply(&self, write: Write) -> Outcome<()> {
         let client = self.client();
         let mut all = Vec::from_iter(
-            requests(self.api, write, &self.form, true)
-                .await?
-                .iter()
-                .map(to_request),
+            requests(self.api, write, &self.form, true).await?.iter().map(to_request),
         );
         if write == Write::Undo {
             all.push(undo(&self.form)?);

@@ -20,17 +20,13 @@ pub(super) async fn events(view: View<'_>) -> Fetched<Markup> {
         true => ListOptions::field("type=Warning"),
         false => ListOptions::default(),
     };
-    let mut all = view
-        .api
-        .first(listing(Kind::Event, view.namespace(), &options), EVENTS_MAX)
-        .await?;
+    let mut all =
+        view.api.first(listing(Kind::Event, view.namespace(), &options), EVENTS_MAX).await?;
     let is_cut = all.len() == EVENTS_MAX;
     let filter = link.get("q").to_lowercase();
     all.retain(|event| {
         let fields = ["/message", "/reason", "/involvedObject/name"];
-        fields
-            .iter()
-            .any(|field| json::text(event, field).to_lowercase().contains(&filter))
+        fields.iter().any(|field| json::text(event, field).to_lowercase().contains(&filter))
     });
     Ok(html! {
         header { h1 { "Events" } (widgets::filter(link)) }

@@ -31,13 +31,8 @@ const MEMBERS_MAX: usize = 30;
 const EXPLAINED_MAX: usize = 3;
 
 /// The kinds that an application's workloads depend on.
-const PART_KINDS: [Kind; 5] = [
-    Kind::Service,
-    Kind::Ingress,
-    Kind::ConfigMap,
-    Kind::Secret,
-    Kind::PersistentVolumeClaim,
-];
+const PART_KINDS: [Kind; 5] =
+    [Kind::Service, Kind::Ingress, Kind::ConfigMap, Kind::Secret, Kind::PersistentVolumeClaim];
 
 /// An application, with its workloads.
 pub(super) struct Loaded {
@@ -51,35 +46,23 @@ fn is_workload(kind: Kind) -> bool {
 
 fn members(application: &Application, is_wanted: impl Fn(Kind) -> bool) -> Vec<Key> {
     let keys = application.members.iter().filter_map(key_of);
-    keys.filter(|key| is_wanted(key.kind))
-        .take(MEMBERS_MAX)
-        .collect()
+    keys.filter(|key| is_wanted(key.kind)).take(MEMBERS_MAX).collect()
 }
 
 /// The applications of a namespace; none if the user may not list them.
 pub(super) async fn all_in(api: &Api, namespace: Option<&str>) -> Fetched<Vec<Application>> {
     let request = Request::get(protocol::APPLICATIONS).query_opt("namespace", namespace);
-    Ok(api
-        .optional::<Applications>(request)
-        .await?
-        .unwrap_or_default()
-        .items)
+    Ok(api.optional::<Applications>(request).await?.unwrap_or_default().items)
 }
 
 pub(super) async fn load(api: &Api, link: &Link) -> Fetched<Option<Loaded>> {
     let is_meant = |one: &Application| one.name == link.get("name") && one.origin == link.get("of");
-    let Some(application) = all_in(api, Some(link.get("in")))
-        .await?
-        .into_iter()
-        .find(is_meant)
+    let Some(application) = all_in(api, Some(link.get("in"))).await?.into_iter().find(is_meant)
     else {
         return Ok(None);
     };
     let workloads = api.objects(&members(&application, is_workload)).await?;
-    Ok(Some(Loaded {
-        application,
-        workloads,
-    }))
+    Ok(Some(Loaded { application, workloads }))
 }
 
 pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
@@ -103,12 +86,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
         ("Variables", "variables", true),
         ("Deployments", "deployments", true),
         ("Backups", "backups", view.access.is_admin()),
-        (
-            "Logs",
-            "logs",
-            view.access
-                .may("get", &Key::new(Kind::Pod, namespace, ""), "log"),
-        ),
+        ("Logs", "logs", view.access.may("get", &Key::new(Kind::Pod, namespace, ""), "log")),
     ];
     let own = view.link.to_application(application);
     let tabs = tabs.into_iter().filter(|(.., is_offered)| *is_offered);
@@ -124,32 +102,21 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
 
 async fn summary(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
     let api = view.api;
-    let Loaded {
-        application,
-        workloads,
-    } = loaded;
+    let Loaded { application, workloads } = loaded;
     let services = members(application, |kind| kind == Kind::Service);
     let measured = Vec::from_iter(workloads.iter().map(|(key, _)| key.clone()));
     let others = members(application, |kind| {
-        matches!(
-            kind,
-            Kind::HorizontalPodAutoscaler | Kind::PersistentVolumeClaim
-        )
+        matches!(kind, Kind::HorizontalPodAutoscaler | Kind::PersistentVolumeClaim)
     });
     let (health, traffic, usage, pods, others) = tokio::try_join!(
         Box::pin(health(view, loaded)),
         Box::pin(chart::traffic(api, Some(&services))),
-        Box::pin(chart::usage(
-            api,
-            Some(&measured),
-            workload::capacity(workloads)
-        )),
+        Box::pin(chart::usage(api, Some(&measured), workload::capacity(workloads))),
         Box::pin(api.pods(workloads)),
         Box::pin(api.objects(&others)),
     )?;
-    let (autoscalers, claims): (Vec<_>, Vec<_>) = others
-        .into_iter()
-        .partition(|(key, _)| key.kind == Kind::HorizontalPodAutoscaler);
+    let (autoscalers, claims): (Vec<_>, Vec<_>) =
+        others.into_iter().partition(|(key, _)| key.kind == Kind::HorizontalPodAutoscaler);
     let claims = Vec::from_iter(claims.into_iter().map(|(_, claim)| claim));
     let catalog = data::Catalog::read(api, Some(&application.namespace)).await?;
     Ok(html! {
@@ -168,41 +135,22 @@ async fn summary(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
 /// Explains only what the survey has found or what is not ready, because an explanation connects to the pods' ports.
 async fn health(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
     let application = &loaded.application;
-    let status: Status = view
-        .api
-        .get(status_of(Some(&application.namespace)))
-        .await?;
+    let status: Status = view.api.get(status_of(Some(&application.namespace))).await?;
     let problems = Problems::of(&status);
-    let mut found = Vec::from_iter(
-        application
-            .members
-            .iter()
-            .filter_map(|one| problems.about(one)),
-    );
+    let mut found =
+        Vec::from_iter(application.members.iter().filter_map(|one| problems.about(one)));
     found.sort_by_key(|one| one.severity);
     let is_unready = |(key, object): &&(Key, Value)| {
         let count = pod_count(key.kind, object);
         count.ready < count.total
     };
-    let unready = loaded
-        .workloads
-        .iter()
-        .filter(is_unready)
-        .map(|(key, _)| key.clone());
+    let unready = loaded.workloads.iter().filter(is_unready).map(|(key, _)| key.clone());
     let mut seen = BTreeSet::new();
-    let suspects = found
-        .iter()
-        .filter_map(|one| key_of(one.subject()))
-        .chain(unready);
-    let suspects = Vec::from_iter(
-        suspects
-            .filter(|key| seen.insert(key.clone()))
-            .take(EXPLAINED_MAX),
-    );
+    let suspects = found.iter().filter_map(|one| key_of(one.subject())).chain(unready);
+    let suspects =
+        Vec::from_iter(suspects.filter(|key| seen.insert(key.clone())).take(EXPLAINED_MAX));
     let questions = Vec::from_iter(
-        suspects
-            .iter()
-            .map(|key| view.api.get::<Explanation>(about(protocol::WHY, key))),
+        suspects.iter().map(|key| view.api.get::<Explanation>(about(protocol::WHY, key))),
     );
     let answers = try_join_all(questions).await?;
     let mut seen = BTreeSet::new();
@@ -229,10 +177,7 @@ fn routes(view: View<'_>, application: &Application) -> Table<'static> {
     let mut table = Table::new(&["URL", "Service"]);
     for route in &application.routes {
         let service = Key::new(Kind::Service, &application.namespace, &route.service);
-        table.row(
-            &route.url,
-            [widgets::url(&route.url), widgets::name(view, &service)],
-        );
+        table.row(&route.url, [widgets::url(&route.url), widgets::name(view, &service)]);
     }
     table
 }
@@ -272,22 +217,15 @@ fn controllers(
 }
 
 async fn variables(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
-    let mut keys = members(&loaded.application, |kind| {
-        matches!(kind, Kind::ConfigMap | Kind::Secret)
-    });
+    let mut keys =
+        members(&loaded.application, |kind| matches!(kind, Kind::ConfigMap | Kind::Secret));
     let application = &loaded.application;
     let record = release::key(Kind::ConfigMap, &application.namespace, &application.name);
     keys.retain(|key| *key != record);
     let configs = view.api.objects(&keys).await?;
     let mut sources = Table::new(&["Object", ""]);
     for key in &keys {
-        sources.row(
-            key,
-            [
-                reference(view, &key.into()),
-                offer(view, Write::Edit, key, &[]),
-            ],
-        );
+        sources.row(key, [reference(view, &key.into()), offer(view, Write::Edit, key, &[])]);
     }
     Ok(html! {
         @for (key, object) in &loaded.workloads {

@@ -42,22 +42,14 @@ async fn catalog(view: View<'_>, schedule: &Value) -> Slow<Vec<Backup>> {
     if at(schedule, "/status/lastRun").is_null() {
         return Slow::Ready(Vec::new());
     }
-    let session = Session {
-        client: view.api.client.clone(),
-        observer: Arc::new(drop),
-    };
+    let session = Session { client: view.api.client.clone(), observer: Arc::new(drop) };
     let owned = name.to_owned();
     let fetch = async move {
         let repository = Repository::of(&session, Some(&owned), None).await?;
         repository.call(Operation::List).await
     };
     let identity = format!("backups {name} {}", text(schedule, "/status/lastRun/ended"));
-    match view
-        .api
-        .memo
-        .get::<Catalog, _>(identity, CATALOG_LIFE, Box::pin(fetch))
-        .await
-    {
+    match view.api.memo.get::<Catalog, _>(identity, CATALOG_LIFE, Box::pin(fetch)).await {
         Slow::Ready(all) => Slow::Ready(
             all.items
                 .into_iter()
@@ -85,14 +77,7 @@ fn namespace_actions(view: View<'_>, backup: &Backup, namespace: &str) -> Markup
     let new = format!("{namespace:.55}-{day}");
     let schedule = ("schedule", backup.schedule.as_str());
     let is_project = view.link.get("of") == skiff_diagnosis::applications::COMPOSE;
-    let project = (
-        "project",
-        if is_project {
-            view.link.get("name")
-        } else {
-            ""
-        },
-    );
+    let project = ("project", if is_project { view.link.get("name") } else { "" });
     html! { div.actions {
         @if namespace != policy::NAMESPACE { (offer(view, Command::Clone, &key, &[schedule, ("at", &backup.ended), ("new", &new), ("ttl", "3d")])) }
         (offer(view, Command::Restore, &key, &[schedule, ("id", &backup.id), project]))
@@ -105,11 +90,7 @@ fn list(view: View<'_>, mut all: Vec<Backup>, namespace: Option<&str>) -> Markup
     let (shown, pager) = table::paged(view.link, &all);
     let mut table = Table::new(&["Backup", "Age", "Status", "Claims", "Size", ""]);
     for one in shown {
-        let own = view
-            .link
-            .to("backups")
-            .with("schedule", &one.schedule)
-            .with("id", &one.id);
+        let own = view.link.to("backups").with("schedule", &one.schedule).with("id", &one.id);
         let bytes = one.snapshots().map(|data| data.bytes as f64).sum();
         table.row(
             &one.id,
@@ -136,9 +117,7 @@ async fn schedule_card(view: View<'_>, schedule: &Value, namespace: Option<&str>
     let name = text(schedule, "/name");
     let run = at(schedule, "/status/lastRun");
     let settings = entries(schedule, "/settings");
-    let backups = with_catalog(catalog(view, schedule).await, |all| {
-        list(view, all, namespace)
-    });
+    let backups = with_catalog(catalog(view, schedule).await, |all| list(view, all, namespace));
     html! { section.card data-key=(name) {
         header {
             h2 { span.muted { "Schedule " } (widgets::linked(view, Some(&policy::schedule_key(name)), &html! { (name) })) }
@@ -187,10 +166,7 @@ fn contents(view: View<'_>, backup: &Backup) -> Markup {
     let mut names = Vec::from_iter(&backup.namespaces);
     names.sort_by_key(|name| name.starts_with("kube-"));
     for name in names {
-        namespaces.row(
-            name,
-            [html! { (name) }, namespace_actions(view, backup, name)],
-        );
+        namespaces.row(name, [html! { (name) }, namespace_actions(view, backup, name)]);
     }
     let mut claims = Table::new(&["Claim", "Data", "Size", "Added", "Paused", ""]);
     for (name, claim) in &backup.claims {
@@ -202,11 +178,7 @@ fn contents(view: View<'_>, backup: &Backup) -> Markup {
                 view,
                 Command::Restore,
                 &key,
-                &[
-                    ("schedule", &backup.schedule),
-                    ("id", &backup.id),
-                    ("new", &new),
-                ],
+                &[("schedule", &backup.schedule), ("id", &backup.id), ("new", &new)],
             )
         });
         claims.row(name, [
@@ -227,10 +199,7 @@ fn contents(view: View<'_>, backup: &Backup) -> Markup {
 async fn clone_table(view: View<'_>, only: Option<&str>) -> Fetched<Table<'static>> {
     let all = view
         .api
-        .first(
-            listing(Kind::Namespace, "", &ListOptions::labels(clones::CLONE_OF)),
-            SCANNED_MAX,
-        )
+        .first(listing(Kind::Namespace, "", &ListOptions::labels(clones::CLONE_OF)), SCANNED_MAX)
         .await?;
     let mut table = Table::new(&["Clone", "Of", "Created", "Expires", ""]);
     for clone in &all {
@@ -255,14 +224,8 @@ async fn clone_table(view: View<'_>, only: Option<&str>) -> Fetched<Table<'stati
 }
 
 async fn drill_table(view: View<'_>) -> Fetched<Table<'static>> {
-    let configs: Items<Value> = view
-        .api
-        .get(listing(
-            Kind::ConfigMap,
-            policy::NAMESPACE,
-            &ListOptions::default(),
-        ))
-        .await?;
+    let configs: Items<Value> =
+        view.api.get(listing(Kind::ConfigMap, policy::NAMESPACE, &ListOptions::default())).await?;
     let mut table = Table::new(&["Namespace", "Last run", "Result", "Next run", ""]);
     for config in &configs.items {
         let namespace = json::name(config).strip_prefix(drill::PREFIX);
@@ -284,18 +247,8 @@ async fn drill_table(view: View<'_>) -> Fetched<Table<'static>> {
                     None if drill.is_none() => span.badge.bad { "Damaged settings" },
                     None => span.badge.plain { "Not run yet" },
                 } }),
-                when(
-                    &drill
-                        .as_ref()
-                        .map(|drill| drill.due(now()).rfc3339())
-                        .unwrap_or_default(),
-                ),
-                offer(
-                    view,
-                    Command::Drill,
-                    &Key::cluster(Kind::Namespace, namespace),
-                    &[],
-                ),
+                when(&drill.as_ref().map(|drill| drill.due(now()).rfc3339()).unwrap_or_default()),
+                offer(view, Command::Drill, &Key::cluster(Kind::Namespace, namespace), &[]),
             ],
         );
     }
@@ -305,16 +258,14 @@ async fn drill_table(view: View<'_>) -> Fetched<Table<'static>> {
 pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     let link = view.link;
     let all = schedules(view).await?;
-    if let Some(schedule) = all
-        .iter()
-        .find(|one| text(one, "/name") == link.get("schedule"))
-    {
-        return Ok(with_catalog(catalog(view, schedule).await, |all| match all
-            .iter()
-            .find(|one| one.id == link.get("id"))
-        {
-            Some(backup) => contents(view, backup),
-            None => html! { h1 { "There is no such backup" } p.muted { "It may have expired." } },
+    if let Some(schedule) = all.iter().find(|one| text(one, "/name") == link.get("schedule")) {
+        return Ok(with_catalog(catalog(view, schedule).await, |all| {
+            match all.iter().find(|one| one.id == link.get("id")) {
+                Some(backup) => contents(view, backup),
+                None => {
+                    html! { h1 { "There is no such backup" } p.muted { "It may have expired." } }
+                }
+            }
         }));
     }
     let (report, drills, clones) = tokio::try_join!(

@@ -42,18 +42,13 @@ impl Catalog {
     pub(super) async fn read(api: &Api, namespace: Option<&str>) -> Fetched<Self> {
         let request = Request::get(protocol::VOLUMES).query_opt("namespace", namespace);
         let (found, status) = tokio::join!(api.optional(request), api.slow(status_of(namespace)));
-        Ok(Self {
-            findings: status.into(),
-            ..found?.unwrap_or_default()
-        })
+        Ok(Self { findings: status.into(), ..found?.unwrap_or_default() })
     }
 
     fn last_backup(&self, claim: &Key) -> Markup {
         let name = name_of(claim);
-        let mut backups = self
-            .restore_points
-            .iter()
-            .filter(|one| one.claim == name && one.role == Role::Backup);
+        let mut backups =
+            self.restore_points.iter().filter(|one| one.claim == name && one.role == Role::Backup);
         match backups.find(|one| one.standing != Standing::OnRequest) {
             Some(newest) => when(&newest.taken),
             None => html! { span.badge.warn { "none" } },
@@ -98,11 +93,8 @@ impl Catalog {
     pub(super) fn points(&self, view: View<'_>, is_wanted: impl Fn(&str) -> bool) -> Markup {
         let mut trash = Table::new(&["Claim", "Deleted", "Size", "Purged", ""]);
         let mut others = Table::new(&["Claim", "Taken", "Kind", "Location", ""]);
-        let wanted = Vec::from_iter(
-            self.restore_points
-                .iter()
-                .filter(|point| is_wanted(&point.claim)),
-        );
+        let wanted =
+            Vec::from_iter(self.restore_points.iter().filter(|point| is_wanted(&point.claim)));
         for point in wanted.iter().take(POINTS_SHOWN) {
             let identity = format!("{} {}", point.claim, point.location);
             let volume = self.volume_of(point).unwrap_or(&Value::Null);
@@ -129,9 +121,7 @@ impl Catalog {
             );
             others.row(
                 identity,
-                start
-                    .into_iter()
-                    .chain([kind, location, self.actions(view, point)]),
+                start.into_iter().chain([kind, location, self.actions(view, point)]),
             );
         }
         html! {
@@ -143,14 +133,9 @@ impl Catalog {
 
 pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     let link = view.link;
-    let request = listing(
-        Kind::PersistentVolumeClaim,
-        view.namespace(),
-        &ListOptions::default(),
-    );
+    let request = listing(Kind::PersistentVolumeClaim, view.namespace(), &ListOptions::default());
     let (claims, catalog) = tokio::try_join!(
-        view.api
-            .get::<Items<Value>>(request.query("limit", SCANNED_MAX.to_string())),
+        view.api.get::<Items<Value>>(request.query("limit", SCANNED_MAX.to_string())),
         Catalog::read(view.api, link.namespace()),
     )?;
     let filter = link.get("q").to_lowercase();

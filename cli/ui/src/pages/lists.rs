@@ -50,20 +50,11 @@ async fn page(view: View<'_>, title: &str, kind: Option<Kind>, choice: &Markup) 
 }
 
 pub(super) async fn section(view: View<'_>, section: &Section) -> Fetched<Markup> {
-    let offered = Vec::from_iter(
-        section
-            .kinds
-            .iter()
-            .filter(|(kind, _)| view.may_list(*kind)),
-    );
+    let offered = Vec::from_iter(section.kinds.iter().filter(|(kind, _)| view.may_list(*kind)));
     let first = offered.first().copied().or(section.kinds.first());
     let kind = view.link.kind().or(first.map(|(kind, _)| *kind));
     let tabs = offered.iter().map(|(own, label)| {
-        (
-            *label,
-            view.link.to(section.path).with_kind(*own),
-            Some(*own) == kind,
-        )
+        (*label, view.link.to(section.path).with_kind(*own), Some(*own) == kind)
     });
     let tabs = widgets::tabs(tabs);
     page(view, section.title, kind, &tabs).await
@@ -71,16 +62,10 @@ pub(super) async fn section(view: View<'_>, section: &Section) -> Fetched<Markup
 
 /// Custom resources, and the built-in kinds that have no section.
 pub(super) async fn resources(view: View<'_>) -> Fetched<Markup> {
-    let has_section = |kind: &Kind| {
-        SECTIONS
-            .iter()
-            .flat_map(|one| one.kinds)
-            .any(|(own, _)| own == kind)
-    };
+    let has_section =
+        |kind: &Kind| SECTIONS.iter().flat_map(|one| one.kinds).any(|(own, _)| own == kind);
     let mut kinds = Vec::from_iter(
-        view.access
-            .kinds()
-            .filter(|kind| !has_section(kind) && view.may_list(*kind)),
+        view.access.kinds().filter(|kind| !has_section(kind) && view.may_list(*kind)),
     );
     kinds.sort_by_key(|kind| (kind.info().group, kind.info().name));
     let links = |is_custom| {
@@ -124,39 +109,20 @@ pub(super) async fn search(view: View<'_>) -> Fetched<Markup> {
             html! { h1 { "Search" } p.empty { "Type a part of a name, an image or a host." } },
         );
     }
-    let kinds = SECTIONS
-        .iter()
-        .flat_map(|one| one.kinds)
-        .map(|(kind, _)| *kind);
+    let kinds = SECTIONS.iter().flat_map(|one| one.kinds).map(|(kind, _)| *kind);
     let kinds = kinds.chain(view.access.custom_kinds.iter().copied());
     let kinds = kinds.filter(|kind| *kind != Kind::Event && view.may_list(*kind));
     let searches = Vec::from_iter(kinds.map(|kind| Box::pin(search_kind(view, kind, &filter))));
-    let results: Vec<_> = stream::iter(searches)
-        .buffered(SEARCHES_AT_ONCE)
-        .try_collect()
-        .await?;
+    let results: Vec<_> = stream::iter(searches).buffered(SEARCHES_AT_ONCE).try_collect().await?;
     let applications = application::all_in(view.api, view.link.namespace()).await?;
     let mut table = Table::new(&["Object", "Match"]);
-    for one in applications
-        .iter()
-        .filter(|one| overview::matches(one, &filter))
-        .take(HITS_MAX)
-    {
+    for one in applications.iter().filter(|one| overview::matches(one, &filter)).take(HITS_MAX) {
         let name = html! { a href=(view.link.to_application(one)) { span.muted { "Application " (one.namespace) "/" } (one.name) } };
-        table.row(
-            format!("{} {} {}", one.namespace, one.origin, one.name),
-            [name, html! {}],
-        );
+        table.row(format!("{} {} {}", one.namespace, one.origin, one.name), [name, html! {}]);
     }
-    for (key, cells) in results
-        .iter()
-        .flat_map(|(_, found)| found.rows.iter().take(HITS_MAX))
-    {
-        let hit = cells
-            .iter()
-            .skip(1)
-            .map(shown)
-            .find(|text| text.to_lowercase().contains(&filter));
+    for (key, cells) in results.iter().flat_map(|(_, found)| found.rows.iter().take(HITS_MAX)) {
+        let hit =
+            cells.iter().skip(1).map(shown).find(|text| text.to_lowercase().contains(&filter));
         table.row(
             key,
             [
@@ -165,9 +131,7 @@ pub(super) async fn search(view: View<'_>) -> Fetched<Markup> {
             ],
         );
     }
-    let cut = results
-        .iter()
-        .filter(|(_, found)| found.has_unread || found.rows.len() > HITS_MAX);
+    let cut = results.iter().filter(|(_, found)| found.has_unread || found.rows.len() > HITS_MAX);
     let cut = Vec::from_iter(cut.map(|(kind, _)| *kind));
     Ok(html! {
         h1 { "Search" }

@@ -39,18 +39,11 @@ struct Limits {
     timeout: Duration,
 }
 
-const PAGE: Limits = Limits {
-    tail: Some(LINES_SHOWN),
-    bytes: 2 << 20,
-    timeout: Duration::from_secs(2),
-};
+const PAGE: Limits =
+    Limits { tail: Some(LINES_SHOWN), bytes: 2 << 20, timeout: Duration::from_secs(2) };
 /// How many of the last lines a filter searches.
 const FILTERED_LINES: usize = 5000;
-const DOWNLOAD: Limits = Limits {
-    tail: None,
-    bytes: 16 << 20,
-    timeout: Duration::from_secs(30),
-};
+const DOWNLOAD: Limits = Limits { tail: None, bytes: 16 << 20, timeout: Duration::from_secs(30) };
 
 /// The times that the link selects, in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,10 +63,7 @@ impl Range {
         let minutes = link.get("last").parse::<u32>().ok();
         let recent =
             minutes.map(|minutes| now.before(Duration::from_secs(u64::from(minutes) * 60)));
-        Self {
-            from: time("from").or(recent),
-            until: time("until"),
-        }
+        Self { from: time("from").or(recent), until: time("until") }
     }
 }
 
@@ -99,8 +89,7 @@ fn readable(line: &str) -> String {
     let mut parts = line.split("\x1b[");
     let first = parts.next();
     let rest = parts.map(|part| {
-        part.split_once(|one: char| one.is_ascii_alphabetic())
-            .map_or("", |(_, text)| text)
+        part.split_once(|one: char| one.is_ascii_alphabetic()).map_or("", |(_, text)| text)
     });
     first
         .into_iter()
@@ -117,16 +106,13 @@ async fn read(
     from: Option<Millis>,
     limits: Limits,
 ) -> Option<Fetched<Vec<u8>>> {
-    let request = Request::get(object_path(
-        &json::key(Kind::Pod, pod),
-        Some(Subresource::Log),
-    ))
-    .accept("*/*")
-    .query("container", container)
-    .query("timestamps", "true")
-    .query_opt("sinceTime", from.map(Millis::rfc3339))
-    .query_opt("tailLines", limits.tail.map(|lines| lines.to_string()))
-    .query("limitBytes", limits.bytes.to_string());
+    let request = Request::get(object_path(&json::key(Kind::Pod, pod), Some(Subresource::Log)))
+        .accept("*/*")
+        .query("container", container)
+        .query("timestamps", "true")
+        .query_opt("sinceTime", from.map(Millis::rfc3339))
+        .query_opt("tailLines", limits.tail.map(|lines| lines.to_string()))
+        .query("limitBytes", limits.bytes.to_string());
     let answer = tokio::time::timeout(limits.timeout, Box::pin(api.client.bytes(request))).await;
     answer.ok().map(|answer| answer.map(Vec::from))
 }
@@ -145,11 +131,7 @@ impl Merged {
             containers.extend(container_names(Pod::of(pod)).map(|name| (pod, name)));
         }
         let mut merged = Self::default();
-        if range
-            .from
-            .zip(range.until)
-            .is_some_and(|(from, until)| until < from)
-        {
+        if range.from.zip(range.until).is_some_and(|(from, until)| until < from) {
             merged.notes.push("The range ends before it begins.".into());
         }
         if containers.len() > CONTAINERS_MAX {
@@ -160,18 +142,14 @@ impl Merged {
             containers.truncate(CONTAINERS_MAX);
         }
         let reads = Vec::from_iter(
-            containers
-                .iter()
-                .map(|(pod, name)| read(api, pod, name, range.from, limits)),
+            containers.iter().map(|(pod, name)| read(api, pod, name, range.from, limits)),
         );
         let logs = join_all(reads).await;
         let filter = link.get("q").to_lowercase();
         for ((pod, container), log) in containers.into_iter().zip(logs) {
             let source = format!("{}/{container}", json::name(pod));
             match log {
-                None => merged
-                    .notes
-                    .push(format!("{source}: its node does not answer.")),
+                None => merged.notes.push(format!("{source}: its node does not answer.")),
                 Some(Err(error)) => merged.notes.push(format!("{source}: {error}")),
                 Some(Ok(bytes)) => merged.add(source, &bytes, range, &filter, limits),
             }
@@ -182,9 +160,8 @@ impl Merged {
 
     fn add(&mut self, name: String, log: &[u8], range: Range, filter: &str, limits: Limits) {
         let mut last = Millis::default();
-        for (time, text) in String::from_utf8_lossy(log)
-            .lines()
-            .filter_map(|line| line.split_once(' '))
+        for (time, text) in
+            String::from_utf8_lossy(log).lines().filter_map(|line| line.split_once(' '))
         {
             let Some(time) = Millis::parse(time) else {
                 continue;
@@ -192,11 +169,7 @@ impl Merged {
             last = time;
             if range.until.is_none_or(|until| time <= until) && text.to_lowercase().contains(filter)
             {
-                self.lines.push(Line {
-                    time,
-                    source: self.sources.len(),
-                    text: readable(text),
-                });
+                self.lines.push(Line { time, source: self.sources.len(), text: readable(text) });
             }
         }
         if log.len() >= limits.bytes && range.until.is_none_or(|until| last < until) {
@@ -223,11 +196,7 @@ pub(super) async fn render(view: View<'_>, workloads: &[(Key, Value)]) -> Fetche
         false => Some(FILTERED_LINES),
     };
     let merged = Merged::read(view.api, link, workloads, Limits { tail, ..PAGE }).await?;
-    let skipped = if has_start {
-        0
-    } else {
-        merged.lines.len().saturating_sub(LINES_SHOWN)
-    };
+    let skipped = if has_start { 0 } else { merged.lines.len().saturating_sub(LINES_SHOWN) };
     Ok(html! {
         div.actions.range {
             select data-parameter="last" aria-label="Period" { @for (minutes, label) in PERIODS { option value=(minutes) selected[link.get("last") == minutes] { (label) } } }
@@ -253,20 +222,14 @@ pub(super) async fn render(view: View<'_>, workloads: &[(Key, Value)]) -> Fetche
 pub(crate) async fn download(api: &Api, link: &Link) -> Fetched<String> {
     let workloads = match link.key() {
         Some(key) => api.objects(&[key]).await?,
-        None => application::load(api, link)
-            .await?
-            .map(|loaded| loaded.workloads)
-            .unwrap_or_default(),
+        None => {
+            application::load(api, link).await?.map(|loaded| loaded.workloads).unwrap_or_default()
+        }
     };
     let merged = Merged::read(api, link, &workloads, DOWNLOAD).await?;
     let notes = merged.notes.iter().map(|note| format!("# {note}\n"));
     let lines = merged.lines.iter().map(|line| {
-        format!(
-            "{} {} {}\n",
-            line.time.rfc3339_micro(),
-            merged.source(line),
-            line.text
-        )
+        format!("{} {} {}\n", line.time.rfc3339_micro(), merged.source(line), line.text)
     });
     Ok(notes.chain(lines).collect())
 }
@@ -286,16 +249,7 @@ mod tests {
         for (name, query, expected, notes) in cases {
             let mut merged = Merged::default();
             let range = Range::of(&Link::parse(&format!("?{query}")), Millis(0));
-            merged.add(
-                "p/c".into(),
-                log,
-                range,
-                "",
-                Limits {
-                    bytes: log.len(),
-                    ..PAGE
-                },
-            );
+            merged.add("p/c".into(), log, range, "", Limits { bytes: log.len(), ..PAGE });
             let texts =
                 Vec::from_iter(merged.lines.iter().map(|line| line.text.as_str())).join(" ");
             assert_eq!((&*texts, merged.notes.len()), (expected, notes), "{name}");

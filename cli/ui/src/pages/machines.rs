@@ -53,14 +53,10 @@ impl Cluster {
     fn server_on(&self, node: &Node) -> Option<&str> {
         let addresses = node.status().addresses().iter().map(|one| one.address());
         let names = Vec::from_iter(
-            addresses
-                .filter(|one| !one.starts_with("127."))
-                .chain([json::name(node)]),
+            addresses.filter(|one| !one.starts_with("127.")).chain([json::name(node)]),
         );
         let server = items(&self.servers, "/members").iter().find(|member| {
-            let host = text(member, "/address")
-                .rsplit_once(':')
-                .map_or("", |(host, _)| host);
+            let host = text(member, "/address").rsplit_once(':').map_or("", |(host, _)| host);
             names.contains(&text(member, "/name")) || names.contains(&host)
         });
         server.map(|member| text(member, "/role"))
@@ -108,18 +104,14 @@ impl Cluster {
 
 /// The millicores and bytes in a map of resources.
 fn amounts(resources: &TextMap) -> [f64; 2] {
-    let parsed = [
-        quantity::millicores(resources.text("cpu")),
-        quantity::units(resources.text("memory")),
-    ];
+    let parsed =
+        [quantity::millicores(resources.text("cpu")), quantity::units(resources.text("memory"))];
     parsed.map(|amount| amount.unwrap_or(0) as f64)
 }
 
 fn total<'a>(all: impl Iterator<Item = &'a Value>, pointer: &str) -> [f64; 2] {
     all.map(|one| amounts(TextMap::of(json::at(one, pointer))))
-        .fold([0.0; 2], |[cpu, memory], more| {
-            [cpu + more[0], memory + more[1]]
-        })
+        .fold([0.0; 2], |[cpu, memory], more| [cpu + more[0], memory + more[1]])
 }
 
 pub(super) fn capacity<'a>(nodes: impl Iterator<Item = &'a Value>) -> Capacity {
@@ -130,37 +122,24 @@ pub(super) fn capacity<'a>(nodes: impl Iterator<Item = &'a Value>) -> Capacity {
 
 pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     let request = listing(Kind::Node, "", &ListOptions::default());
-    let first = view
-        .api
-        .get::<Value>(request.clone().query("limit", (CARDS_MAX + 1).to_string()));
+    let first = view.api.get::<Value>(request.clone().query("limit", (CARDS_MAX + 1).to_string()));
     let (first, cluster) = tokio::join!(first, Box::pin(Cluster::read(view)));
     let first = first?;
     let nodes = items(&first, "/items");
     let is_few = nodes.len() <= CARDS_MAX;
     let list = if is_few {
         let cards = Vec::from_iter(
-            nodes
-                .iter()
-                .map(|node| Box::pin(card(view, &cluster, Node::of(node), false))),
+            nodes.iter().map(|node| Box::pin(card(view, &cluster, Node::of(node), false))),
         );
         let cards = join_all(cards).await;
         html! { @for one in cards { (one) } }
     } else {
         let filter = &view.link.get("q").to_lowercase();
-        let search = Search {
-            kind: Kind::Node,
-            request,
-            filter,
-            is_shown: |_| true,
-        };
+        let search = Search { kind: Kind::Node, request, filter, is_shown: |_| true };
         let list = Box::pin(table::objects(view, &search)).await?;
         html! { section.card { (list) } }
     };
-    let capacity = if is_few {
-        capacity(nodes.iter())
-    } else {
-        Capacity::default()
-    };
+    let capacity = if is_few { capacity(nodes.iter()) } else { Capacity::default() };
     let usage = chart::usage(view.api, None, capacity).await?;
     Ok(html! {
         header { h1 { "Machines" } @if !is_few { (widgets::filter(view.link)) } }
@@ -191,13 +170,7 @@ fn ranking(all: impl Iterator<Item = (Markup, String)>) -> Markup {
 
 fn disk_meter(title: &str, space: DiskSpace, consumers: &Markup) -> Markup {
     let used = space.total_bytes.saturating_sub(space.free_bytes);
-    meter(
-        title,
-        Some(used as f64),
-        space.total_bytes as f64,
-        size,
-        consumers,
-    )
+    meter(title, Some(used as f64), space.total_bytes as f64, size, consumers)
 }
 
 /// A file system keeps some space for root, which counts as used.
@@ -215,11 +188,9 @@ fn disk_consumer(view: View<'_>, consumer: &DiskConsumer) -> Markup {
     let name = html! { (consumer.to_string()) };
     match consumer {
         DiskConsumer::Pod(pod) => linked(view, key_named(Kind::Pod, pod).as_ref(), &name),
-        DiskConsumer::Data(Role::Live, claim) => linked(
-            view,
-            key_named(Kind::PersistentVolumeClaim, claim).as_ref(),
-            &name,
-        ),
+        DiskConsumer::Data(Role::Live, claim) => {
+            linked(view, key_named(Kind::PersistentVolumeClaim, claim).as_ref(), &name)
+        }
         DiskConsumer::Data(..) => {
             html! { a href=(view.link.to("volumes").with("ns", crate::link::ALL)) { (name) } }
         }
@@ -237,8 +208,7 @@ async fn disks(view: View<'_>, node: &str, most: usize) -> Markup {
     let request = Request::get(protocol::NODE_DISKS).query("node", node);
     let (spaces, contents) = tokio::join!(
         view.api.slow::<Disks>(request.clone()),
-        view.api
-            .slow::<Option<Vec<DiskContents>>>(request.query("consumers", "true")),
+        view.api.slow::<Option<Vec<DiskContents>>>(request.query("consumers", "true")),
     );
     match (contents.ready().flatten(), spaces) {
         (Some(all), _) => html! { @for disk in &all {
@@ -269,52 +239,29 @@ pub(super) async fn card(
         Request::get(format!("/apis/{GROUP}/{VERSION}/{kind}")).query("fieldSelector", selector)
     };
     let (usage, pods, disks) = tokio::join!(
-        view.api
-            .slow::<Value>(metrics("nodes", format!("metadata.name={}", key.name))),
-        view.api
-            .slow::<Value>(metrics("pods", format!("spec.nodeName={}", key.name))),
+        view.api.slow::<Value>(metrics("nodes", format!("metadata.name={}", key.name))),
+        view.api.slow::<Value>(metrics("pods", format!("spec.nodeName={}", key.name))),
         Box::pin(disks(view, &key.name, most)),
     );
-    let usage = usage.ready().and_then(|list| {
-        list.pointer("/items/0/usage")
-            .map(|one| amounts(TextMap::of(one)))
-    });
+    let usage = usage
+        .ready()
+        .and_then(|list| list.pointer("/items/0/usage").map(|one| amounts(TextMap::of(one))));
     let pods = pods.ready().unwrap_or_default();
-    let pods = items(&pods, "/items").iter().map(|pod| {
-        (
-            json::key(Kind::Pod, pod),
-            total(items(pod, "/containers").iter(), "/usage"),
-        )
-    });
+    let pods = items(&pods, "/items")
+        .iter()
+        .map(|pod| (json::key(Kind::Pod, pod), total(items(pod, "/containers").iter(), "/usage")));
     let mut pods = Vec::from_iter(pods);
     let capacity = amounts(node.status().capacity());
     let mut resource = |title, pick: fn([f64; 2]) -> f64, show: fn(f64) -> String| {
         pods.sort_by(|one, other| pick(other.1).total_cmp(&pick(one.1)));
-        let name = |pod: &Key| {
-            linked(
-                view,
-                Some(pod),
-                &html! { (&*pod.namespace) "/" (&*pod.name) },
-            )
-        };
-        let largest = pods
-            .iter()
-            .take(most)
-            .map(|(pod, used)| (name(pod), show(pick(*used))));
+        let name =
+            |pod: &Key| linked(view, Some(pod), &html! { (&*pod.namespace) "/" (&*pod.name) });
+        let largest = pods.iter().take(most).map(|(pod, used)| (name(pod), show(pick(*used))));
         let in_pods: f64 = pods.iter().map(|(_, used)| pick(*used)).sum();
         let rest = usage.filter(|_| !pods.is_empty()).map(|all| {
-            (
-                html! { span.muted { "outside pods" } },
-                show((pick(all) - in_pods).max(0.0)),
-            )
+            (html! { span.muted { "outside pods" } }, show((pick(all) - in_pods).max(0.0)))
         });
-        meter(
-            title,
-            usage.map(pick),
-            pick(capacity),
-            show,
-            &ranking(largest.chain(rest)),
-        )
+        meter(title, usage.map(pick), pick(capacity), show, &ranking(largest.chain(rest)))
     };
     html! { section.card.machine data-key=(&*key.name) {
         header { h2 { @if is_own_page { "Usage" } @else { (widgets::name(view, &key)) } } div.actions { (cluster.badges(node)) } }

@@ -21,9 +21,7 @@ const EVENTS_SHOWN: usize = 20;
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 pub(super) async fn render(view: View<'_>, key: &Key) -> Fetched<Markup> {
-    let object: Value = Box::pin(view.api.client.get_opt(key))
-        .await?
-        .unwrap_or_default();
+    let object: Value = Box::pin(view.api.client.get_opt(key)).await?.unwrap_or_default();
     let own = [(key.clone(), object.clone())];
     let content = match view.link.get("tab") {
         "logs" => Box::pin(logs::render(view, &own)).await?,
@@ -45,16 +43,8 @@ fn frame(view: View<'_>, key: &Key, object: &Value, content: &Markup) -> Markup 
     let pods = Key::new(Kind::Pod, &key.namespace, "");
     let tabs = [
         ("Summary", "", true),
-        (
-            "Logs",
-            "logs",
-            has_pods && view.access.may("get", &pods, "log"),
-        ),
-        (
-            "Terminal",
-            "terminal",
-            has_pods && view.access.may("create", &pods, "exec"),
-        ),
+        ("Logs", "logs", has_pods && view.access.may("get", &pods, "log")),
+        ("Terminal", "terminal", has_pods && view.access.may("create", &pods, "exec")),
         ("History", "history", view.access.may("get", key, "history")),
         ("YAML", "yaml", true),
     ];
@@ -94,18 +84,15 @@ async fn history(view: View<'_>, key: &Key) -> Fetched<Markup> {
 
 /// The object without bookkeeping. A page may be on a shared screen, so only the editor shows a Secret's values.
 fn for_display(kind: Kind, mut object: Value) -> Value {
-    for (parent, field) in [
-        ("/metadata", "managedFields"),
-        ("/metadata/annotations", LAST_APPLIED),
-    ] {
+    for (parent, field) in [("/metadata", "managedFields"), ("/metadata/annotations", LAST_APPLIED)]
+    {
         object
             .pointer_mut(parent)
             .and_then(Value::as_object_mut)
             .and_then(|fields| fields.remove(field));
     }
     if let Some(Value::Object(data)) = object.get_mut("data").filter(|_| kind == Kind::Secret) {
-        data.values_mut()
-            .for_each(|value| *value = "(hidden)".into());
+        data.values_mut().for_each(|value| *value = "(hidden)".into());
     }
     object
 }
@@ -122,11 +109,8 @@ fn terminal(link: &Link, pods: &[Value]) -> Markup {
 
 async fn summary(view: View<'_>, key: &Key, object: &Value) -> Fetched<Markup> {
     let api = view.api;
-    let mut parts = vec![reports::explanation(
-        view,
-        key,
-        &api.get(about(protocol::WHY, key)).await?,
-    )];
+    let mut parts =
+        vec![reports::explanation(view, key, &api.get(about(protocol::WHY, key)).await?)];
     if !key.namespace.is_empty() {
         let mut all = application::all_in(api, Some(&key.namespace)).await?;
         all.retain(|one| one.members.contains(&key.into()));
@@ -141,9 +125,8 @@ async fn summary(view: View<'_>, key: &Key, object: &Value) -> Fetched<Markup> {
         let pods = Box::pin(api.pods(&[(key.clone(), object.clone())])).await?;
         parts.push(card("Pods", &workload::pods(view, &pods)));
     }
-    let row: Option<Value> = api
-        .optional(Request::get(object_path(key, None)).accept(TABLE))
-        .await?;
+    let row: Option<Value> =
+        api.optional(Request::get(object_path(key, None)).accept(TABLE)).await?;
     parts.extend(row.map(|row| card("Details", &details(view, object, &row))));
     let events = events(api, key).await?;
     Ok(
@@ -157,17 +140,9 @@ async fn events(api: &Api, key: &Key) -> Fetched<Vec<Value>> {
         key.kind.info().name,
         key.name
     ));
-    let namespace = if key.namespace.is_empty() {
-        "default"
-    } else {
-        &key.namespace
-    };
-    let events = api
-        .first(
-            listing(Kind::Event, namespace, &own),
-            super::activity::EVENTS_MAX,
-        )
-        .await?;
+    let namespace = if key.namespace.is_empty() { "default" } else { &key.namespace };
+    let events =
+        api.first(listing(Kind::Event, namespace, &own), super::activity::EVENTS_MAX).await?;
     Ok(events)
 }
 

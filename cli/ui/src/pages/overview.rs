@@ -35,13 +35,8 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
         api.get::<Applications>(applications),
         Box::pin(charts(view)),
     )?;
-    let is_small = report
-        .pods
-        .is_some_and(|pods| pods.total <= EXPLAINED_PODS_MAX);
-    let explained = report
-        .findings
-        .iter()
-        .take(if is_small { EXPLAINED_MAX } else { 0 });
+    let is_small = report.pods.is_some_and(|pods| pods.total <= EXPLAINED_PODS_MAX);
+    let explained = report.findings.iter().take(if is_small { EXPLAINED_MAX } else { 0 });
     let fixes = join_all(Vec::from_iter(explained.map(|entry| fix(view, entry)))).await;
     let risks = Box::pin(risks(view, &report)).await;
     let nothing = html! {};
@@ -117,11 +112,7 @@ async fn fix(view: View<'_>, entry: &Entry) -> Markup {
     let Some(key) = key_of(entry.finding.subject()).filter(|_| entry.finding.is_problem()) else {
         return html! {};
     };
-    let found = view
-        .api
-        .slow::<Explanation>(about(protocol::WHY, &key))
-        .await
-        .ready();
+    let found = view.api.slow::<Explanation>(about(protocol::WHY, &key)).await.ready();
     let mut problems = found.iter().flat_map(|found| &found.problems);
     let cause = problems.find(|one| Some(one.cause) == entry.root_cause);
     html! { @if let Some(repair) = cause.and_then(|one| one.repair.as_ref()) { (reports::repair(view, &key, repair)) } }
@@ -146,11 +137,7 @@ fn tiles(view: View<'_>, report: &Status) -> Markup {
     let all = [
         ("Servers up", report.servers, link.to("nodes")),
         ("Nodes ready", report.nodes, link.to("nodes")),
-        (
-            "Pods ready",
-            report.pods,
-            link.to("workloads").with_kind(Kind::Pod),
-        ),
+        ("Pods ready", report.pods, link.to("workloads").with_kind(Kind::Pod)),
     ];
     html! { div.tiles {
         @for (label, count, target) in all { @if let Some(count) = count {
@@ -207,9 +194,7 @@ fn list(view: View<'_>, all: &Applications, report: &Status) -> Markup {
     shown.sort_by_key(|(health, _)| (*health).min(findings::Health::Unverified));
     let (shown, pager) = table::paged(view.link, &shown);
     let requests = format!("Requests in {} min", TRAFFIC_WINDOW.as_secs() / 60);
-    let mut table = Table::new(&[
-        "Name", "Health", "URL", "Pods", "Version", &requests, "Errors",
-    ]);
+    let mut table = Table::new(&["Name", "Health", "URL", "Pods", "Version", &requests, "Errors"]);
     for (health, one) in shown {
         let [requests, errors] = traffic(one);
         table.row(format!("{} {} {}", one.namespace, one.origin, one.name), [

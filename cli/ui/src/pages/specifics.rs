@@ -58,29 +58,17 @@ fn values(kind: Kind, object: &Value) -> Markup {
         table.row(name, [html! { code { (name) } }, wrap(&shown)]);
     }
     for (name, _) in object.binary_data().entries() {
-        table.row(
-            name,
-            [
-                html! { code { (name) } },
-                html! { span.muted { "(binary)" } },
-            ],
-        );
+        table.row(name, [html! { code { (name) } }, html! { span.muted { "(binary)" } }]);
     }
     table.or("It has no data.")
 }
 
 async fn paths(view: View<'_>, key: &Key, ingress: &Ingress) -> Fetched<Markup> {
-    let heard: Option<Heard> = view
-        .api
-        .optional(Request::get(protocol::NETWORK_GATEWAYS))
-        .await?;
+    let heard: Option<Heard> = view.api.optional(Request::get(protocol::NETWORK_GATEWAYS)).await?;
     let mut table = Table::new(&["URL", "Service"]);
     for route in routes(ingress, &heard.unwrap_or_default().gateways) {
         let service = Key::new(Kind::Service, &key.namespace, &route.service);
-        table.row(
-            &route.url,
-            [widgets::url(&route.url), widgets::name(view, &service)],
-        );
+        table.row(&route.url, [widgets::url(&route.url), widgets::name(view, &service)]);
     }
     Ok(table.card("Routes"))
 }
@@ -89,19 +77,12 @@ async fn runs(view: View<'_>, key: &Key, cron_job: &Value) -> Fetched<Markup> {
     let mut table = Table::new(&["Job", "Status", "Started", "Ended"]);
     for job in view.api.jobs(key, cron_job).await?.iter().take(RUNS_SHOWN) {
         let has = |kind: &&str| job.is(kind);
-        let state = ["Complete", "Failed", "Suspended"]
-            .into_iter()
-            .find(has)
-            .unwrap_or("Running");
+        let state = ["Complete", "Failed", "Suspended"].into_iter().find(has).unwrap_or("Running");
         let key = json::key(Kind::Job, job);
         let times =
             ["/status/startTime", "/status/completionTime"].map(|field| when(text(job, field)));
-        table.row(
-            &key,
-            [widgets::name(view, &key), widgets::badge(state)]
-                .into_iter()
-                .chain(times),
-        );
+        table
+            .row(&key, [widgets::name(view, &key), widgets::badge(state)].into_iter().chain(times));
     }
     Ok(card("Runs", &table.or("It has not run yet.")))
 }
@@ -109,9 +90,7 @@ async fn runs(view: View<'_>, key: &Key, cron_job: &Value) -> Fetched<Markup> {
 async fn of_workload(view: View<'_>, key: &Key, object: &Value) -> Fetched<Markup> {
     let own = [(key.clone(), object.clone())];
     let mut parts = Vec::from_iter(
-        workload::rollout(view, key, object)
-            .await?
-            .map(|shown| card("Rollout", &shown)),
+        workload::rollout(view, key, object).await?.map(|shown| card("Rollout", &shown)),
     );
     if key.kind == Kind::CronJob {
         parts.push(runs(view, key, object).await?);
@@ -119,12 +98,8 @@ async fn of_workload(view: View<'_>, key: &Key, object: &Value) -> Fetched<Marku
     // The leader measures only the topmost workload.
     if json::controller(object).is_none_or(|(kind, _)| Kind::by_name(kind).is_none()) {
         parts.push(
-            chart::usage(
-                view.api,
-                Some(std::slice::from_ref(key)),
-                workload::capacity(&own),
-            )
-            .await?,
+            chart::usage(view.api, Some(std::slice::from_ref(key)), workload::capacity(&own))
+                .await?,
         );
     }
     Ok(html! { @for part in parts { (part) } (workload::limits(&own).card("Images and limits")) })

@@ -77,19 +77,14 @@ impl Unit {
             }
             top *= step;
         }
-        capacity
-            .filter(|capacity| *capacity >= peak && *capacity > 0.0)
-            .unwrap_or(top)
+        capacity.filter(|capacity| *capacity >= peak && *capacity > 0.0).unwrap_or(top)
     }
 }
 
 /// `None` if the user may read none of them.
 async fn fetch(api: &Api, requests: Vec<Request>) -> Fetched<Option<Series>> {
-    let reads = Vec::from_iter(
-        requests
-            .into_iter()
-            .map(|request| api.optional::<Samples>(request)),
-    );
+    let reads =
+        Vec::from_iter(requests.into_iter().map(|request| api.optional::<Samples>(request)));
     let mut sum: Option<Series> = None;
     for one in try_join_all(reads).await?.into_iter().flatten() {
         let series = sum.get_or_insert_default();
@@ -105,17 +100,12 @@ async fn fetch(api: &Api, requests: Vec<Request>) -> Fetched<Option<Series>> {
 }
 
 fn requests_about(keys: &[Key]) -> Vec<Request> {
-    keys.iter()
-        .map(|key| about(protocol::USAGE_HISTORY, key))
-        .collect()
+    keys.iter().map(|key| about(protocol::USAGE_HISTORY, key)).collect()
 }
 
 /// The CPU and memory of some objects together, or of the cluster.
 pub(crate) async fn usage(api: &Api, keys: Option<&[Key]>, capacity: Capacity) -> Fetched<Markup> {
-    let requests = keys.map_or_else(
-        || vec![Request::get(protocol::USAGE_HISTORY)],
-        requests_about,
-    );
+    let requests = keys.map_or_else(|| vec![Request::get(protocol::USAGE_HISTORY)], requests_about);
     let series = fetch(api, requests).await?;
     Ok(html! { @if let Some(series) = series { div.charts {
         (series.chart("CPU", Unit::Millicores, capacity.millicores, |[millicores, ..]| millicores))
@@ -139,17 +129,9 @@ pub(crate) async fn traffic(api: &Api, services: Option<&[Key]>) -> Fetched<Mark
 impl Series {
     /// The right end of the time axis: the last sample, unless the samples have stopped.
     fn end(&self) -> f64 {
-        let last = self
-            .sums
-            .keys()
-            .next_back()
-            .map_or(0.0, |time| f64::from(*time));
+        let last = self.sums.keys().next_back().map_or(0.0, |time| f64::from(*time));
         let now = (crate::api::now().0 / 1000) as f64;
-        if now - last > STOPPED_SECONDS {
-            now
-        } else {
-            last
-        }
+        if now - last > STOPPED_SECONDS { now } else { last }
     }
 
     /// The paths of a line and of the area below it, for each run of samples without a gap.
@@ -163,8 +145,7 @@ impl Series {
             let (time, value) = run.first()?;
             let start = x(time - interval);
             let rest = String::from_iter(
-                run.iter()
-                    .map(|(time, value)| format!("L{:.2} {:.1}", x(*time), y(*value))),
+                run.iter().map(|(time, value)| format!("L{:.2} {:.1}", x(*time), y(*value))),
             );
             let line = format!("M{start:.2} {:.1}{rest}", y(*value));
             let area = format!("{line}V{EXTENT}H{start:.2}Z");
@@ -180,20 +161,15 @@ impl Series {
         capacity: Option<f64>,
         value: impl Fn([f64; 3]) -> f64,
     ) -> Markup {
-        let points = Vec::from_iter(
-            self.sums
-                .iter()
-                .map(|(time, sums)| (f64::from(*time), value(*sums))),
-        );
+        let points =
+            Vec::from_iter(self.sums.iter().map(|(time, sums)| (f64::from(*time), value(*sums))));
         let peak = points.iter().map(|point| point.1).fold(0.0, f64::max);
         let top = unit.top(peak, capacity);
         let span = points.first().map_or(0.0, |first| self.end() - first.0);
         let latest = points.last().filter(|last| last.0 >= self.end());
         let [.., longest] = WINDOWS;
-        let minutes = WINDOWS
-            .into_iter()
-            .find(|minutes| f64::from(minutes * 60) > span)
-            .unwrap_or(longest);
+        let minutes =
+            WINDOWS.into_iter().find(|minutes| f64::from(minutes * 60) > span).unwrap_or(longest);
         html! {
             figure.card.chart.errors[unit == Unit::ErrorPercent && peak > 0.0] {
                 figcaption {
@@ -222,28 +198,10 @@ mod tests {
     fn a_scale_is_the_capacity_or_a_round_number() {
         let cases = [
             ("idle", Unit::Millicores, 3.0, None, "100 m"),
-            (
-                "a third of the capacity",
-                Unit::Millicores,
-                700.0,
-                Some(2000.0),
-                "2 cores",
-            ),
-            (
-                "above a former limit",
-                Unit::Millicores,
-                700.0,
-                Some(100.0),
-                "1 core",
-            ),
+            ("a third of the capacity", Unit::Millicores, 700.0, Some(2000.0), "2 cores"),
+            ("above a former limit", Unit::Millicores, 700.0, Some(100.0), "1 core"),
             ("memory", Unit::Bytes, 3e8, None, "512.0 MiB"),
-            (
-                "all requests fail",
-                Unit::ErrorPercent,
-                100.0,
-                None,
-                "100 %",
-            ),
+            ("all requests fail", Unit::ErrorPercent, 100.0, None, "100 %"),
         ];
         for (name, unit, peak, capacity, expected) in cases {
             assert_eq!(unit.show(unit.top(peak, capacity)), expected, "{name}");

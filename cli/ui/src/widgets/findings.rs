@@ -49,18 +49,12 @@ impl From<Slow<Status>> for Findings {
     fn from(answer: Slow<Status>) -> Self {
         let notice = match answer {
             Slow::Ready(status) => {
-                return Self {
-                    status,
-                    notice: Markup::default(),
-                };
+                return Self { status, notice: Markup::default() };
             }
             Slow::Pending => html! { p.muted { "Asking for problems…" } },
             Slow::Failed(why) => html! { p.notice.warn { "Problems are not shown: " (why) } },
         };
-        Self {
-            status: Status::default(),
-            notice,
-        }
+        Self { status: Status::default(), notice }
     }
 }
 
@@ -85,10 +79,7 @@ impl<'a> Problems<'a> {
     }
 
     pub(crate) fn health(&self, application: &Application) -> Health {
-        let found = application
-            .members
-            .iter()
-            .filter_map(|member| self.about(member));
+        let found = application.members.iter().filter_map(|member| self.about(member));
         match found.min_by_key(|one| one.severity) {
             Some(worst) => Health::Failing(worst.severity, worst.cause.title()),
             None if application.pods.ready < application.pods.total => Health::NotReady,
@@ -139,40 +130,17 @@ mod tests {
         let failing = Health::Failing(Severity::Critical, Cause::CrashLoop.title());
         let cases = [
             ("well", json!({}), 1, Health::Healthy),
-            (
-                "its route fails",
-                finding(route.clone(), "critical"),
-                1,
-                failing,
-            ),
+            ("its route fails", finding(route.clone(), "critical"), 1, failing),
             (
                 "another fails",
-                finding(
-                    json!({"kind": "Ingress", "namespace": "e", "name": "site"}),
-                    "critical",
-                ),
+                finding(json!({"kind": "Ingress", "namespace": "e", "name": "site"}), "critical"),
                 1,
                 Health::Healthy,
             ),
-            (
-                "only a note",
-                finding(route.clone(), "info"),
-                1,
-                Health::Healthy,
-            ),
+            ("only a note", finding(route.clone(), "info"), 1, Health::Healthy),
             ("no finding yet", json!({}), 0, Health::NotReady),
-            (
-                "a silent node",
-                json!({"unchecked": ["ports"]}),
-                1,
-                Health::Unverified,
-            ),
-            (
-                "too many findings",
-                json!({"omitted": 1}),
-                1,
-                Health::Unverified,
-            ),
+            ("a silent node", json!({"unchecked": ["ports"]}), 1, Health::Unverified),
+            ("too many findings", json!({"omitted": 1}), 1, Health::Unverified),
         ];
         for (name, status, ready, expected) in cases {
             let application =

@@ -69,9 +69,8 @@ pub(crate) fn is_helm(program: &str) -> bool {
 /// A button that undoes a command, if the user may change these objects of it.
 pub(crate) fn undo_button(view: View<'_>, id: u64, objects: &[Reference]) -> Markup {
     let may_change = |key: Key| Action::from(Write::Undo).is_allowed(view.access, &key);
-    let is_allowed = objects
-        .iter()
-        .all(|object| key_of(object).map_or(view.access.is_admin(), may_change));
+    let is_allowed =
+        objects.iter().all(|object| key_of(object).map_or(view.access.is_admin(), may_change));
     html! { @if is_allowed { (button(Write::Undo, &Link::default().with("id", &id.to_string()))) } }
 }
 
@@ -101,10 +100,7 @@ pub(crate) fn commands(view: View<'_>, all: &[CommandView]) -> Markup {
 
 /// How many objects a plan deletes.
 pub(crate) fn deletions(plan: &Plan) -> usize {
-    plan.changes
-        .iter()
-        .filter(|one| one.action == Verb::Delete)
-        .count()
+    plan.changes.iter().filter(|one| one.action == Verb::Delete).count()
 }
 
 /// Whether a plan deletes objects, affects data or leaves something broken.
@@ -128,9 +124,7 @@ pub(crate) fn plan(plan: &Plan) -> Markup {
 /// The newest Events.
 pub(crate) fn events(view: View<'_>, mut all: Vec<Value>, most: usize) -> Markup {
     fn time(event: &Event) -> &str {
-        event
-            .last_timestamp_text()
-            .max(event.metadata().creation_timestamp_text())
+        event.last_timestamp_text().max(event.metadata().creation_timestamp_text())
     }
     all.sort_by(|one, other| time(Event::of(other)).cmp(time(Event::of(one))));
     let mut table = Table::new(&["When", "Reason", "Object and message"]);

@@ -30,10 +30,7 @@ pub(crate) struct Table<'a> {
 
 impl<'a> Table<'a> {
     pub(crate) fn new(headings: &[&'a str]) -> Self {
-        Self {
-            headings: headings.to_vec(),
-            rows: Vec::new(),
-        }
+        Self { headings: headings.to_vec(), rows: Vec::new() }
     }
 
     /// `identity` keeps a row's focus and selection when others come and go.
@@ -74,10 +71,7 @@ pub(crate) fn cell(column: &str, value: &Value) -> Markup {
 
 /// The number of the link's page, from 1.
 pub(crate) fn page_of(link: &Link) -> usize {
-    link.get("page")
-        .parse()
-        .unwrap_or(1)
-        .clamp(1, SCANNED_MAX / PAGE_ROWS)
+    link.get("page").parse().unwrap_or(1).clamp(1, SCANNED_MAX / PAGE_ROWS)
 }
 
 /// The items on the link's page, and the links to the neighbouring pages.
@@ -89,10 +83,7 @@ pub(crate) fn paged<'a, T>(link: &Link, all: &'a [T]) -> (&'a [T], Markup) {
         span.muted { "Page " (page) }
         @if has_more { a rel="next" href=(link.with("page", &(page + 1).to_string())) { "Next" } }
     } } };
-    (
-        all.chunks(PAGE_ROWS).nth(page - 1).unwrap_or_default(),
-        pager,
-    )
+    (all.chunks(PAGE_ROWS).nth(page - 1).unwrap_or_default(), pager)
 }
 
 /// Which rows of a list are wanted.
@@ -115,19 +106,11 @@ pub(crate) struct Found {
 impl Search<'_> {
     /// Reads until more than `count` rows match.
     pub(crate) async fn run(&self, api: &Api, count: usize) -> Fetched<Found> {
-        let mut batch = if self.filter.is_empty() {
-            BATCH_ROWS.min(count + 1)
-        } else {
-            BATCH_ROWS
-        };
+        let mut batch = if self.filter.is_empty() { BATCH_ROWS.min(count + 1) } else { BATCH_ROWS };
         let mut found = Found::default();
         let mut next = None::<String>;
         for _ in 0..SCANNED_MAX / BATCH_ROWS {
-            let request = self
-                .request
-                .clone()
-                .accept(TABLE)
-                .query("limit", batch.to_string());
+            let request = self.request.clone().accept(TABLE).query("limit", batch.to_string());
             let table: Value = api.get(request.query_opt("continue", next)).await?;
             for row in items(&table, "/rows") {
                 let key = json::key(self.kind, at(row, "/object"));
@@ -166,27 +149,18 @@ pub(crate) async fn objects(view: View<'_>, search: &Search<'_>) -> Fetched<Mark
         int(column, "/priority") == 0
             || EXTRA_COLUMNS.contains(&text(column, "/name").to_lowercase().as_str())
     };
-    let columns = found
-        .columns
-        .iter()
-        .enumerate()
-        .skip(1)
-        .filter(|(_, column)| is_worth_showing(column));
+    let columns =
+        found.columns.iter().enumerate().skip(1).filter(|(_, column)| is_worth_showing(column));
     let columns = Vec::from_iter(columns.map(|(index, column)| (index, text(column, "/name"))));
     let has_namespace =
         view.link.namespace().is_none() && search.kind.info().scope == Scope::Namespaced;
-    let headings = ["Name"]
-        .into_iter()
-        .chain(has_namespace.then_some("Namespace"));
-    let mut table = Table::new(&Vec::from_iter(
-        headings.chain(columns.iter().map(|(_, name)| *name)),
-    ));
+    let headings = ["Name"].into_iter().chain(has_namespace.then_some("Namespace"));
+    let mut table =
+        Table::new(&Vec::from_iter(headings.chain(columns.iter().map(|(_, name)| *name))));
     let (rows, pager) = paged(view.link, &found.rows);
     for (key, cells) in rows {
         let name = html! { span.name { (super::name(view, key)) } @if let Some(found) = problems.about(&key.into()) { " " (findings::badge(found)) } };
-        let first = [name]
-            .into_iter()
-            .chain(has_namespace.then(|| html! { (&*key.namespace) }));
+        let first = [name].into_iter().chain(has_namespace.then(|| html! { (&*key.namespace) }));
         let rest = columns
             .iter()
             .map(|(index, name)| cell(name, cells.get(*index).unwrap_or(&Value::Null)));

@@ -21,9 +21,7 @@ const PODS_SHOWN: usize = 50;
 pub(crate) type Workloads = [(Key, Value)];
 
 fn containers<'a>(key: &Key, workload: &'a Value) -> &'a [Container] {
-    Pod::of(at(workload, template_of(key.kind)))
-        .spec()
-        .containers()
+    Pod::of(at(workload, template_of(key.kind))).spec().containers()
 }
 
 /// The sum of the limits of all pods, where every container has one.
@@ -52,12 +50,8 @@ fn amounts(container: &Value, resource: &str) -> Markup {
 
 /// Each container with its image, requests and limits.
 pub(crate) fn limits(workloads: &Workloads) -> Table<'static> {
-    let mut table = Table::new(&[
-        "Container",
-        "Image",
-        "CPU request / limit",
-        "Memory request / limit",
-    ]);
+    let mut table =
+        Table::new(&["Container", "Image", "CPU request / limit", "Memory request / limit"]);
     for (key, workload) in workloads {
         for container in containers(key, workload) {
             let own = container.name();
@@ -85,9 +79,8 @@ pub(crate) fn variables(
 ) -> Table<'static> {
     let mut table = Table::new(&["Variable", "Value", "From"]);
     let source = |field: &Value, suffix: &str| {
-        [(Kind::ConfigMap, "configMap"), (Kind::Secret, "secret")]
-            .into_iter()
-            .find_map(|(kind, word)| {
+        [(Kind::ConfigMap, "configMap"), (Kind::Secret, "secret")].into_iter().find_map(
+            |(kind, word)| {
                 let reference = field.get(format!("{word}{suffix}"))?;
                 let reference = SecretKeySelector::of(reference);
                 let source = Key::new(kind, &key.namespace, reference.name());
@@ -96,7 +89,8 @@ pub(crate) fn variables(
                     .find(|(own, _)| *own == source)
                     .map_or(&Value::Null, |(_, object)| ConfigMap::of(object).data());
                 Some((source, found, reference.key().to_owned()))
-            })
+            },
+        )
     };
     let mut add = |container: &Container, variable: &str, value: &Value, source: Option<&Key>| {
         let is_secret = source.is_some_and(|source| source.kind == Kind::Secret);
@@ -112,23 +106,15 @@ pub(crate) fn variables(
                 continue;
             };
             for (name, value) in entries(data, "").chain(data.is_null().then_some(("*", data))) {
-                add(
-                    container,
-                    &format!("{}{name}", field.prefix()),
-                    value,
-                    Some(&source),
-                );
+                add(container, &format!("{}{name}", field.prefix()), value, Some(&source));
             }
         }
         for variable in container.env() {
             let name = variable.name();
             match source(variable.value_from(), "KeyRef") {
-                Some((source, data, entry)) => add(
-                    container,
-                    name,
-                    data.get(&entry).unwrap_or(&Value::Null),
-                    Some(&source),
-                ),
+                Some((source, data, entry)) => {
+                    add(container, name, data.get(&entry).unwrap_or(&Value::Null), Some(&source))
+                }
                 None => {
                     let fields = [
                         "/value",
@@ -145,20 +131,11 @@ pub(crate) fn variables(
 }
 
 fn state_of(pod: &Pod) -> &str {
-    let reasons = pod
-        .status()
-        .container_statuses()
-        .iter()
-        .map(|one| one.state().waiting().reason());
+    let reasons =
+        pod.status().container_statuses().iter().map(|one| one.state().waiting().reason());
     let is_deleted = pod.metadata().has_deletion_timestamp();
-    let all = is_deleted
-        .then_some("Terminating")
-        .into_iter()
-        .chain(reasons);
-    match all
-        .chain([pod.status().reason(), pod.status().phase()])
-        .find(|word| !word.is_empty())
-    {
+    let all = is_deleted.then_some("Terminating").into_iter().chain(reasons);
+    match all.chain([pod.status().reason(), pod.status().phase()]).find(|word| !word.is_empty()) {
         Some("Succeeded") => "Completed",
         state => state.unwrap_or_default(),
     }
@@ -193,30 +170,17 @@ pub(crate) async fn rollout(view: View<'_>, key: &Key, object: &Value) -> Fetche
     else {
         return Ok(None);
     };
-    let mut sets = view
-        .api
-        .first(
-            listing(Kind::ReplicaSet, &key.namespace, &selector),
-            RELATED_MAX,
-        )
-        .await?;
+    let mut sets =
+        view.api.first(listing(Kind::ReplicaSet, &key.namespace, &selector), RELATED_MAX).await?;
     sets.retain(|set| json::controls(object, set));
     let either = |one, other| int(object, one).max(int(object, other));
     let wanted = either("/spec/replicas", "/status/desiredNumberScheduled");
     let bars = [
-        (
-            "Up to date",
-            either("/status/updatedReplicas", "/status/updatedNumberScheduled"),
-        ),
-        (
-            "Ready",
-            either("/status/readyReplicas", "/status/numberReady"),
-        ),
+        ("Up to date", either("/status/updatedReplicas", "/status/updatedNumberScheduled")),
+        ("Ready", either("/status/readyReplicas", "/status/numberReady")),
     ];
     let revision = |set: &Value| {
-        json::annotation(set, "deployment.kubernetes.io/revision")
-            .parse::<i64>()
-            .unwrap_or(0)
+        json::annotation(set, "deployment.kubernetes.io/revision").parse::<i64>().unwrap_or(0)
     };
     sets.sort_by_key(|set| Reverse(revision(set)));
     let mut table = Table::new(&["Revision", "Ready", "Images", "Created"]);

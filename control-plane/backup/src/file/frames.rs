@@ -125,7 +125,6 @@ impl Frames {
             return Ok(None);
         };
         let good = crc32fast::hash(sealed) == u32::from_le_bytes(*sum);
-        good.then_some(Some((Part::Frame(sealed), rest)))
-            .ok_or(damaged)
+        good.then_some(Some((Part::Frame(sealed), rest))).ok_or(damaged)
     }
 }

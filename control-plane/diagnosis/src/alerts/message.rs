@@ -110,21 +110,11 @@ fn write(target: &Target, content: &Content) -> Message {
                 None => ("low", "white_check_mark"),
             };
             let mut message = post("text/plain; charset=utf-8", text.clone());
-            let headers = [
-                ("x-title", title.as_str()),
-                ("x-priority", priority),
-                ("x-tags", tag),
-            ];
-            message
-                .headers
-                .extend(headers.map(|(name, value)| (name, value.to_owned())));
+            let headers = [("x-title", title.as_str()), ("x-priority", priority), ("x-tags", tag)];
+            message.headers.extend(headers.map(|(name, value)| (name, value.to_owned())));
             message
         }
-        Format::Heartbeat => Message {
-            method: "GET",
-            headers: Vec::new(),
-            body: String::new(),
-        },
+        Format::Heartbeat => Message { method: "GET", headers: Vec::new(), body: String::new() },
     }
 }
 
@@ -133,10 +123,7 @@ fn log_lines(alert: &Alert) -> impl Iterator<Item = String> {
 }
 
 fn wire(notification: &Notification, alert: &Alert) -> Value {
-    let identity = format!(
-        "{:?} {} {}",
-        notification.cause, alert.subject, alert.started.0
-    );
+    let identity = format!("{:?} {} {}", notification.cause, alert.subject, alert.started.0);
     let mut wire = json!({
         "id": format!("{:016x}", digest([identity.as_bytes()])),
         "subject": alert.subject,

@@ -17,14 +17,8 @@ pub struct Route {
 /// The first address of a load balancer, as a part of a URL.
 fn address(balancer: &LoadBalancerStatus) -> Option<String> {
     let first = balancer.ingress().first()?;
-    let found = [first.hostname(), first.ip()]
-        .into_iter()
-        .find(|one| !one.is_empty())?;
-    Some(if found.contains(':') {
-        format!("[{found}]")
-    } else {
-        found.to_owned()
-    })
+    let found = [first.hostname(), first.ip()].into_iter().find(|one| !one.is_empty())?;
+    Some(if found.contains(':') { format!("[{found}]") } else { found.to_owned() })
 }
 
 fn origin(is_secure: bool, host: &str, port: Option<i64>) -> String {
@@ -39,10 +33,7 @@ fn origin(is_secure: bool, host: &str, port: Option<i64>) -> String {
 /// Whether a host name of a TLS entry, which may have a wildcard, covers a host.
 fn covers(name: &str, host: &str) -> bool {
     let parent = host.split_once('.').map(|(_, parent)| parent);
-    name == host
-        || name
-            .strip_prefix("*.")
-            .is_some_and(|own| Some(own) == parent)
+    name == host || name.strip_prefix("*.").is_some_and(|own| Some(own) == parent)
 }
 
 /// The routes of an Ingress, with the ports of the first gateway.
@@ -51,21 +42,14 @@ pub fn routes(ingress: &Ingress, gateways: &[Known]) -> Vec<Route> {
     let gateway = gateways.first().map(|known| &known.gateway);
     let any_host = address(ingress.status().load_balancer()).unwrap_or_else(|| "*".into());
     let route = |host: &str, path: &str, backend: &IngressBackend| {
-        let mut secured = ingress
-            .spec()
-            .tls()
-            .iter()
-            .flat_map(|one| one.hosts().iter());
+        let mut secured = ingress.spec().tls().iter().flat_map(|one| one.hosts().iter());
         let is_secure = secured.any(|name| covers(name, host));
         let listener = gateway.and_then(|one| if is_secure { one.https } else { Some(one.http) });
         let host = if host.is_empty() { &any_host } else { host };
         let origin = origin(is_secure, host, listener.map(|one| one.port().into()));
         // Anything else in that place would become a part of the host name.
         let path = Some(path).filter(|path| path.starts_with('/') && path.len() > 1);
-        Route {
-            url: origin + path.unwrap_or_default(),
-            service: backend.service().name().into(),
-        }
+        Route { url: origin + path.unwrap_or_default(), service: backend.service().name().into() }
     };
     let mut all = Vec::new();
     for rule in ingress.spec().rules() {
@@ -94,10 +78,7 @@ pub(super) fn of_balancer(service: &Service) -> Vec<Route> {
             _ if number == 80 || is("http") => origin(false, &host, Some(number)),
             _ => format!("{host}:{number}"),
         };
-        Route {
-            url,
-            service: json::name(service).into(),
-        }
+        Route { url, service: json::name(service).into() }
     };
     service.spec().ports().iter().map(route).collect()
 }

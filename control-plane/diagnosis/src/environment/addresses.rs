@@ -8,9 +8,8 @@ const ADDRESSES_MAX: usize = 32;
 /// The largest file that is searched, in bytes.
 const FILE_BYTES_MAX: usize = 64 << 10;
 /// The last words of the names of variables that hold a bare host name.
-const HOST_WORDS: [&str; 9] = [
-    "HOST", "HOSTNAME", "ADDR", "ADDRESS", "SERVER", "SERVICE", "ENDPOINT", "PEER", "UPSTREAM",
-];
+const HOST_WORDS: [&str; 9] =
+    ["HOST", "HOSTNAME", "ADDR", "ADDRESS", "SERVER", "SERVICE", "ENDPOINT", "PEER", "UPSTREAM"];
 
 #[derive(Clone)]
 pub(crate) struct Address {
@@ -46,9 +45,7 @@ fn parse(word: &str) -> Option<(&str, Option<u16>)> {
 
 fn is_host(word: &str) -> bool {
     let is_name = word.starts_with(|one: char| one.is_ascii_alphabetic());
-    let is_ip = word
-        .parse::<std::net::Ipv4Addr>()
-        .is_ok_and(|ip| !ip.is_unspecified());
+    let is_ip = word.parse::<std::net::Ipv4Addr>().is_ok_and(|ip| !ip.is_unspecified());
     (is_name || is_ip) && word.len() < 254 && word.chars().all(is_host_character)
 }
 
@@ -66,15 +63,11 @@ impl Address {
 
     /// The addresses in a text.
     pub(crate) fn all_in(text: &str) -> impl Iterator<Item = Self> {
-        let lines = text
-            .lines()
-            .filter(|line| !line.trim_start().starts_with('#'));
+        let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
         let words =
             lines.flat_map(|line| line.split([' ', '\t', ',', ';', '"', '\'', '(', ')', '[', ']']));
         let found = words.filter_map(|word| parse(word.trim_end_matches([':', '.'])));
-        found
-            .map(|(host, port)| Self::logged(host, port))
-            .take(ADDRESSES_MAX)
+        found.map(|(host, port)| Self::logged(host, port)).take(ADDRESSES_MAX)
     }
 
     fn held_by(mut self, holder: String, origin: &Origin) -> Self {
@@ -86,11 +79,8 @@ impl Address {
 
 impl Environment {
     pub(crate) fn addresses(&self) -> Vec<Address> {
-        let mut found = Vec::from_iter(
-            self.variables
-                .values()
-                .flat_map(|one| self.addresses_in(one)),
-        );
+        let mut found =
+            Vec::from_iter(self.variables.values().flat_map(|one| self.addresses_in(one)));
         for (word, pointer) in &self.arguments {
             let word = self.expand(word).unwrap_or_else(|| word.clone());
             let origin = Origin::Pod(pointer.clone());
@@ -98,10 +88,7 @@ impl Environment {
                 Address::all_in(&word).map(|one| one.held_by("The command".to_owned(), &origin)),
             );
         }
-        for (_, file) in self
-            .files()
-            .filter(|(_, file)| file.content.len() <= FILE_BYTES_MAX)
-        {
+        for (_, file) in self.files().filter(|(_, file)| file.content.len() <= FILE_BYTES_MAX) {
             let origin = Origin::Entry(file.object.clone(), file.entry.clone());
             let all = Address::all_in(str::from_utf8(&file.content).unwrap_or_default());
             found.extend(all.map(|one| one.held_by(format!("The file {}", file.path), &origin)));
@@ -120,10 +107,8 @@ impl Environment {
         let stem = HOST_WORDS.iter().find_map(|word| name.strip_suffix(word));
         if let Some(stem) = stem.filter(|_| is_host(value)) {
             let port = self.variables.get(&format!("{stem}PORT"));
-            found = vec![Address::logged(
-                value,
-                port.and_then(|one| one.value.as_ref()?.parse().ok()),
-            )];
+            found =
+                vec![Address::logged(value, port.and_then(|one| one.value.as_ref()?.parse().ok()))];
         }
         let held = found.into_iter().map(|one| Address {
             is_own: !variable.is_bulk,

@@ -48,31 +48,23 @@ pub(crate) struct File {
 
 /// Whether a path is a directory or lies in it.
 pub(super) fn is_below(path: &str, directory: &str) -> bool {
-    path.strip_prefix(directory)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    path.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 pub(super) fn of(reader: Reader<'_>, container: &str) -> Vec<Mount> {
     let mounts = each(reader.pod, &format!("{container}/volumeMounts")).take(MOUNTS_MAX);
-    mounts
-        .filter_map(|pointer| Mount::read(reader, pointer))
-        .collect()
+    mounts.filter_map(|pointer| Mount::read(reader, pointer)).collect()
 }
 
 fn backing(reader: Reader<'_>, pointer: &str) -> Backing {
     let spec = at(reader.pod, pointer);
     let has = |field: &str| spec.get(field).is_some();
-    if let Some(word) = ["configMap", "secret", "projected", "downwardAPI"]
-        .into_iter()
-        .find(|word| has(word))
+    if let Some(word) =
+        ["configMap", "secret", "projected", "downwardAPI"].into_iter().find(|word| has(word))
     {
         Backing::Config(format!("{pointer}/{word}/defaultMode"))
     } else if let Some(claim) = volume::claim_name(reader.pod, spec) {
-        Backing::Claim(Key::new(
-            Kind::PersistentVolumeClaim,
-            json::namespace(reader.pod),
-            &claim,
-        ))
+        Backing::Claim(Key::new(Kind::PersistentVolumeClaim, json::namespace(reader.pod), &claim))
     } else if has("emptyDir") {
         Backing::EmptyDir
     } else if has("hostPath") {
@@ -99,9 +91,7 @@ impl Mount {
                 file.path = file.path.replacen(root, &mount.path, 1);
                 mount.files.push(file);
             } else {
-                mount
-                    .omitted
-                    .push(file.path.trim_start_matches('/').to_owned());
+                mount.omitted.push(file.path.trim_start_matches('/').to_owned());
             }
         }
         Some(mount)
@@ -124,10 +114,8 @@ impl Mount {
         let projected = each(reader.pod, &format!("{volume}/projected/sources")).take(MOUNTS_MAX);
         for source in projected.chain([volume.to_owned()]) {
             let spec = at(reader.pod, &source);
-            mount.is_partial |= spec
-                .get("downwardAPI")
-                .or(spec.get("serviceAccountToken"))
-                .is_some();
+            mount.is_partial |=
+                spec.get("downwardAPI").or(spec.get("serviceAccountToken")).is_some();
             mount.add(reader, Kind::ConfigMap, &format!("{source}/configMap"));
             mount.add(reader, Kind::Secret, &format!("{source}/secret"));
         }
@@ -147,18 +135,13 @@ impl Mount {
         };
         let chosen = items(reader.pod, &format!("{source}/items"));
         for (entry, content) in all {
-            let item = chosen
-                .iter()
-                .find(|item| KeyToPath::of(item).key() == entry);
+            let item = chosen.iter().find(|item| KeyToPath::of(item).key() == entry);
             if item.is_none() && !chosen.is_empty() {
                 self.omitted.push(entry);
                 continue;
             }
             self.files.push(File {
-                path: format!(
-                    "/{}",
-                    item.map_or(&*entry, |item| KeyToPath::of(item).path())
-                ),
+                path: format!("/{}", item.map_or(&*entry, |item| KeyToPath::of(item).path())),
                 has_own_mode: item.is_some_and(|item| KeyToPath::of(item).has_mode()),
                 object: object.clone(),
                 entry,

@@ -42,11 +42,7 @@ impl Defect {
     pub(crate) fn of(value: &str) -> Option<Self> {
         let is_name = |one: char| one.is_ascii_uppercase() || one.is_ascii_digit() || one == '_';
         let name_after = |mark: &str| {
-            let name = value
-                .split_once(mark)?
-                .1
-                .split(|one| !is_name(one))
-                .next()?;
+            let name = value.split_once(mark)?.1.split(|one| !is_name(one)).next()?;
             (name.len() > 2 && name.starts_with(char::is_alphabetic)).then(|| name.to_owned())
         };
         let is_quoted =
@@ -64,10 +60,7 @@ impl Defect {
         } else if is_quoted('"') || is_quoted('\'') {
             Some(Self::Quoted)
         } else {
-            STANDARD
-                .decode(value)
-                .is_ok_and(is_text)
-                .then_some(Self::Encoded)
+            STANDARD.decode(value).is_ok_and(is_text).then_some(Self::Encoded)
         }
     }
 }
@@ -86,9 +79,7 @@ impl Variable {
 #[must_use]
 pub fn names_a_credential(name: &str) -> bool {
     let name = name.to_uppercase();
-    ["PASS", "PWD", "TOKEN", "SECRET", "KEY", "AUTH"]
-        .iter()
-        .any(|word| name.contains(word))
+    ["PASS", "PWD", "TOKEN", "SECRET", "KEY", "AUTH"].iter().any(|word| name.contains(word))
 }
 
 impl Environment {
@@ -114,9 +105,7 @@ impl Environment {
         }
         let variable = Variable {
             name: name.clone(),
-            overrides: earlier
-                .filter(|one| one.value != value)
-                .map(|one| one.origin),
+            overrides: earlier.filter(|one| one.value != value).map(|one| one.origin),
             value,
             origin,
             is_bulk: false,
@@ -132,12 +121,7 @@ impl Environment {
         })?;
         let prefix = text(reader.pod, &format!("{source}/prefix"));
         match reader.content(&object) {
-            Content::Absent => self.gaps.push(Gap {
-                object,
-                entry: None,
-                pointer,
-                variable: None,
-            }),
+            Content::Absent => self.gaps.push(Gap { object, entry: None, pointer, variable: None }),
             Content::Hidden => {
                 self.is_partial = true;
                 // It may override any of them.
@@ -146,14 +130,12 @@ impl Environment {
             Content::Entries(all) => {
                 let stored = reader.state.get(&object)?.parse::<Secret>();
                 // `binaryData` sets no variables.
-                for (entry, bytes) in all
-                    .into_iter()
-                    .filter(|(entry, _)| stored.data().get(entry).is_some())
+                for (entry, bytes) in
+                    all.into_iter().filter(|(entry, _)| stored.data().get(entry).is_some())
                 {
                     let name = format!("{prefix}{entry}");
                     let origin = Origin::Entry(object.clone(), entry);
-                    self.define(name, String::from_utf8(bytes).ok(), origin)?
-                        .is_bulk = true;
+                    self.define(name, String::from_utf8(bytes).ok(), origin)?.is_bulk = true;
                 }
             }
         }
@@ -181,12 +163,7 @@ impl Environment {
                 let entry = matches!(content, Content::Entries(_)).then_some(entry);
                 let field = if entry.is_some() { "key" } else { "name" };
                 let pointer = format!("{reference}/{field}");
-                return self.gaps.push(Gap {
-                    object,
-                    entry,
-                    pointer,
-                    variable: Some(name),
-                });
+                return self.gaps.push(Gap { object, entry, pointer, variable: Some(name) });
             }
         };
         let value = value.and_then(|bytes| String::from_utf8(bytes).ok());
@@ -219,10 +196,7 @@ mod tests {
     #[test]
     fn values_that_were_not_meant_are_recognized() {
         for (value, expected) in [
-            (
-                "http://$(DB_HOST)/",
-                Some(Defect::Unexpanded("DB_HOST".into())),
-            ),
+            ("http://$(DB_HOST)/", Some(Defect::Unexpanded("DB_HOST".into()))),
             ("${DB_HOST}:80", Some(Defect::Unexpanded("DB_HOST".into()))),
             ("hunter2\n", Some(Defect::Padded)),
             ("\"8080\"", Some(Defect::Quoted)),

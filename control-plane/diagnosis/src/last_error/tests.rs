@@ -85,14 +85,8 @@ const CASES: [(&str, &str, &[&str]); 15] = [
 fn the_last_error_is_quoted() {
     for (name, log, expected) in CASES {
         let quote = Messages::read(log).quote();
-        let has_all = quote
-            .iter()
-            .zip(expected)
-            .all(|(line, words)| line.contains(words));
-        assert!(
-            has_all && quote.len() == expected.len(),
-            "{name}: {quote:?}"
-        );
+        let has_all = quote.iter().zip(expected).all(|(line, words)| line.contains(words));
+        assert!(has_all && quote.len() == expected.len(), "{name}: {quote:?}");
     }
 }
 
@@ -100,20 +94,14 @@ fn the_last_error_is_quoted() {
 fn an_error_that_the_working_version_prints_too_is_passed_over() {
     let working = Messages::read("1 ERROR telemetry is down\n");
     let failing = Messages::read("2 ERROR no column price\n3 ERROR telemetry is down\n");
-    assert_eq!(
-        failing.without(&working).quote(),
-        ["2 ERROR no column price"]
-    );
+    assert_eq!(failing.without(&working).quote(), ["2 ERROR no column price"]);
     assert!(working.clone().without(&working).has_error());
 }
 
 #[test]
 fn a_job_that_keeps_failing_is_an_error_and_a_logged_statement_is_none() {
     for (line, expected) in [
-        (
-            "pid=1 WARN: NameError: uninitialized constant InvoiceJob\n",
-            true,
-        ),
+        ("pid=1 WARN: NameError: uninitialized constant InvoiceJob\n", true),
         ("UTC [1] LOG:  statement: DROP TABLE failed_probe\n", false),
     ] {
         let repeated = Messages::read(&line.repeat(2)).persistent();

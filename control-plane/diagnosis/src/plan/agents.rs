@@ -32,11 +32,8 @@ impl Simulation<'_> {
                     .and_then(|view| view.node.as_ref())
                     .is_some_and(|node| self.is_alive(node))
             };
-            let pods = Vec::from_iter(
-                keys.iter()
-                    .filter_map(|key| state.get(key))
-                    .filter(is_served),
-            );
+            let pods =
+                Vec::from_iter(keys.iter().filter_map(|key| state.get(key)).filter(is_served));
             let writes = pods.into_iter().filter_map(|pod| step(self, pod)).collect();
             self.apply(writes);
             self.run_control_plane()?;
@@ -50,30 +47,17 @@ impl Simulation<'_> {
         if !pod.meta().finalizers.is_empty() && !pod.pod()?.phase.is_terminal() {
             return self.report(pod, Phase::Failed);
         }
-        deletion::delete(
-            &self.state,
-            pod,
-            DeletionMode::Immediate,
-            None,
-            &mut self.stamper,
-        )
+        deletion::delete(&self.state, pod, DeletionMode::Immediate, None, &mut self.stamper)
     }
 
     fn start(&mut self, pod: &Object) -> Option<Write> {
-        let old = self
-            .base
-            .get(pod.key())
-            .filter(|old| old.meta().uid == pod.meta().uid);
-        let was_bound = old
-            .and_then(Object::pod)
-            .is_some_and(|view| view.node.is_some());
+        let old = self.base.get(pod.key()).filter(|old| old.meta().uid == pod.meta().uid);
+        let was_bound = old.and_then(Object::pod).is_some_and(|view| view.node.is_some());
         if was_bound || pod.meta().deletion.is_some() || pod.pod()?.phase != Phase::Pending {
             return None;
         }
         let value = pod.to_value();
-        let missing = missing_config(&self.state, &value)
-            .first()
-            .map(ToString::to_string);
+        let missing = missing_config(&self.state, &value).first().map(ToString::to_string);
         if let Some(obstacle) = missing.or_else(|| self.missing_image(pod, &value)) {
             self.obstacles.insert(pod.key().clone(), obstacle);
             return None;
@@ -89,9 +73,7 @@ impl Simulation<'_> {
             let spec = Container::of(spec);
             let image = spec.image();
             let why = self.unobtainable(image, spec.image_pull_policy())?;
-            let answers = self
-                .observer
-                .answer(&[Inquiry::Image(node.clone(), image.to_owned())]);
+            let answers = self.observer.answer(&[Inquiry::Image(node.clone(), image.to_owned())]);
             let is_absent = matches!(answers[..], [Some(Answer::Image(false))]);
             is_absent.then(|| format!("Node {node} does not have the image {image}, and {why}."))
         })
@@ -131,30 +113,17 @@ impl Simulation<'_> {
             })
         };
         let ended = self.state.list(Kind::Pod, None).filter(stops);
-        let writes = ended
-            .filter_map(|pod| self.report(pod, Phase::Failed))
-            .collect();
+        let writes = ended.filter_map(|pod| self.report(pod, Phase::Failed)).collect();
         self.apply(writes);
     }
 
     fn report(&self, pod: &Object, phase: Phase) -> Option<Write> {
         let mut draft = Draft::of(pod);
-        let status = if phase == Phase::Running {
-            "True"
-        } else {
-            "False"
-        };
-        Pod::of_mut(&mut draft.value)
-            .status_mut()
-            .set_phase(phase.word());
+        let status = if phase == Phase::Running { "True" } else { "False" };
+        Pod::of_mut(&mut draft.value).status_mut().set_phase(phase.word());
         condition::set(
             Pod::of_mut(&mut draft.value).status_mut(),
-            &Condition {
-                kind: "Ready",
-                status,
-                reason: "",
-                message: "",
-            },
+            &Condition { kind: "Ready", status, reason: "", message: "" },
             self.stamper.at(),
         );
         draft.write()

@@ -8,20 +8,14 @@ use skiff_engine::Fork;
 use super::{Plan, Pods};
 
 fn total(rows: &[Pods], workload: &Reference) -> usize {
-    rows.iter()
-        .filter(|one| one.workload == *workload)
-        .map(|one| one.count)
-        .sum()
+    rows.iter().filter(|one| one.workload == *workload).map(|one| one.count).sum()
 }
 
 pub(super) fn subtract(plan: &mut Plan, baseline: &Plan, fork: &Fork) {
     let requested = BTreeSet::from_iter(fork.differences().map(|(key, ..)| Reference::from(key)));
     plan.changes.retain(|one| {
         requested.contains(&one.object)
-            || baseline
-                .changes
-                .iter()
-                .all(|other| other.object != one.object)
+            || baseline.changes.iter().all(|other| other.object != one.object)
     });
     let pods = [
         (&mut plan.started, &baseline.started),
@@ -31,10 +25,8 @@ pub(super) fn subtract(plan: &mut Plan, baseline: &Plan, fork: &Fork) {
     ];
     for (own, anyway) in pods {
         // The two forecasts may choose different nodes.
-        let workloads = anyway
-            .iter()
-            .map(|one| &one.workload)
-            .filter(|one| !requested.contains(one));
+        let workloads =
+            anyway.iter().map(|one| &one.workload).filter(|one| !requested.contains(one));
         let unaffected =
             BTreeSet::from_iter(workloads.filter(|one| total(own, one) == total(anyway, one)));
         own.retain(|one| !unaffected.contains(&one.workload));
@@ -42,10 +34,8 @@ pub(super) fn subtract(plan: &mut Plan, baseline: &Plan, fork: &Fork) {
     plan.availability
         .retain(|one| requested.contains(&one.workload) || !baseline.availability.contains(one));
     // A remark about data may name a time, which differs between the two.
-    for (own, anyway) in [
-        (&mut plan.blocked, &baseline.blocked),
-        (&mut plan.data, &baseline.data),
-    ] {
+    for (own, anyway) in [(&mut plan.blocked, &baseline.blocked), (&mut plan.data, &baseline.data)]
+    {
         own.retain(|one| {
             requested.contains(&one.object) || anyway.iter().all(|other| other.object != one.object)
         });

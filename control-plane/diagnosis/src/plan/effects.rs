@@ -20,10 +20,7 @@ use super::{Availability, ObjectChange, Plan, Pods, Remark};
 use skiff_api::quantity::size;
 
 fn remark(key: &Key, message: impl Into<String>) -> Remark {
-    Remark {
-        object: key.into(),
-        message: message.into(),
-    }
+    Remark { object: key.into(), message: message.into() }
 }
 
 struct Report<'a> {
@@ -33,11 +30,7 @@ struct Report<'a> {
 }
 
 pub(super) fn report(fork: &Fork, run: &Simulation<'_>, viewer: &Viewer) -> Plan {
-    let mut report = Report {
-        run,
-        viewer,
-        plan: Plan::default(),
-    };
+    let mut report = Report { run, viewer, plan: Plan::default() };
     report.objects(fork);
     report.pods();
     report.refusals();
@@ -47,12 +40,9 @@ pub(super) fn report(fork: &Fork, run: &Simulation<'_>, viewer: &Viewer) -> Plan
         report.unknowns(fork);
     }
     let mut plan = report.plan;
-    let copies = run
-        .copy_changes()
-        .chain(run.awaited_copies())
-        .filter(|(claim, _)| viewer.may_get(claim));
-    plan.data
-        .extend(copies.map(|(claim, sentence)| remark(&claim, sentence)));
+    let copies =
+        run.copy_changes().chain(run.awaited_copies()).filter(|(claim, _)| viewer.may_get(claim));
+    plan.data.extend(copies.map(|(claim, sentence)| remark(&claim, sentence)));
     for remarks in [&mut plan.blocked, &mut plan.data] {
         remarks.sort();
         remarks.dedup();
@@ -66,26 +56,21 @@ impl Report<'_> {
     }
 
     fn objects(&mut self, fork: &Fork) {
-        let Simulation {
-            base, state, tally, ..
-        } = self.run;
+        let Simulation { base, state, tally, .. } = self.run;
         let requested = BTreeSet::from_iter(fork.differences().map(|(key, ..)| key));
         let others = tally
             .others
             .iter()
             .filter(|key| key.kind != Kind::PersistentVolume && !requested.contains(key));
-        let deleted = others
-            .map(|key| (key, base.get(key), state.get(key)))
-            .filter(|(_, was, now)| {
+        let deleted =
+            others.map(|key| (key, base.get(key), state.get(key))).filter(|(_, was, now)| {
                 Verb::between(*was, *now) == Verb::Delete
                     && was.is_some_and(|was| !is_derived(base, was))
             });
         for (key, was, now) in fork.differences().chain(deleted) {
             let action = Verb::between(was, now);
             let sides = was.zip(now).filter(|_| action == Verb::Update);
-            let fields = sides
-                .map(|(was, now)| diff::shown(was, now, false))
-                .unwrap_or_default();
+            let fields = sides.map(|(was, now)| diff::shown(was, now, false)).unwrap_or_default();
             let is_own = requested.contains(key)
                 && [action.word(), "patch"].iter().any(|verb| {
                     self.viewer.may(verb, key, "") || self.viewer.may(verb, key, "scale")
@@ -93,11 +78,7 @@ impl Report<'_> {
             if (is_own || self.viewer.may_get(key))
                 && (action != Verb::Update || !fields.is_empty())
             {
-                self.plan.changes.push(ObjectChange {
-                    action,
-                    object: key.into(),
-                    fields,
-                });
+                self.plan.changes.push(ObjectChange { action, object: key.into(), fields });
             }
         }
     }
@@ -107,38 +88,26 @@ impl Report<'_> {
         let [mut started, mut stopped, mut preempted, mut pending] =
             [(); 4].map(|()| BTreeMap::<(&Key, &str, String), usize>::new());
         let is_lost = |node: &&str| run.scenario.without_nodes.iter().any(|lost| lost == node);
-        for pod in Vec::from_iter(
-            run.tally
-                .pods
-                .values()
-                .filter(|pod| self.sees_pods(&pod.workload)),
-        ) {
+        for pod in
+            Vec::from_iter(run.tally.pods.values().filter(|pod| self.sees_pods(&pod.workload)))
+        {
             let (from, to) = (
                 active_on(pod.first.as_ref()),
                 active_on(pod.last.as_ref()).filter(|node| !is_lost(node)),
             );
-            let obstacle = pod
-                .last
-                .as_ref()
-                .and_then(|last| run.obstacles.get(last.key()));
+            let obstacle = pod.last.as_ref().and_then(|last| run.obstacles.get(last.key()));
             let (group, node, reason) = match (from, to, obstacle) {
                 // A pod that was already pending is not this change's doing.
-                (None, Some(""), _) => (
-                    &mut pending,
-                    "",
-                    pod.last.as_ref().map(unscheduled).unwrap_or_default(),
-                ),
+                (None, Some(""), _) => {
+                    (&mut pending, "", pod.last.as_ref().map(unscheduled).unwrap_or_default())
+                }
                 (_, Some(""), _) | (None | Some(""), None, _) => continue,
                 (None | Some(""), Some(node), Some(why)) => (&mut pending, node, why.clone()),
                 (None | Some(""), Some(node), None) => (&mut started, node, String::new()),
                 (Some(node), None, _) => {
                     self.losses(pod, node);
                     (
-                        if pod.is_preempted {
-                            &mut preempted
-                        } else {
-                            &mut stopped
-                        },
+                        if pod.is_preempted { &mut preempted } else { &mut stopped },
                         node,
                         String::new(),
                     )
@@ -173,10 +142,7 @@ impl Report<'_> {
     /// Notes what is lost with a pod that stops.
     fn losses(&mut self, pod: &Touched, node: &str) {
         let scenario = self.run.scenario;
-        let first = pod
-            .first
-            .as_ref()
-            .and_then(|first| first.parse_if::<Pod>("emptyDir"));
+        let first = pod.first.as_ref().and_then(|first| first.parse_if::<Pod>("emptyDir"));
         if first.is_some_and(|first| first.spec().volumes().iter().any(Volume::has_empty_dir)) {
             self.plan.data.push(remark(
                 &pod.workload,
@@ -185,31 +151,18 @@ impl Report<'_> {
         }
         if pod.workload.kind == Kind::Pod
             && (pod.is_preempted
-                || scenario
-                    .without_nodes
-                    .iter()
-                    .chain(&scenario.drain)
-                    .any(|one| one == node))
+                || scenario.without_nodes.iter().chain(&scenario.drain).any(|one| one == node))
         {
-            self.plan
-                .blocked
-                .push(remark(&pod.workload, "No built-in controller replaces it."));
+            self.plan.blocked.push(remark(&pod.workload, "No built-in controller replaces it."));
         }
     }
 
     /// Evictions that budgets refuse, and pods that admission refuses.
     fn refusals(&mut self) {
-        let Simulation {
-            state,
-            tally,
-            obstacles,
-            ..
-        } = self.run;
+        let Simulation { state, tally, obstacles, .. } = self.run;
         let unevicted = obstacles.iter().filter_map(|(key, why)| {
             Some((
-                state
-                    .get(key)
-                    .filter(|pod| !tally.pods.contains_key(&pod.meta().uid))?,
+                state.get(key).filter(|pod| !tally.pods.contains_key(&pod.meta().uid))?,
                 why.clone(),
             ))
         });
@@ -230,23 +183,16 @@ impl Report<'_> {
                 ))?;
                 let (spec, active) = (
                     owner.to_value(),
-                    owners::pods(state, owner)
-                        .filter_map(|pod| active_on(Some(pod)))
-                        .count(),
+                    owners::pods(state, owner).filter_map(|pod| active_on(Some(pod))).count(),
                 );
                 let wanted = {
                     let workload = Workload::of(&spec);
-                    workload
-                        .pod_counts(owner.kind())
-                        .wanted
-                        .max(workload.spec().parallelism())
+                    workload.pod_counts(owner.kind()).wanted.max(workload.spec().parallelism())
                 };
                 (i64::try_from(active).ok()? < wanted).then(|| (owner, value.message().to_owned()))
             });
         let found = BTreeMap::from_iter(
-            unevicted
-                .chain(uncreated)
-                .map(|(object, why)| (owners::top(state, object).key(), why)),
+            unevicted.chain(uncreated).map(|(object, why)| (owners::top(state, object).key(), why)),
         );
         let visible = Vec::from_iter(
             found
@@ -258,15 +204,9 @@ impl Report<'_> {
     }
 
     fn availability(&mut self) {
-        let Simulation {
-            base, state, tally, ..
-        } = self.run;
+        let Simulation { base, state, tally, .. } = self.run;
         let is_loss = !self.run.scenario.without_nodes.is_empty();
-        let detection = if is_loss {
-            UNREACHABLE_AFTER
-        } else {
-            Duration::ZERO
-        };
+        let detection = if is_loss { UNREACHABLE_AFTER } else { Duration::ZERO };
         for (key, (change, lowest)) in &tally.ready {
             let Some((was, now)) = base
                 .get(key)
@@ -275,9 +215,7 @@ impl Report<'_> {
             else {
                 continue;
             };
-            let before = owners::pods(base, was)
-                .map(|pod| i64::from(is_ready(pod)))
-                .sum::<i64>();
+            let before = owners::pods(base, was).map(|pod| i64::from(is_ready(pod))).sum::<i64>();
             let found = Availability {
                 workload: key.into(),
                 before,
@@ -308,10 +246,8 @@ impl Report<'_> {
                     true => " A pod with a fixed identity or local data waits for its node.",
                     false => "",
                 };
-                let why = format!(
-                    "Only {} of its {wanted} pods would be ready.{reason}",
-                    found.after
-                );
+                let why =
+                    format!("Only {} of its {wanted} pods would be ready.{reason}", found.after);
                 self.plan.blocked.push(remark(key, why));
             }
             self.plan.availability.push(found);
@@ -319,18 +255,10 @@ impl Report<'_> {
     }
 
     fn claims(&mut self) {
-        let Simulation {
-            base, state, tally, ..
-        } = self.run;
-        let volumes = tally
-            .others
-            .iter()
-            .filter(|key| key.kind == Kind::PersistentVolume);
-        let volumes = Vec::from_iter(
-            volumes
-                .filter_map(|key| state.get(key))
-                .map(Object::to_value),
-        );
+        let Simulation { base, state, tally, .. } = self.run;
+        let volumes = tally.others.iter().filter(|key| key.kind == Kind::PersistentVolume);
+        let volumes =
+            Vec::from_iter(volumes.filter_map(|key| state.get(key)).map(Object::to_value));
         for key in tally
             .others
             .iter()
@@ -346,14 +274,12 @@ impl Report<'_> {
             else {
                 continue;
             };
-            let trash = volumes
-                .iter()
-                .find(|one| annotation(one, CLAIM_UID) == claim.meta().uid.as_str());
+            let trash =
+                volumes.iter().find(|one| annotation(one, CLAIM_UID) == claim.meta().uid.as_str());
             let fate = match trash {
-                Some(entry) => format!(
-                    "moves to the trash until {}",
-                    annotation(entry, PURGE_AFTER)
-                ),
+                Some(entry) => {
+                    format!("moves to the trash until {}", annotation(entry, PURGE_AFTER))
+                }
                 None if state.get(key).is_some() => {
                     "is released as soon as no pod uses the claim".to_owned()
                 }
@@ -367,10 +293,9 @@ impl Report<'_> {
             };
             let used = volume::used(&volume.to_value())
                 .map(|bytes| format!(" ({})", size(bytes.unsigned_abs())));
-            self.plan.data.push(remark(
-                key,
-                format!("Its data{} {fate}.", used.unwrap_or_default()),
-            ));
+            self.plan
+                .data
+                .push(remark(key, format!("Its data{} {fate}.", used.unwrap_or_default())));
         }
     }
 
@@ -378,8 +303,7 @@ impl Report<'_> {
         let (run, state) = (self.run, &self.run.state);
         let written = || fork.differences().filter_map(|(_, was, now)| now.or(was));
         let is_autoscaled = |key: &Key| {
-            self.viewer
-                .may_list(Kind::HorizontalPodAutoscaler, &key.namespace)
+            self.viewer.may_list(Kind::HorizontalPodAutoscaler, &key.namespace)
                 && crate::rules::autoscaler_of(state, key).is_some()
         };
         let starts = !self.plan.started.is_empty();
@@ -414,18 +338,12 @@ impl Report<'_> {
                 written().any(|one| matches!(one.kind(), Kind::Job | Kind::CronJob)),
                 "when Jobs start and finish",
             ),
-            (
-                run.tally.ready.keys().any(is_autoscaled),
-                "what autoscalers decide",
-            ),
+            (run.tally.ready.keys().any(is_autoscaled), "what autoscalers decide"),
             (
                 !run.scenario.without_nodes.is_empty(),
                 "whether clients use the address of a lost machine",
             ),
-            (
-                !self.viewer.may_list(Kind::Pod, ""),
-                "effects in namespaces that you may not read",
-            ),
+            (!self.viewer.may_list(Kind::Pod, ""), "effects in namespaces that you may not read"),
         ];
         self.plan.unknowns = all
             .into_iter()

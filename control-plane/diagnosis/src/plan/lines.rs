@@ -27,18 +27,13 @@ fn line(object: &Reference, message: &str) -> String {
 }
 
 fn remarks(all: &[Remark]) -> Vec<String> {
-    all.iter()
-        .map(|one| line(&one.object, &one.message))
-        .collect()
+    all.iter().map(|one| line(&one.object, &one.message)).collect()
 }
 
 fn by_workload(verb: &str, all: &[Pods]) -> Vec<String> {
     let line = |group: &[Pods]| {
         let mut nodes = Vec::from_iter(
-            group
-                .iter()
-                .take(NODES_MAX)
-                .map(|one| format!("{} on {}", one.count, one.node)),
+            group.iter().take(NODES_MAX).map(|one| format!("{} on {}", one.count, one.node)),
         );
         nodes.extend(
             (group.len() > NODES_MAX)
@@ -51,9 +46,7 @@ fn by_workload(verb: &str, all: &[Pods]) -> Vec<String> {
             nodes.join(", ")
         ))
     };
-    all.chunk_by(|one, other| one.workload == other.workload)
-        .filter_map(line)
-        .collect()
+    all.chunk_by(|one, other| one.workload == other.workload).filter_map(line).collect()
 }
 
 impl Plan {
@@ -61,10 +54,8 @@ impl Plan {
     #[must_use]
     pub fn headline(&self) -> String {
         let total = |all: &[Pods]| all.iter().map(|one| one.count).sum::<usize>();
-        let (started, stopped) = (
-            total(&self.started),
-            total(&self.stopped) + total(&self.preempted),
-        );
+        let (started, stopped) =
+            (total(&self.started), total(&self.stopped) + total(&self.preempted));
         let counts = format!(
             "Objects to change: {}. Pods to start: {started}, to stop: {stopped}.",
             self.changes.len()
@@ -85,51 +76,31 @@ impl Plan {
     /// Everything but the changes to objects. No section is empty.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
-        let pending = self.pending.iter().map(|one| {
-            format!(
-                "{}: {} pending: {}",
-                one.workload,
-                pods(one.count),
-                one.reason
-            )
-        });
+        let pending = self
+            .pending
+            .iter()
+            .map(|one| format!("{}: {} pending: {}", one.workload, pods(one.count), one.reason));
         let ready = self.availability.iter().map(|one| {
             format!(
                 "{}: {} now, {} at the lowest, {} afterwards",
                 one.workload, one.before, one.lowest, one.after
             )
         });
-        let outages = self
-            .outages
-            .iter()
-            .map(|one| line(&one.object, &one.message));
-        let outdated = self
-            .outdated
-            .iter()
-            .map(|one| line(&one.workload, &one.message));
-        let has_outage = self
-            .availability
-            .iter()
-            .any(|one| one.before > 0 && one.lowest == 0);
+        let outages = self.outages.iter().map(|one| line(&one.object, &one.message));
+        let outdated = self.outdated.iter().map(|one| line(&one.workload, &one.message));
+        let has_outage = self.availability.iter().any(|one| one.before > 0 && one.lowest == 0);
         let all = [
             (
                 "Pods",
                 false,
-                [
-                    by_workload("start", &self.started),
-                    by_workload("stop", &self.stopped),
-                ]
-                .concat(),
+                [by_workload("start", &self.started), by_workload("stop", &self.stopped)].concat(),
             ),
             ("Preemptions", true, by_workload("preempt", &self.preempted)),
             ("Ready pods", has_outage, ready.collect()),
             (
                 "Would not run",
                 true,
-                pending
-                    .chain(remarks(&self.ports_taken))
-                    .chain(remarks(&self.blocked))
-                    .collect(),
+                pending.chain(remarks(&self.ports_taken)).chain(remarks(&self.blocked)).collect(),
             ),
             ("Would break", true, outages.collect()),
             ("Would keep old values", true, outdated.collect()),
@@ -139,11 +110,7 @@ impl Plan {
         ];
         all.into_iter()
             .filter(|(.., lines)| !lines.is_empty())
-            .map(|(title, is_warning, lines)| Section {
-                title,
-                is_warning,
-                lines,
-            })
+            .map(|(title, is_warning, lines)| Section { title, is_warning, lines })
             .collect()
     }
 }

@@ -34,10 +34,10 @@ impl Simulation<'_> {
                     self.apply(vec![write]);
                     self.run_control_plane()?;
                 }
-                Err(why) => drop(self.obstacles.insert(
-                    old.key().clone(),
-                    format!("Its pods cannot be evicted: {why}"),
-                )),
+                Err(why) => drop(
+                    self.obstacles
+                        .insert(old.key().clone(), format!("Its pods cannot be evicted: {why}")),
+                ),
             }
         }
         Some(())
@@ -49,10 +49,7 @@ impl Simulation<'_> {
             return;
         }
         let elapsed = self.stamper.at().since(self.began);
-        let names = self
-            .state
-            .list(Kind::Node, None)
-            .map(|node| node.key().name.to_string());
+        let names = self.state.list(Kind::Node, None).map(|node| node.key().name.to_string());
         let alive = Vec::from_iter(names.filter(|name| self.is_alive(name)));
         let each = |time: Duration| alive.iter().map(|name| (name.clone(), time)).collect();
         let heartbeats = Heartbeats {
@@ -64,8 +61,7 @@ impl Simulation<'_> {
         self.apply(health.writes);
         if !self.scenario.without_nodes.is_empty() {
             let fencing =
-                self.leases
-                    .reconcile(&self.state, &each(elapsed), elapsed, &mut self.stamper);
+                self.leases.reconcile(&self.state, &each(elapsed), elapsed, &mut self.stamper);
             self.apply(fencing.writes);
         }
         let failover =
@@ -104,18 +100,11 @@ impl Simulation<'_> {
     /// The reports of nodes whose copies are as the records say. A new copy is complete at once.
     fn copy_reports(&self, alive: &[String]) -> Observations {
         let mut seen = Observations::default();
-        seen.nodes.extend(
-            alive
-                .iter()
-                .map(|name| (name.clone(), NodeReport::default())),
-        );
+        seen.nodes.extend(alive.iter().map(|name| (name.clone(), NodeReport::default())));
         for (_, value, record) in volumes(&self.state) {
             let built = record.nodes().skip(1).find(|node| {
                 seen.nodes.contains_key(*node)
-                    && matches!(
-                        record.state(node),
-                        CopyState::Creating | CopyState::Rebuilding
-                    )
+                    && matches!(record.state(node), CopyState::Creating | CopyState::Rebuilding)
             });
             for node in record.healthy().chain(built) {
                 let mut report = Report::default();

@@ -32,16 +32,11 @@ const SERVING: [Kind; 6] = [
 pub(crate) fn remaining(context: Context<'_>, scenario: &Scenario) -> Observations {
     let mut observed = context.observed.clone();
     let lost = Vec::from_iter(
-        scenario
-            .without_nodes
-            .iter()
-            .filter_map(|name| find_node(&context.viewer.state, name)),
+        scenario.without_nodes.iter().filter_map(|name| find_node(&context.viewer.state, name)),
     );
     let is_lost = |server: &str| {
         scenario.without_nodes.iter().any(|name| name == server)
-            || lost
-                .iter()
-                .any(|node| context.observed.shares_machine(server, node))
+            || lost.iter().any(|node| context.observed.shares_machine(server, node))
     };
     for (name, is_up) in &mut observed.voters {
         *is_up &= !is_lost(name);
@@ -84,12 +79,8 @@ fn affected<'a>(context: Context<'_>, fork: &Fork, run: &'a Simulation<'_>) -> V
         is_global && scope.purpose() == Purpose::Survey
     };
     let nearby = BTreeSet::from_iter(touched.iter().map(|key| &key.namespace));
-    let reconfigured = BTreeSet::from_iter(
-        written
-            .iter()
-            .filter(|key| is_shared(key))
-            .map(|key| &key.namespace),
-    );
+    let reconfigured =
+        BTreeSet::from_iter(written.iter().filter(|key| is_shared(key)).map(|key| &key.namespace));
     let mut all = scope.roots(Purpose::Forecast);
     all.retain(|key| match key.kind {
         _ if !is_shared(key) => {
@@ -129,10 +120,7 @@ impl Observer for Relevant<'_> {
         };
         let passed = Vec::from_iter(inquiries.iter().filter(|one| matters(one)).cloned());
         let mut answers = self.observer.answer(&passed).into_iter();
-        inquiries
-            .iter()
-            .map(|one| matters(one).then(|| answers.next())??)
-            .collect()
+        inquiries.iter().map(|one| matters(one).then(|| answers.next())??).collect()
     }
 }
 
@@ -143,11 +131,9 @@ fn classify(
     run: &Simulation<'_>,
 ) -> Vec<Outcome> {
     let classifier = Classifier::new(context, state, Purpose::Forecast);
-    classifier.classify(roots, |key| {
-        match state.get(key).filter(|_| !(run.is_overdue)()) {
-            Some(object) if object.meta().deletion.is_none() => classifier.examine(key, None),
-            Some(_) | None => Vec::new(),
-        }
+    classifier.classify(roots, |key| match state.get(key).filter(|_| !(run.is_overdue)()) {
+        Some(object) if object.meta().deletion.is_none() => classifier.examine(key, None),
+        Some(_) | None => Vec::new(),
     })
 }
 
@@ -155,10 +141,7 @@ fn classify(
 fn is_of_failing_pod(context: Context<'_>, problem: &Problem) -> bool {
     let pods = problem.chain.iter().filter(|one| one.kind == "Pod");
     let mut real = pods.filter_map(|one| {
-        context
-            .viewer
-            .state
-            .get(&Key::new(Kind::Pod, &one.namespace, &one.name))
+        context.viewer.state.get(&Key::new(Kind::Pod, &one.namespace, &one.name))
     });
     real.any(|pod| {
         is_suspect(pod, context.now) && pod.pod().is_some_and(|view| view.node.is_some())
@@ -173,42 +156,22 @@ pub(super) fn add(
     run: &Simulation<'_>,
     baseline: &State,
 ) {
-    let observer = &Relevant {
-        observer: context.observer,
-        fork,
-    };
-    let context = Context {
-        observer,
-        ..context
-    };
+    let observer = &Relevant { observer: context.observer, fork };
+    let context = Context { observer, ..context };
     let observed = &remaining(context, run.scenario);
     let roots = affected(context, fork, run);
-    let outcomes = classify(
-        Context {
-            observed,
-            ..context
-        },
-        &run.state,
-        &roots,
-        run,
-    );
+    let outcomes = classify(Context { observed, ..context }, &run.state, &roots, run);
     let failing = roots
         .into_iter()
         .zip(outcomes)
         .filter(|(_, one)| one.problems.iter().any(Problem::is_alarming));
     let (roots, outcomes): (Vec<&Key>, Vec<Outcome>) = failing.unzip();
     let mut new = Vec::new();
-    for ((root, after), before) in roots
-        .iter()
-        .zip(&outcomes)
-        .zip(classify(context, baseline, &roots, run))
+    for ((root, after), before) in
+        roots.iter().zip(&outcomes).zip(classify(context, baseline, &roots, run))
     {
         let known = Vec::from_iter(
-            before
-                .problems
-                .iter()
-                .filter(|one| one.is_alarming())
-                .map(Problem::identity),
+            before.problems.iter().filter(|one| one.is_alarming()).map(Problem::identity),
         );
         for problem in after.problems.iter().filter(|one| one.is_alarming()) {
             if problem.cause == Cause::StaleConfiguration {
@@ -245,23 +208,12 @@ fn add_outages(plan: &mut Plan, entries: Vec<status::Entry>) {
 }
 
 fn add_outdated(plan: &mut Plan, fork: &Fork, problem: &Problem) {
-    let is_caused = fork
-        .differences()
-        .any(|(key, ..)| problem.sources.contains(key));
-    if is_caused
-        && plan
-            .outdated
-            .iter()
-            .all(|one| one.workload != problem.object)
-    {
+    let is_caused = fork.differences().any(|(key, ..)| problem.sources.contains(key));
+    if is_caused && plan.outdated.iter().all(|one| one.workload != problem.object) {
         plan.outdated.push(Outdated {
             workload: problem.object.clone(),
             message: format!("{} To apply it: {}", problem.summary, problem.fix),
-            restart: problem
-                .candidates
-                .iter()
-                .flat_map(|one| one.requests.clone())
-                .collect(),
+            restart: problem.candidates.iter().flat_map(|one| one.requests.clone()).collect(),
         });
     }
 }

@@ -27,8 +27,5 @@ pub(super) fn taken(state: &State, workload: &Key, pod: &Object) -> Option<Remar
     }
     let (node, port, holder) = holders.first()?;
     let holder = holder.seen_from(&workload.namespace);
-    Some(Remark {
-        object: workload.into(),
-        message: format!("{holder} has port {port} on {node}"),
-    })
+    Some(Remark { object: workload.into(), message: format!("{holder} has port {port} on {node}") })
 }

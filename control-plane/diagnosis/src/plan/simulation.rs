@@ -65,15 +65,10 @@ impl<'a> Simulation<'a> {
     pub(super) fn new(
         fork: &'a Fork,
         scenario: &'a Scenario,
-        Limits {
-            stamper,
-            is_overdue,
-        }: Limits<'a>,
+        Limits { stamper, is_overdue }: Limits<'a>,
         observer: &'a dyn Observer,
     ) -> Self {
-        let active = controllers()
-            .into_iter()
-            .filter(|one| !SKIPPED.contains(&one.name));
+        let active = controllers().into_iter().filter(|one| !SKIPPED.contains(&one.name));
         Self {
             base: &fork.base,
             state: fork.state.clone(),
@@ -137,9 +132,8 @@ impl<'a> Simulation<'a> {
             if self.written_bytes > WRITTEN_BYTES_MAX || (self.is_overdue)() {
                 return None;
             }
-            let passes = (0..self.queues.len())
-                .filter_map(|index| self.run_controller(index))
-                .count();
+            let passes =
+                (0..self.queues.len()).filter_map(|index| self.run_controller(index)).count();
             let bindings = self
                 .scheduler
                 .as_mut()
@@ -159,10 +153,8 @@ impl<'a> Simulation<'a> {
         let keys = Some(queue.take(now, BATCH)).filter(|keys| !keys.is_empty())?;
         let mut pass = Pass::run(controller, &self.state, keys, &mut self.stamper);
         // How long a Job runs is unknown, so its deadlines never pass.
-        for (key, delay) in pass
-            .requeues
-            .drain(..)
-            .filter(|(key, delay)| key.kind != Kind::Job || delay.is_zero())
+        for (key, delay) in
+            pass.requeues.drain(..).filter(|(key, delay)| key.kind != Kind::Job || delay.is_zero())
         {
             queue.add_at(key, now.after(delay));
         }
@@ -172,34 +164,23 @@ impl<'a> Simulation<'a> {
             self.apply(quota::charge(&self.state, &key.namespace, writes).unwrap_or_default());
         }
         let (_, queue) = self.queues.get_mut(index)?;
-        pass.refused(&outcomes)
-            .into_iter()
-            .for_each(|key| queue.add_at(key, now.after(RETRY)));
+        pass.refused(&outcomes).into_iter().for_each(|key| queue.add_at(key, now.after(RETRY)));
         Some(())
     }
 
     pub(super) fn apply(&mut self, writes: Vec<Write>) -> Vec<Outcome> {
-        let command = Command {
-            term: 0,
-            at: self.stamper.at(),
-            writes,
-        };
+        let command = Command { term: 0, at: self.stamper.at(), writes };
         self.written_bytes += command.size();
         let applied = self.state.apply(&command);
-        applied
-            .changes
-            .iter()
-            .for_each(|change| self.observe(change));
+        applied.changes.iter().for_each(|change| self.observe(change));
         applied.outcomes
     }
 
     fn scheduler(&mut self) -> &mut Cluster {
         self.scheduler.get_or_insert_with(|| {
             // Pods that are already terminating will free their resources.
-            let ending = self
-                .base
-                .list(Kind::Pod, None)
-                .filter(|pod| pod.meta().deletion.is_some());
+            let ending =
+                self.base.list(Kind::Pod, None).filter(|pod| pod.meta().deletion.is_some());
             let before = self.for_agents.len();
             self.for_agents.extend(ending.map(|pod| pod.key().clone()));
             self.has_backlog =
@@ -233,7 +214,6 @@ impl<'a> Simulation<'a> {
             self.for_agents.insert(key.clone());
         }
         let elapsed = self.stamper.at().since(self.began);
-        self.tally
-            .observe([&self.state, self.base], change, elapsed);
+        self.tally.observe([&self.state, self.base], change, elapsed);
     }
 }

@@ -54,20 +54,17 @@ impl Tally {
             self.others.insert(object.key().clone());
             return;
         }
-        let pod = self
-            .pods
-            .entry(object.meta().uid.clone())
-            .or_insert_with(|| Touched {
-                workload: change
-                    .was
-                    .as_ref()
-                    .map_or_else(|| owners::top(state, object), |was| owners::top(base, was))
-                    .key()
-                    .clone(),
-                first: change.was.clone(),
-                last: None,
-                is_preempted: false,
-            });
+        let pod = self.pods.entry(object.meta().uid.clone()).or_insert_with(|| Touched {
+            workload: change
+                .was
+                .as_ref()
+                .map_or_else(|| owners::top(state, object), |was| owners::top(base, was))
+                .key()
+                .clone(),
+            first: change.was.clone(),
+            last: None,
+            is_preempted: false,
+        });
         pod.last.clone_from(&change.now);
         pod.is_preempted |= object.meta().deletion.is_some()
             && object

@@ -17,11 +17,7 @@ fn site() -> World {
     world.apply(
         Kind::Deployment,
         "web",
-        workload(
-            "web",
-            4,
-            json!({"serviceAccountName": "web", "containers": [container]}),
-        ),
+        workload("web", 4, json!({"serviceAccountName": "web", "containers": [container]})),
     );
     let port = json!({"port": 80, "targetPort": 80, "protocol": "TCP"});
     world.put(Kind::Service, "web", json!({"spec": {"type": "ClusterIP", "selector": {"app": "web"}, "clusterIP": "10.43.0.9", "clusterIPs": ["10.43.0.9"], "ports": [port]}}));
@@ -31,10 +27,10 @@ fn site() -> World {
         json!({"spec": {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}}),
     );
     for node in ["n1", "n2", "n3"] {
-        world.recording.answers.insert(
-            Inquiry::Image(node.into(), "two".into()).id(),
-            Answer::Image(false),
-        );
+        world
+            .recording
+            .answers
+            .insert(Inquiry::Image(node.into(), "two".into()).id(), Answer::Image(false));
     }
     world.wait(3600);
     world
@@ -90,47 +86,28 @@ fn a_plan_tells_availability_and_what_would_not_run_or_break() {
 #[test]
 fn quotas_and_budgets_block_a_change() {
     let mut world = site();
-    world.apply(
-        Kind::ResourceQuota,
-        "q",
-        json!({"spec": {"hard": {"pods": "5"}}}),
-    );
+    world.apply(Kind::ResourceQuota, "q", json!({"spec": {"hard": {"pods": "5"}}}));
     let plan = world.plan(
         &world.with(Kind::Deployment, "web", json!({"spec": {"replicas": 6}})),
         &Scenario::default(),
     );
-    assert!(
-        plan.has_problems() && text(&plan).contains("exceeded quota"),
-        "{plan:?}"
-    );
-    for (needed, words) in [
-        (3, "4 now, 3 at the lowest, 4 afterwards"),
-        (4, "cannot be evicted"),
-    ] {
+    assert!(plan.has_problems() && text(&plan).contains("exceeded quota"), "{plan:?}");
+    for (needed, words) in [(3, "4 now, 3 at the lowest, 4 afterwards"), (4, "cannot be evicted")] {
         world.apply(
             Kind::PodDisruptionBudget,
             "b",
             json!({"spec": {"minAvailable": needed, "selector": {"matchLabels": {"app": "web"}}}}),
         );
-        let drain = Scenario {
-            drain: vec!["n1".into()],
-            ..Scenario::default()
-        };
-        let plan = world.plan(
-            &world.with(Kind::Node, "n1", json!({"spec": {"unschedulable": true}})),
-            &drain,
-        );
-        assert!(
-            plan.has_problems() == (needed == 4) && text(&plan).contains(words),
-            "{plan:?}"
-        );
+        let drain = Scenario { drain: vec!["n1".into()], ..Scenario::default() };
+        let plan = world
+            .plan(&world.with(Kind::Node, "n1", json!({"spec": {"unschedulable": true}})), &drain);
+        assert!(plan.has_problems() == (needed == 4) && text(&plan).contains(words), "{plan:?}");
     }
 }
 
 fn change_record(world: &mut World, change: impl FnOnce(&mut Record)) {
-    let (_, volume, mut record) = skiff_engine::policy::replicated::volumes(&world.viewer.state)
-        .next()
-        .unwrap();
+    let (_, volume, mut record) =
+        skiff_engine::policy::replicated::volumes(&world.viewer.state).next().unwrap();
     change(&mut record);
     world.put(
         Kind::PersistentVolume,
@@ -146,10 +123,7 @@ fn add_database(world: &mut World, class: &str) {
         skiff_engine::policy::volume::first_class,
     ] {
         let mut fork = world.fork();
-        fork.apply(Vec::from_iter(create(
-            &fork.state,
-            &mut world.limits().stamper,
-        )));
+        fork.apply(Vec::from_iter(create(&fork.state, &mut world.limits().stamper)));
         world.settle(&fork);
     }
     world.apply(Kind::PersistentVolumeClaim, "data", json!({"spec": {"storageClassName": class, "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}));
@@ -168,10 +142,7 @@ fn add_database(world: &mut World, class: &str) {
             record.placement.epoch += 1;
             record.placement.writer = Some(RunId(0));
             for node in ["n1", "n2"] {
-                record
-                    .placement
-                    .copies
-                    .insert(node.into(), Some(ImageId(0)));
+                record.placement.copies.insert(node.into(), Some(ImageId(0)));
                 record.copies.entry(node.into()).or_default().state = CopyState::InSync;
             }
         });
@@ -183,24 +154,13 @@ fn add_database(world: &mut World, class: &str) {
 fn a_plan_leaves_out_what_happens_or_is_broken_anyway() {
     let mut world = site();
     add_database(&mut world, "local");
-    world.apply(
-        Kind::Service,
-        "web",
-        json!({"spec": {"selector": {"app": "wbe"}}}),
-    );
+    world.apply(Kind::Service, "web", json!({"spec": {"selector": {"app": "wbe"}}}));
     let deletion = world.with(Kind::PersistentVolumeClaim, "data", Value::Null);
     assert!(
         text(&world.plan(&deletion, &Scenario::default())).contains("Its next pod cannot start")
     );
     world.settle(&deletion);
-    let pod = world
-        .viewer
-        .state
-        .list(Kind::Pod, None)
-        .next()
-        .unwrap()
-        .key()
-        .clone();
+    let pod = world.viewer.state.list(Kind::Pod, None).next().unwrap().key().clone();
     world.viewer.state = world.with(Kind::Pod, &pod.name, Value::Null).state;
     let plan = world.plan(
         &world.with(Kind::Deployment, "web", json!({"spec": {"replicas": 5}})),
@@ -224,10 +184,7 @@ fn a_plan_sees_the_loss_of_the_last_copy_of_an_image() {
     let image = record::Record {
         name: "app:1".into(),
         platform: "linux/amd64".into(),
-        config: record::Blob {
-            digest: [1; 32].into(),
-            size: 1,
-        },
+        config: record::Blob { digest: [1; 32].into(), size: 1 },
         layers: Vec::new(),
     };
     for (holders, is_lost) in [(&["n2"][..], true), (&["n2", "n3"], false)] {
@@ -235,13 +192,7 @@ fn a_plan_sees_the_loss_of_the_last_copy_of_an_image() {
         let mut fork = world.fork();
         let key = skiff_api::Key::new(Kind::ConfigMap, images::NAMESPACE, "skiff-image-app");
         let needed = [].into();
-        let write = images::save(
-            &fork.state,
-            &key,
-            &image,
-            &needed,
-            &mut world.limits().stamper,
-        );
+        let write = images::save(&fork.state, &key, &image, &needed, &mut world.limits().stamper);
         fork.apply(Vec::from_iter(write));
         world.viewer.state = fork.state;
         for node in holders {
@@ -256,17 +207,10 @@ fn a_plan_sees_the_loss_of_the_last_copy_of_an_image() {
         world.wait(3600);
         for node in ["n1", "n3"] {
             let inquiry = Inquiry::Image(node.into(), "app:1".into());
-            world
-                .recording
-                .answers
-                .insert(inquiry.id(), Answer::Image(false));
+            world.recording.answers.insert(inquiry.id(), Answer::Image(false));
         }
         let shown = text(&world.plan(&world.fork(), &without(&["n2"])));
-        assert_eq!(
-            shown.contains("no remaining node has a copy"),
-            is_lost,
-            "{shown}"
-        );
+        assert_eq!(shown.contains("no remaining node has a copy"), is_lost, "{shown}");
     }
 }
 
@@ -294,26 +238,14 @@ fn a_plan_forecasts_moved_and_lost_copies() {
     let mut world = World::new();
     add_database(&mut world, "replicated");
     let plan = world.plan(&world.fork(), &without(&["n2"]));
-    assert!(
-        !plan.has_problems() && text(&plan).contains("copy on n2 is unavailable"),
-        "{plan:?}"
-    );
+    assert!(!plan.has_problems() && text(&plan).contains("copy on n2 is unavailable"), "{plan:?}");
     let plan = world.plan(&world.fork(), &without(&["n2", "n3"]));
-    assert!(
-        text(&plan).contains("1 now, 0 at the lowest, 0 afterwards"),
-        "{plan:?}"
-    );
+    assert!(text(&plan).contains("1 now, 0 at the lowest, 0 afterwards"), "{plan:?}");
     let cordon = json!({"spec": {"unschedulable": true}});
     world.put(Kind::Node, "n2", cordon.clone());
-    let drain = Scenario {
-        drain: vec!["n1".into()],
-        ..Scenario::default()
-    };
+    let drain = Scenario { drain: vec!["n1".into()], ..Scenario::default() };
     let plan = world.plan(&world.with(Kind::Node, "n1", cordon), &drain);
-    assert!(
-        !plan.has_problems() && text(&plan).contains("is copied to n3"),
-        "{plan:?}"
-    );
+    assert!(!plan.has_problems() && text(&plan).contains("is copied to n3"), "{plan:?}");
 }
 
 #[test]
@@ -326,10 +258,7 @@ fn a_plan_says_that_a_drain_waits_for_the_last_in_sync_copy() {
             record.placement.copies.insert("n2".into(), image);
             record.copies.entry("n2".into()).or_default().state = second;
         });
-        let drain = Scenario {
-            drain: vec!["n1".into()],
-            ..Scenario::default()
-        };
+        let drain = Scenario { drain: vec!["n1".into()], ..Scenario::default() };
         let cordon = json!({"spec": {"unschedulable": true}});
         let plan = world.plan(&world.with(Kind::Node, "n1", cordon), &drain);
         assert_eq!(text(&plan).contains("the drain waits"), waits, "{plan:?}");
@@ -388,9 +317,7 @@ fn late_work_on_a_replicated_volume_is_a_warning() {
             copy.is_unchecked = is_unchecked;
         });
         let found = crate::status::survey(world.context(), None).findings;
-        let first = found
-            .first()
-            .map(|one| (one.finding.cause, one.finding.severity));
+        let first = found.first().map(|one| (one.finding.cause, one.finding.severity));
         assert_eq!(first, expected, "{name}");
     }
 }
@@ -398,23 +325,13 @@ fn late_work_on_a_replicated_volume_is_a_warning() {
 #[test]
 fn a_plan_ends_at_its_limit_and_shows_a_stranger_nothing() {
     let mut world = site();
-    let fork = world.with(
-        Kind::Deployment,
-        "web",
-        json!({"spec": {"replicas": 100_000}}),
-    );
+    let fork = world.with(Kind::Deployment, "web", json!({"spec": {"replicas": 100_000}}));
     world.viewer.groups = [].into();
     let checks = std::cell::Cell::new(0);
-    let limits = Limits {
-        is_overdue: &|| checks.replace(checks.get() + 1) > 2,
-        ..world.limits()
-    };
+    let limits = Limits { is_overdue: &|| checks.replace(checks.get() + 1) > 2, ..world.limits() };
     let plan = forecast(world.context(), &fork, &Scenario::default(), limits);
     assert!(plan.has_problems() && plan.headline().contains("did not settle"));
-    assert!(
-        plan.changes.is_empty() && plan.sections().is_empty(),
-        "{plan:?}"
-    );
+    assert!(plan.changes.is_empty() && plan.sections().is_empty(), "{plan:?}");
 }
 
 #[test]
@@ -426,10 +343,9 @@ fn the_risks_of_each_machine_follow_from_its_forecast() {
         Downtime::Unknown => "unknown",
         Downtime::UntilRepaired => "down",
     };
-    for (class, expected) in [
-        ("local", ("down", Data::Lost)),
-        ("replicated", ("failover", Data::Kept)),
-    ] {
+    for (class, expected) in
+        [("local", ("down", Data::Lost)), ("replicated", ("failover", Data::Kept))]
+    {
         let mut world = site();
         add_database(&mut world, class);
         let state = &world.viewer.state;

@@ -46,11 +46,7 @@ pub enum Lack {
 }
 
 fn lack(kind: Lack, summary: impl Into<String>, remedy: impl Into<String>) -> Precaution {
-    Precaution {
-        kind,
-        summary: summary.into(),
-        remedy: remedy.into(),
-    }
+    Precaution { kind, summary: summary.into(), remedy: remedy.into() }
 }
 
 /// The missing precautions, for an administrator. Those that need more machines than the cluster has are left out.
@@ -69,10 +65,8 @@ pub fn missing(context: Context<'_>, only: Option<&str>) -> Vec<Precaution> {
     for subject in &subjects {
         let namespace = &subject.application.namespace;
         if has_offsite && subject.data(context, &points, None) == Data::Lost {
-            let summary = format!(
-                "A claim of {} is in no backup outside the cluster.",
-                subject.name()
-            );
+            let summary =
+                format!("A claim of {} is in no backup outside the cluster.", subject.name());
             all.insert(lack(
                 Lack::NoBackupElsewhere,
                 summary,
@@ -89,31 +83,18 @@ pub fn missing(context: Context<'_>, only: Option<&str>) -> Vec<Precaution> {
         }
         all.extend(subject.workloads.iter().flat_map(|one| unsaved_paths(one)));
         if state.list(Kind::Node, None).nth(1).is_some() {
-            all.extend(
-                subject
-                    .claims
-                    .iter()
-                    .filter_map(|claim| one_copy(context, claim)),
-            );
-            all.extend(
-                subject
-                    .workloads
-                    .iter()
-                    .filter_map(|one| one_replica(subject, one)),
-            );
+            all.extend(subject.claims.iter().filter_map(|claim| one_copy(context, claim)));
+            all.extend(subject.workloads.iter().filter_map(|one| one_replica(subject, one)));
         }
     }
     all.into_iter().collect()
 }
 
 fn of_cluster(context: Context<'_>, has_offsite: bool) -> Vec<Precaution> {
-    let Context {
-        observed, viewer, ..
-    } = context;
+    let Context { observed, viewer, .. } = context;
     let targets = alerts::targets(&viewer.state);
-    let (heartbeats, others): (Vec<_>, Vec<_>) = targets
-        .iter()
-        .partition(|one| one.target.format == Format::Heartbeat);
+    let (heartbeats, others): (Vec<_>, Vec<_>) =
+        targets.iter().partition(|one| one.target.format == Format::Heartbeat);
     let machines = machines(context).len();
     let rows = [
         (
@@ -148,8 +129,7 @@ fn of_cluster(context: Context<'_>, has_offsite: bool) -> Vec<Precaution> {
         ),
     ];
     let rows = rows.into_iter().filter(|(is_missing, ..)| *is_missing);
-    rows.map(|(_, kind, summary, remedy)| lack(kind, summary, remedy))
-        .collect()
+    rows.map(|(_, kind, summary, remedy)| lack(kind, summary, remedy)).collect()
 }
 
 fn no_live_restore(context: Context<'_>) -> Option<Precaution> {
@@ -174,21 +154,14 @@ pub(super) fn unsaved_paths(workload: &Object) -> impl Iterator<Item = Precautio
         template_of(workload.kind()),
         &BTreeSet::new(),
     );
-    all.into_iter().map(|one| {
-        lack(
-            Lack::UnsavedPath,
-            format!("No backup has {one}."),
-            one.remedy(),
-        )
-    })
+    all.into_iter()
+        .map(|one| lack(Lack::UnsavedPath, format!("No backup has {one}."), one.remedy()))
 }
 
 fn one_copy(context: Context<'_>, claim: &Object) -> Option<Precaution> {
     let state = &context.viewer.state;
     let key = claim.key();
-    let node = holders(state, claim)
-        .pop()
-        .filter(|_| record_of(state, key).is_none())?;
+    let node = holders(state, claim).pop().filter(|_| record_of(state, key).is_none())?;
     let remedy = match claim.meta().labels.get(COMPOSE_PROJECT) {
         Some(_) => "In the Compose file, under its volume: x-skiff: {copies: 2}".to_owned(),
         None => format!(
@@ -198,10 +171,7 @@ fn one_copy(context: Context<'_>, claim: &Object) -> Option<Precaution> {
     };
     Some(lack(
         Lack::OneCopy,
-        format!(
-            "The claim {}/{} is only on {node}.",
-            key.namespace, key.name
-        ),
+        format!("The claim {}/{} is only on {node}.", key.namespace, key.name),
         remedy,
     ))
 }
@@ -209,24 +179,16 @@ fn one_copy(context: Context<'_>, claim: &Object) -> Option<Precaution> {
 /// A workload that takes a site's requests with one pod.
 fn one_replica(subject: &Subject<'_>, workload: &Object) -> Option<Precaution> {
     let key = workload.key();
-    let is_routed = subject
-        .application
-        .routes
-        .iter()
-        .any(|route| *route.service == *key.name)
+    let is_routed = subject.application.routes.iter().any(|route| *route.service == *key.name)
         || (subject.workloads.len() == 1 && !subject.application.routes.is_empty());
     let is_single =
         key.kind == Kind::Deployment && pod_count(key.kind, &workload.to_value()).total == 1;
     let remedy = match workload.meta().labels.get(COMPOSE_PROJECT) {
-        Some(_) => format!(
-            "In the Compose file, under services.{}: deploy: {{replicas: 2}}",
-            key.name
-        ),
+        Some(_) => {
+            format!("In the Compose file, under services.{}: deploy: {{replicas: 2}}", key.name)
+        }
         None => format!("{} --replicas 2", command("scale", key)),
     };
-    let summary = format!(
-        "{}/{} serves a site with one replica.",
-        key.namespace, key.name
-    );
+    let summary = format!("{}/{} serves a site with one replica.", key.namespace, key.name);
     (is_routed && is_single).then(|| lack(Lack::OneReplica, summary, remedy))
 }

@@ -45,10 +45,7 @@ const KEYS: [(&str, &str); 20] = [
 
 /// The arguments by which Helm's commands name an object's release.
 fn release_of(object: &Object) -> Option<String> {
-    let words = [
-        object.annotation(HELM_RELEASE)?,
-        object.annotation(NAMESPACE)?,
-    ];
+    let words = [object.annotation(HELM_RELEASE)?, object.annotation(NAMESPACE)?];
     let is_plain = |word: &String| !word.is_empty() && word.chars().all(is_host_character);
     words.iter().all(is_plain).then(|| words.join(" -n "))
 }
@@ -63,11 +60,7 @@ fn compose_key(object: &Object, field: &str) -> String {
     if let Some(service) = labels.get(VARIABLES_OF) {
         return format!("services.{service}.environment, or its env file");
     }
-    match (
-        object.kind(),
-        labels.get(PRE_START_OF),
-        KEYS.iter().find(has),
-    ) {
+    match (object.kind(), labels.get(PRE_START_OF), KEYS.iter().find(has)) {
         (Kind::PersistentVolumeClaim, ..) => "volumes, the key x-skiff".to_owned(),
         (Kind::ConfigMap | Kind::Secret, ..) => {
             "the file that configs, secrets or volumes name".to_owned()
@@ -92,10 +85,9 @@ impl Member<'_> {
         let key = compose_key(self.object, field);
         let files = self.record.items.iter().rev().map(|one| &one.source.files);
         match files.into_iter().find(|all| !all.is_empty()) {
-            Some(files) => format!(
-                "{text}. In {}: {key}. Then run `skiff compose up`.",
-                files.join(" or ")
-            ),
+            Some(files) => {
+                format!("{text}. In {}: {key}. Then run `skiff compose up`.", files.join(" or "))
+            }
             None => format!("{text}, in the project's source ({key}), and deploy it again."),
         }
     }
@@ -103,10 +95,7 @@ impl Member<'_> {
     /// The command that takes the last release back, if it has succeeded and is not the first.
     fn rollback(&self) -> Option<String> {
         let last = self.record.items.last()?;
-        self.record
-            .good()
-            .nth(1)
-            .filter(|_| last.outcome == Outcome::Succeeded)?;
+        self.record.good().nth(1).filter(|_| last.outcome == Outcome::Succeeded)?;
         Some(format!("skiff rollback {}", self.flags))
     }
 
@@ -121,21 +110,15 @@ impl Member<'_> {
             );
             // The command has said so, and the previous release runs on.
             if self.record.current().is_some()
-                && self
-                    .record
-                    .items
-                    .last()
-                    .is_some_and(|one| one.outcome != Outcome::Running)
+                && self.record.items.last().is_some_and(|one| one.outcome != Outcome::Running)
             {
                 problem.severity = skiff_api::finding::Severity::Info;
             }
         }
         if matches!(problem.cause, Cause::ScaledToZero | Cause::Suspended) {
             problem.fix = format!("skiff compose start {name} {}", self.flags);
-        } else if let Some((line, current)) = self
-            .rollback()
-            .zip(self.record.current())
-            .filter(|_| !problem.log.is_empty())
+        } else if let Some((line, current)) =
+            self.rollback().zip(self.record.current()).filter(|_| !problem.log.is_empty())
         {
             problem.summary += &format!(" It runs release {}.", current.version());
             let own = problem.fix.trim_end_matches('.');
@@ -170,8 +153,7 @@ impl Classifier<'_> {
 
     /// The command that takes a change back. `skiff undo` of a release is its rollback.
     pub(super) fn way_back(&self, change: &EditView) -> String {
-        self.helm_rollback(change)
-            .unwrap_or_else(|| format!("skiff undo {}", change.revision))
+        self.helm_rollback(change).unwrap_or_else(|| format!("skiff undo {}", change.revision))
     }
 
     /// Advice that ends with how to change an object's field.
@@ -190,10 +172,7 @@ impl Classifier<'_> {
         let last = self.changes(std::slice::from_ref(key)).into_iter().next();
         let back = last.and_then(|change| self.helm_rollback(&change));
         let back = back.map(|line| format!(". Or take the last upgrade back: {line}"));
-        format!(
-            "{text}: helm upgrade {release} CHART{}",
-            back.unwrap_or_default()
-        )
+        format!("{text}: helm upgrade {release} CHART{}", back.unwrap_or_default())
     }
 
     /// Names the place of the advice, and withdraws the fixes that would bypass a project or a Helm release.
@@ -209,9 +188,8 @@ impl Classifier<'_> {
             problem.candidates.clear();
         }
         // A restart changes nothing that a project's file sets.
-        if let Some(member) = self
-            .member(&key)
-            .filter(|_| problem.cause != Cause::StaleConfiguration)
+        if let Some(member) =
+            self.member(&key).filter(|_| problem.cause != Cause::StaleConfiguration)
         {
             member.complete(problem);
         }
@@ -219,10 +197,7 @@ impl Classifier<'_> {
 
     fn name_place(&self, problem: &mut Problem) {
         if let Some(key) = problem.place.take() {
-            let field = problem
-                .field
-                .as_deref()
-                .filter(|_| problem.object == (&key).into());
+            let field = problem.field.as_deref().filter(|_| problem.object == (&key).into());
             problem.fix = self.with_place(&problem.fix, &key, field.unwrap_or_default());
         }
     }

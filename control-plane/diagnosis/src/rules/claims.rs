@@ -25,18 +25,11 @@ const PROVISIONING_MAX: Duration = Duration::from_secs(30);
 /// The fix that doubles a claim's size.
 pub(super) fn enlargement(claim: &Object) -> Edit {
     let doubled = volume::request(&claim.to_value()).saturating_mul(2);
-    Edit::of(claim).set(
-        "/spec/resources/requests/storage",
-        quantity::format_bytes(doubled),
-    )
+    Edit::of(claim).set("/spec/resources/requests/storage", quantity::format_bytes(doubled))
 }
 
 fn terms(bytes: i64, modes: &TextList, class: &str) -> String {
-    format!(
-        "{}, {}, class {class:?}",
-        quantity::format_bytes(bytes),
-        listed(modes.iter())
-    )
+    format!("{}, {}, class {class:?}", quantity::format_bytes(bytes), listed(modes.iter()))
 }
 
 impl<'a> Classifier<'a> {
@@ -50,10 +43,7 @@ impl<'a> Classifier<'a> {
         let key = claim.key();
         let value = claim.parse::<PersistentVolumeClaim>();
         let mut found = self.findings_about(&key.into());
-        for full in found
-            .iter_mut()
-            .filter(|one| one.cause == Cause::VolumeFilling)
-        {
+        for full in found.iter_mut().filter(|one| one.cause == Cause::VolumeFilling) {
             full.cause = Cause::VolumeFull;
             full.field = Some("spec.resources.requests.storage".into());
             full.candidates.extend(enlargement(claim).testable());
@@ -81,10 +71,8 @@ impl<'a> Classifier<'a> {
             }
             ("Bound", _) => match self.unusable_data(key) {
                 Some(problem) => found.insert(0, problem),
-                None => self.checked(format!(
-                    "It is bound to {}. {message}",
-                    value.spec().volume_name()
-                )),
+                None => self
+                    .checked(format!("It is bound to {}. {message}", value.spec().volume_name())),
             },
             (_, "") => found.extend(self.waiting_claim(claim)),
             _ => {
@@ -117,10 +105,8 @@ impl<'a> Classifier<'a> {
     }
 
     pub(super) fn unusable_claim(&self, key: &Key, node: &str) -> Problem {
-        let summary = format!(
-            "The data of claim {} is missing or damaged on node {node}.",
-            key.name
-        );
+        let summary =
+            format!("The data of claim {} is missing or damaged on node {node}.", key.name);
         let restore = points::advice(self.state, key);
         let advice = format!("If it cannot be repaired, stop the claim's pods and {restore}.");
         Problem::new(Cause::VolumeUnavailable, key, "", summary).fix(advice)
@@ -143,21 +129,14 @@ impl<'a> Classifier<'a> {
                 return false;
             }
             let value = workload.to_value();
-            let mut volumes = value
-                .pod(workload.kind())
-                .into_iter()
-                .flat_map(|pod| pod.spec().volumes());
+            let mut volumes =
+                value.pod(workload.kind()).into_iter().flat_map(|pod| pod.spec().volumes());
             volumes.any(|volume| volume.persistent_volume_claim().claim_name() == &*key.name)
         };
-        if let Some(user) = self
-            .templates(&key.namespace)
-            .iter()
-            .find(|one| mounts_it(&one.workload))
+        if let Some(user) =
+            self.templates(&key.namespace).iter().find(|one| mounts_it(&one.workload))
         {
-            self.checked(format!(
-                "It will be bound when {} starts a pod.",
-                user.title()
-            ));
+            self.checked(format!("It will be bound when {} starts a pod.", user.title()));
             return Vec::new();
         }
         let problem = Problem::new(
@@ -186,22 +165,13 @@ impl<'a> Classifier<'a> {
             name => json::name(one) == name,
         });
         related.sort_by_key(|(_, one)| (!is_own(one), volume::claim_ref(one).is_some()));
-        let visible = related
-            .first()
-            .filter(|(one, _)| self.viewer.may_get(one.key()));
+        let visible = related.first().filter(|(one, _)| self.viewer.may_get(one.key()));
         if let Some((object, found)) = visible.filter(|(_, one)| one.status().phase() == "Released")
         {
-            return released(
-                object,
-                found,
-                is_own(found).then(|| rebinding(object)).flatten(),
-            );
+            return released(object, found, is_own(found).then(|| rebinding(object)).flatten());
         }
-        let lacks_class = !class.is_empty()
-            && self
-                .state
-                .get(&Key::cluster(Kind::StorageClass, class))
-                .is_none();
+        let lacks_class =
+            !class.is_empty() && self.state.get(&Key::cluster(Kind::StorageClass, class)).is_none();
         if related.is_empty() && wanted.is_empty() && lacks_class {
             return self.missing_class(key, class);
         }
@@ -255,14 +225,8 @@ impl<'a> Classifier<'a> {
 
 fn offer(found: &PersistentVolume) -> String {
     let spec = found.spec();
-    let terms = terms(
-        volume::capacity(found),
-        spec.access_modes(),
-        spec.storage_class_name(),
-    );
-    let place = volume::node(found)
-        .map(|node| format!(", on node {node}"))
-        .unwrap_or_default();
+    let terms = terms(volume::capacity(found), spec.access_modes(), spec.storage_class_name());
+    let place = volume::node(found).map(|node| format!(", on node {node}")).unwrap_or_default();
     format!("Volume {} has {terms}{place}.", json::name(found))
 }
 
@@ -274,10 +238,7 @@ fn mismatch(claim: &PersistentVolumeClaim, found: &PersistentVolume) -> (&'stati
     {
         ("", "belongs to another claim")
     } else if volume::capacity(found) < volume::request(claim) {
-        (
-            "spec.resources.requests.storage",
-            "is smaller than its request",
-        )
+        ("spec.resources.requests.storage", "is smaller than its request")
     } else if !claim.spec().access_modes().iter().all(has_mode) {
         ("spec.accessModes", "lacks its access mode")
     } else if claim.spec().storage_class_name() != found.spec().storage_class_name() {
@@ -302,16 +263,10 @@ fn released(object: &Object, value: &PersistentVolume, rebinding: Option<Repair>
         "Volume {} keeps the data of the deleted claim {former}, and its claimRef lets no new claim bind it.",
         key.name
     );
-    let reference = if rebinding.is_some() {
-        r#"{"uid":null}"#
-    } else {
-        "null"
-    };
+    let reference = if rebinding.is_some() { r#"{"uid":null}"# } else { "null" };
     let advice = format!(
         r#"To use it with its data: {} --type merge -p '{{"spec":{{"claimRef":{reference}}}}}'"#,
         command("patch", key)
     );
-    Problem::new(Cause::VolumeReleased, key, "spec.claimRef", summary)
-        .fix(advice)
-        .or_try(rebinding)
+    Problem::new(Cause::VolumeReleased, key, "spec.claimRef", summary).fix(advice).or_try(rebinding)
 }

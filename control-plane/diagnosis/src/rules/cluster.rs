@@ -51,17 +51,10 @@ impl Classifier<'_> {
             all.extend(certificates::of_users(state, self.now));
             all.extend(machines::quorum(state, self.observed));
             all.extend(machines::upgrade(self.observed));
-            all.extend(
-                self.observed
-                    .ca_expires
-                    .and_then(|end| certificates::of_ca(end, self.now)),
-            );
+            all.extend(self.observed.ca_expires.and_then(|end| certificates::of_ca(end, self.now)));
             let mut by_object: BTreeMap<Reference, Vec<Finding>> = BTreeMap::new();
             for finding in all {
-                by_object
-                    .entry(finding.object.clone())
-                    .or_default()
-                    .push(finding);
+                by_object.entry(finding.object.clone()).or_default().push(finding);
             }
             by_object
         })
@@ -82,21 +75,14 @@ impl Classifier<'_> {
         if self.viewer.is_admin() {
             found.extend(images::find(self.state).into_iter().map(Problem::from));
             found.extend(
-                self.observed
-                    .server_addresses
-                    .keys()
-                    .flat_map(|name| self.server_machine(name)),
+                self.observed.server_addresses.keys().flat_map(|name| self.server_machine(name)),
             );
         }
         found
     }
 
     pub(crate) fn server(&self, name: &str) -> Vec<Problem> {
-        let address = self
-            .observed
-            .server_addresses
-            .get(name)
-            .map_or("", String::as_str);
+        let address = self.observed.server_addresses.get(name).map_or("", String::as_str);
         let mut found = self.findings_about(&Reference::server(name));
         for problem in &mut found {
             problem.field = Some("--advertise".into());
@@ -122,10 +108,7 @@ impl Classifier<'_> {
             return Vec::new();
         };
         let mut found = Vec::from_iter(machines::disk(Reference::server(name), &health.disks));
-        let node = self
-            .state
-            .get(&Key::cluster(Kind::Node, name))
-            .and_then(Object::node);
+        let node = self.state.get(&Key::cluster(Kind::Node, name)).and_then(Object::node);
         if !node.is_some_and(|view| view.ready) {
             found.extend(self.system(&Reference::server(name), &health));
         }
@@ -135,15 +118,9 @@ impl Classifier<'_> {
     /// How far the clocks of the servers and of some nodes are ahead of the leader's, once for each machine.
     fn skews(&self) -> Vec<(&str, i64)> {
         let servers = self.observed.server_addresses.keys();
-        let is_server = |node: &&Object| {
-            servers
-                .clone()
-                .any(|name| self.observed.shares_machine(name, node))
-        };
-        let nodes = self
-            .state
-            .list(Kind::Node, None)
-            .filter(|node| !is_server(node));
+        let is_server =
+            |node: &&Object| servers.clone().any(|name| self.observed.shares_machine(name, node));
+        let nodes = self.state.list(Kind::Node, None).filter(|node| !is_server(node));
         let of_nodes = nodes.take(CLOCKS_MAX).filter_map(|node| {
             let name = &node.key().name;
             let Answer::Node(health) = self.ask(Inquiry::Node(name.clone()))? else {
@@ -159,9 +136,8 @@ impl Classifier<'_> {
 
     /// The findings about a machine's clock and updates.
     fn system(&self, machine: &Reference, health: &NodeHealth) -> Vec<Finding> {
-        let clock = health
-            .skew_millis
-            .and_then(|skew| machines::clock(machine, skew, &self.skews()));
+        let clock =
+            health.skew_millis.and_then(|skew| machines::clock(machine, skew, &self.skews()));
         let reboot = health.is_reboot_required.then(|| machines::reboot(machine));
         let package = health.is_package_unused.then(|| machines::package(machine));
         clock.into_iter().chain(reboot).chain(package).collect()
@@ -181,11 +157,7 @@ impl Classifier<'_> {
             self.now,
         );
         let is_sound = findings.is_empty();
-        findings.extend(
-            health
-                .iter()
-                .flat_map(|health| self.system(&key.into(), health)),
-        );
+        findings.extend(health.iter().flat_map(|health| self.system(&key.into(), health)));
         let mut found = Vec::from_iter(findings.into_iter().map(Problem::from));
         if is_sound && view.ready {
             self.check_docker(&key.name);
@@ -195,12 +167,7 @@ impl Classifier<'_> {
             let summary = format!("Node {} is cordoned, and takes no new pods.", key.name);
             let problem = Problem::new(Cause::NodeCordoned, key, "spec.unschedulable", summary);
             let uncordon = Edit::of(node).set("/spec/unschedulable", ()).testable();
-            found.push(
-                problem
-                    .info()
-                    .fix(format!("skiff uncordon {}", key.name))
-                    .or_try(uncordon),
-            );
+            found.push(problem.info().fix(format!("skiff uncordon {}", key.name)).or_try(uncordon));
         }
         found.extend(unapproved_gateway(node));
         found
@@ -214,29 +181,15 @@ impl Classifier<'_> {
     }
 
     pub(super) fn panics_on(&self, key: &Key) -> Vec<Problem> {
-        let own = self
-            .observed
-            .panics
-            .iter()
-            .filter(|one| one.key.as_ref() == Some(key));
+        let own = self.observed.panics.iter().filter(|one| one.key.as_ref() == Some(key));
         own.map(|one| self.panic(one)).collect()
     }
 
     fn panic(&self, panicked: &Panicked) -> Problem {
-        let Panicked {
-            controller, count, ..
-        } = panicked;
+        let Panicked { controller, count, .. } = panicked;
         let (object, severity, extent) = match &panicked.key {
-            Some(key) => (
-                key.into(),
-                Severity::Warning,
-                "Only this object is affected",
-            ),
-            None => (
-                Reference::cluster(),
-                Severity::Critical,
-                "Its work is not done",
-            ),
+            Some(key) => (key.into(), Severity::Warning, "Only this object is affected"),
+            None => (Reference::cluster(), Severity::Critical, "Its work is not done"),
         };
         let evidence = format!(
             "The controller {controller} has panicked {count} time(s), and is retried. {extent}."
@@ -245,12 +198,7 @@ impl Classifier<'_> {
         let problem = Problem::from(Finding {
             severity,
             since: Some(panicked.since.rfc3339()),
-            ..warning(
-                Cause::ControllerFailing,
-                object,
-                &evidence,
-                remedy.to_owned(),
-            )
+            ..warning(Cause::ControllerFailing, object, &evidence, remedy.to_owned())
         });
         // The message may quote any object.
         problem.seen_all(self.viewer.is_admin().then(|| panicked.message.clone()))
@@ -271,15 +219,7 @@ pub(super) fn unapproved_gateway(node: &Object) -> Option<Problem> {
         "The gateway on node {name} is not approved, so it has no certificates and gives Ingresses no address."
     );
     let field = format!("metadata.labels.{APPROVED}");
-    let problem = Problem::new(
-        Cause::GatewayNotApproved,
-        &Key::cluster(Kind::Node, name),
-        &field,
-        summary,
-    );
-    Some(
-        problem
-            .info()
-            .fix(format!("skiff label node {name} {APPROVED}=true")),
-    )
+    let problem =
+        Problem::new(Cause::GatewayNotApproved, &Key::cluster(Kind::Node, name), &field, summary);
+    Some(problem.info().fix(format!("skiff label node {name} {APPROVED}=true")))
 }

@@ -72,41 +72,27 @@ impl Pod<'_> {
         // A sidecar is stopped when its pod ends.
         let has_ended = self.object.pod()?.phase.is_terminal();
         let all = Vec::from_iter(
-            self.containers()
-                .filter(|one| !has_ended || one.spec.restart_policy() != "Always"),
+            self.containers().filter(|one| !has_ended || one.spec.restart_policy() != "Always"),
         );
-        let failure = all
-            .iter()
-            .find_map(|one| one.cannot_start().or_else(|| one.exited()));
+        let failure = all.iter().find_map(|one| one.cannot_start().or_else(|| one.exited()));
         failure
             .or_else(|| {
-                Some(
-                    self.delayed_by(
-                        all.iter()
-                            .filter_map(Container::unready)
-                            .min_by_key(|one| one.severity)?,
-                    ),
-                )
+                Some(self.delayed_by(
+                    all.iter().filter_map(Container::unready).min_by_key(|one| one.severity)?,
+                ))
             })
             .or_else(|| self.lingering(&all))
     }
 
     /// The problems of a pod whose containers all run and are ready.
     pub(super) fn impaired_containers(&self) -> Vec<Problem> {
-        let running = self
-            .containers()
-            .filter(|one| one.running_since().is_some());
-        running
-            .flat_map(|one| one.impaired())
-            .chain(self.denied())
-            .collect()
+        let running = self.containers().filter(|one| one.running_since().is_some());
+        running.flat_map(|one| one.impaired()).chain(self.denied()).collect()
     }
 
     /// Explains `symptom`, a failure that clients see although the pod is ready.
     pub(super) fn misbehaving(&self, symptom: Problem) -> Problem {
-        let running = self
-            .containers()
-            .filter(|one| one.running_since().is_some());
+        let running = self.containers().filter(|one| one.running_since().is_some());
         let all = running.map(|one| (one.output(Run::LastMinute), one));
         // The first container is usually the application.
         let Some((output, container)) = all.min_by_key(|(output, _)| !output.has_error()) else {
@@ -114,18 +100,12 @@ impl Pod<'_> {
         };
         let cause = container.explain(&output).or_else(|| container.limited());
         let local = || self.containers().find_map(|one| one.local_address());
-        conclude(
-            symptom,
-            cause.or_else(|| container.changed()).or_else(local),
-            &output,
-        )
+        conclude(symptom, cause.or_else(|| container.changed()).or_else(local), &output)
     }
 
     /// A pod that is meant to end, in which a helper outlives the first container.
     fn lingering(&self, all: &[Container<'_>]) -> Option<Problem> {
-        let mut ordinary = all
-            .iter()
-            .filter(|one| one.pointer.starts_with("/spec/containers"));
+        let mut ordinary = all.iter().filter(|one| one.pointer.starts_with("/spec/containers"));
         let (done, at) = ordinary
             .clone()
             .find_map(|one| Some((one, one.status.state().terminated().finished_at()?)))?;
@@ -139,9 +119,8 @@ impl Pod<'_> {
             done.name
         );
         let is_helper = done.pointer.ends_with("/0") || running.spec.has_ports();
-        let problem = running
-            .at(Cause::JobStuck, "", &what)
-            .info_if(!is_helper || waited < 2 * PATIENCE);
+        let problem =
+            running.at(Cause::JobStuck, "", &what).info_if(!is_helper || waited < 2 * PATIENCE);
         Some(problem.fix(
             self.advise("If it is a sidecar, move it to initContainers with restartPolicy Always"),
         ))
@@ -186,11 +165,7 @@ impl Container<'_> {
 
     /// A sentence that starts with the container's name.
     fn sentence(&self, what: &str) -> String {
-        let role = if self.is_init {
-            "Init container"
-        } else {
-            "Container"
-        };
+        let role = if self.is_init { "Init container" } else { "Container" };
         format!("{role} {} {what}.", self.name)
     }
 
@@ -221,12 +196,7 @@ impl Container<'_> {
 
     /// Its output, without the errors that a ready pod of another version prints too.
     fn output(&self, run: Run) -> Output {
-        let Pod {
-            rules,
-            object,
-            source,
-            ..
-        } = self.pod;
+        let Pod { rules, object, source, .. } = self.pod;
         let Some(output) = rules.output(object, self.name, run) else {
             if run != Run::LastMinute {
                 rules.unchecked(format!(
@@ -243,10 +213,7 @@ impl Container<'_> {
         };
         let is_compared = output.has_error() && run != Run::LastMinute;
         let former = is_compared.then(|| owners::pods(rules.state, source).into_iter().find(works));
-        match former
-            .flatten()
-            .and_then(|pod| rules.output(pod, self.name, Run::Newest))
-        {
+        match former.flatten().and_then(|pod| rules.output(pod, self.name, Run::Newest)) {
             Some(working) => output.without(&working),
             None => output,
         }
@@ -273,8 +240,7 @@ impl Container<'_> {
     }
 
     fn faults(&self) -> impl Iterator<Item = (Fault, &Event)> {
-        self.events()
-            .filter_map(|event| Some((Fault::of(event)?, event)))
+        self.events().filter_map(|event| Some((Fault::of(event)?, event)))
     }
 
     /// A symptom whose evidence continues the sentence "Container NAME of pod NAME".
@@ -289,11 +255,7 @@ impl Container<'_> {
     }
 
     fn logs_command(&self) -> String {
-        format!(
-            "{} -c {}",
-            command("logs", self.pod.object.key()),
-            self.name
-        )
+        format!("{} -c {}", command("logs", self.pod.object.key()), self.name)
     }
 
     /// What explains the last error: a fact, or else a guess.
@@ -301,10 +263,7 @@ impl Container<'_> {
         // Asks for the container's facts in the same round as for its output.
         self.environment();
         let is_unrelated = output.has_error() && !output.has(Complaint::Forbidden);
-        let denied = self
-            .pod
-            .denied()
-            .map(|one| if is_unrelated { one.guessed() } else { one });
+        let denied = self.pod.denied().map(|one| if is_unrelated { one.guessed() } else { one });
         // A value with a defect also explains the missing file or host that it names.
         let found = self.malformed_value(output).into_iter();
         let rules = [
@@ -322,14 +281,11 @@ impl Container<'_> {
             Self::rejected_value,
         ];
         let found = found.chain(rules.into_iter().filter_map(|rule| rule(self, output)));
-        found
-            .chain(denied)
-            .min_by_key(|one| one.grade == Grade::Guessed)
+        found.chain(denied).min_by_key(|one| one.grade == Grade::Guessed)
     }
 
     fn observed_cause(&self, output: &Output) -> Option<Problem> {
-        self.explain(output)
-            .filter(|one| one.grade != Grade::Guessed && !one.is_passing())
+        self.explain(output).filter(|one| one.grade != Grade::Guessed && !one.is_passing())
     }
 
     /// The problems of a container that is ready. Its errors are one only with an observed cause.
@@ -346,11 +302,7 @@ impl Container<'_> {
         if let Some(error) = output.quote.first().filter(|_| is_stuck && cause.is_none()) {
             self.pod.rules.note_repeated_error(self.pod.source, error);
         }
-        let found = [
-            self.limited(),
-            self.stale(),
-            cause.or_else(|| self.broken_address()),
-        ];
+        let found = [self.limited(), self.stale(), cause.or_else(|| self.broken_address())];
         found.into_iter().flatten().collect()
     }
 }

@@ -31,9 +31,7 @@ impl<'a> Classifier<'a> {
         {
             let summary = "The pod was deleted to make room for a pod of higher priority.";
             let problem = Problem::new(Cause::Preempted, key, "spec.priorityClassName", summary);
-            return problem
-                .seen(self.preemption(&event))
-                .fix("Add a node, or raise its priority.");
+            return problem.seen(self.preemption(&event)).fix("Add a node, or raise its priority.");
         }
         let object = Reference::from(key);
         match self.deletion_of(key) {
@@ -42,14 +40,9 @@ impl<'a> Classifier<'a> {
                     Problem::new(Cause::Deleted, key, "", format!("{object} was deleted."));
                 problem.fix(format!("Bring it back: {}", self.way_back(&change)))
             }
-            None => Problem::new(
-                Cause::NotFound,
-                key,
-                "",
-                format!("{object} does not exist."),
-            )
-            .perhaps(self.namesakes(key))
-            .fix("Check its name and namespace, or create it."),
+            None => Problem::new(Cause::NotFound, key, "", format!("{object} does not exist."))
+                .perhaps(self.namesakes(key))
+                .fix("Check its name and namespace, or create it."),
         }
     }
 
@@ -62,11 +55,7 @@ impl<'a> Classifier<'a> {
     /// A guess at what was meant in place of a missing object. It never becomes a fix: the other object may be another
     /// application's Secret, data or private Service.
     pub(super) fn namesakes(&self, missing: &Key) -> Option<String> {
-        let Key {
-            kind,
-            namespace,
-            name,
-        } = missing;
+        let Key { kind, namespace, name } = missing;
         let title = kind.info().name;
         if let Some(name) = intended(name, self.names(*kind, namespace)) {
             return Some(format!("The {title} {name} is meant."));
@@ -76,10 +65,7 @@ impl<'a> Classifier<'a> {
             !namespace.is_empty() && self.get(&Key::new(*kind, other, name)).is_some()
         });
         others.first()?;
-        Some(format!(
-            "A {title} of that name in another namespace is meant: {}.",
-            listed(others)
-        ))
+        Some(format!("A {title} of that name in another namespace is meant: {}.", listed(others)))
     }
 
     /// The message of a `Preempted` Event, with the other pod's name for its UID if the user may read that pod.
@@ -106,9 +92,7 @@ impl<'a> Classifier<'a> {
             None if key.kind == Kind::PersistentVolumeClaim => self.users_of(key),
             None => self.state.owned_by(&object.meta().uid).collect(),
         };
-        let awaited = awaited
-            .into_iter()
-            .filter(|one| one.meta().deletion.is_some());
+        let awaited = awaited.into_iter().filter(|one| one.meta().deletion.is_some());
         found.extend(awaited.take(AWAITED_MAX).flat_map(|one| self.follow(one)));
         found.extend(self.claim_in_use(object));
         if found.is_empty() {
@@ -118,25 +102,14 @@ impl<'a> Classifier<'a> {
     }
 
     fn claim_in_use(&self, claim: &Object) -> Option<Problem> {
-        claim
-            .meta()
-            .finalizers
-            .iter()
-            .find(|one| ***one == *CLAIM_PROTECTION)?;
-        let pod = self
-            .users_of(claim.key())
-            .into_iter()
-            .find(|pod| pod.meta().deletion.is_none())?;
+        claim.meta().finalizers.iter().find(|one| ***one == *CLAIM_PROTECTION)?;
+        let pod =
+            self.users_of(claim.key()).into_iter().find(|pod| pod.meta().deletion.is_none())?;
         let summary = format!(
             "The claim is being deleted, which waits while pod {} uses it.",
             pod.key().name
         );
-        let problem = Problem::new(
-            Cause::ClaimInUse,
-            claim.key(),
-            "metadata.finalizers",
-            summary,
-        );
+        let problem = Problem::new(Cause::ClaimInUse, claim.key(), "metadata.finalizers", summary);
         Some(problem.below(pod.key()).fix("The claim is removed when that pod stops. If you still need its data, back it up first with `skiff volume backup`."))
     }
 
@@ -152,31 +125,21 @@ impl<'a> Classifier<'a> {
             return self.long_grace(object, due);
         }
         if meta.finalizers.is_empty() || self.now < due {
-            let conditions = value
-                .status()
-                .conditions()
-                .iter()
-                .filter(|one| one.status() == "True");
+            let conditions =
+                value.status().conditions().iter().filter(|one| one.status() == "True");
             let advice = match is_in_time {
                 true => "Wait for its grace period to end.",
                 false => {
                     "The deletion is overdue. For a pod, check Docker and the agent's log on its node."
                 }
             };
-            return Problem::new(
-                Cause::Terminating,
-                key,
-                "",
-                format!("{name} is being deleted."),
-            )
-            .seen_all(conditions.map(|one| one.message().to_owned()))
-            .info_if(is_in_time)
-            .fix(advice);
+            return Problem::new(Cause::Terminating, key, "", format!("{name} is being deleted."))
+                .seen_all(conditions.map(|one| one.message().to_owned()))
+                .info_if(is_in_time)
+                .fix(advice);
         }
-        let summary = format!(
-            "The deletion of {name} waits for the finalizer {}.",
-            listed(&meta.finalizers)
-        );
+        let summary =
+            format!("The deletion of {name} waits for the finalizer {}.", listed(&meta.finalizers));
         let skip = format!(
             r#"{} --type merge -p '{{"metadata":{{"finalizers":null}}}}'"#,
             command("patch", key)
@@ -201,14 +164,9 @@ impl<'a> Classifier<'a> {
         let key = object.key();
         let meta = object.meta();
         let name = Reference::from(key);
-        let source = self
-            .get(owners::top(self.state, object).key())
-            .unwrap_or(object)
-            .key();
-        let field = field_of(&format!(
-            "{}/spec/terminationGracePeriodSeconds",
-            template_of(source.kind)
-        ));
+        let source = self.get(owners::top(self.state, object).key()).unwrap_or(object).key();
+        let field =
+            field_of(&format!("{}/spec/terminationGracePeriodSeconds", template_of(source.kind)));
         let summary = format!(
             "{name} has not stopped, and its grace period lasts another {}.",
             human(due.since(self.now))
@@ -217,9 +175,7 @@ impl<'a> Classifier<'a> {
             "Make it exit on SIGTERM, and check its preStop hook. To end it now: {} --grace-period 1",
             command("delete", key)
         );
-        let began = meta
-            .deletion
-            .map_or(due, |deletion| due.before(deletion.grace));
+        let began = meta.deletion.map_or(due, |deletion| due.before(deletion.grace));
         Problem::new(Cause::Terminating, source, &field, summary)
             .info_if(self.now.since(began) < DELETION_MAX)
             .fix(advice)

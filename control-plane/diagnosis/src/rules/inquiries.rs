@@ -14,14 +14,10 @@ use crate::output::Output;
 impl Classifier<'_> {
     /// The answer to an inquiry. If it has not been made yet, the current object is examined again afterwards.
     pub(super) fn ask(&self, inquiry: Inquiry) -> Option<Answer> {
-        let is_costly = matches!(
-            inquiry,
-            Inquiry::Log(..) | Inquiry::Container(..) | Inquiry::Changes(_)
-        );
+        let is_costly =
+            matches!(inquiry, Inquiry::Log(..) | Inquiry::Container(..) | Inquiry::Changes(_));
         if (is_costly && self.purpose == Purpose::LargeSurvey)
-            || inquiry
-                .node()
-                .is_some_and(|node| !is_ready(self.state, node))
+            || inquiry.node().is_some_and(|node| !is_ready(self.state, node))
         {
             return None;
         }
@@ -41,9 +37,7 @@ impl Classifier<'_> {
     pub(super) fn inquire(&self) {
         let (ids, inquiries): (Vec<String>, Vec<Inquiry>) = self.wanted.take().into_iter().unzip();
         let answers = self.observer.answer(&inquiries);
-        self.answers
-            .borrow_mut()
-            .extend(ids.into_iter().zip(answers));
+        self.answers.borrow_mut().extend(ids.into_iter().zip(answers));
     }
 
     /// Asks all machines at once, which spares a survey a round.
@@ -53,16 +47,9 @@ impl Classifier<'_> {
             .list(Kind::Node, None)
             .filter(|one| one.node().is_some_and(|view| view.ready));
         let nodes = nodes.map(|node| Inquiry::Node(Arc::clone(&node.key().name)));
-        let servers = self
-            .observed
-            .server_addresses
-            .keys()
-            .cloned()
-            .map(Inquiry::Server);
+        let servers = self.observed.server_addresses.keys().cloned().map(Inquiry::Server);
         let all = nodes.chain(servers).chain([Inquiry::Denials]);
-        self.wanted
-            .borrow_mut()
-            .extend(all.map(|one| (one.id(), one)));
+        self.wanted.borrow_mut().extend(all.map(|one| (one.id(), one)));
         self.inquire();
     }
 
@@ -93,9 +80,7 @@ impl Classifier<'_> {
 
     pub(super) fn docker_unchecked(&self, node: &str) {
         if self.purpose != Purpose::LargeSurvey {
-            self.unchecked(format!(
-                "the containers on node {node}: its Docker did not answer"
-            ));
+            self.unchecked(format!("the containers on node {node}: its Docker did not answer"));
         }
     }
 

@@ -58,11 +58,7 @@ impl Classifier<'_> {
                 found.extend(self.effects_of(key));
             }
             Kind::ConfigMap
-                if object
-                    .meta()
-                    .labels
-                    .get(skiff_engine::policy::release::LABEL)
-                    .is_some() => {}
+                if object.meta().labels.get(skiff_engine::policy::release::LABEL).is_some() => {}
             Kind::Secret
             | Kind::ConfigMap
             | Kind::ServiceAccount
@@ -87,10 +83,7 @@ impl Classifier<'_> {
         }
         let templates = self.templates(&key.namespace);
         let routes = [Kind::Service, Kind::Ingress].map(|kind| self.list(kind, &key.namespace));
-        let all = templates
-            .iter()
-            .map(|one| &one.workload)
-            .chain(routes.into_iter().flatten());
+        let all = templates.iter().map(|one| &one.workload).chain(routes.into_iter().flatten());
         let users = all.filter(|one| {
             !matches!(key.kind, Kind::Secret | Kind::ConfigMap) || may_contain(one, &key.name)
         });
@@ -103,12 +96,8 @@ impl Classifier<'_> {
     }
 
     fn by_status(&self, object: &Object, value: &Value) -> Vec<Problem> {
-        const PARTS: [Kind; 4] = [
-            Kind::Pod,
-            Kind::Service,
-            Kind::Ingress,
-            Kind::PersistentVolumeClaim,
-        ];
+        const PARTS: [Kind; 4] =
+            [Kind::Pod, Kind::Service, Kind::Ingress, Kind::PersistentVolumeClaim];
         let owned = self.state.owned_by(&object.meta().uid);
         let parts = Vec::from_iter(
             owned.filter(|one| WORKLOADS.contains(&one.kind()) || PARTS.contains(&one.kind())),
@@ -138,18 +127,15 @@ impl Classifier<'_> {
     pub(super) fn conditions(&self, object: &Object, value: &Value) -> Option<Problem> {
         let status = Pod::of(value).status();
         let (summary, report) = match bad_condition(status) {
-            Some(found) => (
-                format!("Its condition {} is {}.", found.type_(), found.status()),
-                found,
-            ),
+            Some(found) => {
+                (format!("Its condition {} is {}.", found.type_(), found.status()), found)
+            }
             None if status.phase() == "Failed" => {
                 ("It has failed.".to_owned(), Condition::of(status))
             }
             None => return None,
         };
-        let since = report
-            .last_transition_time()
-            .unwrap_or(object.meta().created);
+        let since = report.last_transition_time().unwrap_or(object.meta().created);
         let advice = format!(
             "Correct what the message names. For its Events: {}",
             command("describe", object.key())
@@ -173,12 +159,7 @@ impl Classifier<'_> {
             return None;
         }
         let summary = format!("No pod has the labels {selector}, so it has no effect.");
-        let problem = Problem::new(
-            Cause::SelectorMatchesNothing,
-            key,
-            &field_of(pointer),
-            summary,
-        );
+        let problem = Problem::new(Cause::SelectorMatchesNothing, key, &field_of(pointer), summary);
         Some(self.with_near_labels(problem, key, &format!("{pointer}/matchLabels")))
     }
 
@@ -186,9 +167,7 @@ impl Classifier<'_> {
         let [allowed, expected, needed] = ["disruptionsAllowed", "expectedPods", "desiredHealthy"]
             .map(|field| int(&value.status()[field], ""));
         if allowed > 0 || expected == 0 {
-            self.checked(format!(
-                "It allows {allowed} of its {expected} pod(s) to be evicted."
-            ));
+            self.checked(format!("It allows {allowed} of its {expected} pod(s) to be evicted."));
             return None;
         }
         let selector = LabelSelector::from_json(value.spec().selector()).ok()?;
@@ -196,9 +175,8 @@ impl Classifier<'_> {
         if needed < expected {
             return self.sample(pods.into_iter()).into_iter().next();
         }
-        let mut nodes = pods
-            .iter()
-            .filter_map(|pod| find_node(self.state, pod.pod()?.node.as_ref()?)?.node());
+        let mut nodes =
+            pods.iter().filter_map(|pod| find_node(self.state, pod.pod()?.node.as_ref()?)?.node());
         let field = if !value.spec().has_min_available() {
             "spec.maxUnavailable"
         } else {
@@ -210,10 +188,7 @@ impl Classifier<'_> {
         );
         let problem = Problem::new(Cause::EvictionBlocked, key, field, summary)
             .info_if(needed == expected && !nodes.any(|node| node.unschedulable));
-        Some(problem.fix(edit(
-            "Add a replica, or allow one pod to be unavailable",
-            key,
-        )))
+        Some(problem.fix(edit("Add a replica, or allow one pod to be unavailable", key)))
     }
 
     /// Checks the backends of all webhooks, or of one that is known to fail.
@@ -242,15 +217,11 @@ impl Classifier<'_> {
                 summary,
             )
             .info_if(hook.failure_policy() == "Ignore")
-            .fix(format!(
-                "Repair its backend, or remove it: {}",
-                command("delete", key)
-            ))
+            .fix(format!("Repair its backend, or remove it: {}", command("delete", key)))
         };
         let reference = hook.client_config().service();
-        let service = reference
-            .name_opt()
-            .map(|name| Key::new(Kind::Service, reference.namespace(), name));
+        let service =
+            reference.name_opt().map(|name| Key::new(Kind::Service, reference.namespace(), name));
         if let Some(service) = service.as_ref().filter(|key| self.is_missing(key)) {
             let summary = format!(
                 "The webhook {name} has no backend: {} does not exist.",
@@ -267,9 +238,7 @@ impl Classifier<'_> {
         let found = behind
             .or_else(|| failing.map(|_| own("", format!("The webhook {name} cannot be called."))));
         if found.is_none() && reference.is_object() {
-            self.checked(format!(
-                "The Service of the webhook {name} has a ready pod."
-            ));
+            self.checked(format!("The Service of the webhook {name} has a ready pod."));
         }
         found
     }
@@ -285,10 +254,7 @@ pub(super) fn reports_trouble(status: &Value) -> bool {
 /// The conditions of the object itself, and those of a route's `parents`.
 fn all_conditions(status: &PodStatus) -> impl Iterator<Item = &Condition> {
     let parents = PodStatus::all(items(status, "/parents"));
-    [status]
-        .into_iter()
-        .chain(parents)
-        .flat_map(PodStatus::conditions)
+    [status].into_iter().chain(parents).flat_map(PodStatus::conditions)
 }
 
 fn bad_condition(status: &PodStatus) -> Option<&Condition> {

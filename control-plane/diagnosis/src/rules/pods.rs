@@ -56,9 +56,7 @@ impl Classifier<'_> {
     pub(super) fn open_as<'p>(&'p self, object: &'p Object, mut value: Value) -> Pod<'p> {
         // No rule may blame or edit a volume that the user has not written.
         token_volume::remove(&mut value);
-        let source = self
-            .get(owners::top(self.state, object).key())
-            .unwrap_or(object);
+        let source = self.get(owners::top(self.state, object).key()).unwrap_or(object);
         Pod {
             rules: self,
             object,
@@ -160,10 +158,8 @@ impl Classifier<'_> {
             return Vec::new();
         };
         let key = Key::cluster(Kind::Node, node);
-        if let Some(mut found) = self
-            .get(&key)
-            .map(|node| self.follow(node))
-            .filter(|found| !found.is_empty())
+        if let Some(mut found) =
+            self.get(&key).map(|node| self.follow(node)).filter(|found| !found.is_empty())
         {
             // A survey reaches the claims by itself.
             if self.purpose == Purpose::Question {
@@ -177,12 +173,8 @@ impl Classifier<'_> {
         } else {
             "is not ready"
         };
-        let problem = Problem::new(
-            Cause::NodeNotReady,
-            &key,
-            "",
-            format!("The pod's node {node} {state}."),
-        );
+        let problem =
+            Problem::new(Cause::NodeNotReady, &key, "", format!("The pod's node {node} {state}."));
         vec![problem.fix("Have the node repaired, or run the pod on another node.")]
     }
 }
@@ -198,11 +190,7 @@ impl Pod<'_> {
     }
 
     pub(super) const fn reader(&self) -> Reader<'_> {
-        Reader {
-            state: self.rules.state,
-            viewer: self.rules.viewer,
-            pod: &self.value,
-        }
+        Reader { state: self.rules.state, viewer: self.rules.viewer, pod: &self.value }
     }
 
     /// Newest first.
@@ -212,15 +200,11 @@ impl Pod<'_> {
 
     /// The coded Events, newest first.
     pub(super) fn faults(&self) -> impl Iterator<Item = (Fault, &Event)> {
-        self.events()
-            .iter()
-            .filter_map(|event| Some((Fault::of(event)?, event)))
+        self.events().iter().filter_map(|event| Some((Fault::of(event)?, event)))
     }
 
     fn claims(&self) -> Vec<Problem> {
-        let claims = claims_of(self.object)
-            .into_iter()
-            .filter_map(|key| self.rules.get(&key));
+        let claims = claims_of(self.object).into_iter().filter_map(|key| self.rules.get(&key));
         claims.flat_map(|claim| self.rules.follow(claim)).collect()
     }
 
@@ -236,18 +220,14 @@ impl Pod<'_> {
             Cause::BackupFailed,
             Cause::BackupOverdue,
         ];
-        self.claims()
-            .into_iter()
-            .filter(|one| !HARMLESS.contains(&one.cause))
-            .collect()
+        self.claims().into_iter().filter(|one| !HARMLESS.contains(&one.cause)).collect()
     }
 
     fn rejected(&self, rejection: Rejection) -> Problem {
         let (field, advice) = match rejection {
-            Rejection::Sysctl => (
-                "/spec/securityContext/sysctls",
-                "Allow the sysctl on the nodes, or remove it",
-            ),
+            Rejection::Sysctl => {
+                ("/spec/securityContext/sysctls", "Allow the sysctl on the nodes, or remove it")
+            }
             Rejection::AppArmor => ("", "Enable AppArmor on the nodes, or remove the profile"),
             Rejection::OperatingSystem => {
                 ("/spec/os", "Use an image for Linux, and remove the field")
@@ -260,9 +240,8 @@ impl Pod<'_> {
     }
 
     fn evicted(&self) -> Problem {
-        if let Some((Fault::Shortage { resource }, _)) = self
-            .faults()
-            .find(|(fault, _)| matches!(fault, Fault::Shortage { .. }))
+        if let Some((Fault::Shortage { resource }, _)) =
+            self.faults().find(|(fault, _)| matches!(fault, Fault::Shortage { .. }))
         {
             let summary = format!("The pod was evicted, because it used up its node's {resource}.");
             let advice = format!("Use less, or set resources.requests.{resource} to what it needs");
@@ -273,11 +252,7 @@ impl Pod<'_> {
         }
         let reason = self.value.status().reason();
         let limit = self.faults().find_map(|(fault, _)| {
-            if let Fault::StorageLimit(limit) = fault {
-                self.storage_limit(&limit)
-            } else {
-                None
-            }
+            if let Fault::StorageLimit(limit) = fault { self.storage_limit(&limit) } else { None }
         });
         let problem = match limit {
             Some((cause, pointer, what)) => {
@@ -294,11 +269,7 @@ impl Pod<'_> {
                 "/spec/activeDeadlineSeconds",
                 "The pod ran past its deadline.",
             ),
-            None => self.at(
-                Cause::PodFailed,
-                "",
-                format!("The pod has failed: {reason}."),
-            ),
+            None => self.at(Cause::PodFailed, "", format!("The pod has failed: {reason}.")),
         };
         problem
             .seen(self.value.status().message())
@@ -323,11 +294,7 @@ impl Pod<'_> {
         let pointer = own
             .map(|one| one + "/resources/limits/ephemeral-storage")
             .find(|one| at(&self.value, one).is_string())?;
-        Some((
-            Cause::PodFailed,
-            pointer,
-            "its ephemeral-storage limit".to_owned(),
-        ))
+        Some((Cause::PodFailed, pointer, "its ephemeral-storage limit".to_owned()))
     }
 
     /// The remaining reasons, when no container is failing.
@@ -344,9 +311,7 @@ impl Pod<'_> {
             .copied()
             .flatten()
             .map(|one| ContainerStatus::of(one).state().waiting().message());
-        let message = messages
-            .find(|one| !one.is_empty())
-            .unwrap_or(latest.message());
+        let message = messages.find(|one| !one.is_empty()).unwrap_or(latest.message());
         let is_pending = self.value.status().phase() != "Running";
         let waited = self.rules.now.since(self.unready_since());
         let describe = format!("See its Events: {}", command("describe", self.object.key()));
@@ -367,17 +332,12 @@ impl Pod<'_> {
             && !["FailedScheduling", "WaitingForPredecessor"].contains(&latest.reason())
             && is_pending
         {
-            self.at(Cause::CannotStart, "", "The node cannot start the pod.")
-                .fix(describe)
+            self.at(Cause::CannotStart, "", "The node cannot start the pod.").fix(describe)
         } else if waited > STARTUP_MAX {
             self.at(
                 Cause::CannotStart,
                 "",
-                format!(
-                    "Pod {} has not become ready in {}.",
-                    self.name(),
-                    human(waited)
-                ),
+                format!("Pod {} has not become ready in {}.", self.name(), human(waited)),
             )
             .fix(describe)
         } else {
@@ -388,9 +348,7 @@ impl Pod<'_> {
 
     pub(super) fn starting(&self) -> Problem {
         let summary = format!("Pod {} is still starting.", self.name());
-        Problem::new(Cause::Starting, self.source.key(), "", summary)
-            .info()
-            .fix("Wait a moment.")
+        Problem::new(Cause::Starting, self.source.key(), "", summary).info().fix("Wait a moment.")
     }
 
     fn closed_gate(&self) -> Option<Problem> {
@@ -427,9 +385,7 @@ impl Pod<'_> {
             && let Some(claim) = skiff_api::volume::claim_name(&self.value, spec)
         {
             let key = self.key_of(Kind::PersistentVolumeClaim, &claim);
-            return self
-                .rules
-                .unusable_claim(&key, self.value.spec().node_name());
+            return self.rules.unusable_claim(&key, self.value.spec().node_name());
         }
         let summary = match (spec.name_opt(), spec.host_path().path_opt()) {
             (_, Some(path)) => format!(

@@ -26,10 +26,7 @@ fn role_of(binding: &Key, value: &RoleBinding) -> Key {
 }
 
 fn accounts_of(binding: &Key, value: &RoleBinding) -> Vec<Key> {
-    let accounts = value
-        .subjects()
-        .iter()
-        .filter(|one| one.kind() == "ServiceAccount");
+    let accounts = value.subjects().iter().filter(|one| one.kind() == "ServiceAccount");
     accounts
         .map(|one| {
             Key::new(
@@ -48,10 +45,8 @@ impl Classifier<'_> {
         let accounts = accounts_of(key, value);
         let lacks_all = accounts.len() == value.subjects().len()
             && accounts.iter().all(|one| self.is_missing(one));
-        let missing = self
-            .is_missing(&role)
-            .then_some(&role)
-            .or(accounts.first().filter(|_| lacks_all));
+        let missing =
+            self.is_missing(&role).then_some(&role).or(accounts.first().filter(|_| lacks_all));
         let Some(missing) = missing else {
             self.checked("Its role exists.");
             return None;
@@ -75,10 +70,7 @@ impl Classifier<'_> {
         let title = Reference::from(binding.key());
         let accounts = accounts_of(binding.key(), &value);
         let role = role_of(binding.key(), &value);
-        let content = self
-            .get(&role)
-            .map(Object::parse::<Role>)
-            .unwrap_or_default();
+        let content = self.get(&role).map(Object::parse::<Role>).unwrap_or_default();
         let rule = content
             .rules()
             .iter()
@@ -103,10 +95,9 @@ impl Classifier<'_> {
         let why = match rule {
             _ if self.is_missing(&role) => "does not exist".to_owned(),
             None => format!("has no rule for {resource}"),
-            Some(rule) if !has(rule, "/apiGroups", group) => format!(
-                "names the API groups {} instead of {group:?}",
-                rule.api_groups()
-            ),
+            Some(rule) if !has(rule, "/apiGroups", group) => {
+                format!("names the API groups {} instead of {group:?}", rule.api_groups())
+            }
             Some(rule) if !has(rule, "/verbs", verb) => format!("lacks the verb {verb}"),
             Some(_) if !["", namespace].contains(&&*binding.key().namespace) => {
                 format!("a RoleBinding grants only in {}", binding.key().namespace)
@@ -116,10 +107,7 @@ impl Classifier<'_> {
             }
             Some(rule) => format!("has only the rule {rule}"),
         };
-        Some(format!(
-            "{title} gives it {}, which {why}.",
-            Reference::from(&role)
-        ))
+        Some(format!("{title} gives it {}, which {why}.", Reference::from(&role)))
     }
 }
 
@@ -127,29 +115,13 @@ impl Pod<'_> {
     /// A recent API request of this pod that its ServiceAccount still may not make.
     pub(super) fn denied(&self) -> Option<Problem> {
         let rules = self.rules;
-        let all = rules
-            .viewer
-            .may("get", self.object.key(), "log")
-            .then(|| rules.denials())?;
-        let denial = all
-            .iter()
-            .find(|one| one.pod == self.object.meta().uid.as_str())?;
+        let all = rules.viewer.may("get", self.object.key(), "log").then(|| rules.denials())?;
+        let denial = all.iter().find(|one| one.pod == self.object.meta().uid.as_str())?;
         let [verb, group, resource, subresource, namespace, name] = &denial.request;
         let name = Some(name.as_str()).filter(|name| !name.is_empty());
-        let action = Action {
-            subresource,
-            ..Action::new(verb, group, resource, name)
-        };
-        let who = Subject {
-            user: &denial.user,
-            groups: &denial.groups,
-        };
-        if rules
-            .state
-            .policy()
-            .allows(who, namespace, &action)
-            .is_some()
-        {
+        let action = Action { subresource, ..Action::new(verb, group, resource, name) };
+        let who = Subject { user: &denial.user, groups: &denial.groups };
+        if rules.state.policy().allows(who, namespace, &action).is_some() {
             return None;
         }
         let account = self.key_of(Kind::ServiceAccount, denial.user.rsplit(':').next()?);
@@ -159,24 +131,14 @@ impl Pod<'_> {
             _ => (format!("in the namespace {namespace}"), "Role"),
         };
         let misses = self.near_misses(&account, denial);
-        let summary = format!(
-            "ServiceAccount {} may not {verb} {resource} {scope}.",
-            account.name
-        );
+        let summary = format!("ServiceAccount {} may not {verb} {resource} {scope}.", account.name);
         let advice = format!(
             "Bind it to a {role} with the rule {{apiGroups: [\"{group}\"], resources: [{resource}], verbs: [{verb}]}}."
         );
-        let problem = self
-            .at(
-                Cause::ServiceAccountDenied,
-                "/spec/serviceAccountName",
-                summary,
-            )
-            .fix(advice);
-        let problem = problem.seen(format!(
-            "The API has denied this request of pod {}.",
-            self.name()
-        ));
+        let problem =
+            self.at(Cause::ServiceAccountDenied, "/spec/serviceAccountName", summary).fix(advice);
+        let problem =
+            problem.seen(format!("The API has denied this request of pod {}.", self.name()));
         Some(problem.seen_all(misses).involving(&account).below(&account))
     }
 
@@ -186,10 +148,8 @@ impl Pod<'_> {
             rules.list(Kind::RoleBinding, &account.namespace),
             rules.list(Kind::ClusterRoleBinding, ""),
         ];
-        let misses = bindings
-            .iter()
-            .flatten()
-            .filter_map(|one| rules.near_miss(one, account, denial));
+        let misses =
+            bindings.iter().flatten().filter_map(|one| rules.near_miss(one, account, denial));
         misses.take(BINDINGS_SHOWN).collect()
     }
 }

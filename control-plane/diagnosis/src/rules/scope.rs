@@ -36,12 +36,8 @@ pub(crate) struct Scope<'a> {
 
 /// Whether a pod's summary shows that it is not ready, or that a container has exited recently.
 pub(crate) fn is_suspect(pod: &Object, now: Millis) -> bool {
-    let has_exited = || {
-        pod.last_exit()
-            .is_some_and(|at| now.since(at) < RECOVERED_AFTER)
-    };
-    pod.pod()
-        .is_some_and(|view| view.phase != Phase::Succeeded && (!view.ready || has_exited()))
+    let has_exited = || pod.last_exit().is_some_and(|at| now.since(at) < RECOVERED_AFTER);
+    pod.pod().is_some_and(|view| view.phase != Phase::Succeeded && (!view.ready || has_exited()))
 }
 
 /// Each survey asks this of every Service's slices, so the answer is kept.
@@ -64,10 +60,7 @@ fn is_required(state: &State, object: &Object) -> Option<bool> {
         kind if WORKLOADS.contains(&kind) && owners::parent(state, object).is_some() => None,
         Kind::Deployment => {
             let status = object.parse_status::<WorkloadStatus>();
-            let has_failure = status
-                .conditions()
-                .iter()
-                .any(|one| one.status() == "False");
+            let has_failure = status.conditions().iter().any(|one| one.status() == "False");
             Some(status.has_unavailable_replicas() || has_failure)
         }
         Kind::Job => (!object.has_condition("Complete")).then_some(true),
@@ -91,9 +84,7 @@ fn is_required(state: &State, object: &Object) -> Option<bool> {
         | Kind::MutatingWebhookConfiguration => Some(true),
         kind if kind.is_custom() => {
             let status = may_contain(object, "status").then(|| object.status())?;
-            status
-                .is_object()
-                .then(|| super::objects::reports_trouble(&status))
+            status.is_object().then(|| super::objects::reports_trouble(&status))
         }
         kind => WORKLOADS.contains(&kind).then_some(true),
     }
@@ -109,10 +100,7 @@ impl<'a> Scope<'a> {
         now: Millis,
     ) {
         self.add_pods(state, viewer, namespace, now);
-        for kind in state
-            .kinds()
-            .filter(|kind| !matches!(*kind, Kind::Pod | Kind::Event))
-        {
+        for kind in state.kinds().filter(|kind| !matches!(*kind, Kind::Pod | Kind::Event)) {
             for object in state.list(kind, namespace) {
                 match is_required(state, object).filter(|_| viewer.may_get(object.key())) {
                     Some(true) => self.require(object),
@@ -181,11 +169,8 @@ impl<'a> Scope<'a> {
 
     /// The objects that a survey examines. Ingresses come first, so that their inquiries are never left out.
     pub(crate) fn roots(&self, purpose: Purpose) -> Vec<&'a Key> {
-        let quiet = self
-            .quiet
-            .iter()
-            .map(|one| one.key())
-            .filter(|_| purpose != Purpose::LargeSurvey);
+        let quiet =
+            self.quiet.iter().map(|one| one.key()).filter(|_| purpose != Purpose::LargeSurvey);
         let quiet = quiet.filter(|key| !self.required.contains(key));
         let mut all = Vec::from_iter(self.required.iter().copied().chain(quiet));
         all.sort_by_key(|key| key.kind != Kind::Ingress);

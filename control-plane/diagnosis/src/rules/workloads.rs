@@ -64,10 +64,7 @@ impl Classifier<'_> {
             }
             _ => self.replicas(object, &value),
         };
-        if found
-            .iter()
-            .all(|one| one.cause == Cause::StaleConfiguration)
-        {
+        if found.iter().all(|one| one.cause == Cause::StaleConfiguration) {
             found.splice(
                 ..0,
                 self.next_pod(object, &value).map(|mut problem| {
@@ -84,10 +81,7 @@ impl Classifier<'_> {
         let template = at(value, template_of(object.kind()));
         let template = skiff_objects::Pod::of(template);
         let metadata = serde_json::json!({"namespace": &*object.key().namespace, "labels": template.metadata().labels()});
-        self.open_as(
-            object,
-            serde_json::json!({"metadata": metadata, "spec": template.spec()}),
-        )
+        self.open_as(object, serde_json::json!({"metadata": metadata, "spec": template.spec()}))
     }
 
     /// What would keep the workload's next pod from starting.
@@ -95,16 +89,10 @@ impl Classifier<'_> {
         let pod = self.open_template(object, value);
         let template = at(value, template_of(object.kind()));
         // A mutating webhook may make the pod acceptable.
-        let is_final = self
-            .state
-            .list(Kind::MutatingWebhookConfiguration, None)
-            .next()
-            .is_none();
-        if let Err(refused) = next_pod(
-            self.state,
-            &object.key().namespace,
-            skiff_objects::Pod::of(template),
-        ) && (is_final || refusals::is_missing_reference(&refused.code))
+        let is_final = self.state.list(Kind::MutatingWebhookConfiguration, None).next().is_none();
+        if let Err(refused) =
+            next_pod(self.state, &object.key().namespace, skiff_objects::Pod::of(template))
+            && (is_final || refusals::is_missing_reference(&refused.code))
         {
             return Some(pod.refused(&refused.code).seen(refused.message));
         }
@@ -132,9 +120,7 @@ impl Classifier<'_> {
                     let ended = pod.last_exit().unwrap_or(pod.meta().created);
                     is_recent(ended, EVICTION_COUNTS_FOR, self.now)
                         && (!is_complete
-                            || pods
-                                .iter()
-                                .any(|other| is_live(other) && are_siblings(other, pod)))
+                            || pods.iter().any(|other| is_live(other) && are_siblings(other, pod)))
                 }
                 Phase::Succeeded => false,
                 Phase::Pending | Phase::Running | Phase::Unknown => view.ready || !is_complete,

@@ -22,10 +22,7 @@ const QUESTIONS: [(Kind, &str); 5] = [
 ];
 
 fn own(object: Value) -> Value {
-    merged(
-        object,
-        json!({"metadata": {"labels": {COMPOSE_PROJECT: "shop"}}}),
-    )
+    merged(object, json!({"metadata": {"labels": {COMPOSE_PROJECT: "shop"}}}))
 }
 
 fn route_to(service: &str) -> Value {
@@ -44,15 +41,10 @@ fn project() -> World {
         number,
         namespace: "d".into(),
         outcome: Outcome::Succeeded,
-        source: Source {
-            files: vec!["stack.yml".into()],
-            ..Source::default()
-        },
+        source: Source { files: vec!["stack.yml".into()], ..Source::default() },
         ..Release::default()
     };
-    let record = Record {
-        items: vec![release(1), release(2)],
-    };
+    let record = Record { items: vec![release(1), release(2)] };
     world.put(
         Kind::ConfigMap,
         RECORD,
@@ -70,10 +62,7 @@ fn pod(world: &World) -> skiff_api::Object {
 
 fn print(world: &mut World, run: Run, log: &str) {
     let inquiry = Inquiry::Log(pod(world), "c".into(), run);
-    world
-        .recording
-        .answers
-        .insert(inquiry.id(), Answer::Log(log.into()));
+    world.recording.answers.insert(inquiry.id(), Answer::Log(log.into()));
 }
 
 fn crash(world: &mut World, reason: &str, log: &str) {
@@ -96,11 +85,7 @@ fn run(world: &mut World, log: &str) {
 }
 
 fn ask(world: &World, (kind, name): (Kind, &str)) -> Explanation {
-    let question = Question {
-        object: key(kind, name),
-        client: None,
-        includes_routes: true,
-    };
+    let question = Question { object: key(kind, name), client: None, includes_routes: true };
     why::explain(world.context(), &question)
 }
 
@@ -116,24 +101,12 @@ fn one_crash_is_one_finding_with_the_programs_error_and_the_way_back() {
     crash(&mut world, "Error", ERROR);
     for object in QUESTIONS {
         let problem = first(&world, object);
-        assert_eq!(
-            (problem.grade, problem.lead()[0].1),
-            (Grade::Quoted, ERROR),
-            "{object:?}"
-        );
-        assert!(
-            problem.summary.ends_with("It runs release 2."),
-            "{problem:?}"
-        );
-        assert!(
-            problem.fix.ends_with("skiff rollback -p shop -n d"),
-            "{problem:?}"
-        );
+        assert_eq!((problem.grade, problem.lead()[0].1), (Grade::Quoted, ERROR), "{object:?}");
+        assert!(problem.summary.ends_with("It runs release 2."), "{problem:?}");
+        assert!(problem.fix.ends_with("skiff rollback -p shop -n d"), "{problem:?}");
     }
     let report = status::survey(world.context(), None);
-    let [entry] = &report.findings[..] else {
-        panic!("{:?}", report.findings)
-    };
+    let [entry] = &report.findings[..] else { panic!("{:?}", report.findings) };
     assert_eq!(
         (entry.finding.cause, entry.finding.severity),
         (Cause::CrashLoop, Severity::Critical)
@@ -149,10 +122,7 @@ fn advice_names_the_compose_file_and_its_key_and_offers_no_edit() {
     world.apply(Kind::Deployment, "web", workload("web", 1, limited));
     crash(&mut world, "OOMKilled", "");
     let problem = first(&world, QUESTIONS[0]);
-    assert!(
-        problem.fix.contains("In stack.yml: services.web.mem_limit"),
-        "{problem:?}"
-    );
+    assert!(problem.fix.contains("In stack.yml: services.web.mem_limit"), "{problem:?}");
     assert!(problem.candidates.is_empty() && problem.grade == Grade::Observed);
 }
 
@@ -172,18 +142,10 @@ fn a_route_that_rejects_all_requests_is_a_problem_of_each_of_its_parts() {
             last_millis_ago: 0,
             endpoint: None,
         };
-        world
-            .recording
-            .observed
-            .route_failures
-            .push(("n1".into(), record));
+        world.recording.observed.route_failures.push(("n1".into(), record));
         for object in QUESTIONS {
             let problem = first(&world, object);
-            assert_eq!(
-                (problem.cause, problem.grade),
-                (Cause::RouteFailing, grade),
-                "{object:?}"
-            );
+            assert_eq!((problem.cause, problem.grade), (Cause::RouteFailing, grade), "{object:?}");
         }
     }
 }
@@ -192,40 +154,24 @@ fn a_route_that_rejects_all_requests_is_a_problem_of_each_of_its_parts() {
 fn a_repeated_error_is_quoted_unless_a_gateway_sees_the_program_work() {
     let mut world = project();
     run(&mut world, "1 ERROR no such queue\n2 ERROR no such queue\n");
-    let is_quoted = |world: &World| {
-        ask(world, QUESTIONS[0])
-            .unchecked
-            .concat()
-            .contains("no such queue")
-    };
+    let is_quoted =
+        |world: &World| ask(world, QUESTIONS[0]).unchecked.concat().contains("no such queue");
     assert!(!is_quoted(&world));
     world.apply(Kind::Ingress, "web", Value::Null);
     assert!(is_quoted(&world));
     assert_eq!(ask(&world, QUESTIONS[0]).verdict, Verdict::Unverified);
-    assert!(
-        !json!(status::survey(world.context(), None))
-            .to_string()
-            .contains("no such queue")
-    );
+    assert!(!json!(status::survey(world.context(), None)).to_string().contains("no such queue"));
 }
 
 #[test]
 fn a_similar_name_is_a_guess_and_no_fix() {
     let mut world = World::new();
-    world.put(
-        Kind::Service,
-        "shop-admin",
-        json!({"spec": {"ports": [{"port": 80}]}}),
-    );
+    world.put(Kind::Service, "shop-admin", json!({"spec": {"ports": [{"port": 80}]}}));
     world.apply(Kind::Ingress, "web", route_to("shop"));
     world.apply(Kind::Secret, "stripe-live", json!({}));
     let container =
         json!({"name": "c", "image": "one", "envFrom": [{"secretRef": {"name": "stripe"}}]});
-    world.apply(
-        Kind::Deployment,
-        "web",
-        workload("web", 1, json!({"containers": [container]})),
-    );
+    world.apply(Kind::Deployment, "web", workload("web", 1, json!({"containers": [container]})));
     for (object, meant) in [(QUESTIONS[2], "shop-admin"), (QUESTIONS[0], "stripe-live")] {
         let problem = first(&world, object);
         let guess = problem.guess.as_ref().unwrap();
@@ -242,9 +188,7 @@ fn a_stored_setting_that_is_invalid_is_a_finding() {
         world.put(Kind::Namespace, name, json!({"metadata": metadata}));
     }
     let report = status::survey(world.context(), None);
-    let [entry] = &report.findings[..] else {
-        panic!("{:?}", report.findings)
-    };
+    let [entry] = &report.findings[..] else { panic!("{:?}", report.findings) };
     assert_eq!(entry.finding.cause, Cause::InvalidSetting);
     assert_eq!(entry.finding.object.name, "invalid");
 }
@@ -268,8 +212,6 @@ fn a_pod_without_a_workload_does_not_survive_its_machine() {
     world.apply(Kind::Pod, "p", json!({"spec": spec}));
     let risks = crate::risks::assess(world.context(), None, &world.limits());
     let mut losses = risks.losses.iter();
-    let loss = losses
-        .find(|one| one.machine.as_deref() == Some("n1"))
-        .unwrap();
+    let loss = losses.find(|one| one.machine.as_deref() == Some("n1")).unwrap();
     assert_eq!(loss.downtime, crate::risks::Downtime::UntilRepaired);
 }

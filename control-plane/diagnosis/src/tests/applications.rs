@@ -10,37 +10,22 @@ type Given = (Kind, &'static str, Value);
 
 fn deployment(name: &'static str, metadata: Value) -> Given {
     let pod = json!({"volumes": [{"name": "v", "secret": {"secretName": "keys"}}]});
-    (
-        Kind::Deployment,
-        name,
-        merged(workload(name, 2, pod), json!({"metadata": metadata})),
-    )
+    (Kind::Deployment, name, merged(workload(name, 2, pod), json!({"metadata": metadata})))
 }
 
 fn service(name: &'static str, app: &str) -> Given {
-    (
-        Kind::Service,
-        name,
-        json!({"spec": {"selector": {"app": app}, "ports": [{"port": 80}]}}),
-    )
+    (Kind::Service, name, json!({"spec": {"selector": {"app": app}, "ports": [{"port": 80}]}}))
 }
 
 fn ingress(paths: &[(&str, &str)], tls: &[&str]) -> Given {
-    let paths = paths
-        .iter()
-        .map(|(path, to)| json!({"path": path, "backend": {"service": {"name": to}}}));
+    let paths =
+        paths.iter().map(|(path, to)| json!({"path": path, "backend": {"service": {"name": to}}}));
     let rule = json!({"host": "a.test", "http": {"paths": Vec::from_iter(paths)}});
-    (
-        Kind::Ingress,
-        "site",
-        json!({"spec": {"rules": [rule], "tls": [{"hosts": tls}]}}),
-    )
+    (Kind::Ingress, "site", json!({"spec": {"rules": [rule], "tls": [{"hosts": tls}]}}))
 }
 
 fn world(objects: Vec<Given>) -> World {
-    let all = objects
-        .into_iter()
-        .chain([(Kind::Namespace, "d", json!({}))]);
+    let all = objects.into_iter().chain([(Kind::Namespace, "d", json!({}))]);
     World::of(
         all.map(|(kind, name, content)| manifest(&key(kind, name), content)),
         Default::default(),
@@ -48,18 +33,11 @@ fn world(objects: Vec<Given>) -> World {
 }
 
 fn listed(world: &World) -> String {
-    let traffic = |_: &_| {
-        Some(Traffic {
-            requests: 3,
-            errors: 1,
-        })
-    };
+    let traffic = |_: &_| Some(Traffic { requests: 3, errors: 1 });
     let found = applications::list(&world.viewer, None, &[], &traffic).items;
     let lines = found.iter().map(|one| {
         let mut words = Vec::from_iter(
-            one.members
-                .iter()
-                .map(|member| format!("{}/{}", member.kind, member.name)),
+            one.members.iter().map(|member| format!("{}/{}", member.kind, member.name)),
         );
         words.extend(one.routes.iter().map(|route| route.url.clone()));
         words.extend(one.traffic.map(|traffic| traffic.requests.to_string()));

@@ -97,10 +97,7 @@ fn find_in(objects: Vec<Value>, recording: Recording) -> Vec<Finding> {
 }
 
 fn having(observed: Observations) -> Recording {
-    Recording {
-        observed,
-        ..Recording::default()
-    }
+    Recording { observed, ..Recording::default() }
 }
 
 fn find(objects: Vec<Value>, observed: &Observations) -> Vec<Finding> {
@@ -118,18 +115,13 @@ fn objects_have_the_expected_findings() {
     let job = object(Kind::Job, "j", json!({"status": {"conditions": [failed]}}));
     let runs = |succeeded| {
         let status = json!({"spec": {"jobTemplate": super::workload("a", 1, json!({}))}, "status": {"lastSuccessfulTime": ago(succeeded)}});
-        vec![
-            owned(job.clone(), Kind::CronJob, "c"),
-            object(Kind::CronJob, "c", status),
-        ]
+        vec![owned(job.clone(), Kind::CronJob, "c"), object(Kind::CronJob, "c", status)]
     };
     let unready = |age| pod("Running", false, age, json!({}));
     let updating =
         json!({"spec": {"replicas": 1}, "status": {"currentRevision": "1", "updateRevision": "2"}});
-    let set = vec![
-        object(Kind::StatefulSet, "t", updating),
-        owned(unready(700), Kind::StatefulSet, "t"),
-    ];
+    let set =
+        vec![object(Kind::StatefulSet, "t", updating), owned(unready(700), Kind::StatefulSet, "t")];
     #[rustfmt::skip]
     let cases: [(&str, Vec<Value>, &[Cause]); _] = [
         ("one crash", vec![restarted(1, "Error", 2, 5)], &[]),
@@ -168,16 +160,9 @@ fn a_workload_has_one_finding_from_a_sample_of_its_pods() {
         Kind::Deployment,
         "web",
     );
-    let pods = (0..100).map(|number| {
-        object(
-            Kind::Pod,
-            &format!("p{number}"),
-            restarted(4, "Error", 2, 5),
-        )
-    });
-    let objects = pods
-        .map(|pod| owned(pod, Kind::ReplicaSet, "r"))
-        .chain([set]);
+    let pods = (0..100)
+        .map(|number| object(Kind::Pod, &format!("p{number}"), restarted(4, "Error", 2, 5)));
+    let objects = pods.map(|pod| owned(pod, Kind::ReplicaSet, "r")).chain([set]);
     let found = find(objects.collect(), &Observations::default());
     assert_eq!(found.len(), 1);
     assert_eq!(found[0].subject().to_string(), "Deployment d/web");
@@ -189,11 +174,7 @@ fn an_agent_has_a_minute_to_start() {
     let network = |reason: &str, age| {
         let conditions = json!([{"type": "Ready", "status": "True"},
             {"type": "NetworkUnavailable", "status": "True", "reason": reason, "lastTransitionTime": ago(age)}]);
-        object(
-            Kind::Node,
-            "n",
-            json!({"status": {"conditions": conditions}}),
-        )
+        object(Kind::Node, "n", json!({"status": {"conditions": conditions}}))
     };
     let mut gateway = stopped(1);
     gateway["metadata"]["annotations"] = json!({"network.skiff.io/gateway": "0.0.0.0:80"});
@@ -215,22 +196,14 @@ fn an_agent_has_a_minute_to_start() {
     for (name, node, severity, words) in cases {
         let found = find(vec![node], &Observations::default());
         assert_eq!(found.first().map(|one| one.severity), severity, "{name}");
-        assert!(
-            found.iter().all(|one| one.remedy.contains(words)),
-            "{name}: {found:?}"
-        );
+        assert!(found.iter().all(|one| one.remedy.contains(words)), "{name}: {found:?}");
     }
 }
 
 #[test]
 fn the_remedy_for_a_lost_host_removes_all_of_it() {
     let cases = [
-        (
-            "a server and node",
-            "n",
-            "Unknown",
-            "node remove n --server-role --yes",
-        ),
+        ("a server and node", "n", "Unknown", "node remove n --server-role --yes"),
         ("a plain node", "", "Unknown", "node remove n --yes"),
         ("a server without a node", "s", "True", "cluster remove s"),
     ];
@@ -258,10 +231,8 @@ fn config(name: &str, age: u64, data: Value) -> Value {
 
 #[test]
 fn an_expired_node_certificate_is_named() {
-    let observed = Observations {
-        expired_nodes: ["n".to_owned()].into(),
-        ..Observations::default()
-    };
+    let observed =
+        Observations { expired_nodes: ["n".to_owned()].into(), ..Observations::default() };
     let found = find(vec![node("Unknown", "NodeStatusUnknown")], &observed);
     assert!(found[0].remedy.contains("skiff token create"), "{found:?}");
 }
@@ -303,16 +274,9 @@ fn addresses_that_do_not_work_are_findings() {
     };
     let pending = |age, spec| service(age, spec, json!([]));
     let pooled = || service(99, json!({}), json!([{"ip": "192.0.2.9"}]));
-    let on_nodes = service(
-        99,
-        json!({}),
-        json!([{"ip": "192.0.2.1", "ports": [{"port": 80}]}]),
-    );
+    let on_nodes = service(99, json!({}), json!([{"ip": "192.0.2.1", "ports": [{"port": 80}]}]));
     let of_config = Key::new(Kind::ConfigMap, "kube-system", "skiff-virtual-ip");
-    let (of_node, of_service) = (
-        Key::cluster(Kind::Node, "n"),
-        Key::new(Kind::Service, "d", "s"),
-    );
+    let (of_node, of_service) = (Key::cluster(Kind::Node, "n"), Key::new(Kind::Service, "d", "s"));
     #[rustfmt::skip]
     let cases = [
         ("a new virtual IP", vec![shared(5)], None, None),
@@ -337,11 +301,7 @@ fn addresses_that_do_not_work_are_findings() {
                 .collect(),
             ..Observations::default()
         };
-        let endpoints = object(
-            Kind::Endpoints,
-            "s",
-            json!({"subsets": [{"addresses": []}]}),
-        );
+        let endpoints = object(Kind::Endpoints, "s", json!({"subsets": [{"addresses": []}]}));
         let found = find([objects, vec![endpoints]].concat(), &observed);
         let causes: Vec<Cause> = found.iter().map(|one| one.cause).collect();
         assert_eq!(causes, expected.as_slice(), "{name}");
@@ -364,10 +324,7 @@ fn disk(free_bytes: u64) -> Recording {
 
 #[test]
 fn all_is_well_only_if_all_was_checked() {
-    assert_eq!(
-        survey(vec![], disk(50)).headline("").unwrap(),
-        "All is well."
-    );
+    assert_eq!(survey(vec![], disk(50)).headline("").unwrap(), "All is well.");
     let silent = survey(vec![], Recording::default());
     assert!(silent.headline("").unwrap().contains("not checked"));
     assert_eq!(json!(silent)["verdict"], "unverified");
@@ -375,10 +332,9 @@ fn all_is_well_only_if_all_was_checked() {
 
 #[test]
 fn a_panic_is_a_finding() {
-    for (key, severity) in [
-        (Some(Key::cluster(Kind::Node, "n")), Severity::Warning),
-        (None, Severity::Critical),
-    ] {
+    for (key, severity) in
+        [(Some(Key::cluster(Kind::Node, "n")), Severity::Warning), (None, Severity::Critical)]
+    {
         let panic = skiff_engine::controllers::Panicked {
             controller: "c",
             key,
@@ -386,13 +342,7 @@ fn a_panic_is_a_finding() {
             count: 1,
             message: "private".into(),
         };
-        let found = find(
-            vec![],
-            &Observations {
-                panics: vec![panic],
-                ..Observations::default()
-            },
-        );
+        let found = find(vec![], &Observations { panics: vec![panic], ..Observations::default() });
         assert_eq!(
             Vec::from_iter(found.iter().map(|one| (one.cause, one.severity))),
             [(Cause::ControllerFailing, severity)]
@@ -408,13 +358,7 @@ fn failed_and_late_backups_are_findings() {
         ("late by less than the interval", "false", None, 119, None),
         ("later", "false", None, 121, Some(Cause::BackupOverdue)),
         ("suspended", "true", None, 61, Some(Cause::BackupOverdue)),
-        (
-            "partial",
-            "false",
-            Some("claim b"),
-            1,
-            Some(Cause::BackupFailed),
-        ),
+        ("partial", "false", Some("claim b"), 1, Some(Cause::BackupFailed)),
     ];
     for (name, suspend, error, minutes, expected) in cases {
         let mut schedule = object(
@@ -427,18 +371,11 @@ fn failed_and_late_backups_are_findings() {
         let mut fork = world.fork();
         let mut stored = Stored::get(&fork.state, "s").unwrap();
         stored.status.last_complete = Some(ago(minutes * 60));
-        stored.status.last_run = Some(Run {
-            errors: Vec::from_iter(error.map(str::to_owned)),
-            ..Run::default()
-        });
-        fork.apply(Vec::from_iter(
-            stored.save(&fork.state, &mut world.limits().stamper),
-        ));
+        stored.status.last_run =
+            Some(Run { errors: Vec::from_iter(error.map(str::to_owned)), ..Run::default() });
+        fork.apply(Vec::from_iter(stored.save(&fork.state, &mut world.limits().stamper)));
         let found = find(
-            fork.state
-                .objects()
-                .map(skiff_api::Object::to_value)
-                .collect(),
+            fork.state.objects().map(skiff_api::Object::to_value).collect(),
             &Observations::default(),
         );
         assert_eq!(found.first().map(|one| one.cause), expected, "{name}");
@@ -449,9 +386,7 @@ fn failed_and_late_backups_are_findings() {
 fn severity_follows_the_remaining_margin() {
     let servers = |count, down| {
         having(Observations {
-            voters: (0..count)
-                .map(|id: u8| (id.to_string(), id >= down))
-                .collect(),
+            voters: (0..count).map(|id: u8| (id.to_string(), id >= down)).collect(),
             ..Observations::default()
         })
     };
@@ -459,27 +394,15 @@ fn severity_follows_the_remaining_margin() {
         ("one server", servers(1, 0), None),
         ("two servers", servers(2, 0), Some(Severity::Info)),
         ("three servers", servers(3, 0), None),
-        (
-            "two of three servers",
-            servers(3, 1),
-            Some(Severity::Critical),
-        ),
-        (
-            "four of five servers",
-            servers(5, 1),
-            Some(Severity::Warning),
-        ),
+        ("two of three servers", servers(3, 1), Some(Severity::Critical)),
+        ("four of five servers", servers(5, 1), Some(Severity::Warning)),
         ("89% full", disk(11), None),
         ("90% full", disk(10), Some(Severity::Warning)),
         ("95% full", disk(5), Some(Severity::Critical)),
         ("more free than there is", disk(u64::MAX), None),
     ];
     for (name, observed, expected) in cases {
-        assert_eq!(
-            find_in(vec![], observed).first().map(|one| one.severity),
-            expected,
-            "{name}"
-        );
+        assert_eq!(find_in(vec![], observed).first().map(|one| one.severity), expected, "{name}");
     }
 }
 
@@ -492,11 +415,8 @@ fn notifications(findings: impl Fn(u64) -> Vec<Finding>) -> Vec<(u64, Transition
     let (mut stored, mut sent) = ("{}".to_owned(), Vec::new());
     for second in 0..300 {
         let mut ledger: Ledger = serde_json::from_str(&stored).unwrap();
-        for due in ledger.advance(
-            &findings(second),
-            MINUTE,
-            NOW.after(Duration::from_secs(second)),
-        ) {
+        for due in ledger.advance(&findings(second), MINUTE, NOW.after(Duration::from_secs(second)))
+        {
             sent.push((second, due.transition, due.alerts.len()));
             ledger.delivered(&due);
         }
@@ -515,47 +435,23 @@ fn alerts_are_delayed_grouped_and_sent_once() {
             vec![("a", 0..59), ("a", 61..120)],
             vec![(63, Firing, 1), (150, Resolved, 1)],
         ),
-        (
-            "lasting",
-            vec![("a", 0..100)],
-            vec![(60, Firing, 1), (130, Resolved, 1)],
-        ),
-        (
-            "with a gap",
-            vec![("a", 0..100), ("a", 120..300)],
-            vec![(60, Firing, 1)],
-        ),
-        (
-            "close together",
-            vec![("a", 0..300), ("b", 4..300)],
-            vec![(64, Firing, 2)],
-        ),
-        (
-            "far apart",
-            vec![("a", 0..300), ("b", 9..300)],
-            vec![(60, Firing, 1), (69, Firing, 1)],
-        ),
+        ("lasting", vec![("a", 0..100)], vec![(60, Firing, 1), (130, Resolved, 1)]),
+        ("with a gap", vec![("a", 0..100), ("a", 120..300)], vec![(60, Firing, 1)]),
+        ("close together", vec![("a", 0..300), ("b", 4..300)], vec![(64, Firing, 2)]),
+        ("far apart", vec![("a", 0..300), ("b", 9..300)], vec![(60, Firing, 1), (69, Firing, 1)]),
     ];
     for (name, periods, expected) in cases {
         let current = |second| {
-            let present = periods
-                .iter()
-                .filter(|(_, period)| period.contains(&second));
+            let present = periods.iter().filter(|(_, period)| period.contains(&second));
             present.map(|(name, _)| problem(name)).collect()
         };
         assert_eq!(notifications(current), expected, "{name}");
     }
-    let many: Vec<Finding> = (0..150)
-        .map(|number| problem(&number.to_string()))
-        .collect();
+    let many: Vec<Finding> = (0..150).map(|number| problem(&number.to_string())).collect();
     assert_eq!(notifications(|_| many.clone()), [(60, Firing, 100)]);
     let stopped = || find_in(vec![stopped(1)], disk(1));
     let full_then_stopped = |second| {
-        if second < 70 {
-            find_in(vec![], disk(1))
-        } else {
-            stopped()
-        }
+        if second < 70 { find_in(vec![], disk(1)) } else { stopped() }
     };
     assert_eq!(notifications(full_then_stopped), [(60, Firing, 1)]);
 }
@@ -576,10 +472,7 @@ fn a_failing_target_is_a_problem_but_no_alert() {
         let mut secret = object(Kind::Secret, "skiff-alert-t", json!({"data": data}));
         secret["metadata"]["namespace"] = alerts::NAMESPACE.into();
         let found = find(vec![secret], &Observations::default());
-        assert_eq!(
-            found.iter().filter(|one| one.is_problem()).count(),
-            expected
-        );
+        assert_eq!(found.iter().filter(|one| one.is_problem()).count(), expected);
         assert!(!format!("{found:?}").contains("private"));
         assert_eq!(notifications(|_| found.clone()), []);
     }
@@ -597,17 +490,7 @@ fn untrusted_text_stays_text_and_messages_stay_small() {
     let due = ledger.advance(&findings, Duration::ZERO, NOW).remove(0);
     let written = |format| {
         let (name, url) = (String::new(), String::new());
-        message::of(
-            &Target {
-                name,
-                url,
-                format,
-                delay_seconds: 1,
-                logs: false,
-                ca: None,
-            },
-            &due,
-        )
+        message::of(&Target { name, url, format, delay_seconds: 1, logs: false, ca: None }, &due)
     };
     let slack = written(Format::Slack).body;
     assert!(
@@ -615,14 +498,8 @@ fn untrusted_text_stays_text_and_messages_stay_small() {
         "{slack}"
     );
     let ntfy = written(Format::Ntfy);
-    assert!(
-        ntfy.body.len() < 4096 && ntfy.body.contains("And 45 more"),
-        "{ntfy:?}"
-    );
-    assert_eq!(
-        ntfy.headers[1],
-        ("x-title", "WARNING: Crash loop (50)".to_owned())
-    );
+    assert!(ntfy.body.len() < 4096 && ntfy.body.contains("And 45 more"), "{ntfy:?}");
+    assert_eq!(ntfy.headers[1], ("x-title", "WARNING: Crash loop (50)".to_owned()));
 }
 
 #[test]
@@ -638,28 +515,14 @@ fn a_clock_is_wrong_if_it_differs_from_most_machines() {
         ("no majority", vec![0], HOUR, vec!["n", "a"]),
     ] {
         let mut recording = disk(50);
-        recording
-            .answers
-            .insert("node n".into(), Answer::Node(health(node)));
+        recording.answers.insert("node n".into(), Answer::Node(health(node)));
         for (server, skew) in ["a", "b", "c"].into_iter().zip(servers) {
-            recording
-                .observed
-                .server_addresses
-                .insert(server.into(), String::new());
-            recording
-                .answers
-                .insert(format!("server {server}"), Answer::Server(health(skew)));
+            recording.observed.server_addresses.insert(server.into(), String::new());
+            recording.answers.insert(format!("server {server}"), Answer::Server(health(skew)));
         }
         let found = find_in(vec![], recording);
-        assert!(
-            found.iter().all(|one| one.cause == Cause::ClockSkew),
-            "{name}"
-        );
-        assert_eq!(
-            Vec::from_iter(found.iter().map(|one| &*one.object.name)),
-            expected,
-            "{name}"
-        );
+        assert!(found.iter().all(|one| one.cause == Cause::ClockSkew), "{name}");
+        assert_eq!(Vec::from_iter(found.iter().map(|one| &*one.object.name)), expected, "{name}");
     }
 }
 
@@ -671,11 +534,7 @@ fn unfinished_updates_are_shown_but_are_no_problem() {
     let health = Answer::Node(serde_json::from_value(health).unwrap());
     recording.answers.insert("node n".into(), health);
     let found = find_in(vec![], recording);
-    let expected = [
-        Cause::RebootRequired,
-        Cause::PackageUnused,
-        Cause::UpgradeUnconfirmed,
-    ];
+    let expected = [Cause::RebootRequired, Cause::PackageUnused, Cause::UpgradeUnconfirmed];
     assert_eq!(
         Vec::from_iter(found.iter().map(|one| (one.cause, one.severity))),
         expected.map(|cause| (cause, Severity::Info))
@@ -731,10 +590,7 @@ fn an_older_cluster_is_told_how_to_close_its_network() {
     let mut settings = json!({"apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": "skiff-network", "namespace": "kube-system"}});
     let found = find_in(vec![settings.clone()], disk(50)).remove(0);
-    assert_eq!(
-        (found.cause, found.severity),
-        (Cause::NetworkOpen, Severity::Info)
-    );
+    assert_eq!((found.cause, found.severity), (Cause::NetworkOpen, Severity::Info));
     settings["metadata"]["annotations"] = json!({skiff_api::routing::CLOSED: "true"});
     assert_eq!(find_in(vec![settings], disk(50)), []);
 }

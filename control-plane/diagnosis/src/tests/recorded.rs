@@ -16,23 +16,13 @@ use crate::{Grade, Problem};
 /// Admission checks a Service's address against the cluster's range, which a recording lacks.
 fn allow_cluster_ips(world: &mut World) {
     let mut fork = world.fork();
-    let ip = fork
-        .state
-        .objects()
-        .find_map(|one| one.service()?.cluster_ips.first().copied());
+    let ip = fork.state.objects().find_map(|one| one.service()?.cluster_ips.first().copied());
     let Some(range) = ip.map(|ip| ipnet::IpNet::new(ip, 16).unwrap().trunc()) else {
         return;
     };
-    let settings = Settings::new(
-        "10.255.0.0/16".parse().unwrap(),
-        range.to_string().parse().unwrap(),
-    );
-    fork.apply(vec![
-        settings
-            .unwrap()
-            .config_map(&mut world.limits().stamper)
-            .create(),
-    ]);
+    let settings =
+        Settings::new("10.255.0.0/16".parse().unwrap(), range.to_string().parse().unwrap());
+    fork.apply(vec![settings.unwrap().config_map(&mut world.limits().stamper).create()]);
     world.viewer.state = fork.state;
 }
 
@@ -58,26 +48,15 @@ fn compare_with_reader(world: &World, path: &Path) -> Result<(), String> {
 
 fn replay(path: &Path) -> Result<(), String> {
     let text = fs::read_to_string(path).unwrap();
-    let mut lines = text
-        .lines()
-        .map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let mut lines = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let head = lines.next().unwrap();
-    let mut world = World::of(
-        lines,
-        serde_json::from_value(head["observations"].clone()).unwrap(),
-    );
+    let mut world = World::of(lines, serde_json::from_value(head["observations"].clone()).unwrap());
     allow_cluster_ips(&mut world);
     compare_with_reader(&world, path)?;
     let object: Reference = serde_json::from_value(head["object"].clone()).unwrap();
-    let client = head["from"]
-        .as_str()
-        .map(|name| Key::new(Kind::Pod, &object.namespace, name));
+    let client = head["from"].as_str().map(|name| Key::new(Kind::Pod, &object.namespace, name));
     let found = world.diagnose(&Question {
-        object: Key::new(
-            Kind::by_name(&object.kind).unwrap(),
-            &object.namespace,
-            &object.name,
-        ),
+        object: Key::new(Kind::by_name(&object.kind).unwrap(), &object.namespace, &object.name),
         includes_routes: true,
         client: client.and_then(|key| world.viewer.state.get(&key).cloned()),
     })?;
@@ -89,10 +68,7 @@ fn replay(path: &Path) -> Result<(), String> {
             .filter(|guess| guess.cause != one.cause)
             .map_or(("", one), |guess| ("perhaps ", guess));
         let field = one.field.as_deref().unwrap_or("");
-        format!(
-            "{mark}{:?} {}/{} {field}",
-            one.cause, one.object.kind, one.object.name
-        )
+        format!("{mark}{:?} {}/{} {field}", one.cause, one.object.kind, one.object.name)
     });
     let repair = found
         .as_ref()
@@ -114,15 +90,7 @@ fn each_recorded_state_gets_its_cause_and_fix_and_status_agrees() {
     let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("recorded")).unwrap();
     let paths = Vec::from_iter(files.map(|entry| entry.unwrap().path()));
     let wrong = Vec::from_iter(paths.iter().filter_map(|path| {
-        Some(format!(
-            "{}: {}",
-            path.file_stem()?.display(),
-            replay(path).err()?
-        ))
+        Some(format!("{}: {}", path.file_stem()?.display(), replay(path).err()?))
     }));
-    assert!(
-        paths.len() > 100 && wrong.is_empty(),
-        "{}",
-        wrong.join("\n")
-    );
+    assert!(paths.len() > 100 && wrong.is_empty(), "{}", wrong.join("\n"));
 }

@@ -14,11 +14,7 @@ fn web(pod: Value) -> Step {
 }
 
 fn question(kind: Kind, name: &str) -> Question {
-    Question {
-        object: key(kind, name),
-        client: None,
-        includes_routes: true,
-    }
+    Question { object: key(kind, name), client: None, includes_routes: true }
 }
 
 /// Applies the steps, and asks about the last object a day later. The answer is the cause, `info` if it is no alarm, and
@@ -33,23 +29,14 @@ fn answer(steps: Vec<Step>) -> String {
         }
     }
     world.wait(86_400);
-    world
-        .diagnose(&question(kind, name))
-        .unwrap()
-        .map_or(String::new(), |one| {
-            let level = if one.is_alarming() { "" } else { " info" };
-            format!(
-                "{:?}{level}{}",
-                one.cause,
-                one.repair.map_or("", |_| " fix")
-            )
-        })
+    world.diagnose(&question(kind, name)).unwrap().map_or(String::new(), |one| {
+        let level = if one.is_alarming() { "" } else { " info" };
+        format!("{:?}{level}{}", one.cause, one.repair.map_or("", |_| " fix"))
+    })
 }
 
 fn check(rows: Vec<(&str, Vec<Step>, &str)>) {
-    let answers = rows
-        .into_iter()
-        .map(|(name, steps, expected)| (name, answer(steps), expected));
+    let answers = rows.into_iter().map(|(name, steps, expected)| (name, answer(steps), expected));
     let wrong = Vec::from_iter(answers.filter(|(_, found, expected)| found != expected));
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
@@ -96,36 +83,15 @@ fn pods_that_are_not_placed_or_created_are_explained() {
 fn waiting_jobs_are_explained() {
     let job = |name: &'static str, pods: u8, cpu: &str, more: Value| {
         let container = json!({"name": "c", "image": "a", "resources": {"requests": {"cpu": cpu}}});
-        let pod = merged(
-            json!({"restartPolicy": "Never", "containers": [container]}),
-            more,
-        );
+        let pod = merged(json!({"restartPolicy": "Never", "containers": [container]}), more);
         let spec = json!({"parallelism": pods, "template": {"spec": pod}});
         (Kind::Job, name, json!({"spec": spec}))
     };
     let plain = |name, cpu| job(name, 1, cpu, json!({}));
-    let gang = |cpu| {
-        job(
-            "gang",
-            3,
-            cpu,
-            json!({"schedulingGroup": {"podGroupName": "g"}}),
-        )
-    };
-    let group = || {
-        (
-            Kind::PodGroup,
-            "g",
-            json!({"spec": {"schedulingPolicy": {"gang": {"minCount": 3}}}}),
-        )
-    };
-    let quota = |pods: &str| {
-        (
-            Kind::ResourceQuota,
-            "q",
-            json!({"spec": {"hard": {"pods": pods}}}),
-        )
-    };
+    let gang = |cpu| job("gang", 3, cpu, json!({"schedulingGroup": {"podGroupName": "g"}}));
+    let group =
+        || (Kind::PodGroup, "g", json!({"spec": {"schedulingPolicy": {"gang": {"minCount": 3}}}}));
+    let quota = |pods: &str| (Kind::ResourceQuota, "q", json!({"spec": {"hard": {"pods": pods}}}));
     let queue = || {
         let (kind, name, quota) = quota("9");
         let annotations = json!({"skiff.io/queue": "true"});
@@ -157,11 +123,7 @@ fn objects_beside_the_pods_are_explained() {
         )
     };
     let policy = |app: &str| {
-        (
-            Kind::NetworkPolicy,
-            "p",
-            json!({"spec": {"podSelector": {"matchLabels": {"app": app}}}}),
-        )
+        (Kind::NetworkPolicy, "p", json!({"spec": {"podSelector": {"matchLabels": {"app": app}}}}))
     };
     let cordon = (Kind::Node, "n1", json!({"spec": {"unschedulable": true}}));
     let once =
@@ -283,15 +245,9 @@ fn a_route_fails_while_enough_recent_requests_do() {
         ("recovered", json!({"successesSince": 8}), false),
         ("long ago", json!({"lastMillisAgo": 200_000}), false),
     ] {
-        world.recording.observed.route_failures = vec![(
-            "n1".into(),
-            serde_json::from_value(merged(all.clone(), change)).unwrap(),
-        )];
+        world.recording.observed.route_failures =
+            vec![("n1".into(), serde_json::from_value(merged(all.clone(), change)).unwrap())];
         let found = world.diagnose(&question(Kind::Ingress, "web")).unwrap();
-        assert_eq!(
-            found.map(|one| one.cause),
-            fails.then_some(Cause::RouteFailing),
-            "{name}"
-        );
+        assert_eq!(found.map(|one| one.cause), fails.then_some(Cause::RouteFailing), "{name}");
     }
 }

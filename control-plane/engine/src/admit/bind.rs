@@ -29,10 +29,7 @@ pub fn bind(pod: &Object, binding: &Value, request: &Request<'_>) -> Result<Obje
     errors.non_empty(&node);
     errors.into_result(Kind::Pod, &key.name)?;
     if pod.meta().deletion.is_some() {
-        let why = format!(
-            "pod {} is being deleted, cannot be assigned to a host",
-            key.name
-        );
+        let why = format!("pod {} is being deleted, cannot be assigned to a host", key.name);
         return Err(Status::conflict(Kind::Pod, &key.name, &why));
     }
     if let Some(bound) = pod.pod().and_then(|view| view.node.as_ref()) {
@@ -60,9 +57,7 @@ fn scheduled(pod: &mut Value, request: &Request<'_>) {
         "lastProbeTime": null,
         "lastTransitionTime": request.stamp.at.rfc3339(),
     });
-    let conditions = entry(pod, "status")
-        .entry("conditions")
-        .or_insert_with(|| json!([]));
+    let conditions = entry(pod, "status").entry("conditions").or_insert_with(|| json!([]));
     if let Some(list) = conditions.as_array_mut() {
         list.retain(|other| other.get("type") != condition.get("type"));
         list.push(condition);

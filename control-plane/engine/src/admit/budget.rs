@@ -87,9 +87,7 @@ impl Budget {
 
 /// The selector in a budget's `spec`. A missing selector matches no pods; an empty one matches all.
 pub(crate) fn selector(spec: &Value) -> Option<LabelSelector> {
-    let selector = spec
-        .get("selector")
-        .filter(|selector| selector.is_object())?;
+    let selector = spec.get("selector").filter(|selector| selector.is_object())?;
     LabelSelector::from_json(selector).ok()
 }
 
@@ -111,9 +109,7 @@ fn expected(state: &State, pods: &[&Object]) -> i64 {
     let controller = |object: &Object| {
         let owner = object.meta().controller()?;
         let key = Key::new(owner.served_kind()?, &object.key().namespace, &owner.name);
-        state
-            .get(&key)
-            .filter(|found| found.meta().uid == owner.uid)
+        state.get(&key).filter(|found| found.meta().uid == owner.uid)
     };
     let mut workloads: BTreeMap<&Key, (&Object, i64)> = BTreeMap::new();
     for pod in pods {
@@ -161,12 +157,7 @@ pub fn evict(state: &State, pod: &Object, deletion: Write, now: Millis) -> Resul
     }
     let mut budgets = Budgets::new(state);
     budgets.reserve(pod)?;
-    let marked = disrupted(
-        deletion,
-        "EvictionByEvictionAPI",
-        "Eviction API: evicting",
-        now,
-    );
+    let marked = disrupted(deletion, "EvictionByEvictionAPI", "Eviction API: evicting", now);
     Ok(budgets.charge(marked, now))
 }
 
@@ -182,10 +173,7 @@ pub(crate) struct Budgets<'a> {
 impl<'a> Budgets<'a> {
     /// Starts with no evictions reserved.
     pub(crate) const fn new(state: &'a State) -> Self {
-        Self {
-            state,
-            read: BTreeMap::new(),
-        }
+        Self { state, read: BTreeMap::new() }
     }
 
     /// Loads and caches a namespace's budgets. Later clones inherit the cache.
@@ -193,8 +181,7 @@ impl<'a> Budgets<'a> {
         self.read.entry(namespace.clone()).or_insert_with(|| {
             let all = self.state.list(Kind::PodDisruptionBudget, Some(namespace));
             // The controller removes expired entries.
-            all.map(|budget| Budget::read(self.state, budget, |_| false))
-                .collect()
+            all.map(|budget| Budget::read(self.state, budget, |_| false)).collect()
         })
     }
 
@@ -236,15 +223,13 @@ impl<'a> Budgets<'a> {
     /// Groups the deletion of the evicted pods with a `disruptedPods` update to each affected budget.
     pub(crate) fn charge(self, deletion: Write, now: Millis) -> Write {
         let budgets = self.read.into_values().flatten();
-        let entries = budgets
-            .filter(|budget| !budget.evicted.is_empty())
-            .map(|budget| {
-                let mut draft = Draft::of(&budget.object);
-                for pod in &budget.evicted {
-                    draft.value["status"]["disruptedPods"][&**pod] = now.rfc3339().into();
-                }
-                Write::replace(&budget.object, draft.object())
-            });
+        let entries = budgets.filter(|budget| !budget.evicted.is_empty()).map(|budget| {
+            let mut draft = Draft::of(&budget.object);
+            for pod in &budget.evicted {
+                draft.value["status"]["disruptedPods"][&**pod] = now.rfc3339().into();
+            }
+            Write::replace(&budget.object, draft.object())
+        });
         entries.fold(deletion, Write::and)
     }
 }
@@ -268,9 +253,7 @@ mod tests {
         ];
         for (spec, allowed) in rows {
             let (mut world, _) = with(Kind::PodDisruptionBudget, spec.clone());
-            world
-                .admit(Kind::Deployment, json!({"replicas": 5}))
-                .unwrap();
+            world.admit(Kind::Deployment, json!({"replicas": 5})).unwrap();
             world.run_agent();
             for _ in 0..5 {
                 let evict = |pod: &Object| {
@@ -279,11 +262,7 @@ mod tests {
                     Some(budgets.charge(Write::remove(pod), world.now))
                 };
                 let writes = world.active().iter().filter_map(evict).collect();
-                world.state.apply(&Command {
-                    term: 1,
-                    at: world.now,
-                    writes,
-                });
+                world.state.apply(&Command { term: 1, at: world.now, writes });
             }
             assert_eq!(world.active().len(), 5 - allowed, "{spec}");
         }
@@ -292,9 +271,7 @@ mod tests {
     #[test]
     fn a_disrupted_pod_is_not_healthy_until_its_entry_expires() {
         let (mut world, key) = with(Kind::PodDisruptionBudget, json!({"minAvailable": 2}));
-        world
-            .admit(Kind::Deployment, json!({"replicas": 3}))
-            .unwrap();
+        world.admit(Kind::Deployment, json!({"replicas": 3})).unwrap();
         world.run_agent();
         let pods = world.active();
         let [first, second, third] = [0, 1, 2].map(|index| &*pods[index].key().name);

@@ -48,21 +48,14 @@ impl Review<'_> {
         if uid != self.uid && self.hook.review_version == "v1" {
             return Err(format!("expected response.uid={:?}, got {uid:?}", self.uid));
         }
-        match (
-            text(response, "/result/status"),
-            text(response, "/result/message"),
-        ) {
+        match (text(response, "/result/status"), text(response, "/result/message")) {
             ("Success", _) => {}
             (status, "") => {
-                return Err(format!(
-                    "response.result.status is {status:?}, not \"Success\""
-                ));
+                return Err(format!("response.result.status is {status:?}, not \"Success\""));
             }
             (_, message) => return Err(message.to_owned()),
         }
-        let converted = response
-            .get_mut("convertedObjects")
-            .and_then(Value::as_array_mut);
+        let converted = response.get_mut("convertedObjects").and_then(Value::as_array_mut);
         let mut converted = converted.map(std::mem::take).unwrap_or_default();
         let (found, sent) = (converted.len(), self.objects.len());
         if found != sent {
@@ -77,12 +70,7 @@ impl Review<'_> {
 
     fn accept(&self, sent: &Value, object: &mut Value) -> Result<(), String> {
         let version = self.to.api_version();
-        let fixed = [
-            "/kind",
-            "/metadata/name",
-            "/metadata/namespace",
-            "/metadata/uid",
-        ];
+        let fixed = ["/kind", "/metadata/name", "/metadata/namespace", "/metadata/uid"];
         let fixed = fixed.map(|pointer| (pointer, text(sent, pointer)));
         for (pointer, expected) in [("/apiVersion", version.as_str())].into_iter().chain(fixed) {
             let found = text(object, pointer);
@@ -92,10 +80,7 @@ impl Review<'_> {
             }
         }
         if let Some(custom) = self.to.custom() {
-            custom
-                .structure
-                .prune(object)
-                .map_err(|wrong| wrong.to_string())?;
+            custom.structure.prune(object).map_err(|wrong| wrong.to_string())?;
             custom.structure.complete(object);
         }
         let returned = map(object).insert("metadata".into(), sent.metadata().clone().into());
@@ -126,13 +111,7 @@ pub fn source(of: &Resource, object: &Object) -> Value {
 /// # Errors
 /// 413 or 400 if `converted` exceeds the limits of a stored object.
 pub fn result(original: &Object, converted: Value) -> Result<Object, Status> {
-    let object = finish_within(
-        WITH_STATUS_MAX,
-        original.kind(),
-        Some(original),
-        converted,
-        None,
-    )?;
+    let object = finish_within(WITH_STATUS_MAX, original.kind(), Some(original), converted, None)?;
     Ok(object.with_revision(original.revision()))
 }
 
@@ -155,12 +134,7 @@ mod tests {
             {"apiVersion": "convert.test/v2", "kind": "Nut", "size": 3, "unknown": 1,
                 "metadata": {"name": "a", "uid": "1", "generation": 9, "finalizers": ["a/b"], "labels": {"a": "b"}}}]});
         *response.pointer_mut(pointer).unwrap() = value;
-        let review = Review {
-            hook: to.conversion().unwrap(),
-            uid: "u",
-            to: &to,
-            objects: &[sent],
-        };
+        let review = Review { hook: to.conversion().unwrap(), uid: "u", to: &to, objects: &[sent] };
         review.read(json!({"response": response}).to_string().as_bytes())
     }
 
@@ -175,31 +149,15 @@ mod tests {
     fn invalid_responses_are_refused() {
         for (pointer, value, words) in [
             ("", json!(7), "expected response.uid"),
-            (
-                "/result",
-                json!({"status": "Failure", "message": "too old"}),
-                "too old",
-            ),
+            ("/result", json!({"status": "Failure", "message": "too old"}), "too old"),
             ("/result", json!({}), "not \"Success\""),
             ("/convertedObjects", json!(null), "returned 0 objects"),
             ("/convertedObjects/0", json!([]), "expected apiVersion"),
             ("/convertedObjects/0/kind", json!("Bolt"), "expected kind"),
-            (
-                "/convertedObjects/0/metadata/name",
-                json!("b"),
-                "expected name",
-            ),
-            (
-                "/convertedObjects/0/metadata/uid",
-                json!("2"),
-                "expected uid",
-            ),
+            ("/convertedObjects/0/metadata/name", json!("b"), "expected name"),
+            ("/convertedObjects/0/metadata/uid", json!("2"), "expected uid"),
             ("/convertedObjects/0/metadata/labels/a", json!(1), "labels"),
-            (
-                "/convertedObjects/0/metadata/labels/a",
-                json!("b c"),
-                "labels",
-            ),
+            ("/convertedObjects/0/metadata/labels/a", json!("b c"), "labels"),
         ] {
             let why = read_with(pointer, value).unwrap_err();
             assert!(why.contains(words), "{pointer}: {why}");

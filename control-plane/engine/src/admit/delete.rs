@@ -53,23 +53,13 @@ impl DeleteOptions {
             |what: &str| Status::failure(Reason::BadRequest, format!("DeleteOptions: {what}"));
         let get = |name: &str| value.get(name).filter(|found| !found.is_null());
         let text = |value: &Value| {
-            value
-                .as_str()
-                .map(str::to_owned)
-                .ok_or_else(|| bad("preconditions must be strings"))
+            value.as_str().map(str::to_owned).ok_or_else(|| bad("preconditions must be strings"))
         };
         let grace_seconds = get("gracePeriodSeconds")
-            .map(|found| {
-                found
-                    .as_i64()
-                    .ok_or_else(|| bad("gracePeriodSeconds must be a number"))
-            })
+            .map(|found| found.as_i64().ok_or_else(|| bad("gracePeriodSeconds must be a number")))
             .transpose()?;
-        let condition = |name: &str| {
-            get("preconditions")?
-                .get(name)
-                .filter(|found| !found.is_null())
-        };
+        let condition =
+            |name: &str| get("preconditions")?.get(name).filter(|found| !found.is_null());
         let orphan = get("orphanDependents").and_then(Value::as_bool);
         let policy = get("propagationPolicy").map(|found| found.as_str().unwrap_or(""));
         Ok(Self {
@@ -206,9 +196,7 @@ fn grace_seconds(old: &Object, value: &Pod, options: &DeleteOptions) -> i64 {
     if pod.node.is_none() || pod.phase.is_terminal() {
         return 0;
     }
-    let asked = options
-        .grace_seconds
-        .map(|seconds| if seconds < 0 { 1 } else { seconds });
+    let asked = options.grace_seconds.map(|seconds| if seconds < 0 { 1 } else { seconds });
     if let Some(running) = old.meta().deletion {
         let left = running.grace.as_secs().cast_signed();
         return asked.unwrap_or(left);
@@ -217,10 +205,7 @@ fn grace_seconds(old: &Object, value: &Pod, options: &DeleteOptions) -> i64 {
         let own = value.spec().termination_grace_period_seconds_opt();
         // Fenced pods (which must never run twice at once) and StatefulSet pods get a grace period of at least 1 s.
         // With 0, a replacement could start before the node confirms that the old pod has stopped.
-        let controller = old
-            .meta()
-            .controller()
-            .and_then(|owner| owner.served_kind());
+        let controller = old.meta().controller().and_then(|owner| owner.served_kind());
         let least = i64::from(pod.fenced || controller == Some(Kind::StatefulSet));
         own.unwrap_or(GRACE_SECONDS).max(least)
     })

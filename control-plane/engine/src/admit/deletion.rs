@@ -35,11 +35,7 @@ pub fn delete(
         DeletionMode::Graceful => None,
         DeletionMode::Immediate => Some(0),
     };
-    let options = DeleteOptions {
-        grace_seconds,
-        propagation,
-        ..DeleteOptions::default()
-    };
+    let options = DeleteOptions { grace_seconds, propagation, ..DeleteOptions::default() };
     let request = Request {
         state,
         stamp: Stamp::draw(stamper),
@@ -61,18 +57,10 @@ pub(crate) fn disrupted(deletion: Write, reason: &str, message: &str, now: Milli
         return deletion;
     };
     let mut pod = Draft::of(&object);
-    let target = Condition {
-        kind: "DisruptionTarget",
-        status: "True",
-        reason,
-        message,
-    };
+    let target = Condition { kind: "DisruptionTarget", status: "True", reason, message };
     let generation = object.meta().generation;
     condition::set_observed(pod.status_mut(), &target, generation, now);
-    Write::Put {
-        expect,
-        object: pod.object(),
-    }
+    Write::Put { expect, object: pod.object() }
 }
 
 /// The write that deletes a pod with its own grace period.
@@ -85,9 +73,5 @@ pub(crate) fn remove_finalizer(object: &Object, finalizer: &str) -> Write {
     let mut draft = Draft::of(object);
     draft.retain("finalizers", |entry| entry != finalizer);
     let freed = draft.object();
-    if admit::is_removable(&freed) {
-        Write::remove(object)
-    } else {
-        Write::replace(object, freed)
-    }
+    if admit::is_removable(&freed) { Write::remove(object) } else { Write::replace(object, freed) }
 }

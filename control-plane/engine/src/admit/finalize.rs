@@ -20,28 +20,16 @@ pub fn finalize(old: &Object, wanted: &Value) -> Result<Object, Status> {
     let kind = Kind::Namespace;
     check_same(&kind.into(), old, wanted)?;
     let mut errors = Errors::default();
-    metadata::finalizers(
-        kind,
-        &At::root(wanted).field("spec").field("finalizers"),
-        &mut errors,
-    );
+    metadata::finalizers(kind, &At::root(wanted).field("spec").field("finalizers"), &mut errors);
     errors.into_result(kind, &old.key().name)?;
-    let (mut finalizers, own) = (
-        items(wanted, "/spec/finalizers").to_vec(),
-        Value::from("kubernetes"),
-    );
+    let (mut finalizers, own) =
+        (items(wanted, "/spec/finalizers").to_vec(), Value::from("kubernetes"));
     if old.meta().deletion.is_none() && !finalizers.contains(&own) {
         finalizers.push(own);
     }
     let finalizers = (!finalizers.is_empty()).then(|| Value::from(finalizers));
     let mut draft = Draft::of(old);
-    set_or_remove(
-        entry(&mut draft.value, "spec"),
-        "finalizers",
-        finalizers.as_ref(),
-    );
-    draft.retain("finalizers", |one| {
-        items(wanted, "/metadata/finalizers").contains(one)
-    });
+    set_or_remove(entry(&mut draft.value, "spec"), "finalizers", finalizers.as_ref());
+    draft.retain("finalizers", |one| items(wanted, "/metadata/finalizers").contains(one));
     finish_within(OBJECT_MAX, kind, Some(old), draft.value, None)
 }

@@ -10,10 +10,7 @@ use crate::State;
 pub(super) fn check_identity(of: &Resource, namespace: &str, value: &Value) -> Result<(), Status> {
     let info = of.kind().info();
     if !value.is_object() {
-        return Err(Status::failure(
-            Reason::BadRequest,
-            "the body of the request must be a map",
-        ));
+        return Err(Status::failure(Reason::BadRequest, "the body of the request must be a map"));
     }
     let (version, expected) = (text_field(value, "apiVersion"), of.api_version());
     if !version.is_empty() && version != expected {
@@ -89,9 +86,7 @@ pub(super) fn check_namespace(
     state: &State,
 ) -> Result<(), Status> {
     let key = Key::cluster(Kind::Namespace, namespace);
-    let found = state
-        .get(&key)
-        .ok_or_else(|| Status::not_found(Kind::Namespace, namespace))?;
+    let found = state.get(&key).ok_or_else(|| Status::not_found(Kind::Namespace, namespace))?;
     if found.meta().deletion.is_none() {
         return Ok(());
     }

@@ -77,11 +77,7 @@ impl Scope<'_> {
 
     fn manager(&self, name: &str, operation: Operation) -> Manager {
         let part = self.part.map_or("", Subresource::path);
-        Manager {
-            name: name.to_owned(),
-            operation,
-            subresource: part.to_owned(),
-        }
+        Manager { name: name.to_owned(), operation, subresource: part.to_owned() }
     }
 
     /// Removes the fields that never have an owner, and those that this resource or subresource cannot change.
@@ -106,10 +102,7 @@ impl Scope<'_> {
 
     fn changes(&self, old: Option<&Value>, new: &Value) -> Changes {
         let changes = walk::changes(old, Some(new), self.schema());
-        Changes {
-            removed: self.owned(changes.removed),
-            set: self.owned(changes.set),
-        }
+        Changes { removed: self.owned(changes.removed), set: self.owned(changes.set) }
     }
 }
 
@@ -161,9 +154,7 @@ fn updated(
     brought: Option<Value>,
 ) -> Option<String> {
     let stored = old.and_then(managed);
-    let submitted = brought
-        .as_ref()
-        .filter(|submitted| Some(*submitted) != stored);
+    let submitted = brought.as_ref().filter(|submitted| Some(*submitted) != stored);
     let has_none = submitted.or(stored).is_none_or(entries::is_reset);
     // As in Kubernetes, an existing object without `managedFields` is not tracked until its first apply.
     if old.is_some() && has_none {

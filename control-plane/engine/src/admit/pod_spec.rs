@@ -38,13 +38,8 @@ pub fn ephemeral_containers(
     let containers = value.pointer("/spec/ephemeralContainers");
     set_or_remove(&mut spec, "ephemeralContainers", containers);
     map(&mut value).insert("spec".into(), spec.into());
-    let (new, owners) = change(
-        old,
-        value,
-        request,
-        Subresource::EphemeralContainers,
-        validate_additions,
-    )?;
+    let (new, owners) =
+        change(old, value, request, Subresource::EphemeralContainers, validate_additions)?;
     let object = finish_within(OBJECT_MAX, Kind::Pod, Some(old), new, owners)?;
     security::admit_pod(request.state, Some(old), &object)?;
     Ok(object)

@@ -110,10 +110,7 @@ impl<'a> Context<'a> {
     /// The `AdmissionRequest`, with the objects in a policy's version.
     fn request(&self, version: &Resource, new: &Value) -> Value {
         let mut request = self.attempt.request(version, "", self.old, new);
-        if let Some(short) = request
-            .get_mut("userInfo")
-            .filter(|_| self.user.is_object())
-        {
+        if let Some(short) = request.get_mut("userInfo").filter(|_| self.user.is_object()) {
             short.clone_from(&self.user);
         }
         request
@@ -137,11 +134,7 @@ impl<'a> Context<'a> {
         for params in params::find(self.state, bound, attempt.namespace).map_err(Failure::Params)? {
             let bytes = params.as_ref().map_or(0, |(_, object)| object.body().len());
             charge(budget, 100 + bytes / 2)?;
-            evaluate(
-                &params
-                    .map(|(of, object)| of.read(object))
-                    .unwrap_or_default(),
-            )?;
+            evaluate(&params.map(|(of, object)| of.read(object)).unwrap_or_default())?;
         }
         Ok(())
     }
@@ -169,11 +162,7 @@ fn compile<'a>(all: &'a [Bound<'a>]) -> Result<Vec<Compiled<'a>>, Busy> {
         let compiled = cel::metered(|budget| {
             let mut errors = Errors::default();
             let programs = Programs::compile(&At::root(&policy.spec), budget, &mut errors);
-            errors
-                .lines()
-                .next()
-                .map(Failure::Compile)
-                .map_or(Ok(programs), Err)
+            errors.lines().next().map(Failure::Compile).map_or(Ok(programs), Err)
         })?;
         Ok((bound, policy.programs.get_or_init(|| compiled)))
     };

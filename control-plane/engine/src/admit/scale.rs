@@ -89,10 +89,8 @@ fn negative(name: &str, replicas: i64) -> Status {
         message: format!("Invalid value: {replicas}: must be greater than or equal to 0"),
         field: "spec.replicas".into(),
     };
-    let message = format!(
-        "Scale.autoscaling {name:?} is invalid: {}: {}",
-        cause.field, cause.message
-    );
+    let message =
+        format!("Scale.autoscaling {name:?} is invalid: {}: {}", cause.field, cause.message);
     let mut status = Status::failure(Reason::Invalid, message);
     status.details = Some(skiff_api::Details {
         name: name.into(),

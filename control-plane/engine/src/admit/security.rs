@@ -76,12 +76,8 @@ fn has_images_of(pod: &Value, before: &Object) -> bool {
 }
 
 fn images(pod: &Value) -> Vec<Option<&Value>> {
-    let lists = [
-        "/spec/initContainers",
-        "/spec/containers",
-        "/spec/ephemeralContainers",
-    ]
-    .into_iter();
+    let lists =
+        ["/spec/initContainers", "/spec/containers", "/spec/ephemeralContainers"].into_iter();
     let containers = lists.filter_map(|list| pod.pointer(list)?.as_array());
     let containers = containers.flatten();
     containers.map(|container| container.get("image")).collect()
@@ -91,10 +87,7 @@ fn images(pod: &Value) -> Vec<Option<&Value>> {
 #[must_use]
 pub fn security_findings(state: &State, before: Option<&Object>, now: &Object) -> SecurityFindings {
     if let (Kind::Namespace, Some(before)) = (now.kind(), before) {
-        return SecurityFindings {
-            warnings: existing_pods(state, before, now),
-            audit: None,
-        };
+        return SecurityFindings { warnings: existing_pods(state, before, now), audit: None };
     }
     let Some(pod_path) = rules(now.kind()).pod else {
         return SecurityFindings::default();
@@ -122,11 +115,8 @@ pub fn security_findings(state: &State, before: Option<&Object>, now: &Object) -
 /// Warnings that list the existing pods which violate a namespace's new, stricter `enforce` level.
 fn existing_pods(state: &State, before: &Object, now: &Object) -> Vec<String> {
     let defaults = Policy::defaults(state);
-    let enforced = |namespace: &Object| {
-        Policy::by_labels(defaults, &namespace.meta().labels)
-            .0
-            .enforce
-    };
+    let enforced =
+        |namespace: &Object| Policy::by_labels(defaults, &namespace.meta().labels).0.enforce;
     let (old, new) = (enforced(before), enforced(now));
     if new == old || (new.has_version_of(old) && new.level <= old.level) {
         return Vec::new();

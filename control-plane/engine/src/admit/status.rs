@@ -22,9 +22,8 @@ pub(super) fn replace(lasting: &[&str], object: &mut Value, status: Option<Value
 pub(super) fn validate_lasting(lasting: &[&str], old: &Value, new: &Value, errors: &mut Errors) {
     let (old, new) = (At::root(old), At::root(new));
     let (old, new) = (old.field("status"), new.field("status"));
-    for name in lasting
-        .iter()
-        .filter(|name| old.field(name).exists() && !new.field(name).text().is_empty())
+    for name in
+        lasting.iter().filter(|name| old.field(name).exists() && !new.field(name).text().is_empty())
     {
         errors.immutable(&old, &new, &[name]);
     }

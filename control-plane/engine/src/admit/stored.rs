@@ -45,10 +45,8 @@ impl Stored {
     /// is replaced. Returns the normalized object, with the same treatment.
     pub(super) fn keep_unchanged_pod_spec(mut self, new: &mut Value) -> Value {
         if let Some((pointer, stored)) = self.older_pod_spec
-            && let Some((was, is)) = self
-                .normalized
-                .pointer_mut(&pointer)
-                .zip(new.pointer_mut(&pointer))
+            && let Some((was, is)) =
+                self.normalized.pointer_mut(&pointer).zip(new.pointer_mut(&pointer))
             && was == is
         {
             was.clone_from(&stored);

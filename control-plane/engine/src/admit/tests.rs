@@ -34,11 +34,7 @@ fn state() -> State {
     };
     State::restore(
         Revision(1),
-        [
-            namespace("default", false),
-            namespace("shop", false),
-            namespace("going", true),
-        ],
+        [namespace("default", false), namespace("shop", false), namespace("going", true)],
     )
 }
 
@@ -48,13 +44,7 @@ fn request(state: &State) -> Request<'_> {
         uid: Uid::from("6f1b8c1e-0000-4000-8000-000000000001"),
         suffix: "x7k2q".into(),
     };
-    Request {
-        state,
-        stamp,
-        user: "admin",
-        writer: Writer::Skiff,
-        custom: None,
-    }
+    Request { state, stamp, user: "admin", writer: Writer::Skiff, custom: None }
 }
 
 /// Normalizes a value against its schema, as the API layer does before admission.
@@ -109,11 +99,8 @@ fn causes(result: Result<Object, Status>) -> String {
         Err(status) => status,
     };
     let details = status.details.unwrap();
-    let lines: Vec<String> = details
-        .causes
-        .iter()
-        .map(|cause| format!("{}: {}", cause.field, cause.message))
-        .collect();
+    let lines: Vec<String> =
+        details.causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
     lines.join("\n")
 }
 

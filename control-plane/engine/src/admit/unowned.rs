@@ -15,12 +15,7 @@ pub(super) fn defaults(kind: Kind, request: &Value) -> Vec<&'static str> {
         Kind::Job => &[&["selector"]],
         _ => &[],
     };
-    let is_set = |name: &&str| {
-        request
-            .get("spec")
-            .and_then(|spec| spec.get(name))
-            .is_some()
-    };
+    let is_set = |name: &&str| request.get("spec").and_then(|spec| spec.get(name)).is_some();
     let unset = groups.iter().filter(|group| !group.iter().any(is_set));
     unset.copied().flatten().copied().collect()
 }

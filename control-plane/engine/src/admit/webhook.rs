@@ -17,10 +17,7 @@ pub use verdict::Verdict;
 
 /// The operation of an admission request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(
-    missing_docs,
-    reason = "the variants are Kubernetes' admission operations"
-)]
+#[expect(missing_docs, reason = "the variants are Kubernetes' admission operations")]
 pub enum Operation {
     Create,
     Update,
@@ -90,12 +87,7 @@ impl Attempt<'_> {
             let is_mutating = configuration.kind() == Kind::MutatingWebhookConfiguration;
             found.extend(hooks.iter().filter_map(|hook| {
                 let of = self.version_for(hook)?;
-                Some(Match {
-                    hook,
-                    is_mutating,
-                    of,
-                    configuration,
-                })
+                Some(Match { hook, is_mutating, of, configuration })
             }));
         }
         found
@@ -123,10 +115,9 @@ impl Attempt<'_> {
         let labels = |object: &Value| Labels::from_json(Some(object.metadata().labels()));
         let mut objects = [new, old].into_iter().filter(|one| !one.is_null());
         let in_namespace = match self.of.kind() {
-            Kind::Namespace => objects
-                .clone()
-                .take(1)
-                .all(|own| for_namespaces.matches(&labels(own))),
+            Kind::Namespace => {
+                objects.clone().take(1).all(|own| for_namespaces.matches(&labels(own)))
+            }
             _ => state
                 .get(&Key::cluster(Kind::Namespace, self.namespace))
                 .is_none_or(|namespace| for_namespaces.matches(&namespace.meta().labels)),
@@ -151,16 +142,8 @@ impl Attempt<'_> {
         let resource = |of: &Resource| json!({"group": of.group(), "version": of.version(), "resource": plural});
         let (operation, options) = self.operation.names();
         let options = options.map(|kind| json!({"apiVersion": "meta.k8s.io/v1", "kind": kind}));
-        let name = if self.name.is_empty() {
-            json::name(new)
-        } else {
-            self.name
-        };
-        let namespace = if self.of.kind() == Kind::Namespace {
-            name
-        } else {
-            self.namespace
-        };
+        let name = if self.name.is_empty() { json::name(new) } else { self.name };
+        let namespace = if self.of.kind() == Kind::Namespace { name } else { self.namespace };
         let groups = self.groups;
         let part = self.part.map_or("", Subresource::path);
         let mut request = json!({

@@ -63,16 +63,11 @@ pub(crate) struct Budget {
 
 impl Budget {
     const fn new(total: usize) -> Self {
-        Self {
-            total,
-            spent: Cell::new(0),
-            limit: Cell::new(total),
-        }
+        Self { total, spent: Cell::new(0), limit: Cell::new(total) }
     }
 
     pub(super) fn begin_expression(&self) {
-        self.limit
-            .set(self.total.min(self.spent.get() + EXPRESSION_MAX));
+        self.limit.set(self.total.min(self.spent.get() + EXPRESSION_MAX));
     }
 
     /// Whether nothing is left for further expressions.
@@ -82,8 +77,7 @@ impl Budget {
 
     /// Counts work that is done between expressions. The next expression fails if nothing is left.
     pub(crate) fn spend(&self, units: usize) {
-        self.spent
-            .set(self.total.min(self.spent.get().saturating_add(units)));
+        self.spent.set(self.total.min(self.spent.get().saturating_add(units)));
     }
 
     #[inline]

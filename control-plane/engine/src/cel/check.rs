@@ -22,19 +22,9 @@ pub(super) fn program(
     budget: &Budget,
 ) -> Result<Program> {
     let used_inputs = vec![false; declared.inputs.len()];
-    let mut checker = Checker {
-        declared,
-        budget,
-        locals: Vec::new(),
-        depth: 0,
-        used_inputs,
-    };
+    let mut checker = Checker { declared, budget, locals: Vec::new(), depth: 0, used_inputs };
     let (root, result) = checker.check(tree)?;
-    Ok(Program {
-        root,
-        result,
-        used_inputs: checker.used_inputs,
-    })
+    Ok(Program { root, result, used_inputs: checker.used_inputs })
 }
 
 struct Checker<'a> {
@@ -49,9 +39,7 @@ impl<'a> Checker<'a> {
     fn check(&mut self, tree: &'a IdedExpr) -> Result<Typed> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(failed(format!(
-                "the expression nests more than {DEPTH_MAX} operations"
-            )));
+            return Err(failed(format!("the expression nests more than {DEPTH_MAX} operations")));
         }
         let (node, of) = match &tree.expr {
             Expr::Literal(value) => Ok(literal(value)),
@@ -128,16 +116,12 @@ impl<'a> Checker<'a> {
         let (node, of) = self.check(operand)?;
         let (field, found) = match required(&of) {
             Type::Object(fields) => {
-                let (name, found) = fields
-                    .get_key_value(&unescape(field))
-                    .ok_or_else(undefined)?;
+                let (name, found) = fields.get_key_value(&unescape(field)).ok_or_else(undefined)?;
                 (name.as_str(), found)
             }
             map @ (Type::Map(..) | Type::Dyn) => (field, map.item()),
             other => {
-                return Err(failed(format!(
-                    "type '{other}' does not support field selection"
-                )));
+                return Err(failed(format!("type '{other}' does not support field selection")));
             }
         };
         let key = Node::Literal(LiteralValue::String(field.to_owned().into()));
@@ -166,21 +150,13 @@ impl<'a> Checker<'a> {
         let name = call.func_name.as_str();
         match (name, call.target.as_deref(), call.args.as_slice()) {
             (operators::LOGICAL_AND | operators::LOGICAL_OR, _, terms) => {
-                let terms = terms
-                    .iter()
-                    .map(|term| self.boolean(term))
-                    .collect::<Result<_>>()?;
-                Ok((
-                    Node::Logic(name == operators::LOGICAL_OR, terms),
-                    Type::Bool,
-                ))
+                let terms = terms.iter().map(|term| self.boolean(term)).collect::<Result<_>>()?;
+                Ok((Node::Logic(name == operators::LOGICAL_OR, terms), Type::Bool))
             }
             (operators::CONDITIONAL, _, [test, yes, no]) => {
                 let (test, (yes, a), (no, b)) =
                     (self.boolean(test)?, self.check(yes)?, self.check(no)?);
-                let of = a
-                    .common(&b)
-                    .ok_or_else(|| mismatch(name, &[Type::Bool, a, b]))?;
+                let of = a.common(&b).ok_or_else(|| mismatch(name, &[Type::Bool, a, b]))?;
                 Ok((Node::Conditional([test, yes, no].into()), of))
             }
             (operators::INDEX, _, [container, key]) => self.index(container, key, Access::Required),
@@ -198,10 +174,7 @@ impl<'a> Checker<'a> {
                 let unwraps = name == "orValue";
                 let of = b.common(if unwraps { required(&a) } else { &a });
                 let of = of.filter(|_| matches!(a, Type::Optional(_) | Type::Dyn));
-                let node = Node::Fallback {
-                    unwraps,
-                    operands: [first, second].into(),
-                };
+                let node = Node::Fallback { unwraps, operands: [first, second].into() };
                 Ok((node, of.ok_or_else(|| mismatch(name, &[a, b]))?))
             }
             (_, target, args) => {
@@ -224,9 +197,7 @@ impl<'a> Checker<'a> {
     fn function(&self, name: &str, is_method: bool, args: Vec<Typed>) -> Result<Typed> {
         let function = library::find(name).ok_or_else(|| undeclared(name))?;
         let (args, types): (Vec<_>, Vec<_>) = args.into_iter().unzip();
-        let of = function
-            .result(is_method, &types)
-            .ok_or_else(|| mismatch(name, &types))?;
+        let of = function.result(is_method, &types).ok_or_else(|| mismatch(name, &types))?;
         match (name, args.as_slice()) {
             (
                 "matches" | "find" | "findAll",
@@ -278,10 +249,7 @@ impl<'a> Checker<'a> {
                 entry.optional,
             ));
         }
-        Ok((
-            Node::Map(entries),
-            Type::map(keys.unwrap_or(Type::Dyn), values.unwrap_or(Type::Dyn)),
-        ))
+        Ok((Node::Map(entries), Type::map(keys.unwrap_or(Type::Dyn), values.unwrap_or(Type::Dyn))))
     }
 
     /// An object is built as a map. The fields of an `Object` are checked when it is merged, because a policy may match
@@ -324,9 +292,7 @@ fn find<'a>(
     declared: impl Iterator<Item = &'a (&'a str, Type)>,
     name: &str,
 ) -> Option<(usize, Type)> {
-    let (index, (_, of)) = declared
-        .enumerate()
-        .find(|(_, (known, _))| *known == name)?;
+    let (index, (_, of)) = declared.enumerate().find(|(_, (known, _))| *known == name)?;
     Some((index, of.clone()))
 }
 
@@ -345,11 +311,7 @@ fn literal(value: &LiteralValue) -> Typed {
 
 /// The type of an optional's value, or else the type itself.
 fn required(of: &Type) -> &Type {
-    if let Type::Optional(inner) = of {
-        inner
-    } else {
-        of
-    }
+    if let Type::Optional(inner) = of { inner } else { of }
 }
 
 fn get(access: Access, operands: [Node; 2], container: &Type, found: &Type) -> Typed {
@@ -365,23 +327,16 @@ fn get(access: Access, operands: [Node; 2], container: &Type, found: &Type) -> T
 fn unescape(mut rest: &str) -> String {
     const RESERVED: &str = "true false null in as break const continue else for function if import let loop \
                             package namespace return var void while";
-    const ESCAPES: [(&str, &str); 4] = [
-        ("__underscores__", "__"),
-        ("__dot__", "."),
-        ("__dash__", "-"),
-        ("__slash__", "/"),
-    ];
-    let word = rest
-        .strip_prefix("__")
-        .and_then(|rest| rest.strip_suffix("__"));
+    const ESCAPES: [(&str, &str); 4] =
+        [("__underscores__", "__"), ("__dot__", "."), ("__dash__", "-"), ("__slash__", "/")];
+    let word = rest.strip_prefix("__").and_then(|rest| rest.strip_suffix("__"));
     if let Some(word) = word.filter(|word| RESERVED.split(' ').any(|reserved| reserved == *word)) {
         return word.to_owned();
     }
     let mut name = String::new();
     while let Some(plain) = rest.split_at_checked(1) {
-        let escape = ESCAPES
-            .iter()
-            .find_map(|(escape, meant)| Some((*meant, rest.strip_prefix(escape)?)));
+        let escape =
+            ESCAPES.iter().find_map(|(escape, meant)| Some((*meant, rest.strip_prefix(escape)?)));
         let (part, after) = escape.unwrap_or(plain);
         name.push_str(part);
         rest = after;

@@ -89,10 +89,7 @@ pub(super) fn key_order(a: &Val<'_>, b: &Val<'_>) -> Ordering {
 
 /// Sorts entries whose keys are map keys, or have one type.
 pub(super) fn sort_by_key(entries: &mut [Entry<'_>], budget: &Budget) -> Result<()> {
-    let one_pass: usize = entries
-        .iter()
-        .map(|(key, _)| 1 + key.byte_count() / 32)
-        .sum();
+    let one_pass: usize = entries.iter().map(|(key, _)| 1 + key.byte_count() / 32).sum();
     budget.charge(one_pass.saturating_mul((entries.len() + 1).ilog2() as usize))?;
     entries.sort_by(|a, b| key_order(&a.0, &b.0));
     Ok(())

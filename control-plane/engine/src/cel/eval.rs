@@ -32,14 +32,7 @@ impl<'s, 'a> Evaluator<'s, 'a> {
         variables: &'a [Program],
         budget: &'s Budget,
     ) -> Self {
-        Self {
-            inputs,
-            variables,
-            computed: BTreeMap::new(),
-            locals: Vec::new(),
-            depth: 0,
-            budget,
-        }
+        Self { inputs, variables, computed: BTreeMap::new(), locals: Vec::new(), depth: 0, budget }
     }
 
     pub(crate) fn value(&mut self, program: &'a Program) -> Result<Val<'a>> {
@@ -64,21 +57,14 @@ impl<'s, 'a> Evaluator<'s, 'a> {
     fn eval(&mut self, node: &'a Node) -> Result<Val<'a>> {
         self.budget.charge(1)?;
         if self.depth >= DEPTH_MAX {
-            return Err(failed(format!(
-                "evaluation nests deeper than {DEPTH_MAX} levels"
-            )));
+            return Err(failed(format!("evaluation nests deeper than {DEPTH_MAX} levels")));
         }
         self.depth += 1;
         let result = match node {
             Node::Literal(value) => literal(value, self.budget),
             Node::TypeName(name) => Ok(Val::Type(name)),
             Node::Input(index) => self.inputs.get(*index).cloned().ok_or_else(unbound),
-            Node::Local(index) => self
-                .locals
-                .iter()
-                .nth_back(*index)
-                .cloned()
-                .ok_or_else(unbound),
+            Node::Local(index) => self.locals.iter().nth_back(*index).cloned().ok_or_else(unbound),
             Node::Variable(index) => self.variable(*index),
             Node::Get(access, operands) => self.get(*access, operands),
             Node::Logic(decisive, terms) => {
@@ -90,9 +76,9 @@ impl<'s, 'a> Evaluator<'s, 'a> {
             Node::List(items) => self.list(items),
             Node::Map(entries) => self.map(entries),
             Node::Call(run, name, args) => self.call(*run, name, args),
-            Node::Search(pattern, name, args) => self
-                .all(args)
-                .and_then(|args| pattern.call(name, &args, self.budget)),
+            Node::Search(pattern, name, args) => {
+                self.all(args).and_then(|args| pattern.call(name, &args, self.budget))
+            }
             Node::Loop(each) => self.run_loop(each),
         };
         self.depth -= 1;
@@ -127,16 +113,9 @@ impl<'s, 'a> Evaluator<'s, 'a> {
             _ if is_optional => self.budget.items(1).and_then(|()| Val::optional(found)),
             Some(value) => Ok(value),
             None => {
-                let what = if container.is_list() {
-                    "index out of bounds"
-                } else {
-                    "no such key"
-                };
+                let what = if container.is_list() { "index out of bounds" } else { "no such key" };
                 self.budget.bytes(key.byte_count())?;
-                Err(failed(format!(
-                    "{what}: {}",
-                    excerpt(&library::to_text(&key)?)
-                )))
+                Err(failed(format!("{what}: {}", excerpt(&library::to_text(&key)?))))
             }
         }
     }
@@ -190,8 +169,7 @@ impl<'s, 'a> Evaluator<'s, 'a> {
             [first, second] => &[self.eval(first)?, self.eval(second)?],
             _ => &self.all(args)?,
         };
-        self.budget
-            .charge(1 + args.iter().map(Val::byte_count).sum::<usize>() / 16)?;
+        self.budget.charge(1 + args.iter().map(Val::byte_count).sum::<usize>() / 16)?;
         let result = run(name, args, self.budget)?;
         self.budget.bytes(result.byte_count())?;
         Ok(result)

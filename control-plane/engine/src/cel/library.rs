@@ -46,11 +46,8 @@ static FUNCTIONS: LazyLock<BTreeMap<&str, Function>> = LazyLock::new(|| {
             let (args, result) = types.split_once("->").unwrap_or_default();
             for written in names.split_whitespace() {
                 let name = written.trim_start_matches('.');
-                let function = all.entry(name).or_insert(Function {
-                    name,
-                    run,
-                    overloads: Vec::new(),
-                });
+                let function =
+                    all.entry(name).or_insert(Function { name, run, overloads: Vec::new() });
                 function.overloads.push(Overload {
                     is_method: name != written,
                     args: args

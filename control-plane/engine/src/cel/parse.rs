@@ -15,30 +15,18 @@ const DEPTH_MAX: usize = 250;
 
 pub(super) fn parse(source: &str, budget: &Budget) -> Result<IdedExpr> {
     if source.len() > SOURCE_MAX {
-        return Err(failed(format!(
-            "the expression is longer than {SOURCE_MAX} bytes"
-        )));
+        return Err(failed(format!("the expression is longer than {SOURCE_MAX} bytes")));
     }
     budget.charge(100 + source.len())?;
     let (depth, tokens) = measure(source.as_bytes())?;
     budget.charge(tokens * (10 + depth))?;
-    let parser = PrattParser::new()
-        .enable_optional_syntax(true)
-        .enable_variadic_operator_asts(true);
+    let parser =
+        PrattParser::new().enable_optional_syntax(true).enable_variadic_operator_asts(true);
     // Stop at the first error: after it, the parser may disagree with `measure` on where strings end.
     parser.error_recovery_limit(0).parse(source).map_err(|all| {
-        let first = all
-            .errors
-            .iter()
-            .find(|error| error.pos.0 > 0)
-            .or(all.errors.first());
+        let first = all.errors.iter().find(|error| error.pos.0 > 0).or(all.errors.first());
         failed(first.map_or_else(String::new, |error| {
-            format!(
-                "<input>:{}:{}: {}",
-                error.pos.0,
-                error.pos.1,
-                super::excerpt(&error.msg)
-            )
+            format!("<input>:{}:{}: {}", error.pos.0, error.pos.1, super::excerpt(&error.msg))
         }))
     })
 }
@@ -92,10 +80,7 @@ fn measure(mut rest: &[u8]) -> Result<(usize, usize)> {
             }
             _ => {}
         }
-        let around: usize = outer
-            .iter()
-            .map(|one| one.operators + one.conditionals)
-            .sum();
+        let around: usize = outer.iter().map(|one| one.operators + one.conditionals).sum();
         deepest = deepest.max(around + level.depth());
         if outer.len() > BRACKETS_MAX || deepest > DEPTH_MAX {
             return Err(failed(format!(
@@ -117,18 +102,10 @@ fn token_length(rest: &[u8], previous: &[u8]) -> usize {
                 .iter()
                 .any(|prefix| previous.eq_ignore_ascii_case(prefix.as_bytes()));
             let (single, triple) = ([*quote], [*quote; 3]);
-            let end: &[u8] = if rest.starts_with(&triple) {
-                &triple
-            } else {
-                &single
-            };
+            let end: &[u8] = if rest.starts_with(&triple) { &triple } else { &single };
             let mut length = end.len();
             while let Some(tail) = rest.get(length..).filter(|tail| !tail.starts_with(end)) {
-                length += if !is_raw && tail.starts_with(b"\\") {
-                    2
-                } else {
-                    1
-                };
+                length += if !is_raw && tail.starts_with(b"\\") { 2 } else { 1 };
             }
             length + end.len()
         }

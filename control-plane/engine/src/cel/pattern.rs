@@ -37,19 +37,13 @@ impl Pattern {
         let source = pattern_from_go(source);
         let parsing = parsing_cost(&source);
         budget.charge(parsing)?;
-        let mut parser = regex_syntax::ParserBuilder::new()
-            .nest_limit(NESTING_MAX)
-            .build();
-        let tree = parser
-            .parse(&source)
-            .map_err(|why| invalid(why.to_string()))?;
+        let mut parser = regex_syntax::ParserBuilder::new().nest_limit(NESTING_MAX).build();
+        let tree = parser.parse(&source).map_err(|why| invalid(why.to_string()))?;
         let states = weight(&tree, |_| 1);
         let ranges = |class: &Class| match class {
-            Class::Unicode(class) => class
-                .ranges()
-                .iter()
-                .filter(|range| !range.end().is_ascii())
-                .count(),
+            Class::Unicode(class) => {
+                class.ranges().iter().filter(|range| !range.end().is_ascii()).count()
+            }
             Class::Bytes(_) => 0,
         };
         let form = if weight(&tree, ranges).saturating_sub(states) > RANGES_MAX {
@@ -88,9 +82,7 @@ impl Pattern {
         };
         match name {
             "matches" => Ok(regex.is_match(text).into()),
-            "find" => Ok(Val::text(
-                regex.find(text).map_or("", |found| found.as_str()),
-            )),
+            "find" => Ok(Val::text(regex.find(text).map_or("", |found| found.as_str()))),
             _ => {
                 let all = regex.find_iter(text).take(limit);
                 Val::list(
@@ -128,10 +120,8 @@ fn build(source: &str, parsing: usize, budget: &Budget) -> Result<Regex> {
 /// Compiles a pattern that finds the same as `tree` in this text.
 fn build_for(text: &str, tree: &Hir, budget: &Budget) -> Result<Regex> {
     budget.bytes(text.len() * 8)?;
-    let others = text
-        .chars()
-        .filter(|one| !one.is_ascii())
-        .map(|one| ClassUnicodeRange::new(one, one));
+    let others =
+        text.chars().filter(|one| !one.is_ascii()).map(|one| ClassUnicodeRange::new(one, one));
     let alphabet = ClassUnicode::new(others.chain([ClassUnicodeRange::new('\0', '\x7f')]));
     let source = narrow(tree, &alphabet, budget)?.to_string();
     build(&source, 1000 + source.len() * 20, budget)
@@ -153,17 +143,9 @@ fn narrow(tree: &Hir, alphabet: &ClassUnicode, budget: &Budget) -> Result<Hir> {
             name: None,
             sub: Box::new(part(&group.sub)?),
         }),
-        &HirKind::Repetition(Repetition {
-            min,
-            max,
-            greedy,
-            ref sub,
-        }) => Hir::repetition(Repetition {
-            min,
-            max,
-            greedy,
-            sub: Box::new(part(sub)?),
-        }),
+        &HirKind::Repetition(Repetition { min, max, greedy, ref sub }) => {
+            Hir::repetition(Repetition { min, max, greedy, sub: Box::new(part(sub)?) })
+        }
         HirKind::Concat(parts) => Hir::concat(parts.iter().map(part).collect::<Result<_>>()?),
         HirKind::Alternation(parts) => {
             Hir::alternation(parts.iter().map(part).collect::<Result<_>>()?)
@@ -177,22 +159,13 @@ fn narrow(tree: &Hir, alphabet: &ClassUnicode, budget: &Budget) -> Result<Hir> {
 
 /// Unicode classes have hundreds of ranges, and ignoring case visits every character of a class.
 fn parsing_cost(source: &str) -> usize {
-    let count = |parts: &[&str]| {
-        parts
-            .iter()
-            .map(|part| source.matches(part).count())
-            .sum::<usize>()
-    };
+    let count =
+        |parts: &[&str]| parts.iter().map(|part| source.matches(part).count()).sum::<usize>();
     let mut flags = source.split("(?").skip(1);
-    let ignores_case = flags.any(|rest| {
-        rest.chars()
-            .take_while(char::is_ascii_alphabetic)
-            .any(|flag| flag == 'i')
-    });
-    let ranges = source
-        .split('-')
-        .skip(1)
-        .filter(|end| end.starts_with(|last: char| !last.is_ascii()));
+    let ignores_case = flags
+        .any(|rest| rest.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'i'));
+    let ranges =
+        source.split('-').skip(1).filter(|end| end.starts_with(|last: char| !last.is_ascii()));
     let wide = count(&[r"\p", r"\P", r"-\x{", r"-\u", r"-\U", "[:^"]) + ranges.count();
     1000 + source.len() * 20 + wide * if ignores_case { 200_000 } else { 2_000 }
 }
@@ -207,9 +180,7 @@ fn weight(tree: &Hir, of_class: fn(&Class) -> usize) -> usize {
         HirKind::Capture(group) => part(&group.sub).saturating_add(2),
         HirKind::Repetition(repeated) => {
             let times = repeated.max.unwrap_or(repeated.min).max(1);
-            part(&repeated.sub)
-                .saturating_add(1)
-                .saturating_mul(times as usize)
+            part(&repeated.sub).saturating_add(1).saturating_mul(times as usize)
         }
         HirKind::Concat(parts) | HirKind::Alternation(parts) => {
             parts.iter().map(part).fold(0, usize::saturating_add)

@@ -16,11 +16,8 @@ fn run(source: &str) -> Result<bool> {
     let value = json!({"n": 2, "x-y": 1, "namespace": "a", "wait": "90s", "day": "2026-03-01", "raw": "aGk=",
         "port": "http", "set": ["a", "b"], "map": {"a": 1, "b": 2}, "long": "a".repeat(100_000)});
     let of = Type::of_schema(&schema, false);
-    let declared = Declarations {
-        inputs: &[("self", of.clone())],
-        variables: &[],
-        has_patch_types: false,
-    };
+    let declared =
+        Declarations { inputs: &[("self", of.clone())], variables: &[], has_patch_types: false };
     let result = metered(|budget| {
         let program = Program::compile(source, declared, &Type::Bool, budget)?;
         Evaluator::new(&[Val::typed(&value, &of, budget)?], &[], budget).is_true(&program)
@@ -43,10 +40,7 @@ fn errors_name_their_cause() {
     for (source, words) in [
         ("self.n >", "<input>:1:9"),
         ("self.typo == 1", "undefined field 'typo'"),
-        (
-            "true || self.set.all(x, x.nope())",
-            "undeclared reference to 'nope'",
-        ),
+        ("true || self.set.all(x, x.nope())", "undeclared reference to 'nope'"),
         ("Object{} == Object{}", "undeclared reference to 'Object'"),
         ("other == 1", "undeclared reference to 'other'"),
         ("self.n == 'a'", "no matching overload for '_==_'"),
@@ -88,11 +82,7 @@ fn expensive_expressions_end_at_the_budget() {
         format!("{shared}.flatten(99) == []"),
         format!("'%s'.format([{shared}]) == ''"),
     ] {
-        assert_eq!(
-            run(&format!("{source} || true")),
-            Err(Error::OverBudget),
-            "{source}"
-        );
+        assert_eq!(run(&format!("{source} || true")), Err(Error::OverBudget), "{source}");
     }
 }
 
@@ -115,13 +105,8 @@ fn no_nesting_overflows_the_stack() {
         ("[1].all(x,", ")"),
     ];
     for (before, after) in shapes {
-        let nested = |count| {
-            run(&format!(
-                "{}dyn([1]){} == 0",
-                before.repeat(count),
-                after.repeat(count)
-            ))
-        };
+        let nested =
+            |count| run(&format!("{}dyn([1]){} == 0", before.repeat(count), after.repeat(count)));
         for count in [29, 110, 235] {
             assert_ne!(nested(count), Ok(true));
         }
@@ -134,11 +119,9 @@ fn no_nesting_overflows_the_stack() {
 fn damaged_expressions_do_not_panic() {
     let mut refused = 0;
     for source in TRUE.lines() {
-        for ((offset, _), insert) in source.char_indices().zip(
-            ["ä", "'", "\\", "-", "99999999999", "(", "."]
-                .iter()
-                .cycle(),
-        ) {
+        for ((offset, _), insert) in
+            source.char_indices().zip(["ä", "'", "\\", "-", "99999999999", "(", "."].iter().cycle())
+        {
             let (start, end) = source.split_at(offset);
             refused += usize::from(run(&[start, insert, end].concat()).is_err());
         }

@@ -49,11 +49,7 @@ impl Type {
     }
 
     pub(crate) fn map(key: Self, value: Self) -> Self {
-        let key = if key.inner().is_some() {
-            Self::Dyn
-        } else {
-            key
-        };
+        let key = if key.inner().is_some() { Self::Dyn } else { key };
         Self::Map(key.into(), value.into())
     }
 
@@ -63,13 +59,8 @@ impl Type {
 
     /// An object with the fields `strings`, which are strings, and `others`.
     pub(crate) fn object(strings: &[&str], others: &[(&str, Self)]) -> Self {
-        let all = strings
-            .iter()
-            .map(|name| (*name, Self::String))
-            .chain(others.iter().cloned());
-        Self::Object(Arc::new(
-            all.map(|(name, of)| (name.to_owned(), of)).collect(),
-        ))
+        let all = strings.iter().map(|name| (*name, Self::String)).chain(others.iter().cloned());
+        Self::Object(Arc::new(all.map(|(name, of)| (name.to_owned(), of)).collect()))
     }
 
     /// The type of the values of a structural schema. A resource has its type and name without declaring them.
@@ -91,9 +82,7 @@ impl Type {
                 let list_type = match text(schema, "/x-kubernetes-list-type") {
                     "set" => ListType::Set,
                     "map" => ListType::Map(
-                        texts(schema, "/x-kubernetes-list-map-keys")
-                            .map(Into::into)
-                            .collect(),
+                        texts(schema, "/x-kubernetes-list-map-keys").map(Into::into).collect(),
                     ),
                     _ => ListType::Atomic,
                 };

@@ -134,13 +134,7 @@ impl<'a> Val<'a> {
                 Self::Double(number.as_f64().unwrap_or(f64::NAN))
             }
             (Value::String(text), Type::Bytes | Type::Duration | Type::Timestamp) => {
-                budget.spend(
-                    4 + if *of == Type::Bytes {
-                        text.len() / 8
-                    } else {
-                        text.len()
-                    },
-                );
+                budget.spend(4 + if *of == Type::Bytes { text.len() / 8 } else { text.len() });
                 let parsed = match of {
                     Type::Bytes => STANDARD
                         .decode(text)
@@ -186,10 +180,7 @@ impl<'a> Val<'a> {
     pub(super) fn map(mut content: Vec<Entry<'a>>, budget: &Budget) -> Result<Self> {
         budget.items(6 + 2 * content.len())?;
         if !content.iter().all(|(key, _)| {
-            matches!(
-                key,
-                Self::Bool(_) | Self::Int(_) | Self::Uint(_) | Self::Str(_)
-            )
+            matches!(key, Self::Bool(_) | Self::Int(_) | Self::Uint(_) | Self::Str(_))
         }) {
             return Err(failed("unsupported key type"));
         }
@@ -211,11 +202,7 @@ impl<'a> Val<'a> {
     }
 
     pub(super) fn as_bool(&self) -> Result<bool> {
-        if let Self::Bool(value) = self {
-            Ok(*value)
-        } else {
-            Err(no_overload())
-        }
+        if let Self::Bool(value) = self { Ok(*value) } else { Err(no_overload()) }
     }
 
     pub(super) const fn is_list(&self) -> bool {
@@ -250,10 +237,9 @@ impl<'a> Val<'a> {
     pub(super) fn item(&self, index: usize, budget: &Budget) -> Result<Option<Self>> {
         budget.charge(1)?;
         match self {
-            Self::JsonList(items, of) => items
-                .get(index)
-                .map(|item| Self::typed(item, of.item(), budget))
-                .transpose(),
+            Self::JsonList(items, of) => {
+                items.get(index).map(|item| Self::typed(item, of.item(), budget)).transpose()
+            }
             Self::List(list, _) => Ok(list.content.get(index).cloned()),
             _ => Err(no_overload()),
         }
@@ -276,20 +262,13 @@ impl<'a> Val<'a> {
         Ok(match self {
             &Self::JsonMap(fields, of) => Box::new(fields.iter().map(move |(name, value)| {
                 budget.charge(2 + name.len() / 64)?;
-                Ok((
-                    name.as_str().into(),
-                    Self::typed(value, of.field(name), budget)?,
-                ))
+                Ok((name.as_str().into(), Self::typed(value, of.field(name), budget)?))
             })),
-            Self::Map(map) => Box::new(
-                map.content
-                    .iter()
-                    .map(|entry| budget.charge(1).map(|()| entry.clone())),
-            ),
+            Self::Map(map) => {
+                Box::new(map.content.iter().map(|entry| budget.charge(1).map(|()| entry.clone())))
+            }
             _ => Box::new(
-                self.items(budget)?
-                    .enumerate()
-                    .map(|(index, item)| Ok((index.into(), item?))),
+                self.items(budget)?.enumerate().map(|(index, item)| Ok((index.into(), item?))),
             ),
         })
     }
@@ -303,19 +282,12 @@ impl<'a> Val<'a> {
                 let found = fields
                     .get(&**name)
                     .filter(|value| !value.is_null() || !matches!(of, Type::Object(_)));
-                found
-                    .map(|value| Self::typed(value, of.field(name), budget))
-                    .transpose()
+                found.map(|value| Self::typed(value, of.field(name), budget)).transpose()
             }
             (Self::JsonMap(..), _) => Ok(None),
             (Self::Map(map), _) => {
-                let index = map
-                    .content
-                    .binary_search_by(|(known, _)| key_order(known, key))
-                    .ok();
-                Ok(index
-                    .and_then(|index| map.content.get(index))
-                    .map(|(_, value)| value.clone()))
+                let index = map.content.binary_search_by(|(known, _)| key_order(known, key)).ok();
+                Ok(index.and_then(|index| map.content.get(index)).map(|(_, value)| value.clone()))
             }
             (_, Self::Int(index)) => self.item((*index).try_into().unwrap_or(usize::MAX), budget),
             (_, Self::Uint(index)) => self.item((*index).try_into().unwrap_or(usize::MAX), budget),
@@ -356,9 +328,7 @@ impl<'a> Val<'a> {
 fn depth_around<'s, 'a: 's>(values: impl Iterator<Item = &'s Val<'a>>) -> Result<usize> {
     let depth = 1 + values.map(Val::depth).max().unwrap_or(0);
     if depth > NESTING_MAX {
-        return Err(failed(format!(
-            "a value nests deeper than {NESTING_MAX} levels"
-        )));
+        return Err(failed(format!("a value nests deeper than {NESTING_MAX} levels")));
     }
     Ok(depth)
 }

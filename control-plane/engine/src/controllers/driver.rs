@@ -61,8 +61,7 @@ impl Pass {
             if let Some(at) = result.requeue_at {
                 pass.requeues.push((key.clone(), at.since(stamper.at())));
             }
-            pass.write_keys
-                .extend(std::iter::repeat_n(key, result.writes.len()));
+            pass.write_keys.extend(std::iter::repeat_n(key, result.writes.len()));
             pass.writes.extend(result.writes);
         }
         pass.for_review = pass.take_writes_by_key(|write| reviews::is_reviewed(state, write));
@@ -101,8 +100,7 @@ impl Pass {
                 Ok(writes) => writes,
                 Err(refusal) => self.refuse(state, &key, refusal, stamper),
             };
-            self.write_keys
-                .extend(std::iter::repeat_n(key, writes.len()));
+            self.write_keys.extend(std::iter::repeat_n(key, writes.len()));
             self.writes.extend(writes);
         }
     }
@@ -120,9 +118,7 @@ impl Pass {
         let note = |about| warning(about, "controller-manager", "FailedCreate", &message);
         let fault = Fault::Refused(code);
         let notes = state.get(key).map(note).into_iter();
-        notes
-            .map(|note| event::record_coded(state, &note, Some(&fault), stamper))
-            .collect()
+        notes.map(|note| event::record_coded(state, &note, Some(&fault), stamper)).collect()
     }
 
     /// The keys to requeue because one of their writes was refused or has an unknown outcome.

@@ -9,11 +9,7 @@ use crate::state::command::{Command, Write};
 
 /// Applies a write and lists the keys that it enqueues for each controller, as `controller: key`.
 fn woken(world: &mut World, write: Write) -> String {
-    let command = Command {
-        term: 1,
-        at: world.now,
-        writes: vec![write],
-    };
+    let command = Command { term: 1, at: world.now, writes: vec![write] };
     let changes = world.state.apply(&command).changes;
     let mut words = Vec::new();
     for controller in controllers() {
@@ -31,10 +27,7 @@ fn world() -> (World, Object, Object) {
     let mut world = World::new(1);
     world.put(deployment("web", 1, "one"));
     world.settle();
-    let (set, pod) = (
-        world.list(Kind::ReplicaSet).remove(0),
-        world.active().remove(0),
-    );
+    let (set, pod) = (world.list(Kind::ReplicaSet).remove(0), world.active().remove(0));
     (world, set, pod)
 }
 
@@ -53,44 +46,22 @@ fn a_change_enqueues_the_affected_keys() {
     let web = "deployment: deployments/d/web";
     let ready = json!([{"type": "Ready", "status": "True"}]);
     let label = changed(&pod, "/metadata/labels/x", "y".into());
-    assert_eq!(
-        woken(&mut world, label),
-        format!("{web}, {sets}"),
-        "an unready pod"
-    );
+    assert_eq!(woken(&mut world, label), format!("{web}, {sets}"), "an unready pod");
     let pod = world.state.get(pod.key()).unwrap().clone();
     let ready = changed(&pod, "/status/conditions", ready);
     assert_eq!(woken(&mut world, ready), sets, "a ready pod");
     let pod = world.state.get(pod.key()).unwrap().clone();
     let bound = changed(&pod, "/spec/nodeName", "gone".into());
-    assert_eq!(
-        woken(&mut world, bound),
-        format!("{sets}, pod_gc: nodes/gone"),
-        "to a lost node"
-    );
+    assert_eq!(woken(&mut world, bound), format!("{sets}, pod_gc: nodes/gone"), "to a lost node");
     let scaled = changed(&set, "/spec/replicas", 2.into());
     assert_eq!(woken(&mut world, scaled), format!("{web}, {sets}"), "a set");
     let set = world.state.get(set.key()).unwrap().clone();
     let gone = format!("{web}, {sets}, garbage: {}", pod.key());
-    assert_eq!(
-        woken(&mut world, Write::remove(&set)),
-        gone,
-        "a set that went"
-    );
-    let node = world
-        .state
-        .get(&Key::cluster(Kind::Node, "n1"))
-        .unwrap()
-        .clone();
-    assert_eq!(
-        woken(&mut world, Write::remove(&node)),
-        "pod_gc: nodes/n1, node_cidr: nodes/"
-    );
+    assert_eq!(woken(&mut world, Write::remove(&set)), gone, "a set that went");
+    let node = world.state.get(&Key::cluster(Kind::Node, "n1")).unwrap().clone();
+    assert_eq!(woken(&mut world, Write::remove(&node)), "pod_gc: nodes/n1, node_cidr: nodes/");
     let account = world.list(Kind::ServiceAccount).remove(0);
-    assert_eq!(
-        woken(&mut world, Write::remove(&account)),
-        "namespace: namespaces/d"
-    );
+    assert_eq!(woken(&mut world, Write::remove(&account)), "namespace: namespaces/d");
 }
 
 #[test]

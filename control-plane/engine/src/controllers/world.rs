@@ -27,11 +27,7 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
-        let mut world = Self {
-            state: State::default(),
-            now: Millis(1_795_398_400_000),
-            seed,
-        };
+        let mut world = Self { state: State::default(), now: Millis(1_795_398_400_000), seed };
         world.put(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "d"}}));
         world.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
         world
@@ -73,10 +69,7 @@ impl World {
         let request = write::Request {
             stamp: Stamp::draw(&mut self.stamper()),
             state: &self.state,
-            requester: &Subject {
-                user: "u",
-                groups: &[],
-            },
+            requester: &Subject { user: "u", groups: &[] },
             writer: Writer::Skiff,
             of: &kind.into(),
             part: None,
@@ -96,13 +89,8 @@ impl World {
     /// Applies a merge patch to an object, and runs the controllers until they converge.
     pub(crate) fn patch(&mut self, key: &Key, patch: Value) {
         self.change(key, |value| {
-            *value = patch::apply(
-                patch::Dialect::Merge,
-                key.kind.schema(),
-                value.take(),
-                patch,
-            )
-            .unwrap()
+            *value =
+                patch::apply(patch::Dialect::Merge, key.kind.schema(), value.take(), patch).unwrap()
         });
         self.settle();
     }
@@ -143,11 +131,7 @@ impl World {
 
     /// Applies writes, and asserts that all of them succeed.
     pub(crate) fn apply(&mut self, writes: Vec<Write>) {
-        let applied = self.state.apply(&Command {
-            term: 1,
-            at: self.now,
-            writes,
-        });
+        let applied = self.state.apply(&Command { term: 1, at: self.now, writes });
         for outcome in applied.outcomes {
             assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
         }
@@ -161,23 +145,12 @@ impl World {
         let pass = run(&self.state);
         assert!(pass.for_review.is_empty(), "no webhook can be called here");
         self.apply(pass.writes.clone());
-        let requeue_at = pass
-            .requeues
-            .first()
-            .map(|(_, delay)| self.now.after(*delay));
+        let requeue_at = pass.requeues.first().map(|(_, delay)| self.now.after(*delay));
         if requeue_at.is_none_or(|at| at > self.now) {
             let second = run(&self.state).writes;
-            assert_eq!(
-                second,
-                [],
-                "the second pass of {} over {key}",
-                controller.name
-            );
+            assert_eq!(second, [], "the second pass of {} over {key}", controller.name);
         }
-        Reconciliation {
-            writes: pass.writes,
-            requeue_at,
-        }
+        Reconciliation { writes: pass.writes, requeue_at }
     }
 
     /// Runs all controllers until they converge. Returns the earliest requeue time.
@@ -219,12 +192,7 @@ impl World {
             pod["spec"]["nodeName"] = node.into();
             pod["status"]["phase"] = "Running".into();
             let status = if ready { "True" } else { "False" };
-            let ready = condition::Condition {
-                kind: "Ready",
-                status,
-                reason: "",
-                message: "",
-            };
+            let ready = condition::Condition { kind: "Ready", status, reason: "", message: "" };
             condition::set(&mut pod["status"], &ready, now);
         });
     }
@@ -252,9 +220,8 @@ impl World {
     /// The messages of the Events with this reason, in the order they were written.
     pub(crate) fn event_messages(&self, reason: &str) -> Vec<String> {
         let events = self.state.list(Kind::Event, None).cloned();
-        let mut events: Vec<Object> = events
-            .filter(|event| event.to_value()["reason"] == reason)
-            .collect();
+        let mut events: Vec<Object> =
+            events.filter(|event| event.to_value()["reason"] == reason).collect();
         events.sort_by_key(Object::revision);
         events
             .iter()
@@ -294,11 +261,7 @@ fn workload(kind: Kind) -> Value {
         Kind::ResourceQuota => json!({}),
         _ => json!({"selector": selector, "template": template("w", "one")}),
     };
-    let field = if kind == Kind::Job {
-        "generateName"
-    } else {
-        "name"
-    };
+    let field = if kind == Kind::Job { "generateName" } else { "name" };
     json!({"apiVersion": kind.info().api_version(), "kind": kind.info().name, "metadata": {field: "w"}, "spec": spec})
 }
 
@@ -316,8 +279,5 @@ pub(crate) fn summarize(pod: &Object) -> String {
         (None, false) => "?",
         (None, true) => "",
     };
-    format!(
-        "{}{mark}",
-        skiff_api::json::text(&pod.to_value(), "/spec/containers/0/image")
-    )
+    format!("{}{mark}", skiff_api::json::text(&pod.to_value(), "/spec/containers/0/image"))
 }

@@ -64,11 +64,7 @@ impl Recorded {
     /// The written objects, in order.
     pub(super) fn keys(&self) -> Vec<Key> {
         let mut seen = BTreeSet::new();
-        self.writes
-            .values()
-            .filter(|key| seen.insert(*key))
-            .cloned()
-            .collect()
+        self.writes.values().filter(|key| seen.insert(*key)).cloned().collect()
     }
 
     /// The command for display.
@@ -118,10 +114,8 @@ impl Past<'_> {
                 let is_close = one.began.since(entry.at) <= PAUSE_MAX;
                 !author.session.is_empty() || one.helm.includes(record.as_ref()).unwrap_or(is_close)
             };
-            let index = open
-                .get(&author)
-                .copied()
-                .filter(|index| all.get(*index).is_some_and(continues));
+            let index =
+                open.get(&author).copied().filter(|index| all.get(*index).is_some_and(continues));
             let index = index.unwrap_or(all.len());
             if index == all.len() && index < COMMANDS_MAX {
                 open.insert(author.clone(), index);
@@ -141,9 +135,7 @@ impl Past<'_> {
                     command.helm.add(record);
                 }
                 if command.writes.len() <= WRITES_MAX {
-                    command
-                        .writes
-                        .extend(entry.key().map(|key| (entry.revision, key)));
+                    command.writes.extend(entry.key().map(|key| (entry.revision, key)));
                 }
             }
             true

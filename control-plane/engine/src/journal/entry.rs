@@ -82,10 +82,7 @@ impl<'a> Entry<'a> {
     /// The entry without its version, if it still has one that must be erased.
     pub(super) fn erased(&self, erasures: &Erasures) -> Option<Self> {
         let has_body = !self.replaced_body.is_empty() && self.replaced_body != ERASED;
-        (has_body && erasures.covers(self)).then(|| Self {
-            replaced_body: ERASED,
-            ..self.clone()
-        })
+        (has_body && erasures.covers(self)).then(|| Self { replaced_body: ERASED, ..self.clone() })
     }
 
     pub(super) fn is_about(&self, key: &Key) -> bool {
@@ -103,9 +100,7 @@ impl<'a> Entry<'a> {
         Ok(Self {
             revision: Revision(reader.u64()?),
             at: Millis(reader.u64()?.cast_signed()),
-            author: (reader.byte()? != 0)
-                .then(|| Author::decode(reader))
-                .transpose()?,
+            author: (reader.byte()? != 0).then(|| Author::decode(reader)).transpose()?,
             kind: reader.text()?,
             namespace: reader.text()?,
             name: reader.text()?,
@@ -115,11 +110,7 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn key(&self) -> Option<Key> {
-        Some(Key::new(
-            Kind::by_stored_name(self.kind)?,
-            self.namespace,
-            self.name,
-        ))
+        Some(Key::new(Kind::by_stored_name(self.kind)?, self.namespace, self.name))
     }
 
     pub(super) fn replaced(&self) -> Version {

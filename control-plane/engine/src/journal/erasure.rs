@@ -81,8 +81,7 @@ impl Erasures {
 
     pub(super) fn covers(&self, entry: &Entry<'_>) -> bool {
         let before = entry.revision.0.saturating_sub(1);
-        self.find([entry.kind, entry.namespace, entry.name], before)
-            .is_some()
+        self.find([entry.kind, entry.namespace, entry.name], before).is_some()
     }
 
     /// Removes the erased versions from encoded entries. Returns whether there were any.

@@ -41,10 +41,7 @@ impl RecordWrite {
     pub(super) fn of(entry: &Entry<'_>) -> Option<Self> {
         entry.author.as_ref().filter(|one| is_helm(one.program))?;
         let key = entry.key().filter(is_record)?;
-        let status = entry
-            .replaced()
-            .parse()
-            .map(|was| label(&was, "status").to_owned());
+        let status = entry.replaced().parse().map(|was| label(&was, "status").to_owned());
         let in_progress = status.filter(|one| one.starts_with("pending-") || one == "uninstalling");
         Some(Self { key, in_progress })
     }
@@ -62,9 +59,7 @@ impl Operation {
     pub(super) fn add(&mut self, write: RecordWrite) {
         match (self.in_progress.remove(&write.key), write.in_progress) {
             (Some(later), earlier) if earlier.as_ref() != Some(&later) => self.has_start = true,
-            (_, earlier) => self
-                .in_progress
-                .extend(earlier.map(|status| (write.key, status))),
+            (_, earlier) => self.in_progress.extend(earlier.map(|status| (write.key, status))),
         }
     }
 }
@@ -111,9 +106,7 @@ impl Past<'_> {
         if let Some(record) = created.and_then(|edit| edit.now.as_ref()) {
             return Some(advice(&self.viewer.state, record, &edits));
         }
-        let mut versions = edits
-            .iter()
-            .flat_map(|edit| edit.was.iter().chain(&edit.now));
+        let mut versions = edits.iter().flat_map(|edit| edit.was.iter().chain(&edit.now));
         let is_uninstall =
             versions.any(|one| matches!(label(one, "status"), "uninstalling" | "uninstalled"));
         (!is_uninstall).then_some(HelmAdvice::Unknown)
@@ -124,11 +117,7 @@ fn advice(state: &State, created: &Object, edits: &[Edit]) -> HelmAdvice {
     let release = label(created, "name");
     let namespace = &created.key().namespace;
     let is_of_release = |one: &&Object| is_record(one.key()) && label(one, "name") == release;
-    let kept = Vec::from_iter(
-        state
-            .list(created.kind(), Some(namespace))
-            .filter(is_of_release),
-    );
+    let kept = Vec::from_iter(state.list(created.kind(), Some(namespace)).filter(is_of_release));
     if kept.is_empty() {
         return HelmAdvice::Uninstalled;
     }
@@ -146,8 +135,7 @@ fn advice(state: &State, created: &Object, edits: &[Edit]) -> HelmAdvice {
                 && number(one) < number(created)
         })
         .max_by_key(|one| (label(one, "status") == "deployed", number(one)));
-    good.and_then(number)
-        .map_or(HelmAdvice::Unknown, |revision| {
-            HelmAdvice::Run(format!("helm rollback {release} {revision} -n {namespace}"))
-        })
+    good.and_then(number).map_or(HelmAdvice::Unknown, |revision| {
+        HelmAdvice::Run(format!("helm rollback {release} {revision} -n {namespace}"))
+    })
 }

@@ -45,9 +45,7 @@ impl<'a> Later<'a> {
     pub(super) fn edited_fields(&self, created: &Object, current: &Value) -> Vec<String> {
         let changes = diff::fields(&created.to_value(), current).into_iter();
         let is_edited = |field: &String| {
-            self.edits
-                .iter()
-                .any(|edit| edit.is_erased() || overlaps(edit.changed_paths(), field))
+            self.edits.iter().any(|edit| edit.is_erased() || overlaps(edit.changed_paths(), field))
         };
         changes.map(|one| one.path).filter(is_edited).collect()
     }
@@ -55,24 +53,16 @@ impl<'a> Later<'a> {
     /// Whether `current` is a different object than `old`, and not one that an undo has brought back.
     pub(super) fn is_replacement(&self, old: &Object, current: &Value) -> bool {
         current.metadata().uid() != old.meta().uid.as_str()
-            && self
-                .last(Verb::Create)
-                .is_none_or(|edit| !is_undo(&edit.author))
+            && self.last(Verb::Create).is_none_or(|edit| !is_undo(&edit.author))
     }
 
     /// Who made an edit, as far as the user may know.
     pub(super) fn describe(&self, edit: Option<&Edit>) -> String {
-        let Some(Edit {
-            author, revision, ..
-        }) = edit
-        else {
+        let Some(Edit { author, revision, .. }) = edit else {
             return "a controller".to_owned();
         };
         match *author.user == *self.viewer.user || self.viewer.may("get", self.key, "history") {
-            true => format!(
-                "{} with {} (revision {revision})",
-                author.user, author.program
-            ),
+            true => format!("{} with {} (revision {revision})", author.user, author.program),
             false => "another user".to_owned(),
         }
     }
@@ -95,10 +85,8 @@ impl<'a> Later<'a> {
     }
 
     fn autoscaler(&self) -> Option<&'a Key> {
-        let mut all = self
-            .viewer
-            .state
-            .list(Kind::HorizontalPodAutoscaler, Some(&self.key.namespace));
+        let mut all =
+            self.viewer.state.list(Kind::HorizontalPodAutoscaler, Some(&self.key.namespace));
         let found = all.find(|one| {
             let value = one.parse::<HorizontalPodAutoscaler>();
             value.spec().scale_target_ref().kind() == self.key.kind.info().name
@@ -110,11 +98,7 @@ impl<'a> Later<'a> {
 
 /// Whether one of the paths is the field, contains it, or is a part of it.
 fn overlaps(paths: &BTreeSet<String>, field: &str) -> bool {
-    let mut outer = field
-        .match_indices(['.', '['])
-        .filter_map(|(end, _)| field.get(..end));
-    let mut longer = paths
-        .range(field.to_owned()..)
-        .take_while(|path| path.starts_with(field));
+    let mut outer = field.match_indices(['.', '[']).filter_map(|(end, _)| field.get(..end));
+    let mut longer = paths.range(field.to_owned()..).take_while(|path| path.starts_with(field));
     outer.any(|path| paths.contains(path)) || longer.any(|path| diff::is_within(path, field))
 }

@@ -32,19 +32,13 @@ impl Past<'_> {
         let state = &self.viewer.state;
         let object = Reference::from(key);
         let refuse = |reason, why: String| {
-            Status::failure(
-                reason,
-                format!("cannot return {object} to {}: {why}", time.rfc3339()),
-            )
+            Status::failure(reason, format!("cannot return {object} to {}: {why}", time.rfc3339()))
         };
         let past = self.state_at(time, key)?.state;
         let is_live = |one: &&Object| one.meta().deletion.is_none();
         let mut inverse = Inverse::default();
         let mut owners = Vec::new();
-        match (
-            past.get(key).filter(is_live),
-            state.get(key).filter(is_live),
-        ) {
+        match (past.get(key).filter(is_live), state.get(key).filter(is_live)) {
             (None, None) => {
                 return Err(refuse(
                     Reason::NotFound,
@@ -104,10 +98,7 @@ impl Past<'_> {
         let current = now.to_value();
         let is_another = then.meta().uid != now.meta().uid;
         let mut kept = Vec::new();
-        for field in diff::fields(&current, &wanted)
-            .into_iter()
-            .map(|one| one.path)
-        {
+        for field in diff::fields(&current, &wanted).into_iter().map(|one| one.path) {
             if is_another && ASSIGNED.iter().any(|one| diff::is_within(&field, one)) {
                 inverse.note(format!(
                     "{field} stays, because the object has been created again since."
@@ -128,9 +119,6 @@ impl Past<'_> {
 
 pub(super) fn deletes_claims_when_scaled(set: &Object) -> bool {
     set.kind() == Kind::StatefulSet
-        && set
-            .parse_spec::<WorkloadSpec>()
-            .persistent_volume_claim_retention_policy()
-            .when_scaled()
+        && set.parse_spec::<WorkloadSpec>().persistent_volume_claim_retention_policy().when_scaled()
             == "Delete"
 }

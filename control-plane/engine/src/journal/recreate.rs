@@ -20,9 +20,7 @@ use crate::{Draft, Fork, Stamper, State};
 
 pub(super) fn is_finished_job(object: &Object) -> bool {
     object.kind() == Kind::Job
-        && ["Complete", "Failed"]
-            .iter()
-            .any(|kind| object.has_condition(kind))
+        && ["Complete", "Failed"].iter().any(|kind| object.has_condition(kind))
 }
 
 /// Whether an edit is to a volume that follows its claim.
@@ -38,19 +36,12 @@ pub(super) fn is_provisioned(edit: &Edit) -> bool {
 
 /// Orders steps so that each finds what it needs, and is not judged by rules that the undo itself brings back.
 pub(super) fn sort(steps: &mut [(Key, Step)]) {
-    let owners = BTreeMap::from_iter(steps.iter().filter_map(|(_, step)| {
-        match step {
-            Step::Create(value) => Some((
-                value.metadata().uid().to_owned(),
-                value
-                    .metadata()
-                    .owner_references()
-                    .first()
-                    .map_or("", |owner| owner.uid())
-                    .to_owned(),
-            )),
-            Step::Update(_) | Step::Delete => None,
-        }
+    let owners = BTreeMap::from_iter(steps.iter().filter_map(|(_, step)| match step {
+        Step::Create(value) => Some((
+            value.metadata().uid().to_owned(),
+            value.metadata().owner_references().first().map_or("", |owner| owner.uid()).to_owned(),
+        )),
+        Step::Update(_) | Step::Delete => None,
     }));
     steps.sort_by_cached_key(|(key, step)| {
         let Step::Create(value) = step else {
@@ -88,11 +79,8 @@ pub fn recreated(state: &State, key: &Key, last: &Value, notes: &mut Vec<String>
     let mut value = without_identity(state, key, last);
     match key.kind {
         Kind::Pod => {
-            let is_pinned = last
-                .metadata()
-                .managed_fields_json()
-                .to_string()
-                .contains("\"f:nodeName\"");
+            let is_pinned =
+                last.metadata().managed_fields_json().to_string().contains("\"f:nodeName\"");
             entry(&mut value, "spec").retain(|name, _| {
                 name != "ephemeralContainers" && (is_pinned || name != "nodeName")
             });
@@ -101,14 +89,8 @@ pub fn recreated(state: &State, key: &Key, last: &Value, notes: &mut Vec<String>
             entry(&mut value, "spec").remove("selector");
             let keep = |name: &String, _: &mut Value| !name.ends_with("controller-uid");
             entry(Workload::of_mut(&mut value).metadata_mut(), "labels").retain(keep);
-            entry(
-                Workload::of_mut(&mut value)
-                    .spec_mut()
-                    .template_mut()
-                    .metadata_mut(),
-                "labels",
-            )
-            .retain(keep);
+            entry(Workload::of_mut(&mut value).spec_mut().template_mut().metadata_mut(), "labels")
+                .retain(keep);
         }
         Kind::Secret if Secret::of(last).type_() == "kubernetes.io/service-account-token" => {
             map(&mut value).remove("data");
@@ -146,24 +128,16 @@ fn without_identity(state: &State, key: &Key, last: &Value) -> Value {
     if !key.kind.is_custom() {
         map(&mut value).remove("status");
     }
-    let owners = Vec::from_iter(
-        last.metadata()
-            .owner_references()
-            .iter()
-            .filter_map(|owner| {
-                let group = owner
-                    .api_version()
-                    .split_once('/')
-                    .map_or("", |(group, _)| group);
-                let kind = state
-                    .kinds()
-                    .find(|kind| kind.info().name == owner.kind() && kind.info().group == group)?;
-                let found = state.get(&Key::new(kind, &key.namespace, owner.name()))?;
-                let mut owner = owner.clone();
-                owner.set_uid(found.meta().uid.as_str());
-                Some(owner)
-            }),
-    );
+    let owners = Vec::from_iter(last.metadata().owner_references().iter().filter_map(|owner| {
+        let group = owner.api_version().split_once('/').map_or("", |(group, _)| group);
+        let kind = state
+            .kinds()
+            .find(|kind| kind.info().name == owner.kind() && kind.info().group == group)?;
+        let found = state.get(&Key::new(kind, &key.namespace, owner.name()))?;
+        let mut owner = owner.clone();
+        owner.set_uid(found.meta().uid.as_str());
+        Some(owner)
+    }));
     let meta = entry(&mut value, "metadata");
     meta.retain(|name, _| {
         !crate::kinds::metadata::SERVER_OWNED.contains(&name.as_str())
@@ -175,9 +149,7 @@ fn without_identity(state: &State, key: &Key, last: &Value) -> Value {
 
 fn is_address_taken(state: &State, address: &str) -> bool {
     let mut services = state.list(Kind::Service, None).filter_map(Object::service);
-    address
-        .parse()
-        .is_ok_and(|ip| services.any(|other| other.cluster_ips.contains(&ip)))
+    address.parse().is_ok_and(|ip| services.any(|other| other.cluster_ips.contains(&ip)))
 }
 
 /// The volume that still has a deleted claim's data: in the trash, or retained.
@@ -239,13 +211,9 @@ pub(super) fn claims_of_set<'a>(
     );
     let claims = state.list(Kind::PersistentVolumeClaim, Some(&set.key().namespace));
     claims.filter(move |claim| {
-        claim
-            .key()
-            .name
-            .rsplit_once('-')
-            .is_some_and(|(start, ordinal)| {
-                prefixes.iter().any(|one| one == start) && ordinal.parse::<u32>().is_ok()
-            })
+        claim.key().name.rsplit_once('-').is_some_and(|(start, ordinal)| {
+            prefixes.iter().any(|one| one == start) && ordinal.parse::<u32>().is_ok()
+        })
     })
 }
 
@@ -259,10 +227,7 @@ pub fn reattach_data(
     last: &PersistentVolumeClaim,
     stamper: &mut Stamper,
 ) -> Result<bool, Status> {
-    let found = fork
-        .state
-        .get(key)
-        .filter(|_| key.kind == Kind::PersistentVolumeClaim);
+    let found = fork.state.get(key).filter(|_| key.kind == Kind::PersistentVolumeClaim);
     let Some((claim, kept)) =
         found.and_then(|claim| Some((claim, kept_data(&fork.state, key, last)?)))
     else {

@@ -35,33 +35,16 @@ fn web() -> Key {
 
 impl Recorder {
     fn new() -> Self {
-        Self {
-            state: State::default(),
-            entries: Vec::new(),
-            step_millis: 10_000,
-        }
+        Self { state: State::default(), entries: Vec::new(), step_millis: 10_000 }
     }
 
     /// `who` is both the user and the program.
     fn apply(&mut self, who: &str, write: Write) {
         let at = Millis((self.state.revision().0.cast_signed() + 1) * self.step_millis);
-        let author = Author {
-            user: who.into(),
-            program: who.into(),
-            ..Author::default()
-        };
-        let command = Command {
-            term: 0,
-            at,
-            writes: vec![write],
-        };
+        let author = Author { user: who.into(), program: who.into(), ..Author::default() };
+        let command = Command { term: 0, at, writes: vec![write] };
         for change in self.state.apply(&command).changes {
-            Entry::encode(
-                &change,
-                at,
-                (who != CONTROLLER).then_some(&author),
-                &mut self.entries,
-            );
+            Entry::encode(&change, at, (who != CONTROLLER).then_some(&author), &mut self.entries);
         }
     }
 
@@ -84,11 +67,7 @@ impl Recorder {
     }
 
     fn deploy(&mut self, who: &str, replicas: u32, image: &str) {
-        self.put(
-            who,
-            &web(),
-            json!({"spec": {"replicas": replicas, "image": image}}),
-        );
+        self.put(who, &web(), json!({"spec": {"replicas": replicas, "image": image}}));
     }
 
     fn autoscale(&mut self) {
@@ -102,17 +81,9 @@ impl Recorder {
 
     fn grant(&mut self, user: &str, resources: &[&str]) {
         let rules = json!([{"apiGroups": ["*"], "resources": resources, "verbs": ["get", "list"]}]);
-        self.put(
-            "ops",
-            &Key::cluster(Kind::ClusterRole, user),
-            json!({"rules": rules}),
-        );
+        self.put("ops", &Key::cluster(Kind::ClusterRole, user), json!({"rules": rules}));
         let binding = json!({"roleRef": {"kind": "ClusterRole", "name": user}, "subjects": [{"kind": "User", "name": user}]});
-        self.put(
-            "ops",
-            &Key::cluster(Kind::ClusterRoleBinding, user),
-            binding,
-        );
+        self.put("ops", &Key::cluster(Kind::ClusterRoleBinding, user), binding);
     }
 
     fn read<T>(&self, user: &str, work: impl FnOnce(Past<'_>) -> T) -> T {
@@ -121,16 +92,11 @@ impl Recorder {
             viewer.user = user.into();
             viewer.groups = [].into();
         }
-        work(Past {
-            viewer: &viewer,
-            source: self,
-        })
+        work(Past { viewer: &viewer, source: self })
     }
 
     fn undo(&self, user: &str, id: u64) -> String {
-        self.read(user, |past| {
-            shown(past.invert(&past.command(Revision(id)).unwrap()))
-        })
+        self.read(user, |past| shown(past.invert(&past.command(Revision(id)).unwrap())))
     }
 
     fn return_to(&self, revision: i64) -> String {
@@ -198,10 +164,7 @@ fn an_object_returns_to_a_time() {
     journal.deploy("bob", 2, "b");
     journal.deploy(CONTROLLER, 3, "b");
     journal.deploy("bob", 3, "c");
-    has(
-        &journal.return_to(0),
-        "delete; Deployment d/web did not exist",
-    );
+    has(&journal.return_to(0), "delete; Deployment d/web did not exist");
     assert_eq!(journal.return_to(1), "update 1 a");
     has(&journal.return_to(2), "update 3 b; spec.replicas");
     assert_eq!(journal.return_to(4), "");
@@ -220,15 +183,9 @@ fn the_last_command_is_one_that_left_something_even_if_it_conflicts() {
     journal.deploy("bob", 1, "c");
     let pod = Key::new(Kind::Pod, "d", "p");
     let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "r", "uid": "r", "controller": true});
-    journal.put(
-        CONTROLLER,
-        &pod,
-        json!({"metadata": {"ownerReferences": [owner]}, "spec": {}}),
-    );
+    journal.put(CONTROLLER, &pod, json!({"metadata": {"ownerReferences": [owner]}, "spec": {}}));
     journal.remove("admin", &pod);
-    let (command, skipped) = journal
-        .read("admin", |past| past.last_command("d"))
-        .unwrap();
+    let (command, skipped) = journal.read("admin", |past| past.last_command("d")).unwrap();
     assert_eq!(command.view().id, 2);
     has(&skipped.concat(), "Skipped command 5");
 }
@@ -259,9 +216,7 @@ fn an_erased_version_is_never_taken_for_an_absent_object() {
     journal.deploy(CONTROLLER, 2, "hunter2");
     journal.deploy("ann", 2, "b");
     let find = |journal: &Recorder, revision| {
-        journal.read("admin", |past| {
-            past.version_to_erase(&web(), Revision(revision))
-        })
+        journal.read("admin", |past| past.version_to_erase(&web(), Revision(revision)))
     };
     has(&find(&journal, 0).unwrap_err().message, "no version");
     has(&find(&journal, 4).unwrap_err().message, "still has");
@@ -270,11 +225,7 @@ fn an_erased_version_is_never_taken_for_an_absent_object() {
     journal.apply(CONTROLLER, write.unwrap().unwrap());
     for is_rewritten in [false, true] {
         assert_eq!(find(&journal, 3).unwrap(), version);
-        for said in [
-            journal.undo("admin", 2),
-            journal.undo("admin", 4),
-            journal.return_to(3),
-        ] {
+        for said in [journal.undo("admin", 2), journal.undo("admin", 4), journal.return_to(3)] {
             has(&said, "was erased");
         }
         assert_eq!(journal.return_to(1), "update 1 a");
@@ -295,28 +246,16 @@ fn a_run_of_helm_is_one_command_however_long_it_waits() {
     let runs = [
         ("1=pending-install 1=deployed", "`helm uninstall shop -n d`"),
         ("2=pending-upgrade 2=failed", "`helm rollback shop 1 -n d`"),
-        (
-            "3=pending-upgrade 1=superseded 3=deployed",
-            "`helm rollback shop 1 -n d`",
-        ),
-        (
-            "4=pending-rollback 3=superseded 4=deployed",
-            "`helm rollback shop 3 -n d`",
-        ),
+        ("3=pending-upgrade 1=superseded 3=deployed", "`helm rollback shop 1 -n d`"),
+        ("4=pending-rollback 3=superseded 4=deployed", "`helm rollback shop 3 -n d`"),
         ("4=uninstalling 1= 2= 3= 4=", "create"),
     ];
     for step_millis in [1, 60_000] {
-        let mut journal = Recorder {
-            step_millis,
-            ..Recorder::new()
-        };
+        let mut journal = Recorder { step_millis, ..Recorder::new() };
         for (writes, expected) in runs {
             for (version, status) in writes.split(' ').filter_map(|one| one.split_once('=')) {
-                let key = Key::new(
-                    Kind::Secret,
-                    "d",
-                    &format!("sh.helm.release.v1.shop.v{version}"),
-                );
+                let key =
+                    Key::new(Kind::Secret, "d", &format!("sh.helm.release.v1.shop.v{version}"));
                 let labels = json!({"name": "shop", "version": version, "status": status});
                 match status {
                     "" => journal.remove("Helm", &key),
@@ -325,10 +264,7 @@ fn a_run_of_helm_is_one_command_however_long_it_waits() {
             }
             has(&journal.undo("admin", journal.state.revision().0), expected);
         }
-        assert_eq!(
-            journal.read("admin", |past| past.commands("")).len(),
-            runs.len()
-        );
+        assert_eq!(journal.read("admin", |past| past.commands("")).len(), runs.len());
         has(&journal.undo("admin", 1), "uninstalled since");
     }
 }

@@ -17,9 +17,8 @@ use crate::policy::backup::contents::is_derived;
 use crate::{Author, State, Viewer};
 
 /// Commands of the CLI that also move data or change credentials and machines, which the journal does not record.
-const IRREVERSIBLE: [&str; 8] = [
-    "alert", "backup", "cluster", "node", "token", "upgrade", "user", "volume",
-];
+const IRREVERSIBLE: [&str; 8] =
+    ["alert", "backup", "cluster", "node", "token", "upgrade", "user", "volume"];
 /// The most conflicts that a refusal names.
 const CONFLICTS_MAX: usize = 20;
 /// The reason of the cause in a refusal that ends when a deletion has finished.
@@ -61,10 +60,8 @@ impl Past<'_> {
         let program = &command.author.program;
         let refuse = |reason, why: String| {
             let id = command.first;
-            let mut status = Status::failure(
-                reason,
-                format!("cannot undo command {id} ({program}): {why}"),
-            );
+            let mut status =
+                Status::failure(reason, format!("cannot undo command {id} ({program}): {why}"));
             status.details.get_or_insert_default().name = id.to_string();
             status
         };
@@ -75,9 +72,7 @@ impl Past<'_> {
         let keys = command.keys();
         let edits = self.edits(&keys, command.first, usize::MAX);
         if command.writes.len() > WRITES_MAX
-            || edits
-                .last()
-                .is_none_or(|oldest| oldest.revision != command.first)
+            || edits.last().is_none_or(|oldest| oldest.revision != command.first)
         {
             return Err(refuse(
                 Reason::RequestEntityTooLarge,
@@ -86,16 +81,12 @@ impl Past<'_> {
                 ),
             ));
         }
-        let mut own = edits
-            .iter()
-            .filter(|edit| command.writes.contains_key(&edit.revision));
+        let mut own = edits.iter().filter(|edit| command.writes.contains_key(&edit.revision));
         if let Some(edit) = own.find(|edit| edit.is_erased()) {
             return Err(refuse(Reason::Expired, erased(&edit.key)));
         }
         let mut inverse = self.reverse_all(command, &edits)?;
-        inverse
-            .notes
-            .extend(command.may_be_cut.then(|| CUT.to_owned()));
+        inverse.notes.extend(command.may_be_cut.then(|| CUT.to_owned()));
         self.complete(inverse, &keys, refuse)
     }
 
@@ -144,18 +135,14 @@ impl Past<'_> {
         inverse.protect_later_contents(self, own);
         if inverse.conflicts.is_empty() {
             let state = &self.viewer.state;
-            inverse
-                .steps
-                .retain(|(_, step)| !recreate::is_in_trash(state, step));
+            inverse.steps.retain(|(_, step)| !recreate::is_in_trash(state, step));
             recreate::sort(&mut inverse.steps);
             return Ok(inverse);
         }
         inverse.conflicts.truncate(CONFLICTS_MAX);
         let lines = Vec::from_iter(inverse.conflicts.iter().map(|one| one.message.as_str()));
-        let mut status = refuse(
-            Reason::Conflict,
-            format!("{}. Nothing was changed", lines.join("; ")),
-        );
+        let mut status =
+            refuse(Reason::Conflict, format!("{}. Nothing was changed", lines.join("; ")));
         status.details.get_or_insert_default().causes = inverse.conflicts;
         Err(status)
     }
@@ -184,14 +171,8 @@ impl Past<'_> {
                 || entry.namespace.is_empty()
                 || namespaces.contains(entry.namespace)
         };
-        let Rewound {
-            state: before,
-            erased: lost,
-        } = self.rewind(is_reached, &is_wanted)?;
-        for key in lost
-            .iter()
-            .filter(|key| self.viewer.state.get(key).is_none())
-        {
+        let Rewound { state: before, erased: lost } = self.rewind(is_reached, &is_wanted)?;
+        for key in lost.iter().filter(|key| self.viewer.state.get(key).is_none()) {
             inverse.note(format!("Not restored: {}.", erased(key)));
         }
         let mut seen = BTreeSet::from_iter(own.iter().cloned());
@@ -256,22 +237,15 @@ pub(super) fn is_undo(author: &Author) -> bool {
 impl Inverse {
     /// Whether a step does more than restore the record of how an object was written.
     pub(super) fn has_effect(&self, state: &State) -> bool {
-        self.steps
-            .iter()
-            .any(|(key, step)| match (step, state.get(key)) {
-                (Step::Update(value), Some(now)) => {
-                    !diff::fields(&now.to_value(), value).is_empty()
-                }
-                _ => true,
-            })
+        self.steps.iter().any(|(key, step)| match (step, state.get(key)) {
+            (Step::Update(value), Some(now)) => !diff::fields(&now.to_value(), value).is_empty(),
+            _ => true,
+        })
     }
 
     pub(super) fn leave(&mut self, key: &Key, field: &str, controller: &str) {
         if field != ROLLOUT_NUMBER {
-            self.note(format!(
-                "{field} of {} is left to {controller}.",
-                Reference::from(key)
-            ));
+            self.note(format!("{field} of {} is left to {controller}.", Reference::from(key)));
         }
     }
 
@@ -286,11 +260,7 @@ impl Inverse {
             "" => format!("{} {what}", Reference::from(key)),
             _ => format!("{field} of {} {what}", Reference::from(key)),
         };
-        self.conflicts.push(Cause {
-            reason: "Conflict".into(),
-            message,
-            field: field.into(),
-        });
+        self.conflicts.push(Cause { reason: "Conflict".into(), message, field: field.into() });
     }
 
     pub(super) fn still_deleting(&mut self, key: &Key) {
@@ -299,11 +269,7 @@ impl Inverse {
             Reference::from(key),
             crate::object::advice::command("why", key)
         );
-        self.conflicts.push(Cause {
-            reason: STILL_DELETING.into(),
-            message,
-            field: String::new(),
-        });
+        self.conflicts.push(Cause { reason: STILL_DELETING.into(), message, field: String::new() });
     }
 
     pub(super) fn create(&mut self, last: &Object, value: Value) {
@@ -350,17 +316,12 @@ impl Inverse {
     ) -> Option<Object> {
         let state = &viewer.state;
         let stored = state.get(key);
-        let current = stored
-            .filter(|one| one.meta().deletion.is_none())
-            .map(Object::to_value);
+        let current = stored.filter(|one| one.meta().deletion.is_none()).map(Object::to_value);
         let (mut wanted, mut deleted) = (current.clone(), None);
         for (index, edit) in edits.iter().enumerate().filter(|(_, edit)| is_own(edit)) {
             let later = Later::new(viewer, key, edits.get(..index).unwrap_or_default());
             let since = |what, verb| {
-                format!(
-                    "has been {what} since, by {}",
-                    later.describe(later.last(verb))
-                )
+                format!("has been {what} since, by {}", later.describe(later.last(verb)))
             };
             match (edit.verb(), &edit.was, &edit.now, &wanted) {
                 (Verb::Create, _, Some(now), Some(value)) if later.is_replacement(now, value) => {
@@ -411,10 +372,7 @@ impl Inverse {
     /// Refuses to delete a namespace or a definition to which others have added objects.
     fn protect_later_contents(&mut self, past: &Past<'_>, own: &[Key]) {
         let state = &past.viewer.state;
-        let deleted = self
-            .steps
-            .iter()
-            .filter(|(_, step)| matches!(step, Step::Delete));
+        let deleted = self.steps.iter().filter(|(_, step)| matches!(step, Step::Delete));
         let is_added = |one: &&Object| {
             let is_default = one.kind() == Kind::ServiceAccount && &*one.key().name == "default";
             let is_generated = || {
@@ -431,13 +389,7 @@ impl Inverse {
                 && !crate::controllers::network::certificates::is_ordered(one)
         };
         let found = deleted.filter_map(|(key, _)| {
-            Some((
-                key.clone(),
-                contents(state, state.get(key)?)
-                    .into_iter()
-                    .find(is_added)?
-                    .key(),
-            ))
+            Some((key.clone(), contents(state, state.get(key)?).into_iter().find(is_added)?.key()))
         });
         for (key, added) in BTreeMap::from_iter(found) {
             let what = if past.viewer.may_get(added) {
@@ -445,11 +397,7 @@ impl Inverse {
             } else {
                 "an object".to_owned()
             };
-            self.conflict(
-                &key,
-                "",
-                &format!("contains {what}, which has been added since"),
-            );
+            self.conflict(&key, "", &format!("contains {what}, which has been added since"));
         }
     }
 }

@@ -48,17 +48,11 @@ fn reject_special(at: &At<'_, '_>, address: IpAddr, errors: &mut Errors) {
         errors.invalid(at, &format!("may not be unspecified ({})", at.text()));
     }
     if address.is_loopback() {
-        errors.invalid(
-            at,
-            "may not be in the loopback range (127.0.0.0/8, ::1/128)",
-        );
+        errors.invalid(at, "may not be in the loopback range (127.0.0.0/8, ::1/128)");
     }
     let (link_local, multicast) = match address {
         IpAddr::V4(v4) => (v4.is_link_local(), v4.octets().starts_with(&[224, 0, 0])),
-        IpAddr::V6(v6) => (
-            v6.is_unicast_link_local(),
-            v6.octets().starts_with(&[0xff, 2]),
-        ),
+        IpAddr::V6(v6) => (v6.is_unicast_link_local(), v6.octets().starts_with(&[0xff, 2])),
     };
     if link_local {
         let detail = "may not be in the link-local range (169.254.0.0/16, fe80::/10)";

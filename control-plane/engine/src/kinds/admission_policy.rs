@@ -32,11 +32,7 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::number("Validations", |policy, _| {
-            ValidatingAdmissionPolicy::of(policy)
-                .spec()
-                .validations()
-                .len()
-                .into()
+            ValidatingAdmissionPolicy::of(policy).spec().validations().len().into()
         }),
         PARAM_KIND,
         AGE,
@@ -44,14 +40,12 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-const PARAM_KIND: Column =
-    Column::text(
-        "ParamKind",
-        |policy, _| match &ValidatingAdmissionPolicy::of(policy).spec().param_kind().0 {
-            kind if kind.is_null() => "<unset>".into(),
-            kind => format!("{}/{}", kind.api_version(), kind.kind()).into(),
-        },
-    );
+const PARAM_KIND: Column = Column::text("ParamKind", |policy, _| {
+    match &ValidatingAdmissionPolicy::of(policy).spec().param_kind().0 {
+        kind if kind.is_null() => "<unset>".into(),
+        kind => format!("{}/{}", kind.api_version(), kind.kind()).into(),
+    }
+});
 
 pub(super) static BINDING_RULES: Rules = Rules {
     validate: |binding, errors| {
@@ -63,19 +57,14 @@ pub(super) static BINDING_RULES: Rules = Rules {
 
 const BINDING: Rules = Rules {
     default: |binding| {
-        entry(binding, "spec")
-            .get_mut("matchResources")
-            .into_iter()
-            .for_each(default_matching)
+        entry(binding, "spec").get_mut("matchResources").into_iter().for_each(default_matching)
     },
     counts_generations: true,
     columns: &[
         NAME,
         Column::text_at("PolicyName", "/spec/policyName"),
         Column::text("ParamRef", |binding, _| {
-            let params = ValidatingAdmissionPolicyBinding::of(binding)
-                .spec()
-                .param_ref();
+            let params = ValidatingAdmissionPolicyBinding::of(binding).spec().param_ref();
             match (params.namespace(), params.name()) {
                 _ if params.is_null() => "<unset>".into(),
                 (_, "") => params.selector().to_string().into(),
@@ -91,9 +80,7 @@ const BINDING: Rules = Rules {
 fn default(policy: &mut Value) {
     let spec = entry(policy, "spec");
     fill(spec, "failurePolicy", "Fail");
-    spec.get_mut("matchConstraints")
-        .into_iter()
-        .for_each(default_matching);
+    spec.get_mut("matchConstraints").into_iter().for_each(default_matching);
 }
 
 fn default_matching(matching: &mut Value) {
@@ -114,13 +101,11 @@ fn validate_policy(policy: &At<'_, '_>, errors: &mut Errors) {
         errors.check_required(&params.field("kind"), |kind| {
             names::dns_1035_label(&kind.to_ascii_lowercase())
         });
-        errors.check_required(&params.field("apiVersion"), |text| {
-            match text.split_once('/') {
-                Some((group, version)) => {
-                    [names::dns_subdomain(group), names::dns_1035_label(version)].concat()
-                }
-                None => names::dns_1035_label(text),
+        errors.check_required(&params.field("apiVersion"), |text| match text.split_once('/') {
+            Some((group, version)) => {
+                [names::dns_subdomain(group), names::dns_1035_label(version)].concat()
             }
+            None => names::dns_1035_label(text),
         });
     }
     let matching = spec.field("matchConstraints");
@@ -134,16 +119,12 @@ fn validate_policy(policy: &At<'_, '_>, errors: &mut Errors) {
         errors.unique(&name, &mut seen);
         let is_letter = |letter: char| letter.is_ascii_alphabetic() || letter == '_';
         if !name.text().starts_with(is_letter)
-            || name
-                .text()
-                .contains(|next: char| !is_letter(next) && !next.is_ascii_digit())
+            || name.text().contains(|next: char| !is_letter(next) && !next.is_ascii_digit())
         {
             errors.invalid(&name, "name is not a valid CEL identifier");
         }
     }
-    with_budget(errors, |budget, errors| {
-        drop(Programs::compile(&spec, budget, errors))
-    });
+    with_budget(errors, |budget, errors| drop(Programs::compile(&spec, budget, errors)));
 }
 
 fn validate_validations(spec: &At<'_, '_>, errors: &mut Errors) {
@@ -164,9 +145,7 @@ fn validate_validations(spec: &At<'_, '_>, errors: &mut Errors) {
     }
     let mut keys = BTreeSet::new();
     for one in annotations.each() {
-        errors.check_required(&one.field("key"), |key| {
-            names::qualified(&format!("policy/{key}"))
-        });
+        errors.check_required(&one.field("key"), |key| names::qualified(&format!("policy/{key}")));
         errors.unique(&one.field("key"), &mut keys);
     }
 }
@@ -217,12 +196,7 @@ fn validate_actions(actions: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn warn(policy: &At<'_, '_>, found: &mut Warnings) {
-    for rule in policy
-        .field("spec")
-        .field("matchConstraints")
-        .field("resourceRules")
-        .each()
-    {
+    for rule in policy.field("spec").field("matchConstraints").field("resourceRules").each() {
         for resource in rule.field("resources").each() {
             if webhooks::BYPASSED_BY_CONTROLLERS.contains(&resource.text()) {
                 found.add(&resource, "the policy applies when clients write this resource, but not when Skiff's controllers do");
@@ -253,29 +227,17 @@ impl Programs {
         let mut types = Vec::new();
         let mut variables = Vec::new();
         for one in spec.field("variables").each() {
-            let declared = Declarations {
-                variables: &types,
-                ..without_variables
-            };
+            let declared = Declarations { variables: &types, ..without_variables };
             let source = one.field("expression");
             let program = compile(&source, declared, &Type::Dyn, budget, errors);
             let of = program.as_ref().map(|program| program.result.clone());
             types.push((one.field("name").text(), of.unwrap_or(Type::Dyn)));
             variables.extend(program);
         }
-        let declared = Declarations {
-            variables: &types,
-            ..without_variables
-        };
+        let declared = Declarations { variables: &types, ..without_variables };
         let (mut validations, mut annotations) = (Vec::new(), Vec::new());
         for one in spec.field("validations").each() {
-            let program = compile(
-                &one.field("expression"),
-                declared,
-                &Type::Bool,
-                budget,
-                errors,
-            );
+            let program = compile(&one.field("expression"), declared, &Type::Bool, budget, errors);
             let message = compile_if_set(&one.field("messageExpression"), declared, budget, errors);
             validations.extend(program.map(|program| (program, message)));
         }

@@ -54,20 +54,14 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     errors.check(&version, names::dns_1035_label);
     for (field, max) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1000)] {
         if !(1..=max).contains(&spec.field(field).int().unwrap_or(0)) {
-            errors.invalid(
-                &spec.field(field),
-                &format!("must be between 1 and {max}, inclusive"),
-            );
+            errors.invalid(&spec.field(field), &format!("must be between 1 and {max}, inclusive"));
         }
     }
     let (service, skips) = (spec.field("service"), spec.field("insecureSkipTLSVerify"));
     let has_bundle = !spec.field("caBundle").text().is_empty();
     if !service.exists() {
         if has_bundle || skips.is_true() {
-            errors.required(
-                &service,
-                "caBundle and insecureSkipTLSVerify apply only to a Service",
-            );
+            errors.required(&service, "caBundle and insecureSkipTLSVerify apply only to a Service");
         }
         return;
     }
@@ -96,10 +90,7 @@ fn service(object: &Value) -> String {
 }
 
 fn available(object: &Value) -> String {
-    match object
-        .condition(AVAILABLE)
-        .map(|one| (one.status(), one.reason()))
-    {
+    match object.condition(AVAILABLE).map(|one| (one.status(), one.reason())) {
         None => "Unknown".to_owned(),
         Some((status @ "True", _) | (status, "")) => status.to_owned(),
         Some((status, reason)) => format!("{status} ({reason})"),
@@ -120,52 +111,26 @@ mod tests {
             ("v1.a.test", json!({"caBundle": "Cg=="}), ""),
             ("v1.metrics.k8s.io", json!({"group": "metrics.k8s.io"}), ""),
             ("v1.apps", json!({"group": "apps", "service": null}), ""),
-            (
-                "v1.apps",
-                json!({"group": "apps"}),
-                "serves this API group itself",
-            ),
+            ("v1.apps", json!({"group": "apps"}), "serves this API group itself"),
             ("v1.", json!({"group": ""}), "serves this API group itself"),
-            (
-                "v1.authorization.k8s.io",
-                json!({"group": "authorization.k8s.io"}),
-                "itself",
-            ),
+            ("v1.authorization.k8s.io", json!({"group": "authorization.k8s.io"}), "itself"),
             ("v2.a.test", json!({}), "metadata.name"),
-            (
-                "v1.a.test",
-                json!({"version": "v1.a", "group": "test"}),
-                "spec.version",
-            ),
-            (
-                "v1.a.test",
-                json!({"versionPriority": 1001}),
-                "spec.versionPriority",
-            ),
-            (
-                "v1.a.test",
-                json!({"service": {"name": "a"}}),
-                "spec.service.namespace",
-            ),
+            ("v1.a.test", json!({"version": "v1.a", "group": "test"}), "spec.version"),
+            ("v1.a.test", json!({"versionPriority": 1001}), "spec.versionPriority"),
+            ("v1.a.test", json!({"service": {"name": "a"}}), "spec.service.namespace"),
             (
                 "v1.a.test",
                 json!({"caBundle": "Cg==", "insecureSkipTLSVerify": true}),
                 "may not be true",
             ),
-            (
-                "v1.a.test",
-                json!({"caBundle": "Cg==", "service": null}),
-                "only to a Service",
-            ),
+            ("v1.a.test", json!({"caBundle": "Cg==", "service": null}), "only to a Service"),
         ] {
             let mut spec = json!({"group": "a.test", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
                 "service": {"namespace": "d", "name": "a"}});
             map(&mut spec).extend(changed.as_object().unwrap().clone());
             map(&mut spec).retain(|_, value| !value.is_null());
-            let (mut value, mut errors) = (
-                json!({"metadata": {"name": name}, "spec": spec}),
-                Errors::default(),
-            );
+            let (mut value, mut errors) =
+                (json!({"metadata": {"name": name}, "spec": spec}), Errors::default());
             (RULES.default)(&mut value);
             validate(&At::root(&value), &mut errors);
             let why = errors
@@ -173,10 +138,7 @@ mod tests {
                 .err()
                 .map(|status| status.message)
                 .unwrap_or_default();
-            assert!(
-                why.contains(words) && why.is_empty() == words.is_empty(),
-                "{changed}: {why}"
-            );
+            assert!(why.contains(words) && why.is_empty() == words.is_empty(), "{changed}: {why}");
         }
     }
 }

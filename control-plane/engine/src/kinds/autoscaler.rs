@@ -27,29 +27,17 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Reference", |object, _| {
-            let target = HorizontalPodAutoscaler::of(object)
-                .spec()
-                .scale_target_ref();
+            let target = HorizontalPodAutoscaler::of(object).spec().scale_target_ref();
             format!("{}/{}", target.kind(), target.name()).into()
         }),
         Column::text("Targets", |object, _| {
             or_none(&targets(HorizontalPodAutoscaler::of(object))).into()
         }),
         Column::text("MinPods", |object, _| {
-            HorizontalPodAutoscaler::of(object)
-                .spec()
-                .min_replicas()
-                .to_string()
-                .into()
+            HorizontalPodAutoscaler::of(object).spec().min_replicas().to_string().into()
         }),
-        Column {
-            of: "string",
-            ..Column::number_at("MaxPods", "/spec/maxReplicas")
-        },
-        Column {
-            of: "string",
-            ..Column::number_at("Replicas", "/status/currentReplicas")
-        },
+        Column { of: "string", ..Column::number_at("MaxPods", "/spec/maxReplicas") },
+        Column { of: "string", ..Column::number_at("Replicas", "/status/currentReplicas") },
         AGE,
     ],
     ..PLAIN
@@ -71,10 +59,7 @@ fn default(value: &mut Value) {
 fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
     for name in ["kind", "name"] {
-        errors.check_required(
-            &spec.field("scaleTargetRef").field(name),
-            names::path_segment,
-        );
+        errors.check_required(&spec.field("scaleTargetRef").field(name), names::path_segment);
     }
     let reference = spec.field("scaleTargetRef");
     let version = reference.field("apiVersion");
@@ -97,22 +82,14 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
         rules(&spec.field("behavior").field(direction), errors);
     }
     let has_service = metrics.each().any(|one| {
-        one.field("object")
-            .value()
-            .is_some_and(|one| is_from_gateways(ObjectMetricSource::of(one)))
+        one.field("object").value().is_some_and(|one| is_from_gateways(ObjectMetricSource::of(one)))
     });
-    annotations(
-        &object.field("metadata").field("annotations"),
-        has_service,
-        errors,
-    );
+    annotations(&object.field("metadata").field("annotations"), has_service, errors);
 }
 
 fn annotations(all: &At<'_, '_>, has_service: bool, errors: &mut Errors) {
-    let alpha = [
-        "autoscaling.alpha.kubernetes.io/metrics",
-        "autoscaling.alpha.kubernetes.io/behavior",
-    ];
+    let alpha =
+        ["autoscaling.alpha.kubernetes.io/metrics", "autoscaling.alpha.kubernetes.io/behavior"];
     for name in alpha.into_iter().chain([V2_FIELDS]) {
         if all.key(name).exists() {
             errors.forbidden(
@@ -134,21 +111,13 @@ fn metric(metric: &At<'_, '_>, errors: &mut Errors) {
     let Some(field) = source_field(kind.text()) else {
         return errors.not_supported(&kind, &SOURCES.map(|(kind, _)| kind));
     };
-    for (other, _) in metric
-        .entries()
-        .filter(|(name, _)| !["type", field].contains(name))
-    {
-        errors.forbidden(
-            &metric.field(other),
-            "must populate the given metric source only",
-        );
+    for (other, _) in metric.entries().filter(|(name, _)| !["type", field].contains(name)) {
+        errors.forbidden(&metric.field(other), "must populate the given metric source only");
     }
     let source = metric.field(field);
     match field {
         "object"
-            if source
-                .value()
-                .is_some_and(|one| is_from_gateways(ObjectMetricSource::of(one))) =>
+            if source.value().is_some_and(|one| is_from_gateways(ObjectMetricSource::of(one))) =>
         {
             return service_metric(&source, errors);
         }
@@ -159,11 +128,7 @@ fn metric(metric: &At<'_, '_>, errors: &mut Errors) {
         errors.non_empty(&source.field("container"));
     }
     errors.one_of(&source.field("name"), &["cpu", "memory"]);
-    target(
-        &source.field("target"),
-        &["AverageValue", "Utilization"],
-        errors,
-    );
+    target(&source.field("target"), &["AverageValue", "Utilization"], errors);
 }
 
 /// Whether the source of an `Object` metric is one that gateways measure. All others come from an adapter.
@@ -178,23 +143,15 @@ fn adapter_metric(field: &str, source: &At<'_, '_>, errors: &mut Errors) {
     errors.check_required(&source.field("metric").field("name"), names::path_segment);
     if field == "object" {
         for name in ["kind", "name"] {
-            errors.check_required(
-                &source.field("describedObject").field(name),
-                names::path_segment,
-            );
+            errors
+                .check_required(&source.field("describedObject").field(name), names::path_segment);
         }
     }
     let target = source.field("target");
-    errors.one_of(
-        &target.field("type"),
-        &["AverageValue", "Utilization", "Value"],
-    );
+    errors.one_of(&target.field("type"), &["AverageValue", "Utilization", "Value"]);
     let [value, average, percent] =
         ["value", "averageValue", "averageUtilization"].map(|name| target.field(name));
-    for amount in [&value, &average, &percent]
-        .into_iter()
-        .filter(|one| one.exists())
-    {
+    for amount in [&value, &average, &percent].into_iter().filter(|one| one.exists()) {
         positive(amount, errors);
     }
     match (field, value.exists(), average.exists()) {
@@ -240,10 +197,7 @@ fn target(target: &At<'_, '_>, types: &[&str], errors: &mut Errors) {
         (Some((name, _)), None) if allowed.contains(&name) => positive(&target.field(name), errors),
         _ => errors.required(
             target,
-            &format!(
-                "must set {}, and no other target value",
-                allowed.join(" or ")
-            ),
+            &format!("must set {}, and no other target value", allowed.join(" or ")),
         ),
     }
 }
@@ -285,11 +239,7 @@ fn between(at: &At<'_, '_>, range: RangeInclusive<i64>, errors: &mut Errors) {
     if !range.contains(&at.int().unwrap_or(0)) {
         errors.invalid(
             at,
-            &format!(
-                "must be between {} and {}, inclusive",
-                range.start(),
-                range.end()
-            ),
+            &format!("must be between {} and {}, inclusive", range.start(), range.end()),
         );
     }
 }
@@ -301,25 +251,15 @@ fn targets(object: &HorizontalPodAutoscaler) -> String {
         of.get("averageValue").or(of.get("value")),
     ) {
         (Some(percent), _) => format!("{percent}%"),
-        (None, amount) => amount
-            .and_then(Value::as_str)
-            .unwrap_or("<unknown>")
-            .to_owned(),
+        (None, amount) => amount.and_then(Value::as_str).unwrap_or("<unknown>").to_owned(),
     };
     let metrics = object.spec().metrics().iter().enumerate();
     let cells = metrics.filter_map(|(index, metric)| {
         let field = source_field(metric.type_())?;
         let source = metric.get(field)?;
         let name = text(source.get("metric").unwrap_or(source), "/name");
-        let current = at(
-            object,
-            &format!("/status/currentMetrics/{index}/{field}/current"),
-        );
-        Some(format!(
-            "{name}: {}/{}",
-            amount(current),
-            amount(at(source, "/target"))
-        ))
+        let current = at(object, &format!("/status/currentMetrics/{index}/{field}/current"));
+        Some(format!("{name}: {}/{}", amount(current), amount(at(source, "/target"))))
     });
     cells.collect::<Vec<_>>().join(", ")
 }
@@ -334,10 +274,7 @@ pub(crate) const SOURCES: [(&str, &str); 5] = [
 ];
 
 pub(crate) fn source_field(kind: &str) -> Option<&'static str> {
-    SOURCES
-        .iter()
-        .find(|(known, _)| *known == kind)
-        .map(|(_, field)| *field)
+    SOURCES.iter().find(|(known, _)| *known == kind).map(|(_, field)| *field)
 }
 
 /// Fills in Kubernetes' defaults for an autoscaler's `spec.behavior`.

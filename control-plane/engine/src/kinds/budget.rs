@@ -17,12 +17,8 @@ pub(super) static RULES: Rules = Rules {
     counts_generations: true,
     columns: &[
         NAME,
-        Column::text("Min Available", |budget, _| {
-            bound(budget, "/spec/minAvailable")
-        }),
-        Column::text("Max Unavailable", |budget, _| {
-            bound(budget, "/spec/maxUnavailable")
-        }),
+        Column::text("Min Available", |budget, _| bound(budget, "/spec/minAvailable")),
+        Column::text("Max Unavailable", |budget, _| bound(budget, "/spec/maxUnavailable")),
         Column::number_at("Allowed Disruptions", "/status/disruptionsAllowed"),
         AGE,
     ],
@@ -30,10 +26,7 @@ pub(super) static RULES: Rules = Rules {
 };
 
 fn bound(budget: &Value, pointer: &str) -> Value {
-    budget
-        .pointer(pointer)
-        .cloned()
-        .unwrap_or_else(|| "N/A".into())
+    budget.pointer(pointer).cloned().unwrap_or_else(|| "N/A".into())
 }
 
 fn validate(budget: &At<'_, '_>, errors: &mut Errors) {

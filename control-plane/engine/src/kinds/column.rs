@@ -42,12 +42,7 @@ pub(super) enum Source {
 
 impl Column {
     const fn new(name: &'static str, of: &'static str, source: Source) -> Self {
-        Self {
-            name,
-            of,
-            is_wide: false,
-            source,
-        }
+        Self { name, of, is_wide: false, source }
     }
 
     /// A string column.
@@ -90,10 +85,7 @@ impl Column {
 
     /// Shows this column only with `-o wide`.
     pub(super) const fn wide(self) -> Self {
-        Self {
-            is_wide: true,
-            ..self
-        }
+        Self { is_wide: true, ..self }
     }
 }
 
@@ -103,11 +95,8 @@ pub(super) const AGE: Column = Column::text("Age", |object, now| {
     age::since(object.metadata().creation_timestamp_json(), now).into()
 });
 
-pub(super) const CREATED_AT: Column = Column::new(
-    "Created At",
-    "date",
-    Source::Text("/metadata/creationTimestamp"),
-);
+pub(super) const CREATED_AT: Column =
+    Column::new("Created At", "date", Source::Text("/metadata/creationTimestamp"));
 
 /// Maximum number of items listed in one cell. The rest are only counted.
 const NAMED_MAX: usize = 3;

@@ -31,11 +31,7 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     for (key, value) in data.entries() {
         errors.problems(&data.key(key), key, &names::config_key(key));
         if binary.field(key).exists() {
-            errors.invalid_as(
-                &data.key(key),
-                key,
-                "duplicate of key present in binaryData",
-            );
+            errors.invalid_as(&data.key(key), key, "duplicate of key present in binaryData");
         }
         bytes += value.as_str().map_or(0, str::len);
     }

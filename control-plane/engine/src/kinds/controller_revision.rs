@@ -28,10 +28,7 @@ pub(super) static RULES: Rules = Rules {
                 controller(object).map(|(kind, name)| format!("{}/{name}", kind.to_lowercase()));
             or_none(&owner.unwrap_or_default()).into()
         }),
-        Column {
-            of: "string",
-            ..Column::number_at("Revision", "/revision")
-        },
+        Column { of: "string", ..Column::number_at("Revision", "/revision") },
         AGE,
     ],
     ..PLAIN

@@ -42,27 +42,16 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text_at("Schedule", "/spec/schedule"),
-        Column::text("Timezone", |cron, _| {
-            or_none(CronJob::of(cron).spec().time_zone()).into()
-        }),
+        Column::text("Timezone", |cron, _| or_none(CronJob::of(cron).spec().time_zone()).into()),
         Column {
             of: "boolean",
             ..Column::text("Suspend", |cron, _| {
-                if CronJob::of(cron).spec().suspend() {
-                    "True"
-                } else {
-                    "False"
-                }
-                .into()
+                if CronJob::of(cron).spec().suspend() { "True" } else { "False" }.into()
             })
         },
-        Column::number("Active", |cron, _| {
-            CronJob::of(cron).status().active().len().into()
-        }),
+        Column::number("Active", |cron, _| CronJob::of(cron).status().active().len().into()),
         Column::text("Last Schedule", |cron, now| {
-            let last = cron
-                .pointer("/status/lastScheduleTime")
-                .map(|last| age::since(last, now));
+            let last = cron.pointer("/status/lastScheduleTime").map(|last| age::since(last, now));
             or_none(&last.unwrap_or_default()).into()
         }),
         AGE,
@@ -114,30 +103,17 @@ fn validate(cron: &At<'_, '_>, errors: &mut Errors) {
     if named.exists() && zone(named.text()).is_none() {
         errors.invalid(&named, &format!("unknown time zone {}", named.text()));
     }
-    errors.one_of_if_set(
-        &spec.field("concurrencyPolicy"),
-        &["Allow", "Forbid", "Replace"],
-    );
-    for name in [
-        "startingDeadlineSeconds",
-        "successfulJobsHistoryLimit",
-        "failedJobsHistoryLimit",
-    ] {
+    errors.one_of_if_set(&spec.field("concurrencyPolicy"), &["Allow", "Forbid", "Replace"]);
+    for name in ["startingDeadlineSeconds", "successfulJobsHistoryLimit", "failedJobsHistoryLimit"]
+    {
         errors.non_negative(&spec.field(name));
     }
     metadata::validate_template(&template.field("metadata"), errors);
     let job = template.field("spec");
     job::validate_spec(&job, errors);
-    let is_labelled = job
-        .field("template")
-        .field("metadata")
-        .field("labels")
-        .key(job::UID_LABEL)
-        .exists();
+    let is_labelled =
+        job.field("template").field("metadata").field("labels").key(job::UID_LABEL).exists();
     if job.field("selector").exists() || job.field("manualSelector").is_true() || is_labelled {
-        errors.invalid(
-            &job.field("selector"),
-            "`selector` and its label will be auto-generated",
-        );
+        errors.invalid(&job.field("selector"), "`selector` and its label will be auto-generated");
     }
 }

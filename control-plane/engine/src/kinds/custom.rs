@@ -17,10 +17,7 @@ use crate::object::{formats, names};
 
 pub(crate) use rules::skipped_rules;
 
-pub(super) static RULES: Rules = Rules {
-    counts_generations: true,
-    ..PLAIN
-};
+pub(super) static RULES: Rules = Rules { counts_generations: true, ..PLAIN };
 
 /// The column headings of a custom resource version. As in Kubernetes, a version without printer columns shows `Age`.
 pub(super) fn headings(version: &Version) -> Vec<Heading<'_>> {
@@ -79,15 +76,9 @@ pub(super) fn validate_default(schema: &At<'_, '_>, errors: &mut Errors) {
         return;
     };
     let structure = &Structure::new(own.clone());
-    Check {
-        structure,
-        old: None,
-    }
-    .value(own, &default, errors);
+    Check { structure, old: None }.value(own, &default, errors);
     // The metadata of an embedded resource has fields that its schema does not declare.
-    if structure
-        .prune(&mut value.clone())
-        .is_ok_and(|unknown| !unknown.is_empty())
+    if structure.prune(&mut value.clone()).is_ok_and(|unknown| !unknown.is_empty())
         && !schema.to_string().contains("[metadata]")
     {
         errors.invalid(&default, "must not have unknown fields");
@@ -107,23 +98,16 @@ struct OldItems<'a> {
 
 impl<'a> OldItems<'a> {
     fn new(keys: &'a [Value], old: Option<&'a Value>) -> Self {
-        let items = old
-            .and_then(Value::as_array)
-            .filter(|_| !keys.is_empty())
-            .into_iter()
-            .flatten();
+        let items =
+            old.and_then(Value::as_array).filter(|_| !keys.is_empty()).into_iter().flatten();
         Self {
             keys,
-            items: items
-                .filter_map(|item| Some((Self::key(keys, item)?, item)))
-                .collect(),
+            items: items.filter_map(|item| Some((Self::key(keys, item)?, item))).collect(),
         }
     }
 
     fn key(keys: &[Value], item: &Value) -> Option<String> {
-        keys.iter()
-            .map(|name| Some(format!("{},", item.get(name.as_str()?)?)))
-            .collect()
+        keys.iter().map(|name| Some(format!("{},", item.get(name.as_str()?)?))).collect()
     }
 
     fn find(&self, new: &At<'_, '_>) -> Option<&'a Value> {
@@ -142,10 +126,9 @@ fn embedded(at: &At<'_, '_>, errors: &mut Errors) {
     errors.check_required(&at.field("kind"), |kind| {
         names::dns_1035_label(&kind.to_ascii_lowercase())
     });
-    if let (Some(of), Some(value)) = (
-        skiff_api::schema::kubernetes("meta.v1.ObjectMeta"),
-        meta.value(),
-    ) && let Err(wrong) = of.conform(&mut value.clone())
+    if let (Some(of), Some(value)) =
+        (skiff_api::schema::kubernetes("meta.v1.ObjectMeta"), meta.value())
+        && let Err(wrong) = of.conform(&mut value.clone())
     {
         return errors.invalid_as(&meta, type_of(value), &wrong.to_string());
     }
@@ -259,10 +242,7 @@ impl Check<'_> {
             }
         }
         if schema.get("not").is_some_and(fits) {
-            errors.invalid(
-                at,
-                &format!("{at} in body must not validate the schema (not)"),
-            );
+            errors.invalid(at, &format!("{at} in body must not validate the schema (not)"));
         }
     }
 }
@@ -347,18 +327,13 @@ fn list(schema: &Value, items: &[Value], at: &At<'_, '_>, errors: &mut Errors) {
     }
     size(schema, ["minItems", ""], at, errors, "items");
     let kind = schema.get("x-kubernetes-list-type").and_then(Value::as_str);
-    let keys = schema
-        .get("x-kubernetes-list-map-keys")
-        .and_then(Value::as_array);
+    let keys = schema.get("x-kubernetes-list-map-keys").and_then(Value::as_array);
     let defaults = schema.pointer("/items/properties").unwrap_or(&Value::Null);
     let own = |item: &Value| match (kind, keys) {
         (Some("map"), Some(keys)) => {
             let key = |name: &str| {
                 let default = || defaults.get(name).and_then(|field| field.get("default"));
-                (
-                    name.to_owned(),
-                    item.get(name).or_else(default).cloned().unwrap_or_default(),
-                )
+                (name.to_owned(), item.get(name).or_else(default).cloned().unwrap_or_default())
             };
             keys.iter().filter_map(Value::as_str).map(key).collect()
         }
@@ -379,10 +354,7 @@ fn list(schema: &Value, items: &[Value], at: &At<'_, '_>, errors: &mut Errors) {
 /// Checks the number of items or properties against the schema's minimum and maximum.
 fn size(schema: &Value, [least, most]: [&str; 2], at: &At<'_, '_>, errors: &mut Errors, of: &str) {
     if let Some(least) = count(schema, least).filter(|least| at.len() < *least) {
-        errors.invalid(
-            at,
-            &format!("{at} in body should have at least {least} {of}"),
-        );
+        errors.invalid(at, &format!("{at} in body should have at least {least} {of}"));
     }
     if let Some(most) = count(schema, most).filter(|most| at.len() > *most) {
         errors.invalid(at, &format!("{at} in body should have at most {most} {of}"));
@@ -459,10 +431,7 @@ mod tests {
                 json!({"size": 3, "at": "noon"}),
                 "spec.at: Invalid value: \"noon\": spec.at in body must be of type date-time: \"noon\"",
             ),
-            (
-                json!({"size": 3, "tags": ["a", "a"]}),
-                "spec.tags[1]: Duplicate value: \"a\"",
-            ),
+            (json!({"size": 3, "tags": ["a", "a"]}), "spec.tags[1]: Duplicate value: \"a\""),
             (
                 json!({"size": 3, "tags": ["a", "b", "c", "d"]}),
                 "spec.tags: Too many: 4: must have at most 3 items",
@@ -485,13 +454,10 @@ mod tests {
             let mut errors = Errors::default();
             validate(&of, None, &At::root(&value), &mut errors);
             let found = errors.into_result(Kind::Pod, "w").err();
-            let causes = found
-                .and_then(|status| status.details)
-                .map(|details| details.causes);
+            let causes = found.and_then(|status| status.details).map(|details| details.causes);
             let said = causes.unwrap_or_default().into_iter();
-            let said: Vec<String> = said
-                .map(|cause| format!("{}: {}", cause.field, cause.message))
-                .collect();
+            let said: Vec<String> =
+                said.map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
             assert_eq!(said.join("; "), expected, "{spec}");
         }
     }

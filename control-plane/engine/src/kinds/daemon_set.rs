@@ -21,10 +21,8 @@ pub(super) static RULES: Rules = Rules {
     },
     derive: count_template_generation,
     first_status: |_| {
-        Some(
-            json!({"currentNumberScheduled": 0, "desiredNumberScheduled": 0,
-            "numberMisscheduled": 0, "numberReady": 0}),
-        )
+        Some(json!({"currentNumberScheduled": 0, "desiredNumberScheduled": 0,
+            "numberMisscheduled": 0, "numberReady": 0}))
     },
     validate,
     warn: |set, found| {
@@ -61,9 +59,7 @@ pub(super) static RULES: Rules = Rules {
 fn count_template_generation(old: Option<&Value>, set: &mut Value) {
     let set = Workload::of_mut(set);
     const ANNOTATION: &str = "deprecated.daemonset.template.generation";
-    let known: i64 = annotation(old.unwrap_or(set), ANNOTATION)
-        .parse()
-        .unwrap_or(0);
+    let known: i64 = annotation(old.unwrap_or(set), ANNOTATION).parse().unwrap_or(0);
     let generation = old.map_or(known.max(1), |old| {
         known.saturating_add((Workload::of(old).spec().template() != set.spec().template()).into())
     });
@@ -82,9 +78,7 @@ fn validate(set: &At<'_, '_>, errors: &mut Errors) {
     let rolling = strategy.field("rollingUpdate");
     let mut is_set = |name| workload::part(&rolling.field(name), errors) > Some(0);
     if is_set("maxSurge") && is_set("maxUnavailable") {
-        errors.invalid(
-            &rolling.field("maxSurge"),
-            "may not be set when maxUnavailable is non-zero",
-        );
+        errors
+            .invalid(&rolling.field("maxSurge"), "may not be set when maxUnavailable is non-zero");
     }
 }

@@ -49,10 +49,7 @@ pub(super) static RULES: Rules = Rules {
     counts_generations: true,
     columns: &[
         NAME,
-        Column {
-            of: "date",
-            ..Column::text_at("Created At", "/metadata/creationTimestamp")
-        },
+        Column { of: "date", ..Column::text_at("Created At", "/metadata/creationTimestamp") },
     ],
     ..PLAIN
 };
@@ -145,10 +142,7 @@ fn validate(definition: &At<'_, '_>, errors: &mut Errors) {
         errors.check(&category, names::dns_1035_label);
     }
     if words.field("listKind").text() == words.field("kind").text() {
-        errors.invalid(
-            &words.field("listKind"),
-            "kind and listKind may not be the same",
-        );
+        errors.invalid(&words.field("listKind"), "kind and listKind may not be the same");
     }
     rules::check_definition(definition, errors);
     let scope = spec.field("scope");
@@ -173,9 +167,7 @@ fn check_group(definition: &At<'_, '_>, group: &At<'_, '_>, errors: &mut Errors)
     if !text.contains('.') {
         errors.invalid(group, "should be a domain with at least one dot");
     }
-    let is_protected = [".k8s.io", ".kubernetes.io"]
-        .iter()
-        .any(|end| text.ends_with(end));
+    let is_protected = [".k8s.io", ".kubernetes.io"].iter().any(|end| text.ends_with(end));
     let meta = definition.field("metadata");
     let annotations = meta.field("annotations");
     let approved = annotations.key(APPROVED);
@@ -187,10 +179,7 @@ fn check_group(definition: &At<'_, '_>, group: &At<'_, '_>, errors: &mut Errors)
         && !approved.text().starts_with("unapproved")
         && !approved.text().contains("://")
     {
-        errors.invalid(
-            &approved,
-            "must be a URL, or a reason that starts with \"unapproved\"",
-        );
+        errors.invalid(&approved, "must be a URL, or a reason that starts with \"unapproved\"");
     }
 }
 
@@ -208,15 +197,9 @@ fn versions(spec: &At<'_, '_>, errors: &mut Errors) {
         }
         seen.push(name.text());
         let schema = version.field("schema");
-        let (schema, parts) = (
-            schema.field("openAPIV3Schema"),
-            version.field("subresources"),
-        );
+        let (schema, parts) = (schema.field("openAPIV3Schema"), version.field("subresources"));
         schema::validate(&schema, parts.field("status").exists(), errors);
-        version
-            .field("additionalPrinterColumns")
-            .each()
-            .for_each(|one| column(&one, errors));
+        version.field("additionalPrinterColumns").each().for_each(|one| column(&one, errors));
         scale(&parts.field("scale"), errors);
         selectable(&version.field("selectableFields"), &schema, errors);
         let warning = version.field("deprecationWarning");
@@ -226,10 +209,7 @@ fn versions(spec: &At<'_, '_>, errors: &mut Errors) {
     }
     let is_storage = |version: &At<'_, '_>| version.field("storage").is_true();
     if all.each().filter(is_storage).count() != 1 {
-        errors.invalid(
-            &all,
-            "must have exactly one version marked as storage version",
-        );
+        errors.invalid(&all, "must have exactly one version marked as storage version");
     }
 }
 
@@ -237,10 +217,7 @@ fn scale(paths: &At<'_, '_>, errors: &mut Errors) {
     /// Maximum number of segments in a replica count's JSON path. Each segment adds a nesting level to the object when
     /// it is scaled.
     const DEPTH_MAX: usize = 32;
-    for (name, part) in [
-        ("specReplicasPath", "spec"),
-        ("statusReplicasPath", "status"),
-    ] {
+    for (name, part) in [("specReplicasPath", "spec"), ("statusReplicasPath", "status")] {
         let path = paths.field(name);
         let fits = path.text().starts_with(&format!(".{part}."))
             && path.text().split('.').count() <= DEPTH_MAX;
@@ -253,29 +230,14 @@ fn scale(paths: &At<'_, '_>, errors: &mut Errors) {
         && !selector.text().starts_with(".spec.")
         && !selector.text().starts_with(".status.")
     {
-        errors.invalid(
-            &selector,
-            "should be a json path under either .spec or .status",
-        );
+        errors.invalid(&selector, "should be a json path under either .spec or .status");
     }
 }
 
 fn column(column: &At<'_, '_>, errors: &mut Errors) {
     errors.non_empty(&column.field("name"));
-    errors.one_of(
-        &column.field("type"),
-        &["boolean", "date", "integer", "number", "string"],
-    );
-    let formats = [
-        "byte",
-        "date",
-        "date-time",
-        "double",
-        "float",
-        "int32",
-        "int64",
-        "password",
-    ];
+    errors.one_of(&column.field("type"), &["boolean", "date", "integer", "number", "string"]);
+    let formats = ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
     errors.one_of_if_set(&column.field("format"), &formats);
     let path = column.field("jsonPath");
     if !path.text().starts_with('.') {
@@ -293,9 +255,7 @@ fn selectable(fields: &At<'_, '_>, schema: &At<'_, '_>, errors: &mut Errors) {
     for field in fields.each() {
         let path = field.field("jsonPath");
         errors.unique(&path, &mut seen);
-        let found = schema
-            .value()
-            .and_then(|schema| rules::resolve_path(schema, path.text()));
+        let found = schema.value().and_then(|schema| rules::resolve_path(schema, path.text()));
         let why = match found.map(|(_, schema)| text(schema, "/type")) {
             _ if path.text().contains('[') => "is an invalid path: array notation is not allowed",
             _ if path.text().starts_with(".metadata.") => "must not point to fields in metadata",
@@ -338,11 +298,7 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     stored_versions(&old.field("status"), new, errors);
     let (old, new) = (old.field("spec"), new.field("spec"));
     errors.immutable(&old, &new, &["group", "scope"]);
-    errors.immutable(
-        &old.field("names"),
-        &new.field("names"),
-        &["plural", "kind"],
-    );
+    errors.immutable(&old.field("names"), &new.field("names"), &["plural", "kind"]);
 }
 
 /// Rejects invalid conversion settings, and a new definition whose kind or plural is already used in its group.

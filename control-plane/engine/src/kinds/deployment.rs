@@ -39,11 +39,7 @@ fn default(value: &mut Value) {
     let spec = entry(value, "spec");
 
     fill(spec, "progressDeadlineSeconds", 600);
-    workload::default_strategy(
-        spec,
-        "strategy",
-        [("maxUnavailable", "25%"), ("maxSurge", "25%")],
-    );
+    workload::default_strategy(spec, "strategy", [("maxUnavailable", "25%"), ("maxSurge", "25%")]);
     workload::default(value);
 }
 
@@ -51,16 +47,10 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     workload::validate(object, errors);
     let spec = object.field("spec");
     workload::strategy(&spec.field("strategy"), "Recreate", errors);
-    let (ready, deadline) = (
-        spec.field("minReadySeconds"),
-        spec.field("progressDeadlineSeconds"),
-    );
+    let (ready, deadline) = (spec.field("minReadySeconds"), spec.field("progressDeadlineSeconds"));
     errors.non_negative(&spec.field("revisionHistoryLimit"));
     errors.non_negative(&deadline);
-    if deadline
-        .int()
-        .is_some_and(|seconds| seconds <= ready.int().unwrap_or(0))
-    {
+    if deadline.int().is_some_and(|seconds| seconds <= ready.int().unwrap_or(0)) {
         errors.invalid(&deadline, "must be greater than minReadySeconds");
     }
 }

@@ -38,9 +38,7 @@ pub(super) static RULES: Rules = Rules {
         NAME,
         Column::text_at("AddressType", "/addressType"),
         Column::text("Ports", |slice, _| ports(EndpointSlice::of(slice)).into()),
-        Column::text("Endpoints", |slice, _| {
-            addresses(EndpointSlice::of(slice)).into()
-        }),
+        Column::text("Endpoints", |slice, _| addresses(EndpointSlice::of(slice)).into()),
         AGE,
     ],
     ..PLAIN

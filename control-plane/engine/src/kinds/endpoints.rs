@@ -18,9 +18,7 @@ pub(super) static RULES: Rules = Rules {
     validate,
     columns: &[
         NAME,
-        Column::text("Endpoints", |endpoints, _| {
-            shown(Endpoints::of(endpoints)).into()
-        }),
+        Column::text("Endpoints", |endpoints, _| shown(Endpoints::of(endpoints)).into()),
         AGE,
     ],
     ..PLAIN

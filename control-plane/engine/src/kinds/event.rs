@@ -19,21 +19,14 @@ pub(super) static RULES: Rules = Rules {
     name: names::path_segment,
     validate,
     columns: &[
-        Column::text("Last Seen", |event, now| {
-            age::since(last(event), now).into()
-        }),
+        Column::text("Last Seen", |event, now| age::since(last(event), now).into()),
         Column::text_at("Type", "/type"),
         Column::text_at("Reason", "/reason"),
         Column::text("Object", |event, _| about(Event::of(event)).into()),
         Column::text_at("Subobject", "/involvedObject/fieldPath").wide(),
         Column::text("Source", |event, _| source(Event::of(event)).into()).wide(),
-        Column::text("Message", |event, _| {
-            Event::of(event).message().trim().into()
-        }),
-        Column::text("First Seen", |event, now| {
-            age::since(first(event), now).into()
-        })
-        .wide(),
+        Column::text("Message", |event, _| Event::of(event).message().trim().into()),
+        Column::text("First Seen", |event, now| age::since(first(event), now).into()).wide(),
         Column::text("Count", |event, _| count(Event::of(event)).into()).wide(),
         Column::text_at("Name", "/metadata/name").wide(),
     ],
@@ -80,11 +73,7 @@ pub(crate) fn validate_events_v1(
     if *of != Resource::EVENTS {
         return Ok(());
     }
-    let (old, event, mut errors) = (
-        old.map(Object::to_value),
-        At::root(value),
-        Errors::default(),
-    );
+    let (old, event, mut errors) = (old.map(Object::to_value), At::root(value), Errors::default());
     errors.ratchet(validate_series, old.as_ref(), &event);
     if let Some(old) = &old {
         let names = [
@@ -127,12 +116,7 @@ fn first(event: &Value) -> &Value {
 }
 
 fn last(event: &Value) -> &Value {
-    let pointers = [
-        "/series/lastObservedTime",
-        "/lastTimestamp",
-        "/firstTimestamp",
-        "/eventTime",
-    ];
+    let pointers = ["/series/lastObservedTime", "/lastTimestamp", "/firstTimestamp", "/eventTime"];
     first_present(event, &pointers)
 }
 

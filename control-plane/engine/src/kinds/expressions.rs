@@ -37,11 +37,9 @@ pub(super) fn compile(
     match Program::compile(at.text(), declared, wanted, budget) {
         Ok(program) => return Some(program),
         Err(_) if at.text().trim().is_empty() => errors.required(at, "expression is not specified"),
-        Err(why) => errors.invalid_as(
-            at,
-            excerpt(at.text()),
-            &format!("compilation failed: {why}"),
-        ),
+        Err(why) => {
+            errors.invalid_as(at, excerpt(at.text()), &format!("compilation failed: {why}"))
+        }
     }
     budget.spend(1000 + at.to_string().len());
     None
@@ -74,19 +72,10 @@ pub(super) fn request_inputs(has_params: bool) -> Vec<(&'static str, Type)> {
     let strings = Type::list(Type::String);
     let user = Type::object(
         &["username", "uid"],
-        &[
-            ("groups", strings.clone()),
-            ("extra", Type::map(Type::String, strings)),
-        ],
+        &[("groups", strings.clone()), ("extra", Type::map(Type::String, strings))],
     );
     let request = Type::object(
-        &[
-            "name",
-            "namespace",
-            "operation",
-            "subResource",
-            "requestSubResource",
-        ],
+        &["name", "namespace", "operation", "subResource", "requestSubResource"],
         &[
             ("kind", kind.clone()),
             ("requestKind", kind),
@@ -145,13 +134,7 @@ impl Conditions {
             errors.unique(&name, &mut seen);
             Some((
                 name.text().to_owned(),
-                compile(
-                    &one.field("expression"),
-                    declared,
-                    &Type::Bool,
-                    budget,
-                    errors,
-                )?,
+                compile(&one.field("expression"), declared, &Type::Bool, budget, errors)?,
             ))
         });
         Self(compiled.collect())

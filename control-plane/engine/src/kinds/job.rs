@@ -29,12 +29,8 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Status", |job, _| status(job).into()),
-        Column::text("Completions", |job, _| {
-            completions(Workload::of(job)).into()
-        }),
-        Column::text("Duration", |job, now| {
-            duration(job, now).unwrap_or_default().into()
-        }),
+        Column::text("Completions", |job, _| completions(Workload::of(job)).into()),
+        Column::text("Duration", |job, now| duration(job, now).unwrap_or_default().into()),
         AGE,
         CONTAINERS,
         IMAGES,
@@ -44,14 +40,7 @@ pub(super) static RULES: Rules = Rules {
 };
 
 pub(crate) fn status(job: &Value) -> String {
-    let words = [
-        "Complete",
-        "Failed",
-        "Suspended",
-        QUEUED,
-        "FailureTarget",
-        "SuccessCriteriaMet",
-    ];
+    let words = ["Complete", "Failed", "Suspended", QUEUED, "FailureTarget", "SuccessCriteriaMet"];
     let holds = |word: &&str| job.is(word);
     let word = words.into_iter().find(holds).unwrap_or("Running");
     let Some(wait) = Wait::of(job).filter(|_| word == QUEUED) else {
@@ -79,10 +68,7 @@ fn completions(job: &Workload) -> String {
 fn duration(job: &Value, now: Millis) -> Option<String> {
     let end = job.condition("Complete").or(job.condition("Failed"));
     let end = end.and_then(|end| end.last_transition_time());
-    Some(age::since(
-        job.pointer("/status/startTime")?,
-        end.unwrap_or(now),
-    ))
+    Some(age::since(job.pointer("/status/startTime")?, end.unwrap_or(now)))
 }
 
 pub(super) fn warn(job: &At<'_, '_>, found: &mut Warnings) {
@@ -97,11 +83,7 @@ fn default(job: &mut Value) {
     if !spec.contains_key("parallelism") {
         fill(spec, "completions", 1);
     }
-    let limit = if spec.contains_key("backoffLimitPerIndex") {
-        i32::MAX
-    } else {
-        6
-    };
+    let limit = if spec.contains_key("backoffLimitPerIndex") { i32::MAX } else { 6 };
     fill(spec, "backoffLimit", limit);
     fill(spec, "parallelism", 1);
     fill(spec, "completionMode", "NonIndexed");
@@ -147,16 +129,11 @@ fn validate(job: &At<'_, '_>, errors: &mut Errors) {
     if !is_generated && !spec.field("manualSelector").is_true() {
         errors.invalid(&selector, "`selector` not auto-generated");
     }
-    let host = format!(
-        "{}-{}",
-        name.text(),
-        spec.field("completions").int().unwrap_or(1).max(1) - 1
-    );
+    let host =
+        format!("{}-{}", name.text(), spec.field("completions").int().unwrap_or(1).max(1) - 1);
     if spec.field("completionMode").text() == "Indexed" && !names::dns_label(&host).is_empty() {
-        errors.invalid(
-            &name,
-            &format!("will not able to create pod with invalid DNS label: {host}"),
-        );
+        errors
+            .invalid(&name, &format!("will not able to create pod with invalid DNS label: {host}"));
     }
 }
 
@@ -174,18 +151,12 @@ pub(super) fn validate_spec(spec: &At<'_, '_>, errors: &mut Errors) {
         errors.non_negative(&spec.field(name));
     }
     errors.one_of_if_set(&spec.field("completionMode"), &["NonIndexed", "Indexed"]);
-    errors.one_of_if_set(
-        &spec.field("podReplacementPolicy"),
-        &["Failed", "TerminatingOrFailed"],
-    );
+    errors.one_of_if_set(&spec.field("podReplacementPolicy"), &["Failed", "TerminatingOrFailed"]);
     let template = spec.field("template");
     pod::validate_template(&template, errors);
     let pod = template.field("spec");
     if pod.field("restartPolicy").text() == "Always" {
-        errors.required(
-            &pod.field("restartPolicy"),
-            r#"valid values: "OnFailure", "Never""#,
-        );
+        errors.required(&pod.field("restartPolicy"), r#"valid values: "OnFailure", "Never""#);
     }
     let manager = spec.field("managedBy");
     if manager.exists() {

@@ -15,25 +15,15 @@ const TYPES: [&str; 3] = ["Container", "PersistentVolumeClaim", "Pod"];
 /// The fields of a LimitRange item. For each resource, their values must not decrease in this order.
 const RISING: [&str; 4] = ["min", "defaultRequest", "default", "max"];
 
-pub(super) static RULES: Rules = Rules {
-    default,
-    validate,
-    columns: &[NAME, CREATED_AT],
-    ..PLAIN
-};
+pub(super) static RULES: Rules = Rules { default, validate, columns: &[NAME, CREATED_AT], ..PLAIN };
 
 /// Parses a quantity, if present, into thousandths. One that is too large counts as `i64::MAX`.
 pub(super) fn thousandths(at: &At<'_, '_>) -> Option<i64> {
-    at.exists()
-        .then(|| quantity::millicores(at.text()).unwrap_or(i64::MAX))
+    at.exists().then(|| quantity::millicores(at.text()).unwrap_or(i64::MAX))
 }
 
 fn default(range: &mut Value) {
-    let follows = [
-        ("default", "max"),
-        ("defaultRequest", "default"),
-        ("defaultRequest", "min"),
-    ];
+    let follows = [("default", "max"), ("defaultRequest", "default"), ("defaultRequest", "min")];
     each(entry(range, "spec"), "limits").for_each(|item| quantities::round(item, &RISING));
     let items = each(entry(range, "spec"), "limits");
     for item in items.filter(|item| item.get("type").is_some_and(|of| of == "Container")) {
@@ -60,9 +50,7 @@ fn validate(range: &At<'_, '_>, errors: &mut Errors) {
                 errors.forbidden(&list, "may not be specified when `type` is 'Pod'");
             }
         }
-        let has_size = ["min", "max"]
-            .iter()
-            .any(|list| item.field(list).key("storage").exists());
+        let has_size = ["min", "max"].iter().any(|list| item.field(list).key("storage").exists());
         if of.text() == "PersistentVolumeClaim" && !has_size {
             errors.required(&item, "either minimum or maximum storage value is required");
         }
@@ -122,10 +110,7 @@ fn validate_ratios(item: &At<'_, '_>, errors: &mut Errors) {
             && most * min > max * 1000
         {
             let widest = max as f64 / min as f64;
-            let why = format!(
-                "ratio {} is greater than max/min = {widest:.6}",
-                ratio.text()
-            );
+            let why = format!("ratio {} is greater than max/min = {widest:.6}", ratio.text());
             errors.invalid(&ratio, &why);
         }
     }
@@ -141,23 +126,14 @@ mod tests {
     fn amounts_are_defaulted_from_each_other_and_must_be_ordered() {
         let cpu = |amount: &str| json!({"cpu": amount});
         let cases = [
-            (
-                json!([{"type": "Container", "max": cpu("2")}]),
-                r#""defaultRequest":{"cpu":"2"}"#,
-            ),
-            (
-                json!([{"type": "Container", "min": cpu("1")}]),
-                r#""defaultRequest":{"cpu":"1"}"#,
-            ),
+            (json!([{"type": "Container", "max": cpu("2")}]), r#""defaultRequest":{"cpu":"2"}"#),
+            (json!([{"type": "Container", "min": cpu("1")}]), r#""defaultRequest":{"cpu":"1"}"#),
             (
                 json!([{"type": "Pod", "min": cpu("1"), "max": cpu("500m")}]),
                 "min value 1 is greater than max value 500m",
             ),
             (json!([{"type": "Pod", "default": cpu("1")}]), "Forbidden"),
-            (
-                json!([{"type": "Pod", "maxLimitRequestRatio": cpu("500m")}]),
-                "less than 1",
-            ),
+            (json!([{"type": "Pod", "maxLimitRequestRatio": cpu("500m")}]), "less than 1"),
             (json!([{"type": "Pod"}, {"type": "Pod"}]), "Duplicate"),
             (json!([{"type": "Node"}]), "Unsupported"),
             (

@@ -19,26 +19,15 @@ const GENERATED_BASE_BYTES_MAX: usize = 58;
 const IMMUTABLE: &str = "field is immutable";
 
 /// Fields of `metadata` that only the server writes.
-pub(crate) const SERVER_OWNED: [&str; 5] = [
-    "uid",
-    "creationTimestamp",
-    "deletionTimestamp",
-    "deletionGracePeriodSeconds",
-    "generation",
-];
+pub(crate) const SERVER_OWNED: [&str; 5] =
+    ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation"];
 
 /// Sets a new object's server-owned metadata, namespace and generated name.
 pub(crate) fn stamp_new(kind: Kind, namespace: &str, meta: &mut Map<String, Value>, stamp: &Stamp) {
-    for field in SERVER_OWNED
-        .into_iter()
-        .chain(["resourceVersion", "selfLink"])
-    {
+    for field in SERVER_OWNED.into_iter().chain(["resourceVersion", "selfLink"]) {
         meta.remove(field);
     }
-    let named = meta
-        .get("name")
-        .and_then(Value::as_str)
-        .is_some_and(|name| !name.is_empty());
+    let named = meta.get("name").and_then(Value::as_str).is_some_and(|name| !name.is_empty());
     if let Some(base) = meta.get("generateName").and_then(Value::as_str)
         && !named
         && !base.is_empty()
@@ -91,17 +80,13 @@ pub(crate) fn count_generation(of: &Resource, old: &Object, before: &Value, valu
     let is_desired_state =
         |(name, _): &(&str, &Value)| *name != "metadata" && !(has_status && *name == "status");
     // A Deployment passes its annotations on to ReplicaSets, and a label assigns an EndpointSlice to its Service.
-    let counted_metadata = [
-        (Kind::Deployment, "/metadata/annotations"),
-        (Kind::EndpointSlice, "/metadata/labels"),
-    ];
+    let counted_metadata =
+        [(Kind::Deployment, "/metadata/annotations"), (Kind::EndpointSlice, "/metadata/labels")];
     let is_changed =
         |(kind, pointer)| kind == old.kind() && before.pointer(pointer) != value.pointer(pointer);
     let is_counted = old.meta().generation > 0
         && (counted_metadata.into_iter().any(is_changed)
-            || fields(before)
-                .filter(is_desired_state)
-                .ne(fields(value).filter(is_desired_state)));
+            || fields(before).filter(is_desired_state).ne(fields(value).filter(is_desired_state)));
     if is_counted {
         let generation = old.meta().generation.saturating_add(1);
         entry(value, "metadata").insert("generation".into(), generation.into());
@@ -263,9 +248,6 @@ pub(crate) fn finalizers(kind: Kind, at: &At<'_, '_>, errors: &mut Errors) {
     }
     let has = |wanted: &str| at.each().any(|one| one.text() == wanted);
     if has("orphan") && has("foregroundDeletion") {
-        errors.invalid(
-            at,
-            "finalizer foregroundDeletion and orphan cannot be both set",
-        );
+        errors.invalid(at, "finalizer foregroundDeletion and orphan cannot be both set");
     }
 }

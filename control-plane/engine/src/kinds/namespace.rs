@@ -18,17 +18,10 @@ pub(super) static RULES: Rules = Rules {
     derive: crate::policy::backup::clones::admit_ttl,
     keep: keep_finalizers,
     validate: |namespace, errors| {
-        metadata::finalizers(
-            Kind::Namespace,
-            &namespace.field("spec").field("finalizers"),
-            errors,
-        )
+        metadata::finalizers(Kind::Namespace, &namespace.field("spec").field("finalizers"), errors)
     },
     validate_status: |namespace, errors| {
-        let is_deleted = namespace
-            .field("metadata")
-            .field("deletionTimestamp")
-            .exists();
+        let is_deleted = namespace.field("metadata").field("deletionTimestamp").exists();
         let phase = if is_deleted { "Terminating" } else { "Active" };
         errors.one_of_if_set(&namespace.field("status").field("phase"), &[phase]);
     },

@@ -43,11 +43,7 @@ fn default(value: &mut Value) {
         items.is_some_and(|items| !items.is_empty())
     };
     if !some("policyTypes") {
-        let types = if some("egress") {
-            json!(["Ingress", "Egress"])
-        } else {
-            json!(["Ingress"])
-        };
+        let types = if some("egress") { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) };
         spec.insert("policyTypes".into(), types);
     }
 }

@@ -33,22 +33,11 @@ pub(super) static RULES: Rules = Rules {
         Column::text("Roles", |node, _| or_none(&roles(node)).into()),
         AGE,
         Column::text_at("Version", "/status/nodeInfo/kubeletVersion"),
-        Column::text("Internal-IP", |node, _| {
-            address(Node::of(node), "InternalIP").into()
-        })
-        .wide(),
-        Column::text("External-IP", |node, _| {
-            address(Node::of(node), "ExternalIP").into()
-        })
-        .wide(),
-        Column::text("OS-Image", |node, _| {
-            known(Node::of(node), "osImage").into()
-        })
-        .wide(),
-        Column::text("Kernel-Version", |node, _| {
-            known(Node::of(node), "kernelVersion").into()
-        })
-        .wide(),
+        Column::text("Internal-IP", |node, _| address(Node::of(node), "InternalIP").into()).wide(),
+        Column::text("External-IP", |node, _| address(Node::of(node), "ExternalIP").into()).wide(),
+        Column::text("OS-Image", |node, _| known(Node::of(node), "osImage").into()).wide(),
+        Column::text("Kernel-Version", |node, _| known(Node::of(node), "kernelVersion").into())
+            .wide(),
         Column::text("Container-Runtime", |node, _| {
             known(Node::of(node), "containerRuntimeVersion").into()
         })
@@ -99,11 +88,8 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
     let mut seen = BTreeSet::new();
     for taint in spec.field("taints").each() {
-        let (key, value, effect) = (
-            taint.field("key"),
-            taint.field("value"),
-            taint.field("effect"),
-        );
+        let (key, value, effect) =
+            (taint.field("key"), taint.field("value"), taint.field("effect"));
         errors.check(&key, names::qualified);
         errors.check(&value, names::label_value);
         if effect.text().is_empty() {
@@ -124,10 +110,7 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     for name in ["podCIDR", "podCIDRs", "providerID"] {
         let (was, is) = (old.field(name), new.field(name));
         if was.exists() && was.value() != is.value() {
-            errors.forbidden(
-                &is,
-                "node updates may not change it except from \"\" to valid",
-            );
+            errors.forbidden(&is, "node updates may not change it except from \"\" to valid");
         }
     }
 }

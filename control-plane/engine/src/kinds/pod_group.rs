@@ -9,13 +9,7 @@ use crate::object::edit::{entry, fill};
 use crate::object::field::{At, Errors};
 
 pub(super) static RULES: Rules = Rules {
-    default: |group| {
-        fill(
-            entry(group, "spec"),
-            "disruptionMode",
-            json!({"single": {}}),
-        )
-    },
+    default: |group| fill(entry(group, "spec"), "disruptionMode", json!({"single": {}})),
     first_status: |_| Some(json!({})),
     validate,
     validate_update,
@@ -39,9 +33,7 @@ pub(super) static RULES: Rules = Rules {
         }),
         Column::text("Status", |group, _| {
             let scheduled = group.condition(GROUP_SCHEDULED);
-            scheduled
-                .map_or("Pending", |scheduled| scheduled.reason())
-                .into()
+            scheduled.map_or("Pending", |scheduled| scheduled.reason()).into()
         }),
         AGE,
     ],
@@ -80,10 +72,7 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
         spec
     };
     if fixed(old) != fixed(new) {
-        errors.forbidden(
-            &new.field("spec"),
-            "only schedulingPolicy.gang.minCount may be changed",
-        );
+        errors.forbidden(&new.field("spec"), "only schedulingPolicy.gang.minCount may be changed");
     }
 }
 

@@ -28,10 +28,8 @@ pub(super) static RULES: Rules = Rules {
             && let Some(other) = priority::global_default(state)
         {
             let other = other.metadata().name();
-            errors.forbidden(
-                &marked,
-                &format!("PriorityClass {other} is already marked as default"),
-            );
+            errors
+                .forbidden(&marked, &format!("PriorityClass {other} is already marked as default"));
         }
     },
     counts_generations: true,
@@ -67,11 +65,8 @@ fn validate(class: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
-    let value = |class: &At<'_, '_>| {
-        class
-            .value()
-            .map_or(0, |class| PriorityClass::of(class).value())
-    };
+    let value =
+        |class: &At<'_, '_>| class.value().map_or(0, |class| PriorityClass::of(class).value());
     if value(old) != value(new) {
         errors.forbidden(&new.field("value"), IMMUTABLE);
     }

@@ -12,9 +12,7 @@ pub(super) static RULES: Rules = Rules {
     first_status: |_| Some(json!({"replicas": 0})),
     columns: &[
         NAME,
-        Column::number("Desired", |object, _| {
-            workload::desired(Workload::of(object)).into()
-        }),
+        Column::number("Desired", |object, _| workload::desired(Workload::of(object)).into()),
         Column::number_at("Current", "/status/replicas"),
         Column::number_at("Ready", "/status/readyReplicas"),
         AGE,
@@ -30,12 +28,7 @@ pub(super) static RULES: Rules = Rules {
 pub(super) static CONTROLLER_RULES: Rules = Rules {
     default: |value| {
         workload::default(value);
-        let labels = Workload::of(value)
-            .spec()
-            .template()
-            .metadata()
-            .labels()
-            .clone();
+        let labels = Workload::of(value).spec().template().metadata().labels().clone();
         if labels.is_object() {
             fill(entry(value, "spec"), "selector", labels.clone());
             fill(entry(value, "metadata"), "labels", labels);

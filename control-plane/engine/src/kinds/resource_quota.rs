@@ -21,9 +21,7 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Request", |quota, _| {
-            usage(ResourceQuota::of(quota), |name| {
-                !name.starts_with("limits.")
-            })
+            usage(ResourceQuota::of(quota), |name| !name.starts_with("limits."))
         }),
         Column::text("Limit", |quota, _| {
             usage(ResourceQuota::of(quota), |name| name.starts_with("limits."))
@@ -34,15 +32,10 @@ pub(super) static RULES: Rules = Rules {
 };
 
 fn usage(quota: &ResourceQuota, is_shown: fn(&str) -> bool) -> Value {
-    let limits = quota
-        .status()
-        .hard()
-        .entries()
-        .filter(|(name, _)| is_shown(name));
+    let limits = quota.status().hard().entries().filter(|(name, _)| is_shown(name));
     let used = |name: &str| quota.status().used()[name].as_str().unwrap_or("0");
-    let parts: Vec<String> = limits
-        .map(|(name, hard)| format!("{name}: {}/{}", used(name), text(hard, "")))
-        .collect();
+    let parts: Vec<String> =
+        limits.map(|(name, hard)| format!("{name}: {}/{}", used(name), text(hard, ""))).collect();
     parts.join(", ").into()
 }
 
@@ -68,9 +61,7 @@ fn validate(quota: &At<'_, '_>, errors: &mut Errors) {
             Some(_) => {}
         }
     }
-    scopes
-        .each()
-        .for_each(|scope| errors.one_of_if_set(&scope, &SCOPES));
+    scopes.each().for_each(|scope| errors.one_of_if_set(&scope, &SCOPES));
     for term in terms.each() {
         let scope = term.field("scopeName");
         errors.one_of(&scope, &SCOPES);
@@ -81,18 +72,14 @@ fn validate(quota: &At<'_, '_>, errors: &mut Errors) {
         let (operator, values) = (term.field("operator"), term.field("values"));
         errors.one_of(&operator, operators);
         if matches!(operator.text(), "In" | "NotIn") != (values.len() > 0) {
-            errors.invalid(
-                &values,
-                "must be set exactly when `operator` is 'In' or 'NotIn'",
-            );
+            errors.invalid(&values, "must be set exactly when `operator` is 'In' or 'NotIn'");
         }
     }
     let all = scope_names(quota);
-    if all.iter().any(|scope| {
-        scope
-            .strip_prefix("Not")
-            .is_some_and(|opposite| all.contains(opposite))
-    }) {
+    if all
+        .iter()
+        .any(|scope| scope.strip_prefix("Not").is_some_and(|opposite| all.contains(opposite)))
+    {
         errors.invalid(&scopes, "conflicting scopes");
     }
 }
@@ -104,10 +91,5 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn scope_names<'v>(quota: &At<'_, 'v>) -> BTreeSet<&'v str> {
-    quota
-        .field("spec")
-        .field("scopes")
-        .each()
-        .map(|scope| scope.text())
-        .collect()
+    quota.field("spec").field("scopes").each().map(|scope| scope.text()).collect()
 }

@@ -5,12 +5,8 @@ use super::{PLAIN, Rules, pod};
 use crate::object::field::{At, Errors};
 use crate::object::names;
 
-pub(super) static RULES: Rules = Rules {
-    name: names::path_segment,
-    validate,
-    columns: &[NAME, CREATED_AT],
-    ..PLAIN
-};
+pub(super) static RULES: Rules =
+    Rules { name: names::path_segment, validate, columns: &[NAME, CREATED_AT], ..PLAIN };
 
 fn validate(role: &At<'_, '_>, errors: &mut Errors) {
     for rule in role.field("rules").each() {
@@ -30,14 +26,9 @@ fn validate(role: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn validate_rule(rule: &At<'_, '_>, is_namespaced: bool, errors: &mut Errors) {
-    let [verbs, groups, resources, names, urls] = [
-        "verbs",
-        "apiGroups",
-        "resources",
-        "resourceNames",
-        "nonResourceURLs",
-    ]
-    .map(|name| rule.field(name));
+    let [verbs, groups, resources, names, urls] =
+        ["verbs", "apiGroups", "resources", "resourceNames", "nonResourceURLs"]
+            .map(|name| rule.field(name));
     if verbs.len() == 0 {
         errors.required(&verbs, "verbs must contain at least one value");
     }
@@ -57,9 +48,6 @@ fn validate_rule(rule: &At<'_, '_>, is_namespaced: bool, errors: &mut Errors) {
         errors.required(&groups, "resource rules must supply at least one api group");
     }
     if resources.len() == 0 {
-        errors.required(
-            &resources,
-            "resource rules must supply at least one resource",
-        );
+        errors.required(&resources, "resource rules must supply at least one resource");
     }
 }

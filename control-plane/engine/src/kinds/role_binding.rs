@@ -25,24 +25,13 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text("Role", |binding, _| {
-            ["/roleRef/kind", "/roleRef/name"]
-                .map(|at| text(binding, at))
-                .join("/")
-                .into()
+            ["/roleRef/kind", "/roleRef/name"].map(|at| text(binding, at)).join("/").into()
         }),
         AGE,
-        Column::text("Users", |binding, _| {
-            subjects(RoleBinding::of(binding), "User")
-        })
-        .wide(),
-        Column::text("Groups", |binding, _| {
-            subjects(RoleBinding::of(binding), "Group")
-        })
-        .wide(),
-        Column::text("ServiceAccounts", |binding, _| {
-            subjects(RoleBinding::of(binding), ACCOUNT)
-        })
-        .wide(),
+        Column::text("Users", |binding, _| subjects(RoleBinding::of(binding), "User")).wide(),
+        Column::text("Groups", |binding, _| subjects(RoleBinding::of(binding), "Group")).wide(),
+        Column::text("ServiceAccounts", |binding, _| subjects(RoleBinding::of(binding), ACCOUNT))
+            .wide(),
     ],
     ..PLAIN
 };
@@ -70,11 +59,7 @@ fn default(binding: &mut Value) {
 
 fn validate(binding: &At<'_, '_>, errors: &mut Errors) {
     let is_namespaced = binding.field("kind").text() == "RoleBinding";
-    let roles: &[&str] = if is_namespaced {
-        &["Role", "ClusterRole"]
-    } else {
-        &["ClusterRole"]
-    };
+    let roles: &[&str] = if is_namespaced { &["Role", "ClusterRole"] } else { &["ClusterRole"] };
     reference(&binding.field("roleRef"), GROUP, roles, errors);
     errors.check(&binding.field("roleRef").field("name"), names::path_segment);
     for subject in binding.field("subjects").each() {

@@ -97,9 +97,7 @@ fn docker_config(data: &At<'_, '_>, key: &str, errors: &mut Errors) {
         return;
     }
     let config = STANDARD.decode(at.text()).ok();
-    let parsed = config
-        .as_deref()
-        .map(serde_json::from_slice::<serde::de::IgnoredAny>);
+    let parsed = config.as_deref().map(serde_json::from_slice::<serde::de::IgnoredAny>);
     if let Some(Err(err)) = parsed {
         errors.invalid_as(&at, "<secret contents redacted>", &err.to_string());
     } else if config.is_some_and(|bytes| !bytes.trim_ascii().starts_with(b"{")) {

@@ -25,20 +25,11 @@ pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::text_at("Type", "/spec/type"),
-        Column::text("Cluster-IP", |service, _| {
-            cells::address(Service::of(service)).into()
-        }),
-        Column::text("External-IP", |service, _| {
-            cells::external(Service::of(service)).into()
-        }),
-        Column::text("Port(s)", |service, _| {
-            cells::ports(Service::of(service)).into()
-        }),
+        Column::text("Cluster-IP", |service, _| cells::address(Service::of(service)).into()),
+        Column::text("External-IP", |service, _| cells::external(Service::of(service)).into()),
+        Column::text("Port(s)", |service, _| cells::ports(Service::of(service)).into()),
         AGE,
-        Column::text("Selector", |service, _| {
-            cells::selector(Service::of(service)).into()
-        })
-        .wide(),
+        Column::text("Selector", |service, _| cells::selector(Service::of(service)).into()).wide(),
     ],
     selectable: &["spec.clusterIP", "spec.type"],
     ..PLAIN
@@ -105,20 +96,8 @@ fn default(value: &mut Value) {
         fill(spec, "allocateLoadBalancerNodePorts", true);
     }
     let is_manual = is_manual(spec);
-    fill(
-        spec,
-        "ipFamilyPolicy",
-        if is_manual {
-            "RequireDualStack"
-        } else {
-            "SingleStack"
-        },
-    );
-    if is_manual
-        && spec
-            .get("ipFamilyPolicy")
-            .is_some_and(|policy| policy != "SingleStack")
-    {
+    fill(spec, "ipFamilyPolicy", if is_manual { "RequireDualStack" } else { "SingleStack" });
+    if is_manual && spec.get("ipFamilyPolicy").is_some_and(|policy| policy != "SingleStack") {
         fill(spec, "ipFamilies", json!(["IPv4", "IPv6"]));
     }
     fill(spec, "ipFamilies", json!(["IPv4"]));

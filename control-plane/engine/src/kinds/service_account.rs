@@ -8,9 +8,7 @@ use super::{PLAIN, Rules};
 pub(super) static RULES: Rules = Rules {
     columns: &[
         NAME,
-        Column::text("Secrets", |account, _| {
-            ServiceAccount::of(account).secrets().len().into()
-        }),
+        Column::text("Secrets", |account, _| ServiceAccount::of(account).secrets().len().into()),
         AGE,
     ],
     ..PLAIN

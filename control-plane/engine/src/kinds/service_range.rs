@@ -6,15 +6,9 @@ use skiff_objects::ServiceCIDR;
 use super::column::{AGE, Column, NAME};
 use super::{PLAIN, Rules};
 
-pub(super) static RULES: Rules = Rules {
-    columns: &[NAME, RANGES, AGE],
-    ..PLAIN
-};
+pub(super) static RULES: Rules = Rules { columns: &[NAME, RANGES, AGE], ..PLAIN };
 
-pub(super) static ADDRESS_RULES: Rules = Rules {
-    columns: &[NAME, PARENT],
-    ..PLAIN
-};
+pub(super) static ADDRESS_RULES: Rules = Rules { columns: &[NAME, PARENT], ..PLAIN };
 
 const RANGES: Column = Column::text("CIDRs", |object, _| {
     let ranges: Vec<&str> = ServiceCIDR::of(object).spec().cidrs().iter().collect();

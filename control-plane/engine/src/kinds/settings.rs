@@ -37,10 +37,7 @@ pub(super) fn warn(kind: Kind, object: &At<'_, '_>, found: &mut Warnings) {
             }
         }
         let labels = metadata.field("labels");
-        for (key, _) in labels
-            .entries()
-            .filter(|(key, _)| settings::find(key).is_some())
-        {
+        for (key, _) in labels.entries().filter(|(key, _)| settings::find(key).is_some()) {
             found.add(&labels.key(key), "takes effect only as an annotation");
         }
     });
@@ -81,11 +78,7 @@ pub struct InvalidSetting {
 pub fn invalid(kind: Kind, object: &Value) -> Vec<InvalidSetting> {
     let mut all = Vec::new();
     each_invalid(kind, &At::root(object), |at, invalid| {
-        all.push(InvalidSetting {
-            field: at.to_string(),
-            text: at.text().to_owned(),
-            invalid,
-        });
+        all.push(InvalidSetting { field: at.to_string(), text: at.text().to_owned(), invalid });
     });
     all
 }
@@ -93,9 +86,7 @@ pub fn invalid(kind: Kind, object: &Value) -> Vec<InvalidSetting> {
 fn each_invalid(kind: Kind, object: &At<'_, '_>, mut report: impl FnMut(&At<'_, '_>, Invalid)) {
     visit(kind, object, &mut |on, metadata| {
         let annotations = metadata.field("annotations");
-        let known = annotations
-            .entries()
-            .filter_map(|(key, _)| settings::find(key));
+        let known = annotations.entries().filter_map(|(key, _)| settings::find(key));
         for setting in known.filter(|setting| setting.kinds().contains(&on)) {
             let at = annotations.key(setting.key());
             if let Err(invalid) = setting.check(at.text()) {
@@ -119,11 +110,7 @@ fn visit(kind: Kind, object: &At<'_, '_>, visitor: &mut Visitor<'_>) {
     }
     for volume in spec.field("volumes").each() {
         let ephemeral = volume.field("ephemeral");
-        visit(
-            Kind::PersistentVolumeClaim,
-            &ephemeral.field("volumeClaimTemplate"),
-            visitor,
-        );
+        visit(Kind::PersistentVolumeClaim, &ephemeral.field("volumeClaimTemplate"), visitor);
     }
     if kind != Kind::Pod {
         visit(Kind::Pod, &spec.field("template"), visitor);
@@ -147,9 +134,7 @@ mod tests {
         let mut world = World::new(1);
         let metadata = annotated("skiff.io/clone-ttl", "1 week");
         let mut namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
-        let refusal = world
-            .create(Kind::Namespace, namespace.clone())
-            .unwrap_err();
+        let refusal = world.create(Kind::Namespace, namespace.clone()).unwrap_err();
         assert!(
             refusal.contains("[skiff.io/clone-ttl]: Invalid value: \"1 week\": must be a duration"),
             "{refusal}"
@@ -176,9 +161,7 @@ mod tests {
         let pod =
             json!({"metadata": annotated("skiff.io/fenced", "yes"), "spec": {"volumes": volumes}});
         let cron_job = json!({"spec": {"jobTemplate": {"spec": {"template": pod}}}});
-        let fields = invalid(Kind::CronJob, &cron_job)
-            .into_iter()
-            .map(|one| one.field);
+        let fields = invalid(Kind::CronJob, &cron_job).into_iter().map(|one| one.field);
         let expected = [
             "spec.jobTemplate.spec.template.metadata.annotations[skiff.io/fenced]",
             "spec.jobTemplate.spec.template.spec.volumes[0].ephemeral.volumeClaimTemplate.metadata.annotations[skiff.io/copies]",
@@ -191,21 +174,9 @@ mod tests {
         let cases = [
             ("skiff.io/reload", "true", ""),
             ("skiff.io/restored-as", "1", ""),
-            (
-                "skiff.io/relaod",
-                "true",
-                "has no effect; did you mean skiff.io/reload?",
-            ),
-            (
-                "skiff.io/reload",
-                "yes",
-                "has no effect, because it must be true or false",
-            ),
-            (
-                "skiff.io/fenced",
-                "true",
-                "takes effect only on these kinds: Pod or its template",
-            ),
+            ("skiff.io/relaod", "true", "has no effect; did you mean skiff.io/reload?"),
+            ("skiff.io/reload", "yes", "has no effect, because it must be true or false"),
+            ("skiff.io/fenced", "true", "takes effect only on these kinds: Pod or its template"),
         ];
         for (key, text, expected) in cases {
             let mut deployment = deployment("web", 1, "one");

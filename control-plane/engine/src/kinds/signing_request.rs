@@ -47,12 +47,9 @@ pub(super) static RULES: Rules = Rules {
         Column::text_at("SignerName", "/spec/signerName"),
         Column::text_at("Requestor", "/spec/username"),
         Column::text("RequestedDuration", |request, _| {
-            let seconds = CertificateSigningRequest::of(request)
-                .spec()
-                .expiration_seconds_opt();
-            seconds.map_or("<none>".into(), |seconds| {
-                age::human(seconds.saturating_mul(1000)).into()
-            })
+            let seconds = CertificateSigningRequest::of(request).spec().expiration_seconds_opt();
+            seconds
+                .map_or("<none>".into(), |seconds| age::human(seconds.saturating_mul(1000)).into())
         }),
         Column::text("Condition", |request, _| {
             condition(CertificateSigningRequest::of(request)).into()
@@ -65,18 +62,12 @@ pub(super) static RULES: Rules = Rules {
 /// Whether the request has a condition of this type: `Approved`, `Denied` or `Failed`.
 #[must_use]
 pub fn has_verdict(request: &CertificateSigningRequest, verdict: &str) -> bool {
-    request
-        .status()
-        .conditions()
-        .iter()
-        .any(|one| one.type_() == verdict)
+    request.status().conditions().iter().any(|one| one.type_() == verdict)
 }
 
 fn condition(request: &CertificateSigningRequest) -> String {
-    let mut words: Vec<&str> = VERDICTS
-        .into_iter()
-        .filter(|verdict| has_verdict(request, verdict))
-        .collect();
+    let mut words: Vec<&str> =
+        VERDICTS.into_iter().filter(|verdict| has_verdict(request, verdict)).collect();
     if words.is_empty() {
         words.push("Pending");
     }
@@ -109,18 +100,14 @@ fn validate(request: &At<'_, '_>, errors: &mut Errors) {
         );
     }
     if life.int().is_some_and(|seconds| seconds < 600) {
-        errors.invalid(
-            &life,
-            "may not specify a duration less than 600 seconds (10 minutes)",
-        );
+        errors.invalid(&life, "may not specify a duration less than 600 seconds (10 minutes)");
     }
 }
 
 fn validate_status(old: Option<&Object>, request: &At<'_, '_>, errors: &mut Errors) {
-    let (Some(old), Some(new)) = (
-        old.map(Object::parse::<CertificateSigningRequest>),
-        request.value(),
-    ) else {
+    let (Some(old), Some(new)) =
+        (old.map(Object::parse::<CertificateSigningRequest>), request.value())
+    else {
         return;
     };
     let status = request.field("status");
@@ -141,16 +128,10 @@ fn validate_status(old: Option<&Object>, request: &At<'_, '_>, errors: &mut Erro
     if has_verdict(CertificateSigningRequest::of(new), "Approved")
         && has_verdict(CertificateSigningRequest::of(new), "Denied")
     {
-        errors.forbidden(
-            &conditions,
-            "Approved and Denied conditions are mutually exclusive",
-        );
+        errors.forbidden(&conditions, "Approved and Denied conditions are mutually exclusive");
     }
     let issued = old.status().certificate();
     if !issued.is_empty() && issued != certificate.text() {
-        errors.forbidden(
-            &certificate,
-            "updates may not modify existing certificate content",
-        );
+        errors.forbidden(&certificate, "updates may not modify existing certificate content");
     }
 }

@@ -25,22 +25,13 @@ pub(super) static RULES: Rules = Rules {
         workload::immutable(
             old,
             new,
-            &[
-                "selector",
-                "serviceName",
-                "podManagementPolicy",
-                "volumeClaimTemplates",
-            ],
+            &["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"],
             errors,
         );
     },
     validate_among: |state, old, set, errors| {
         let spec = set.field("spec");
-        for claim in spec
-            .field("volumeClaimTemplates")
-            .each()
-            .filter(|_| old.is_none())
-        {
+        for claim in spec.field("volumeClaimTemplates").each().filter(|_| old.is_none()) {
             super::volume_claim::validate_modes(state, &claim, errors);
         }
     },
@@ -54,12 +45,7 @@ pub(super) static RULES: Rules = Rules {
         NAME,
         Column::text("Ready", |set, _| {
             let set = Workload::of(set);
-            format!(
-                "{}/{}",
-                set.status().ready_replicas(),
-                workload::desired(set)
-            )
-            .into()
+            format!("{}/{}", set.status().ready_replicas(), workload::desired(set)).into()
         }),
         AGE,
         CONTAINERS,
@@ -75,11 +61,7 @@ fn default(set: &mut Value) {
     // As in Kubernetes, a strategy that has only a type gets no `rollingUpdate`.
     let strategy = child(spec, "updateStrategy");
     let has_parameters = !strategy.contains_key("type") || strategy.contains_key("rollingUpdate");
-    workload::default_strategy(
-        spec,
-        "updateStrategy",
-        has_parameters.then_some(("partition", 0)),
-    );
+    workload::default_strategy(spec, "updateStrategy", has_parameters.then_some(("partition", 0)));
     fill(spec, "serviceName", "");
     if let Some(ordinals) = spec.get_mut("ordinals") {
         fill(map(ordinals), "start", 0);
@@ -87,11 +69,8 @@ fn default(set: &mut Value) {
     for occasion in OCCASIONS {
         fill(child(spec, RETENTION), occasion, "Retain");
     }
-    for claim in spec
-        .get_mut("volumeClaimTemplates")
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten()
+    for claim in
+        spec.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut).into_iter().flatten()
     {
         fill(map(claim), "apiVersion", "v1");
         fill(map(claim), "kind", "PersistentVolumeClaim");
@@ -131,15 +110,9 @@ fn validate(set: &At<'_, '_>, errors: &mut Errors) {
     }
     errors.non_negative(&rolling.field("partition"));
     errors.non_negative(&spec.field("ordinals").field("start"));
-    errors.one_of_if_set(
-        &spec.field("podManagementPolicy"),
-        &["OrderedReady", "Parallel"],
-    );
+    errors.one_of_if_set(&spec.field("podManagementPolicy"), &["OrderedReady", "Parallel"]);
     for occasion in OCCASIONS {
-        errors.one_of_if_set(
-            &spec.field(RETENTION).field(occasion),
-            &["Delete", "Retain"],
-        );
+        errors.one_of_if_set(&spec.field(RETENTION).field(occasion), &["Delete", "Retain"]);
     }
     errors.check_unless_empty(&service, names::dns_label);
     for claim in claims.each() {

@@ -31,10 +31,7 @@ pub(super) static RULES: Rules = Rules {
         Column::text_at("ReclaimPolicy", "/reclaimPolicy"),
         Column::text_at("VolumeBindingMode", "/volumeBindingMode"),
         Column::text("AllowVolumeExpansion", |class, _| {
-            StorageClass::of(class)
-                .allow_volume_expansion()
-                .to_string()
-                .into()
+            StorageClass::of(class).allow_volume_expansion().to_string().into()
         }),
         AGE,
     ],
@@ -67,25 +64,15 @@ fn validate(class: &At<'_, '_>, errors: &mut Errors) {
                 errors.required(&values, "");
             }
             let mut seen = BTreeSet::new();
-            values
-                .each()
-                .for_each(|value| errors.unique(&value, &mut seen));
+            values.each().for_each(|value| errors.unique(&value, &mut seen));
         }
     }
     errors.one_of(&class.field("reclaimPolicy"), &POLICIES);
-    errors.one_of(
-        &class.field("volumeBindingMode"),
-        &["Immediate", "WaitForFirstConsumer"],
-    );
+    errors.one_of(&class.field("volumeBindingMode"), &["Immediate", "WaitForFirstConsumer"]);
 }
 
 fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
-    let names = [
-        "parameters",
-        "provisioner",
-        "reclaimPolicy",
-        "volumeBindingMode",
-    ];
+    let names = ["parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"];
     errors.immutable(old, new, &names);
 }
 

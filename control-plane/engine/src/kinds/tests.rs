@@ -43,10 +43,8 @@ fn crashed(restarts: i64) -> Value {
 
 /// A pod with one container for each of the given container statuses.
 fn pod(phase: &str, statuses: &[Value]) -> Value {
-    let containers: Vec<Value> = statuses
-        .iter()
-        .map(|status| json!({"name": status["name"]}))
-        .collect();
+    let containers: Vec<Value> =
+        statuses.iter().map(|status| json!({"name": status["name"]})).collect();
     json!({"metadata": {"name": "p"}, "spec": {"containers": containers},
         "status": {"phase": phase, "containerStatuses": statuses}})
 }
@@ -59,9 +57,7 @@ fn with(mut pod: Value, path: &str, value: Value) -> Value {
 
 /// A pod with one container, and init containers with the statuses given.
 fn starting(init: &[Value]) -> Value {
-    let specs: Vec<Value> = (0..init.len())
-        .map(|n| json!({"name": format!("i{n}")}))
-        .collect();
+    let specs: Vec<Value> = (0..init.len()).map(|n| json!({"name": format!("i{n}")})).collect();
     let named = |(n, status): (usize, &Value)| {
         let mut status = status.clone();
         status["name"] = format!("i{n}").into();
@@ -77,73 +73,31 @@ fn sidecar_of(pod: Value, started: bool) -> Value {
     let status = json!([{"name": "s", "ready": true, "started": started, "restartCount": 2,
         "state": {"running": {}}}]);
     let spec = json!([{"name": "s", "restartPolicy": "Always"}]);
-    with(
-        with(pod, "spec.initContainers", spec),
-        "status.initContainerStatuses",
-        status,
-    )
+    with(with(pod, "spec.initContainers", spec), "status.initContainerStatuses", status)
 }
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn the_pod_row_shows_its_status() {
-    let deleted = |pod| {
-        with(
-            pod,
-            "metadata.deletionTimestamp",
-            json!("2026-11-22T17:40:30Z"),
-        )
-    };
+    let deleted = |pod| with(pod, "metadata.deletionTimestamp", json!("2026-11-22T17:40:30Z"));
     let ready = json!([{"type": "Ready", "status": "True"}]);
     let gated = json!([{"type": "PodScheduled", "status": "False", "reason": "SchedulingGated"}]);
     let done = || terminated("Completed", 0);
     let cases = [
         ("nothing known", pod("Pending", &[]), "0/0 | Pending | 0"),
-        (
-            "running",
-            pod("Running", &[running(0)]),
-            "1/1 | Running | 0",
-        ),
-        (
-            "one of two",
-            pod("Running", &[running(0), waiting("")]),
-            "1/2 | Running | 0",
-        ),
+        ("running", pod("Running", &[running(0)]), "1/1 | Running | 0"),
+        ("one of two", pod("Running", &[running(0), waiting("")]), "1/2 | Running | 0"),
         (
             "creating",
             pod("Pending", &[waiting("ContainerCreating")]),
             "0/1 | ContainerCreating | 0",
         ),
-        (
-            "no image",
-            pod("Pending", &[waiting("ImagePullBackOff")]),
-            "0/1 | ImagePullBackOff | 0",
-        ),
-        (
-            "crashing",
-            pod("Running", &[crashed(2)]),
-            "0/1 | CrashLoopBackOff | 2 (4m ago)",
-        ),
-        (
-            "restarted, time unknown",
-            pod("Running", &[running(3)]),
-            "1/1 | Running | 3",
-        ),
-        (
-            "completed",
-            pod("Succeeded", &[done()]),
-            "0/1 | Completed | 0",
-        ),
-        (
-            "failed",
-            pod("Failed", &[terminated("Error", 1)]),
-            "0/1 | Error | 0",
-        ),
-        (
-            "exit without reason",
-            pod("Failed", &[terminated("", 3)]),
-            "0/1 | ExitCode:3 | 0",
-        ),
+        ("no image", pod("Pending", &[waiting("ImagePullBackOff")]), "0/1 | ImagePullBackOff | 0"),
+        ("crashing", pod("Running", &[crashed(2)]), "0/1 | CrashLoopBackOff | 2 (4m ago)"),
+        ("restarted, time unknown", pod("Running", &[running(3)]), "1/1 | Running | 3"),
+        ("completed", pod("Succeeded", &[done()]), "0/1 | Completed | 0"),
+        ("failed", pod("Failed", &[terminated("Error", 1)]), "0/1 | Error | 0"),
+        ("exit without reason", pod("Failed", &[terminated("", 3)]), "0/1 | ExitCode:3 | 0"),
         (
             "evicted",
             with(pod("Failed", &[]), "status.reason", json!("Evicted")),
@@ -151,35 +105,15 @@ fn the_pod_row_shows_its_status() {
         ),
         (
             "one done, one running, ready",
-            with(
-                pod("Running", &[done(), running(0)]),
-                "status.conditions",
-                ready,
-            ),
+            with(pod("Running", &[done(), running(0)]), "status.conditions", ready),
             "1/2 | Running | 0",
         ),
-        (
-            "one done, one running",
-            pod("Running", &[done(), running(0)]),
-            "1/2 | NotReady | 0",
-        ),
-        (
-            "terminating",
-            deleted(pod("Running", &[running(0)])),
-            "1/1 | Terminating | 0",
-        ),
-        (
-            "deleted after its end",
-            deleted(pod("Succeeded", &[done()])),
-            "0/1 | Completed | 0",
-        ),
+        ("one done, one running", pod("Running", &[done(), running(0)]), "1/2 | NotReady | 0"),
+        ("terminating", deleted(pod("Running", &[running(0)])), "1/1 | Terminating | 0"),
+        ("deleted after its end", deleted(pod("Succeeded", &[done()])), "0/1 | Completed | 0"),
         (
             "lost with its node",
-            deleted(with(
-                pod("Running", &[running(0)]),
-                "status.reason",
-                json!("NodeLost"),
-            )),
+            deleted(with(pod("Running", &[running(0)]), "status.reason", json!("NodeLost"))),
             "1/1 | Unknown | 0",
         ),
         (
@@ -187,41 +121,13 @@ fn the_pod_row_shows_its_status() {
             with(pod("Pending", &[]), "status.conditions", gated),
             "0/0 | SchedulingGated | 0",
         ),
-        (
-            "first init running",
-            starting(&[running(0), waiting("")]),
-            "0/1 | Init:0/2 | 0",
-        ),
-        (
-            "second init running",
-            starting(&[done(), running(0)]),
-            "0/1 | Init:1/2 | 0",
-        ),
-        (
-            "init failed",
-            starting(&[terminated("Error", 1)]),
-            "0/1 | Init:Error | 0",
-        ),
-        (
-            "init failed silently",
-            starting(&[terminated("", 2)]),
-            "0/1 | Init:ExitCode:2 | 0",
-        ),
-        (
-            "init crashing",
-            starting(&[crashed(1)]),
-            "0/1 | Init:CrashLoopBackOff | 1 (4m ago)",
-        ),
-        (
-            "init done",
-            starting(&[done()]),
-            "0/1 | PodInitializing | 0",
-        ),
-        (
-            "with a sidecar",
-            sidecar_of(pod("Running", &[running(0)]), true),
-            "2/2 | Running | 2",
-        ),
+        ("first init running", starting(&[running(0), waiting("")]), "0/1 | Init:0/2 | 0"),
+        ("second init running", starting(&[done(), running(0)]), "0/1 | Init:1/2 | 0"),
+        ("init failed", starting(&[terminated("Error", 1)]), "0/1 | Init:Error | 0"),
+        ("init failed silently", starting(&[terminated("", 2)]), "0/1 | Init:ExitCode:2 | 0"),
+        ("init crashing", starting(&[crashed(1)]), "0/1 | Init:CrashLoopBackOff | 1 (4m ago)"),
+        ("init done", starting(&[done()]), "0/1 | PodInitializing | 0"),
+        ("with a sidecar", sidecar_of(pod("Running", &[running(0)]), true), "2/2 | Running | 2"),
         (
             "its sidecar is starting",
             sidecar_of(pod("Pending", &[waiting("PodInitializing")]), false),
@@ -265,10 +171,7 @@ fn columns_are_those_of_kubectl() {
             Kind::Deployment,
             "Name, Ready, Up-to-date, Available, Age, Containers*, Images*, Selector*",
         ),
-        (
-            Kind::ReplicaSet,
-            "Name, Desired, Current, Ready, Age, Containers*, Images*, Selector*",
-        ),
+        (Kind::ReplicaSet, "Name, Desired, Current, Ready, Age, Containers*, Images*, Selector*"),
         (Kind::Lease, "Name, Holder, Age"),
     ];
     for (kind, expected) in cases {
@@ -288,32 +191,14 @@ fn other_kinds_print_as_recorded() {
             json!({"metadata": {"name": "web", "creationTimestamp": "2026-11-22T17:39:58Z"},
                 "spec": {"replicas": 2, "selector": selector, "template": template},
                 "status": {"readyReplicas": 2, "updatedReplicas": 2, "availableReplicas": 2}}),
-            json!([
-                "web",
-                "2/2",
-                2,
-                2,
-                "2s",
-                "c,d",
-                "k8speer/bb:local,e",
-                "app=web"
-            ]),
+            json!(["web", "2/2", 2, 2, "2s", "c,d", "k8speer/bb:local,e", "app=web"]),
         ),
         (
             Kind::ReplicaSet,
             json!({"metadata": {"name": "web-1", "creationTimestamp": "2026-11-22T17:30:00Z"},
                 "spec": {"replicas": 3, "selector": selector, "template": template},
                 "status": {"replicas": 2, "readyReplicas": 1}}),
-            json!([
-                "web-1",
-                3,
-                2,
-                1,
-                "10m",
-                "c,d",
-                "k8speer/bb:local,e",
-                "app=web"
-            ]),
+            json!(["web-1", 3, 2, 1, "10m", "c,d", "k8speer/bb:local,e", "app=web"]),
         ),
         (
             Kind::Node,
@@ -426,48 +311,29 @@ fn the_service_row_shows_its_addresses() {
         ),
     ];
     for (name, spec, ingress, expected) in cases {
-        assert_eq!(
-            row(Kind::Service, &service(spec, ingress)),
-            expected,
-            "{name}"
-        );
+        assert_eq!(row(Kind::Service, &service(spec, ingress)), expected, "{name}");
     }
 }
 
 #[test]
 fn long_endpoint_lists_are_truncated() {
     let ips = |count: usize| -> Vec<Value> {
-        (1..=count)
-            .map(|n| json!({"ip": format!("10.42.0.{n}")}))
-            .collect()
+        (1..=count).map(|n| json!({"ip": format!("10.42.0.{n}")})).collect()
     };
     let mirror =
         |count, ports: Value| json!({"subsets": [{"addresses": ips(count), "ports": ports}]});
     let slice = |count: usize, ports: Value| {
-        let all: Vec<Value> = (1..=count)
-            .map(|n| json!({"addresses": [format!("10.42.0.{n}")]}))
-            .collect();
+        let all: Vec<Value> =
+            (1..=count).map(|n| json!({"addresses": [format!("10.42.0.{n}")]})).collect();
         json!({"addressType": "IPv4", "endpoints": all, "ports": ports})
     };
     let web = || json!([{"port": 80, "name": "web"}]);
     let cases = [
         (Kind::Endpoints, json!({}), "<none>"),
-        (
-            Kind::Endpoints,
-            mirror(2, web()),
-            "10.42.0.1:80,10.42.0.2:80",
-        ),
-        (
-            Kind::Endpoints,
-            mirror(5, web()),
-            "10.42.0.1:80,10.42.0.2:80,10.42.0.3:80 + 2 more...",
-        ),
+        (Kind::Endpoints, mirror(2, web()), "10.42.0.1:80,10.42.0.2:80"),
+        (Kind::Endpoints, mirror(5, web()), "10.42.0.1:80,10.42.0.2:80,10.42.0.3:80 + 2 more..."),
         (Kind::Endpoints, mirror(1, json!([])), "10.42.0.1"),
-        (
-            Kind::EndpointSlice,
-            slice(0, json!([])),
-            "IPv4 | <unset> | <unset>",
-        ),
+        (Kind::EndpointSlice, slice(0, json!([])), "IPv4 | <unset> | <unset>"),
         (
             Kind::EndpointSlice,
             slice(4, web()),
@@ -489,11 +355,7 @@ fn ingress_and_network_policy_rows_are_printed() {
     let hosts =
         |hosts: &[&str]| -> Value { hosts.iter().map(|host| json!({"host": host})).collect() };
     let cases = [
-        (
-            Kind::Ingress,
-            json!({"spec": {"rules": hosts(&[])}}),
-            "<none> | * |  | 80",
-        ),
+        (Kind::Ingress, json!({"spec": {"rules": hosts(&[])}}), "<none> | * |  | 80"),
         (
             Kind::Ingress,
             json!({"spec": {"ingressClassName": "skiff", "rules": hosts(&["a", "b", "c", "d"]), "tls": [{}]}, "status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.2"}]}}}),
@@ -509,11 +371,7 @@ fn ingress_and_network_policy_rows_are_printed() {
             json!({"spec": {"controller": "a.io/b", "parameters": {"kind": "Conf", "apiGroup": "a.io", "name": "c"}}}),
             "a.io/b | Conf.a.io/c",
         ),
-        (
-            Kind::NetworkPolicy,
-            json!({"spec": {"podSelector": {}}}),
-            "<none>",
-        ),
+        (Kind::NetworkPolicy, json!({"spec": {"podSelector": {}}}), "<none>"),
         (
             Kind::NetworkPolicy,
             json!({"spec": {"podSelector": {"matchLabels": {"app": "cart"}}}}),

@@ -36,10 +36,7 @@ pub(super) const STATUS: Column = Column::text("Status", |object, _| {
 });
 pub(super) const CLASS: Column = Column::text_at("StorageClass", "/spec/storageClassName");
 pub(super) const ATTRIBUTES_CLASS: Column = Column::text("VolumeAttributesClass", |object, _| {
-    object
-        .pointer("/spec/volumeAttributesClassName")
-        .cloned()
-        .unwrap_or_else(|| "<unset>".into())
+    object.pointer("/spec/volumeAttributesClassName").cloned().unwrap_or_else(|| "<unset>".into())
 });
 pub(super) const MODE: Column = Column::text_at("VolumeMode", "/spec/volumeMode").wide();
 
@@ -83,14 +80,8 @@ pub(super) static RULES: Rules = Rules {
 
 /// The cell for a list of access modes.
 pub(super) fn modes(object: &Value, list: &str) -> Value {
-    let found = MODES
-        .iter()
-        .filter(|(mode, _)| texts(object, list).any(|one| one == *mode));
-    found
-        .map(|(_, short)| *short)
-        .collect::<Vec<_>>()
-        .join(",")
-        .into()
+    let found = MODES.iter().filter(|(mode, _)| texts(object, list).any(|one| one == *mode));
+    found.map(|(_, short)| *short).collect::<Vec<_>>().join(",").into()
 }
 
 fn default(volume: &mut Value) {
@@ -109,10 +100,7 @@ pub(super) fn validate_terms(spec: &At<'_, '_>, size: &At<'_, '_>, errors: &mut 
     for mode in modes.each() {
         errors.one_of(&mode, &MODES.map(|(mode, _)| mode));
         if mode.text() == "ReadWriteOncePod" && modes.len() > 1 {
-            errors.forbidden(
-                &modes,
-                "may not use ReadWriteOncePod with other access modes",
-            );
+            errors.forbidden(&modes, "may not use ReadWriteOncePod with other access modes");
         }
     }
     errors.one_of_if_set(&spec.field("volumeMode"), &["Filesystem"]);
@@ -129,17 +117,12 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     validate_terms(&spec, &spec.field("capacity").key("storage"), errors);
     let policy = spec.field("persistentVolumeReclaimPolicy");
     errors.one_of(&policy, &["Delete", "Recycle", "Retain"]);
-    let is_managed = object
-        .value()
-        .and_then(crate::policy::volume::managed_location)
-        .is_some();
+    let is_managed = object.value().and_then(crate::policy::volume::managed_location).is_some();
     let sources = SOURCES.into_iter().chain(UNSUPPORTED_SOURCES);
     let mut sources = sources.filter(|name| spec.field(name).exists());
     match sources.next() {
-        None => errors.required(
-            &spec,
-            "must specify a supported volume type: csi, hostPath, local or nfs",
-        ),
+        None => errors
+            .required(&spec, "must specify a supported volume type: csi, hostPath, local or nfs"),
         Some("nfs") => validate_nfs(&spec.field("nfs"), errors),
         Some("csi") => {
             let csi = spec.field("csi");
@@ -158,10 +141,7 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
         Some(source) => validate_path(&spec.field(source).field("path"), errors),
     }
     for source in sources {
-        errors.forbidden(
-            &spec.field(source),
-            "may not specify more than 1 volume type",
-        );
+        errors.forbidden(&spec.field(source), "may not specify more than 1 volume type");
     }
     errors.one_of_if_set(&spec.field("hostPath").field("type"), &pod::HOST_PATH_TYPES);
     if spec.field("capacity").len() > 1 {
@@ -234,18 +214,13 @@ fn validate_schedule(annotations: &At<'_, '_>, is_managed: bool, errors: &mut Er
         return;
     }
     if !is_managed {
-        errors.forbidden(
-            &every,
-            "backups are only supported for local volumes provisioned by Skiff",
-        );
+        errors
+            .forbidden(&every, "backups are only supported for local volumes provisioned by Skiff");
     }
     if !every.exists() {
         errors.required(&every, "");
     }
-    if !["node/", "s3://"]
-        .iter()
-        .any(|start| to.text().starts_with(start))
-    {
+    if !["node/", "s3://"].iter().any(|start| to.text().starts_with(start)) {
         errors.invalid(&to, "must be node/NAME or s3://BUCKET/KEY");
     }
 }
@@ -260,19 +235,13 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
         }
     }
     if is_bound && old.field("claimRef").value() != new.field("claimRef").value() {
-        errors.forbidden(
-            &new.field("claimRef"),
-            "field is immutable while the volume is bound",
-        );
+        errors.forbidden(&new.field("claimRef"), "field is immutable while the volume is bound");
     }
 }
 
 fn warn(volume: &At<'_, '_>, found: &mut Warnings) {
     let spec = volume.field("spec");
-    if let Some(why) = volume
-        .value()
-        .and_then(|one| unsupported(PersistentVolume::of(one)))
-    {
+    if let Some(why) = volume.value().and_then(|one| unsupported(PersistentVolume::of(one))) {
         return found.add(&spec, &why);
     }
     let policy = spec.field("persistentVolumeReclaimPolicy");
@@ -285,9 +254,8 @@ fn warn(volume: &At<'_, '_>, found: &mut Warnings) {
     found.ignored(&spec, &["volumeAttributesClassName"]);
     found.ignored(&spec.field("local"), &["fsType"]);
     let csi = spec.field("csi");
-    for (name, _) in csi
-        .entries()
-        .filter(|(name, _)| *name == "fsType" || name.ends_with("SecretRef"))
+    for (name, _) in
+        csi.entries().filter(|(name, _)| *name == "fsType" || name.ends_with("SecretRef"))
     {
         found.ignored(&csi, &[name]);
     }

@@ -39,9 +39,7 @@ pub(super) static RULES: Rules = Rules {
         STATUS,
         Column::text_at("Volume", "/spec/volumeName"),
         Column::text_at("Capacity", "/status/capacity/storage"),
-        Column::text("Access Modes", |claim, _| {
-            modes(claim, "/status/accessModes")
-        }),
+        Column::text("Access Modes", |claim, _| modes(claim, "/status/accessModes")),
         CLASS,
         ATTRIBUTES_CLASS,
         AGE,
@@ -53,11 +51,7 @@ pub(super) static RULES: Rules = Rules {
 /// Validates a claim or a claim template.
 pub(super) fn validate(claim: &At<'_, '_>, errors: &mut Errors) {
     let spec = claim.field("spec");
-    validate_terms(
-        &spec,
-        &spec.field("resources").field("requests").key("storage"),
-        errors,
-    );
+    validate_terms(&spec, &spec.field("resources").field("requests").key("storage"), errors);
 
     pod::selector_problems(&spec.field("selector"), errors);
     for source in [spec.field("dataSource"), spec.field("dataSourceRef")] {
@@ -70,9 +64,8 @@ pub(super) fn validate(claim: &At<'_, '_>, errors: &mut Errors) {
 
 fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let (old, new) = (old.field("spec"), new.field("spec"));
-    let set_once = ["storageClassName", "volumeName"]
-        .into_iter()
-        .filter(|name| old.field(name).exists());
+    let set_once =
+        ["storageClassName", "volumeName"].into_iter().filter(|name| old.field(name).exists());
     for name in set_once.chain(["accessModes", "selector"]) {
         if old.field(name).value() != new.field(name).value() {
             errors.forbidden(&new.field(name), "field is immutable after creation");
@@ -82,9 +75,8 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
 
 /// Refuses a new claim or claim template whose access modes its class cannot provide.
 pub(super) fn validate_modes(state: &State, at: &At<'_, '_>, errors: &mut Errors) {
-    let claim = at
-        .value()
-        .filter(|claim| replicated::is_wanted(state, PersistentVolumeClaim::of(claim)));
+    let claim =
+        at.value().filter(|claim| replicated::is_wanted(state, PersistentVolumeClaim::of(claim)));
     if let Some(why) =
         claim.and_then(|one| replicated::mode_refusal(PersistentVolumeClaim::of(one)))
     {

@@ -52,6 +52,5 @@ impl Warnings {
 
 /// Whether a field is present and is neither `false` nor an empty list.
 fn is_set(at: &At<'_, '_>) -> bool {
-    at.value()
-        .is_some_and(|value| *value != json!(false) && *value != json!([]))
+    at.value().is_some_and(|value| *value != json!(false) && *value != json!([]))
 }

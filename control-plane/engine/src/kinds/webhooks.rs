@@ -23,11 +23,7 @@ pub(super) static RULES: Rules = Rules {
     validate,
     warn,
     counts_generations: true,
-    columns: &[
-        NAME,
-        Column::number("Webhooks", |all, _| len(all, "/webhooks").into()),
-        AGE,
-    ],
+    columns: &[NAME, Column::number("Webhooks", |all, _| len(all, "/webhooks").into()), AGE],
     ..PLAIN
 };
 
@@ -51,11 +47,7 @@ fn default(configuration: &mut Value) {
 }
 
 pub(super) fn each<'a>(value: &'a mut Value, list: &str) -> impl Iterator<Item = &'a mut Value> {
-    value
-        .get_mut(list)
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten()
+    value.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
 }
 
 fn validate(configuration: &At<'_, '_>, errors: &mut Errors) {
@@ -80,27 +72,17 @@ fn validate(configuration: &At<'_, '_>, errors: &mut Errors) {
         }
         let timeout = hook.field("timeoutSeconds");
         if !matches!(timeout.int(), Some(1..=30)) {
-            errors.invalid(
-                &timeout,
-                "the timeout value must be between 1 and 30 seconds",
-            );
+            errors.invalid(&timeout, "the timeout value must be between 1 and 30 seconds");
         }
         let versions = hook.field("admissionReviewVersions");
         let mut listed = BTreeSet::new();
-        versions
-            .each()
-            .for_each(|one| errors.unique(&one, &mut listed));
-        if !versions
-            .each()
-            .any(|one| REVIEW_VERSIONS.contains(&one.text()))
-        {
+        versions.each().for_each(|one| errors.unique(&one, &mut listed));
+        if !versions.each().any(|one| REVIEW_VERSIONS.contains(&one.text())) {
             errors.required(&versions, "must specify one of v1, v1beta1");
         }
         pod::selector_problems(&hook.field("namespaceSelector"), errors);
         pod::selector_problems(&hook.field("objectSelector"), errors);
-        hook.field("rules")
-            .each()
-            .for_each(|one| rule(&one, errors));
+        hook.field("rules").each().for_each(|one| rule(&one, errors));
         client(&hook.field("clientConfig"), errors);
     }
     with_budget(errors, |budget, errors| {
@@ -122,9 +104,7 @@ pub(super) fn rule(rule: &At<'_, '_>, errors: &mut Errors) {
         }
     }
     for list in ["apiVersions", "resources"] {
-        rule.field(list)
-            .each()
-            .for_each(|one| errors.non_empty(&one));
+        rule.field(list).each().for_each(|one| errors.non_empty(&one));
     }
     for operation in rule.field("operations").each() {
         errors.one_of_if_set(&operation, &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"]);
@@ -150,10 +130,7 @@ pub(super) fn client(config: &At<'_, '_>, errors: &mut Errors) {
     }
     let (port, path) = (service.field("port"), service.field("path"));
     if !matches!(port.int(), Some(1..=65535)) {
-        errors.invalid(
-            &port,
-            "port is not valid: must be between 1 and 65535, inclusive",
-        );
+        errors.invalid(&port, "port is not valid: must be between 1 and 65535, inclusive");
     }
     if !path.text().is_empty() && !path.text().starts_with('/') {
         errors.invalid(&path, "must start with a '/'");
@@ -164,9 +141,8 @@ fn warn(configuration: &At<'_, '_>, found: &mut Warnings) {
     for hook in configuration.field("webhooks").each() {
         for rule in hook.field("rules").each() {
             let resources = rule.field("resources");
-            for resource in resources
-                .each()
-                .filter(|one| BYPASSED_BY_CONTROLLERS.contains(&one.text()))
+            for resource in
+                resources.each().filter(|one| BYPASSED_BY_CONTROLLERS.contains(&one.text()))
             {
                 found.add(&resource, "the webhook is called when clients write this resource, but not when Skiff's controllers \
                      do");

@@ -22,18 +22,13 @@ pub(super) const RULES: Rules = Rules {
     ..PLAIN
 };
 
-pub(super) const CONTAINERS: Column = Column::text("Containers", |object, _| {
-    each(Workload::of(object), "/name").into()
-})
-.wide();
-pub(super) const IMAGES: Column = Column::text("Images", |object, _| {
-    each(Workload::of(object), "/image").into()
-})
-.wide();
-pub(super) const SELECTOR: Column = Column::text("Selector", |object, _| {
-    selector(&pod_selector(Workload::of(object))).into()
-})
-.wide();
+pub(super) const CONTAINERS: Column =
+    Column::text("Containers", |object, _| each(Workload::of(object), "/name").into()).wide();
+pub(super) const IMAGES: Column =
+    Column::text("Images", |object, _| each(Workload::of(object), "/image").into()).wide();
+pub(super) const SELECTOR: Column =
+    Column::text("Selector", |object, _| selector(&pod_selector(Workload::of(object))).into())
+        .wide();
 
 pub(super) fn each(object: &Workload, field: &str) -> String {
     let containers = object.spec().template().spec().containers().iter();
@@ -124,10 +119,7 @@ pub(super) fn validate_status(object: &At<'_, '_>, errors: &mut Errors) {
         ("ready", "active"),
     ] {
         if status.field(part).int() > status.field(whole).int().max(Some(0)) {
-            errors.invalid(
-                &status.field(part),
-                &format!("cannot be greater than status.{whole}"),
-            );
+            errors.invalid(&status.field(part), &format!("cannot be greater than status.{whole}"));
         }
     }
 }
@@ -149,10 +141,7 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
         errors.not_supported(&restart, &["Always"]);
     }
     let deadline = pod.field("activeDeadlineSeconds");
-    errors.forbidden_if_set(
-        &deadline,
-        "activeDeadlineSeconds in ReplicaSet is not Supported",
-    );
+    errors.forbidden_if_set(&deadline, "activeDeadlineSeconds in ReplicaSet is not Supported");
 }
 
 /// Validates the selector and checks that it matches the template's labels.
@@ -187,11 +176,7 @@ pub(super) fn select_template(object: &At<'_, '_>, errors: &mut Errors) {
     if !parsed.matches(&Labels::from_json(labels.value())) {
         let none = json!({});
         let shown = labels.value().unwrap_or(&none);
-        errors.invalid_as(
-            &labels,
-            shown,
-            "`selector` does not match template `labels`",
-        );
+        errors.invalid_as(&labels, shown, "`selector` does not match template `labels`");
     }
 }
 
@@ -204,10 +189,9 @@ pub(super) fn strategy(strategy: &At<'_, '_>, other: &str, errors: &mut Errors) 
         word if word != other => {
             errors.not_supported(&strategy.field("type"), &[other, "RollingUpdate"])
         }
-        _ if rolling.exists() && other == "Recreate" => errors.forbidden(
-            &rolling,
-            "may not be specified when strategy `type` is 'Recreate'",
-        ),
+        _ if rolling.exists() && other == "Recreate" => {
+            errors.forbidden(&rolling, "may not be specified when strategy `type` is 'Recreate'")
+        }
         _ => {}
     }
 }

@@ -63,13 +63,8 @@ impl Field {
     }
 
     fn value(&self, text: &str) -> Option<usize> {
-        let named = self
-            .names
-            .split_whitespace()
-            .position(|name| name.eq_ignore_ascii_case(text));
-        let value = named
-            .map(|index| self.min + index)
-            .or_else(|| text.parse().ok())?;
+        let named = self.names.split_whitespace().position(|name| name.eq_ignore_ascii_case(text));
+        let value = named.map(|index| self.min + index).or_else(|| text.parse().ok())?;
         (self.min..=self.max).contains(&value).then_some(value)
     }
 
@@ -86,10 +81,7 @@ impl Field {
             (low, None) if range.contains('/') => self.value(low)?..=self.max,
             (only, None) => self.value(only)?..=self.value(only)?,
         };
-        let values: Vec<String> = values
-            .step_by(step)
-            .map(|value| value.to_string())
-            .collect();
+        let values: Vec<String> = values.step_by(step).map(|value| value.to_string()).collect();
         (!values.is_empty()).then(|| values.join(","))
     }
 
@@ -140,19 +132,12 @@ impl Schedule {
         }
         if let Some(period) = period(text) {
             let period = period?.max(PERIOD_MIN);
-            return Ok(Self::Every(
-                i64::try_from(period.as_secs() * 1000).unwrap_or(i64::MAX),
-            ));
+            return Ok(Self::Every(i64::try_from(period.as_secs() * 1000).unwrap_or(i64::MAX)));
         }
-        let parser = CronParser::builder()
-            .seconds(Seconds::Disallowed)
-            .year(Year::Disallowed);
+        let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
         let cron = parser.sloppy_ranges(true).build().parse(&for_croner(text));
         let cron = cron.map_err(|error| error.to_string())?;
-        Ok(Self::Calendar(
-            Box::new(cron),
-            zone.unwrap_or(TimeZone::UTC),
-        ))
+        Ok(Self::Calendar(Box::new(cron), zone.unwrap_or(TimeZone::UTC)))
     }
 
     /// Returns the latest scheduled time in `(since, now]`, and the first scheduled time that is later than both
@@ -165,21 +150,16 @@ impl Schedule {
                 (Some(last), last.checked_add(*period))
             }
             Self::Calendar(cron, zone) => {
-                let now = Timestamp::from_second(now.0 / 1000)
-                    .unwrap_or_default()
-                    .to_zoned(zone.clone());
+                let now =
+                    Timestamp::from_second(now.0 / 1000).unwrap_or_default().to_zoned(zone.clone());
                 let millis = |at: jiff::Zoned| at.timestamp().as_millisecond();
                 let next = cron.find_next_occurrence(&now, false).ok().map(millis);
                 (
-                    next.and_then(|_| cron.find_previous_occurrence(&now, true).ok())
-                        .map(millis),
+                    next.and_then(|_| cron.find_previous_occurrence(&now, true).ok()).map(millis),
                     next,
                 )
             }
         };
-        (
-            last.map(Millis).filter(|last| *last > since),
-            next.map(Millis),
-        )
+        (last.map(Millis).filter(|last| *last > since), next.map(Millis))
     }
 }

@@ -46,28 +46,16 @@ impl FieldChange {
     /// The old and the new value, each on one short line. Long values are cut to where they begin to differ.
     #[must_use]
     pub fn sides(&self) -> [String; 2] {
-        let [before, after] = [&self.before, &self.after].map(|value| {
-            if value.is_null() {
-                "(none)".to_owned()
-            } else {
-                value.to_string()
-            }
-        });
-        let common = before
-            .chars()
-            .zip(after.chars())
-            .take_while(|(one, other)| one == other)
-            .count();
+        let [before, after] = [&self.before, &self.after]
+            .map(|value| if value.is_null() { "(none)".to_owned() } else { value.to_string() });
+        let common =
+            before.chars().zip(after.chars()).take_while(|(one, other)| one == other).count();
         let skipped = common.saturating_sub(SHOWN_MAX / 2);
         [before, after].map(|text| {
             let mut rest = text.chars().skip(skipped);
             let shown: String = rest.by_ref().take(SHOWN_MAX).collect();
             let dots = |is_cut: bool| if is_cut { "…" } else { "" };
-            format!(
-                "{}{shown}{}",
-                dots(skipped > 0),
-                dots(rest.next().is_some())
-            )
+            format!("{}{shown}{}", dots(skipped > 0), dots(rest.next().is_some()))
         })
     }
 }
@@ -91,12 +79,8 @@ pub fn fields(before: &Value, after: &Value) -> Vec<FieldChange> {
 pub fn shown(before: &Object, after: &Object, reveals: bool) -> Vec<FieldChange> {
     let mut found = fields(&before.to_value(), &after.to_value());
     if before.kind() == Kind::Secret && !reveals {
-        let values = found
-            .iter_mut()
-            .flat_map(|one| [&mut one.before, &mut one.after]);
-        values
-            .filter(|value| !value.is_null())
-            .for_each(|value| *value = "(hidden)".into());
+        let values = found.iter_mut().flat_map(|one| [&mut one.before, &mut one.after]);
+        values.filter(|value| !value.is_null()).for_each(|value| *value = "(hidden)".into());
     }
     found
 }
@@ -111,10 +95,9 @@ impl<'a> Children<'a> {
     fn of(value: &'a Value, is_list: bool) -> Option<Self> {
         let all: Vec<(&str, &Value)> = match value {
             Value::Null => Vec::new(),
-            Value::Object(fields) if !is_list => fields
-                .iter()
-                .map(|(name, one)| (name.as_str(), one))
-                .collect(),
+            Value::Object(fields) if !is_list => {
+                fields.iter().map(|(name, one)| (name.as_str(), one)).collect()
+            }
             Value::Array(items) if is_list => items
                 .iter()
                 .map(|one| Some((one.get("name")?.as_str()?, one)))
@@ -136,14 +119,8 @@ impl<'a> Children<'a> {
 
     /// Whether the children that both have are in the same order.
     fn is_ordered_like(&self, other: &Self) -> bool {
-        let own = self
-            .order
-            .iter()
-            .filter(|name| other.by_name.contains_key(**name));
-        own.eq(other
-            .order
-            .iter()
-            .filter(|name| self.by_name.contains_key(**name)))
+        let own = self.order.iter().filter(|name| other.by_name.contains_key(**name));
+        own.eq(other.order.iter().filter(|name| self.by_name.contains_key(**name)))
     }
 }
 
@@ -181,12 +158,7 @@ fn compare(path: &str, before: &Value, after: &Value, found: &mut Vec<FieldChang
         });
     };
     for name in BTreeSet::from_iter(old.order.iter().chain(&new.order)) {
-        compare(
-            &below(path, name, is_list),
-            old.get(name),
-            new.get(name),
-            found,
-        );
+        compare(&below(path, name, is_list), old.get(name), new.get(name), found);
     }
 }
 
@@ -196,11 +168,7 @@ fn compare(path: &str, before: &Value, after: &Value, found: &mut Vec<FieldChang
 /// The fields that `current` has changed in another way.
 pub fn carry_over(from: &Value, to: &Value, current: &Value) -> Result<Value, Vec<String>> {
     let (merged, conflicts) = carry_over_except([from, to, current], &[]);
-    if conflicts.is_empty() {
-        Ok(merged)
-    } else {
-        Err(conflicts)
-    }
+    if conflicts.is_empty() { Ok(merged) } else { Err(conflicts) }
 }
 
 /// Like [`carry_over`], but the fields in `kept` and those that conflict stay as they are. Also returns the latter.
@@ -212,8 +180,7 @@ pub(crate) fn carry_over_except(versions: [&Value; 3], kept: &[String]) -> (Valu
 
 /// Whether a path is that of the field `outer`, or of a part of it.
 pub(crate) fn is_within(path: &str, outer: &str) -> bool {
-    path.strip_prefix(outer)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+    path.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
 fn merge(
@@ -246,11 +213,8 @@ fn merge(
         return current.clone();
     };
     let mut names = now.order.clone();
-    for (index, name) in new
-        .order
-        .iter()
-        .enumerate()
-        .filter(|(_, name)| !now.by_name.contains_key(**name))
+    for (index, name) in
+        new.order.iter().enumerate().filter(|(_, name)| !now.by_name.contains_key(**name))
     {
         names.insert(index.min(names.len()), name);
     }
@@ -285,9 +249,7 @@ mod tests {
 
     /// `a=1 b=2` as a list of named items.
     fn env(words: &str) -> Value {
-        let pairs = words
-            .split_whitespace()
-            .filter_map(|word| word.split_once('='));
+        let pairs = words.split_whitespace().filter_map(|word| word.split_once('='));
         json!({"env": Vec::from_iter(pairs.map(|(name, value)| json!({"name": name, "value": value})))})
     }
 
@@ -295,13 +257,7 @@ mod tests {
     fn a_change_is_carried_over_unless_the_same_field_has_changed() {
         for (case, from, to, current, expected) in [
             ("untouched since", "a=2", "a=1", "a=2", Ok("a=1")),
-            (
-                "another item changed",
-                "a=2 b=1",
-                "a=1 b=1",
-                "c=1 a=2 b=5",
-                Ok("c=1 a=1 b=5"),
-            ),
+            ("another item changed", "a=2 b=1", "a=1 b=1", "c=1 a=2 b=5", Ok("c=1 a=1 b=5")),
             (
                 "an item returns to its place",
                 "a=1 c=1",
@@ -312,28 +268,12 @@ mod tests {
             ("an item is removed", "a=1 b=1", "a=1", "a=3 b=1", Ok("a=3")),
             ("already made", "a=2", "a=1", "a=1 b=1", Ok("a=1 b=1")),
             ("the same field", "a=2", "a=1", "a=3", Err("env[a].value")),
-            (
-                "the item is gone",
-                "a=2 b=1",
-                "a=1 b=1",
-                "b=1",
-                Err("env[a]"),
-            ),
-            (
-                "the item to remove has changed",
-                "a=1 b=1",
-                "a=1",
-                "a=1 b=2",
-                Err("env[b]"),
-            ),
+            ("the item is gone", "a=2 b=1", "a=1 b=1", "b=1", Err("env[a]")),
+            ("the item to remove has changed", "a=1 b=1", "a=1", "a=1 b=2", Err("env[b]")),
             ("a new order", "b=1 a=1", "a=1 b=1", "b=1 a=2", Err("env")),
         ] {
             let expected = expected.map(env).map_err(|path| vec![path.to_owned()]);
-            assert_eq!(
-                carry_over(&env(from), &env(to), &env(current)),
-                expected,
-                "{case}"
-            );
+            assert_eq!(carry_over(&env(from), &env(to), &env(current)), expected, "{case}");
         }
     }
 

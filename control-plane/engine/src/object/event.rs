@@ -115,9 +115,7 @@ pub(crate) fn record_coded(
 pub(crate) fn needs_renewal(state: &State, note: &Note<'_>, fault: &Fault, now: Millis) -> bool {
     /// Half of the time for which an Event is kept.
     const RENEW_AFTER: Duration = Duration::from_secs(1800);
-    let code = state
-        .get(&key_of(note))
-        .and_then(|event| Fault::of(&event.to_value()));
+    let code = state.get(&key_of(note)).and_then(|event| Fault::of(&event.to_value()));
     code.as_ref() != Some(fault)
         || last_recorded(state, note).is_none_or(|last| now.since(last) >= RENEW_AFTER)
 }
@@ -133,11 +131,7 @@ pub fn last_recorded(state: &State, note: &Note<'_>) -> Option<Millis> {
 /// Kubernetes.
 fn key_of(note: &Note<'_>) -> Key {
     let about = note.about.key();
-    let namespace = if about.namespace.is_empty() {
-        "default"
-    } else {
-        &about.namespace
-    };
+    let namespace = if about.namespace.is_empty() { "default" } else { &about.namespace };
     let content_hash = digest([
         note.about.meta().uid.as_str().as_bytes(),
         note.severity.word().as_bytes(),
@@ -146,11 +140,7 @@ fn key_of(note: &Note<'_>) -> Key {
         note.source.as_bytes(),
     ]);
     let prefix = about.name.get(..NAME_PREFIX_MAX).unwrap_or(&about.name);
-    Key::new(
-        Kind::Event,
-        namespace,
-        &format!("{prefix}.{}", letters(content_hash, 13)),
-    )
+    Key::new(Kind::Event, namespace, &format!("{prefix}.{}", letters(content_hash, 13)))
 }
 
 /// The Events whose objects' names start with this object's name, oldest first. Events are named after their objects,
@@ -158,11 +148,7 @@ fn key_of(note: &Note<'_>) -> Key {
 pub fn by_prefix(state: &State, key: &Key) -> Vec<serde_json::Value> {
     /// Bounds the parsing for a workload with very many pods.
     const EVENTS_MAX: usize = 2000;
-    let namespace = if key.namespace.is_empty() {
-        "default"
-    } else {
-        &key.namespace
-    };
+    let namespace = if key.namespace.is_empty() { "default" } else { &key.namespace };
     let prefix = key.name.get(..NAME_PREFIX_MAX).unwrap_or(&key.name);
     let before = Key::new(Kind::Event, namespace, prefix);
     let events = state.list_after(&before, Some(namespace));
@@ -170,11 +156,7 @@ pub fn by_prefix(state: &State, key: &Key) -> Vec<serde_json::Value> {
         Vec::from_iter(events.take_while(|event| event.key().name.starts_with(prefix)));
     events.sort_by_key(|event| event.revision());
     let skipped = events.len().saturating_sub(EVENTS_MAX);
-    events
-        .into_iter()
-        .skip(skipped)
-        .map(Object::to_value)
-        .collect()
+    events.into_iter().skip(skipped).map(Object::to_value).collect()
 }
 
 #[cfg(test)]
@@ -200,22 +182,13 @@ mod tests {
             };
             let write = record(&state, &note, &mut Stamper::new(Millis(at), 1));
             let key = write.key().clone();
-            state.apply(&Command {
-                term: 1,
-                at: Millis(at),
-                writes: vec![write],
-            });
+            state.apply(&Command { term: 1, at: Millis(at), writes: vec![write] });
             let event = state.get(&key).unwrap().to_value();
             assert_eq!(event["count"], count, "{message}");
             assert_eq!(event["lastTimestamp"], Millis(at).rfc3339());
             assert_eq!(
                 event["firstTimestamp"],
-                if message == "up" {
-                    Millis(1000)
-                } else {
-                    Millis(9000)
-                }
-                .rfc3339()
+                if message == "up" { Millis(1000) } else { Millis(9000) }.rfc3339()
             );
             assert_eq!(state.list(Kind::Event, Some("default")).count(), events);
             Kind::Event.schema().conform(&mut event.clone()).unwrap();

@@ -30,32 +30,18 @@ enum Part<'p> {
 impl<'p, 'v> At<'p, 'v> {
     /// A cursor at the root of an object.
     pub(crate) fn root(value: &'v Value) -> Self {
-        Self {
-            parent: None,
-            part: Part::Root,
-            value: Some(value),
-        }
+        Self { parent: None, part: Part::Root, value: Some(value) }
     }
 
     /// Descends into a field. Null counts as missing, as everywhere in Kubernetes.
     pub(crate) fn field<'b>(&'b self, name: &'b str) -> At<'b, 'v> {
-        let value = self
-            .value
-            .and_then(|value| value.get(name))
-            .filter(|value| !value.is_null());
-        At {
-            parent: Some(self),
-            part: Part::Field(name),
-            value,
-        }
+        let value = self.value.and_then(|value| value.get(name)).filter(|value| !value.is_null());
+        At { parent: Some(self), part: Part::Field(name), value }
     }
 
     /// Descends into an entry of a map with user-defined keys, shown as `data[key]`.
     pub(crate) fn key<'b>(&'b self, key: &'b str) -> At<'b, 'v> {
-        At {
-            part: Part::Key(key),
-            ..self.field(key)
-        }
+        At { part: Part::Key(key), ..self.field(key) }
     }
 
     /// Cursors for the items of this list.
@@ -117,9 +103,7 @@ impl fmt::Display for At<'_, '_> {
         match self.part {
             Part::Root => Ok(()),
             Part::Field(name) => {
-                let first = self
-                    .parent
-                    .is_none_or(|parent| matches!(parent.part, Part::Root));
+                let first = self.parent.is_none_or(|parent| matches!(parent.part, Part::Root));
                 write!(f, "{}{name}", if first { "" } else { "." })
             }
             Part::Index(index) => write!(f, "[{index}]"),
@@ -152,14 +136,8 @@ impl StoredErrors {
     fn absorbs(&mut self, cause: &Cause, value: Option<&Value>) -> bool {
         // Leave out list indexes, which change when an item is inserted.
         let parts = cause.field.split(['[', ']']);
-        let path: String = parts
-            .filter(|part| part.parse::<usize>().is_err())
-            .collect();
-        let key = digest([
-            path.as_bytes(),
-            cause.message.as_bytes(),
-            json(value).as_bytes(),
-        ]);
+        let path: String = parts.filter(|part| part.parse::<usize>().is_err()).collect();
+        let key = digest([path.as_bytes(), cause.message.as_bytes(), json(value).as_bytes()]);
         if self.is_recording {
             *self.counts.entry(key).or_default() += 1;
             return true;
@@ -192,15 +170,8 @@ impl Errors {
         self.causes.truncate(listed);
         self.unlisted = unlisted;
         for (is_recording, object) in [(true, &At::root(stored)), (false, new)] {
-            let counts = self
-                .stored
-                .take()
-                .map(|known| known.counts)
-                .unwrap_or_default();
-            self.stored = Some(StoredErrors {
-                is_recording,
-                counts,
-            });
+            let counts = self.stored.take().map(|known| known.counts).unwrap_or_default();
+            self.stored = Some(StoredErrors { is_recording, counts });
             validate(object, self);
         }
         self.stored = None;
@@ -368,21 +339,9 @@ impl Errors {
             message.push_str(detail);
         }
         // Kubernetes prints the root path as `[]`.
-        let field = if matches!(at.part, Part::Root) {
-            "[]".into()
-        } else {
-            at.to_string()
-        };
-        let cause = Cause {
-            reason: reason.into(),
-            message,
-            field,
-        };
-        if self
-            .stored
-            .as_mut()
-            .is_some_and(|stored| stored.absorbs(&cause, at.value))
-        {
+        let field = if matches!(at.part, Part::Root) { "[]".into() } else { at.to_string() };
+        let cause = Cause { reason: reason.into(), message, field };
+        if self.stored.as_mut().is_some_and(|stored| stored.absorbs(&cause, at.value)) {
             return;
         }
         if self.causes.len() >= CAUSES_MAX {
@@ -410,19 +369,12 @@ impl Errors {
     /// Reports a value of the wrong type or format.
     pub(crate) fn wrong_type(&mut self, at: &At<'_, '_>, shown: &str, wanted: &str) {
         let detail = format!("{at} in body must be of type {wanted}: {shown:?}");
-        self.add(
-            "FieldValueTypeInvalid",
-            at,
-            format!("Invalid value: {}", json(shown)),
-            &detail,
-        );
+        self.add("FieldValueTypeInvalid", at, format!("Invalid value: {}", json(shown)), &detail);
     }
 
     /// Each error as `field: message`.
     pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
-        self.causes
-            .iter()
-            .map(|cause| format!("{}: {}", cause.field, cause.message))
+        self.causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message))
     }
 
     /// Refuses the request with `status`, whatever else is reported.

@@ -22,12 +22,10 @@ pub(crate) fn matches(format: &str, text: &str) -> bool {
         "ipv4" => text.parse::<Ipv4Addr>().is_ok(),
         "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
         "cidr" => text.parse::<ipnet::IpNet>().is_ok(),
-        "mac" => [(':', 2), ('-', 2), ('.', 4)]
-            .into_iter()
-            .any(|(separator, width)| {
-                text.split(separator).all(|group| is_hex(group, width))
-                    && [12, 16, 40].contains(&(text.split(separator).count() * width))
-            }),
+        "mac" => [(':', 2), ('-', 2), ('.', 4)].into_iter().any(|(separator, width)| {
+            text.split(separator).all(|group| is_hex(group, width))
+                && [12, 16, 40].contains(&(text.split(separator).count() * width))
+        }),
         "uuid" | "uuid3" | "uuid4" | "uuid5" => is_uuid(text, format.trim_start_matches("uuid")),
         "byte" => STANDARD.decode(text).is_ok(),
         "uri" => Uri::parse(text).is_some(),
@@ -36,18 +34,13 @@ pub(crate) fn matches(format: &str, text: &str) -> bool {
         "k8s-short-name" => names::dns_label(text).is_empty(),
         "k8s-long-name" => names::dns_subdomain(text).is_empty(),
         "bsonobjectid" => is_hex(text, 24),
-        "hexcolor" => [3, 6]
-            .into_iter()
-            .any(|width| is_hex(text.strip_prefix('#').unwrap_or(text), width)),
+        "hexcolor" => {
+            [3, 6].into_iter().any(|width| is_hex(text.strip_prefix('#').unwrap_or(text), width))
+        }
         "rgbcolor" => {
-            let inner = text
-                .strip_prefix("rgb(")
-                .and_then(|rest| rest.strip_suffix(')'))
-                .unwrap_or("");
-            inner
-                .split(',')
-                .map(|part| part.trim().parse::<u8>().is_ok())
-                .eq([true; 3])
+            let inner =
+                text.strip_prefix("rgb(").and_then(|rest| rest.strip_suffix(')')).unwrap_or("");
+            inner.split(',').map(|part| part.trim().parse::<u8>().is_ok()).eq([true; 3])
         }
         "ssn" => {
             text.split(['-', ' ']).map(str::len).eq([3, 2, 4]) && checksum(text, |_, _| 0).is_some()
@@ -64,11 +57,7 @@ pub(crate) fn matches(format: &str, text: &str) -> bool {
         }
         "creditcard" => {
             let luhn = |place, digit| {
-                if place % 2 == 0 {
-                    digit
-                } else {
-                    digit * 2 % 10 + digit / 5
-                }
+                if place % 2 == 0 { digit } else { digit * 2 % 10 + digit / 5 }
             };
             matches!(checksum(text, luhn), Some((13..=16, sum)) if sum % 10 == 0)
         }
@@ -78,10 +67,7 @@ pub(crate) fn matches(format: &str, text: &str) -> bool {
 
 /// The number of digits, and the sum of `term` for each digit and its place from the right.
 fn checksum(text: &str, term: fn(u64, u64) -> u64) -> Option<(u64, u64)> {
-    let mut digits = text
-        .chars()
-        .rev()
-        .filter(|letter| !matches!(letter, ' ' | '-'));
+    let mut digits = text.chars().rev().filter(|letter| !matches!(letter, ' ' | '-'));
     digits.try_fold((0, 0), |(place, sum), digit| {
         Some((place + 1, sum + term(place, digit.to_digit(10)?.into())))
     })
@@ -93,36 +79,26 @@ fn is_hex(text: &str, width: usize) -> bool {
 
 /// The dashes are optional.
 fn is_uuid(text: &str, version: &str) -> bool {
-    let last = [8, 4, 4, 4]
-        .into_iter()
-        .enumerate()
-        .try_fold(text, |rest, (index, width)| {
-            let (group, rest) = rest.split_at_checked(width)?;
-            let fits = match (index, version) {
-                (2, _) => group.starts_with(version),
-                (3, "4" | "5") => group.starts_with(['8', '9', 'a', 'b', 'A', 'B']),
-                _ => true,
-            };
-            (fits && is_hex(group, width)).then(|| rest.strip_prefix('-').unwrap_or(rest))
-        });
+    let last = [8, 4, 4, 4].into_iter().enumerate().try_fold(text, |rest, (index, width)| {
+        let (group, rest) = rest.split_at_checked(width)?;
+        let fits = match (index, version) {
+            (2, _) => group.starts_with(version),
+            (3, "4" | "5") => group.starts_with(['8', '9', 'a', 'b', 'A', 'B']),
+            _ => true,
+        };
+        (fits && is_hex(group, width)).then(|| rest.strip_prefix('-').unwrap_or(rest))
+    });
     last.is_some_and(|last| is_hex(last, 12))
 }
 
 /// `a@b` or `Name <a@b>`.
 fn is_email(text: &str) -> bool {
-    let named = text
-        .trim()
-        .strip_suffix('>')
-        .and_then(|start| start.rsplit_once('<'));
+    let named = text.trim().strip_suffix('>').and_then(|start| start.rsplit_once('<'));
     let is_special = |letter: char| letter.is_control() || " ()<>[]:;@\\,\"".contains(letter);
-    let is_atoms = |part: &str| {
-        part.split('.')
-            .all(|atom| !atom.is_empty() && !atom.contains(is_special))
-    };
+    let is_atoms =
+        |part: &str| part.split('.').all(|atom| !atom.is_empty() && !atom.contains(is_special));
     let is_quoted = |part: &str| part.len() > 2 && part.starts_with('"') && part.ends_with('"');
-    let parts = named
-        .map_or(text.trim(), |(_, address)| address)
-        .rsplit_once('@');
+    let parts = named.map_or(text.trim(), |(_, address)| address).rsplit_once('@');
     parts.is_some_and(|(user, domain)| (is_atoms(user) || is_quoted(user)) && is_atoms(domain))
 }
 
@@ -130,9 +106,7 @@ fn is_hostname(text: &str) -> bool {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
             && label.trim_matches('-') == label
-            && label
-                .chars()
-                .all(|letter| letter.is_alphanumeric() || letter == '-')
+            && label.chars().all(|letter| letter.is_alphanumeric() || letter == '-')
     };
     let top = text.rsplit_once('.').map(|(_, top)| top);
     text.len() <= 255
@@ -142,19 +116,11 @@ fn is_hostname(text: &str) -> bool {
 
 /// Parses an RFC 3339 time into UTC. A `jiff::Timestamp` could not hold 9999-12-31, which often stands for "never".
 pub(crate) fn date_time(text: &str) -> Option<DateTime> {
-    let is_full = matches!(
-        text.as_bytes().get(10..17),
-        Some([b'T' | b't', _, _, b':', _, _, b':'])
-    );
-    let pieces = Pieces::parse(text)
-        .ok()
-        .filter(|_| is_full && !text.ends_with(']'))?;
+    let is_full =
+        matches!(text.as_bytes().get(10..17), Some([b'T' | b't', _, _, b':', _, _, b':']));
+    let pieces = Pieces::parse(text).ok().filter(|_| is_full && !text.ends_with(']'))?;
     let offset = SignedDuration::from_secs(pieces.to_numeric_offset()?.seconds().into());
-    pieces
-        .date()
-        .to_datetime(pieces.time()?)
-        .checked_sub(offset)
-        .ok()
+    pieces.date().to_datetime(pieces.time()?).checked_sub(offset).ok()
 }
 
 pub(crate) fn date(text: &str) -> Option<DateTime> {
@@ -182,15 +148,10 @@ pub(crate) fn duration(text: &str) -> Option<i64> {
         let count = take(&mut rest, |letter| letter.is_ascii_digit());
         take(&mut rest, char::is_whitespace);
         let unit = take(&mut rest, char::is_alphabetic).to_ascii_lowercase();
-        if let Some((.., nanos)) = UNITS
-            .iter()
-            .find(|(short, long, _)| short.contains(&&*unit) || unit.starts_with(long))
+        if let Some((.., nanos)) =
+            UNITS.iter().find(|(short, long, _)| short.contains(&&*unit) || unit.starts_with(long))
         {
-            total = Some(
-                nanos
-                    .checked_mul(count.parse().ok()?)?
-                    .checked_add(total.unwrap_or(0))?,
-            );
+            total = Some(nanos.checked_mul(count.parse().ok()?)?.checked_add(total.unwrap_or(0))?);
         }
     }
     total
@@ -198,9 +159,7 @@ pub(crate) fn duration(text: &str) -> Option<i64> {
 
 /// Parses a duration such as `-1h1.5m` into nanoseconds.
 pub(crate) fn go_duration(text: &str) -> Option<i64> {
-    let negated = text
-        .strip_prefix('-')
-        .filter(|rest| !rest.starts_with(['+', '-']));
+    let negated = text.strip_prefix('-').filter(|rest| !rest.starts_with(['+', '-']));
     let nanos =
         i64::try_from(skiff_api::duration::parse_go(negated.unwrap_or(text))?.as_nanos()).ok()?;
     Some(if negated.is_some() { -nanos } else { nanos })
@@ -218,11 +177,7 @@ mod tests {
     #[test]
     fn each_format_accepts_and_refuses() {
         let cases = [
-            (
-                "date-time",
-                "2026-01-02T03:04:05.6+01:00",
-                "2026-01-02 03:04:05Z",
-            ),
+            ("date-time", "2026-01-02T03:04:05.6+01:00", "2026-01-02 03:04:05Z"),
             ("date", "2024-02-29", "2026-02-29"),
             ("duration", "1h1.5m", "soon"),
             ("duration", "3 days", "3"),

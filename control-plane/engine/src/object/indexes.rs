@@ -34,12 +34,8 @@ impl Indexes {
 
     /// The lowest index at or above `index` that is not in the set.
     pub(crate) fn gap_from(&self, index: usize) -> usize {
-        let range = self
-            .0
-            .get(self.0.partition_point(|range| range.end <= index));
-        range
-            .filter(|range| range.start <= index)
-            .map_or(index, |range| range.end)
+        let range = self.0.get(self.0.partition_point(|range| range.end <= index));
+        range.filter(|range| range.start <= index).map_or(index, |range| range.end)
     }
 
     pub(crate) fn contains(&self, index: usize) -> bool {
@@ -48,10 +44,7 @@ impl Indexes {
 
     pub(crate) fn insert(&mut self, index: usize) {
         if !self.contains(index) {
-            self.0.insert(
-                self.0.partition_point(|range| range.end <= index),
-                index..index + 1,
-            );
+            self.0.insert(self.0.partition_point(|range| range.end <= index), index..index + 1);
             self.join();
         }
     }
@@ -68,14 +61,10 @@ impl Indexes {
     /// How many indexes are in both sets.
     pub(crate) fn shared(&self, other: &Self) -> usize {
         let within = |own: &Range<usize>| -> usize {
-            let later = other
-                .0
-                .iter()
-                .skip(other.0.partition_point(|range| range.end <= own.start));
+            let later =
+                other.0.iter().skip(other.0.partition_point(|range| range.end <= own.start));
             let overlapping = later.take_while(|range| range.start < own.end);
-            overlapping
-                .map(|range| range.end.min(own.end) - range.start.max(own.start))
-                .sum()
+            overlapping.map(|range| range.end.min(own.end) - range.start.max(own.start)).sum()
         };
         self.0.iter().map(within).sum()
     }

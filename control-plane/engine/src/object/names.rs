@@ -146,13 +146,8 @@ pub(crate) fn env_name(text: &str) -> Problems {
 
 /// Validates the name of an HTTP header.
 pub(crate) fn header_name(text: &str) -> Problems {
-    let is_valid = text
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    failed([(
-        !is_valid,
-        "a valid HTTP header must consist of alphanumeric characters or '-'",
-    )])
+    let is_valid = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    failed([(!is_valid, "a valid HTTP header must consist of alphanumeric characters or '-'")])
 }
 
 /// Validates a container port's name, or a reference to one.

@@ -38,7 +38,5 @@ pub fn pods<'a>(state: &'a State, object: &'a Object) -> impl Iterator<Item = &'
         std::iter::once(owner).chain(children)
     };
     let below = with_children(object).skip(1).flat_map(with_children);
-    std::iter::once(object)
-        .chain(below)
-        .filter(|one| one.kind() == Kind::Pod)
+    std::iter::once(object).chain(below).filter(|one| one.kind() == Kind::Pod)
 }

@@ -82,9 +82,7 @@ fn wrong_type(expected: &str, patch: &Value) -> PatchError {
 }
 
 fn too_deep() -> PatchError {
-    PatchError::TooLarge(format!(
-        "the patched object would nest deeper than {DEPTH_MAX} levels"
-    ))
+    PatchError::TooLarge(format!("the patched object would nest deeper than {DEPTH_MAX} levels"))
 }
 
 impl From<PatchError> for Status {

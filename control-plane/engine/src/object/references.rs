@@ -12,10 +12,9 @@ pub fn config_references(pod: &Value) -> Vec<(Kind, String)> {
     let each =
         |list: String| (0..json::len(pod, &list)).map(move |index| format!("{list}/{index}"));
     let mut found = Vec::new();
-    for (kind, word, name) in [
-        (Kind::ConfigMap, "configMap", "name"),
-        (Kind::Secret, "secret", "secretName"),
-    ] {
+    for (kind, word, name) in
+        [(Kind::ConfigMap, "configMap", "name"), (Kind::Secret, "secret", "secretName")]
+    {
         let is_written = |volume: &String| Volume::of(json::at(pod, volume)).name() != TOKEN_VOLUME;
         for volume in each("/spec/volumes".into()).filter(is_written) {
             found.push((kind, format!("{volume}/{word}/{name}")));
@@ -23,10 +22,7 @@ pub fn config_references(pod: &Value) -> Vec<(Kind, String)> {
             found.extend(sources.map(|at| (kind, format!("{at}/{word}/name"))));
         }
         let lists = ["initContainers", "containers", "ephemeralContainers"];
-        for container in lists
-            .into_iter()
-            .flat_map(|list| each(format!("/spec/{list}")))
-        {
+        for container in lists.into_iter().flat_map(|list| each(format!("/spec/{list}"))) {
             let sources = each(format!("{container}/envFrom"));
             found.extend(sources.map(|at| (kind, format!("{at}/{word}Ref/name"))));
             let variables = each(format!("{container}/env"));
@@ -41,9 +37,7 @@ pub fn config_references(pod: &Value) -> Vec<(Kind, String)> {
 #[must_use]
 pub fn names_config(pod: &Pod, kind: Kind, name: &str) -> bool {
     let mut pull_secrets = pod.spec().image_pull_secrets().iter();
-    config_references(pod)
-        .iter()
-        .any(|(of, at)| *of == kind && json::text(pod, at) == name)
+    config_references(pod).iter().any(|(of, at)| *of == kind && json::text(pod, at) == name)
         || (kind == Kind::Secret && pull_secrets.any(|secret| secret.name() == name))
 }
 
@@ -76,11 +70,7 @@ pub fn missing_config(state: &crate::State, pod: &Value) -> Vec<MissingConfig> {
             return None;
         }
         let Some(found) = state.get(&object) else {
-            return Some(MissingConfig {
-                object,
-                key: None,
-                pointer,
-            });
+            return Some(MissingConfig { object, key: None, pointer });
         };
         let listed = (0..json::len(pod, &format!("{parent}/items")))
             .map(|index| format!("{parent}/items/{index}/key"));
@@ -91,17 +81,9 @@ pub fn missing_config(state: &crate::State, pod: &Value) -> Vec<MissingConfig> {
                     .iter()
                     .all(|map| json::at(&content, map).get(key).is_none())
         };
-        let pointer = listed
-            .chain([format!("{parent}/key")])
-            .find(|at| lacks(json::text(pod, at)))?;
-        Some(MissingConfig {
-            object,
-            key: Some(json::text(pod, &pointer).to_owned()),
-            pointer,
-        })
+        let pointer =
+            listed.chain([format!("{parent}/key")]).find(|at| lacks(json::text(pod, at)))?;
+        Some(MissingConfig { object, key: Some(json::text(pod, &pointer).to_owned()), pointer })
     };
-    config_references(pod)
-        .into_iter()
-        .filter_map(missing)
-        .collect()
+    config_references(pod).into_iter().filter_map(missing).collect()
 }

@@ -15,9 +15,7 @@ pub(crate) fn scaled(amount: &Value, whole: i64, round: Round) -> i64 {
     if let Some(count) = amount.as_i64() {
         return count.max(0);
     }
-    let percent = amount
-        .as_str()
-        .and_then(|text| text.strip_suffix('%')?.parse().ok());
+    let percent = amount.as_str().and_then(|text| text.strip_suffix('%')?.parse().ok());
     let product = whole.max(0).saturating_mul(percent.unwrap_or(25).max(0));
     match round {
         Round::Up => product.saturating_add(99) / 100,

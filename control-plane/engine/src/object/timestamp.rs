@@ -22,9 +22,5 @@ pub fn is_recent(at: Millis, period: Duration, now: Millis) -> bool {
 
 /// When a delay that began at `since` ends. It has ended if `since` is in the future.
 pub(crate) fn delay_end(since: Millis, delay: Duration, now: Millis) -> Millis {
-    if is_future(since, now) {
-        now
-    } else {
-        since.after(delay)
-    }
+    if is_future(since, now) { now } else { since.after(delay) }
 }

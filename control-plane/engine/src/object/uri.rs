@@ -18,9 +18,7 @@ impl<'a> Uri<'a> {
         (rest, uri.query) = rest.split_once('?').unwrap_or((rest, ""));
         if !rest.starts_with('/') {
             (uri.scheme, rest) = rest.split_once(':')?;
-            if !uri
-                .scheme
-                .starts_with(|first: char| first.is_ascii_alphabetic())
+            if !uri.scheme.starts_with(|first: char| first.is_ascii_alphabetic())
                 || !uri.scheme.bytes().all(|byte| is_in(byte, "+-."))
             {
                 return None;
@@ -33,11 +31,7 @@ impl<'a> Uri<'a> {
             let is_valid = authority
                 .bytes()
                 .all(|byte| !byte.is_ascii() || is_in(byte, "-_.~!$&'()*+,;=:[]<>\"%@"))
-                && uri
-                    .host_and_port()
-                    .1
-                    .bytes()
-                    .all(|byte| byte.is_ascii_digit())
+                && uri.host_and_port().1.bytes().all(|byte| byte.is_ascii_digit())
                 && (!uri.host.starts_with('[') || uri.host.contains(']'));
             unescape(authority).filter(|_| is_valid)?;
         }
@@ -71,10 +65,7 @@ impl<'a> Uri<'a> {
 
     /// The well-formed parameters of the query.
     pub(crate) fn query_pairs(&self) -> impl Iterator<Item = (String, String)> {
-        let pairs = self
-            .query
-            .split('&')
-            .filter(|pair| !pair.is_empty() && !pair.contains(';'));
+        let pairs = self.query.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';'));
         pairs.filter_map(|pair| {
             let pair = pair.replace('+', " ");
             let (key, value) = pair.split_once('=').unwrap_or((&pair, ""));
@@ -92,9 +83,7 @@ fn unescape(text: &str) -> Option<String> {
     let mut parts = text.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {
-        let (code, rest) = part
-            .split_at_checked(2)
-            .filter(|_| !part.starts_with('+'))?;
+        let (code, rest) = part.split_at_checked(2).filter(|_| !part.starts_with('+'))?;
         bytes.push(u8::from_str_radix(code, 16).ok()?);
         bytes.extend(rest.bytes());
     }

@@ -33,10 +33,8 @@ pub enum Backend {
 /// A message, in Kubernetes' wording, that says why there is no ready endpoint.
 pub fn backends(state: &State, key: &Key, port: u16) -> Result<Vec<Backend>, String> {
     let name = &*key.name;
-    let service = state
-        .get(key)
-        .ok_or_else(|| format!("service {name:?} not found"))?
-        .parse::<Service>();
+    let service =
+        state.get(key).ok_or_else(|| format!("service {name:?} not found"))?.parse::<Service>();
     if service.spec().type_() == "ExternalName" {
         let host = service.spec().external_name();
         return Ok(vec![Backend::Host(host.to_owned(), port)]);
@@ -53,10 +51,8 @@ pub fn backends(state: &State, key: &Key, port: u16) -> Result<Vec<Backend>, Str
         let Some(port) = target.and_then(|one| u16::try_from(one.port()).ok()) else {
             continue;
         };
-        let ready = slice
-            .endpoints()
-            .iter()
-            .filter(|one| one.conditions().ready_opt() != Some(false));
+        let ready =
+            slice.endpoints().iter().filter(|one| one.conditions().ready_opt() != Some(false));
         backends.extend(ready.filter_map(|one| backend(state, &key.namespace, one, port)));
     }
     if backends.is_empty() {

@@ -79,11 +79,7 @@ pub fn password(bytes: &[u8]) -> Result<String, &'static str> {
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
     };
-    match decoded
-        .as_deref()
-        .filter(|text| !text.contains('\0'))
-        .map(str::trim)
-    {
+    match decoded.as_deref().filter(|text| !text.contains('\0')).map(str::trim) {
         None => Err("the password is not text; save it as UTF-8"),
         Some("") => Err("the password is empty"),
         Some(text) => Ok(text.to_owned()),
@@ -95,11 +91,7 @@ pub fn password(bytes: &[u8]) -> Result<String, &'static str> {
 /// # Errors
 /// Why there is none.
 pub fn password_in(secret: &Secret) -> Result<String, &'static str> {
-    password(
-        &STANDARD
-            .decode(secret.data().text("password"))
-            .unwrap_or_default(),
-    )
+    password(&STANDARD.decode(secret.data().text("password")).unwrap_or_default())
 }
 
 /// The rest of an object's name, if it is in [`NAMESPACE`] and starts with `prefix`.
@@ -118,15 +110,10 @@ pub(crate) fn validate_schedule(object: &At<'_, '_>, errors: &mut Errors) {
 
 /// Validates a Secret if it holds a schedule's password.
 pub(crate) fn validate_password(object: &At<'_, '_>, errors: &mut Errors) {
-    if let Some(Err(why)) = suffix(object, PASSWORD)
-        .and(object.value())
-        .map(|one| password_in(Secret::of(one)))
+    if let Some(Err(why)) =
+        suffix(object, PASSWORD).and(object.value()).map(|one| password_in(Secret::of(one)))
     {
-        errors.invalid_as(
-            &object.field("data").key("password"),
-            "<secret contents redacted>",
-            why,
-        );
+        errors.invalid_as(&object.field("data").key("password"), "<secret contents redacted>", why);
     }
 }
 
@@ -150,21 +137,15 @@ impl Stored {
         let (value, mut errors) = (object.to_value(), Errors::default());
         let schedule = Schedule::read(&At::root(&value), &mut errors);
         let is_its = |secret: &&Object| {
-            secret
-                .meta()
-                .owners
-                .iter()
-                .any(|owner| owner.uid == object.meta().uid)
+            secret.meta().owners.iter().any(|owner| owner.uid == object.meta().uid)
         };
         let secret = state.get(&status_key(name)).filter(is_its);
         let mut status = match secret.map(|secret| Status::read(&secret.parse())) {
             None => Status::default(),
             Some(Ok(status)) => status,
-            Some(Err(Damaged)) => Status {
-                repository: schedule.to.clone(),
-                was_damaged: true,
-                ..Status::default()
-            },
+            Some(Err(Damaged)) => {
+                Status { repository: schedule.to.clone(), was_damaged: true, ..Status::default() }
+            }
         };
         if status.repository != schedule.to {
             status = Status {
@@ -226,26 +207,21 @@ impl Stored {
             .with_meta("ownerReferences", json!([]))
             .owned_by(&self.object)
             .with("type", "skiff.io/backup-status".into())
-            .with(
-                "data",
-                json!({"status": STANDARD.encode(json!(self.status).to_string())}),
-            )
+            .with("data", json!({"status": STANDARD.encode(json!(self.status).to_string())}))
             .write()
     }
 }
 
 fn named<'a>(state: &'a State, prefix: &str) -> Vec<(&'a str, &'a Object)> {
     let all = state.list(Kind::ConfigMap, Some(NAMESPACE));
-    all.filter_map(|one| Some((one.key().name.strip_prefix(prefix)?, one)))
-        .collect()
+    all.filter_map(|one| Some((one.key().name.strip_prefix(prefix)?, one))).collect()
 }
 
 /// All schedules, by name.
 #[must_use]
 pub fn schedules(state: &State) -> Vec<Stored> {
     let all = named(state, SCHEDULE).into_iter();
-    all.filter_map(|(name, _)| Stored::get(state, name))
-        .collect()
+    all.filter_map(|(name, _)| Stored::get(state, name)).collect()
 }
 
 /// The backups that a schedule removes now. `origin` is the name of the cluster and of the schedule.
@@ -257,9 +233,7 @@ pub fn expired<'a>(
     now: Millis,
 ) -> Vec<&'a Backup> {
     let schedule = Stored::get(state, origin.1).and_then(|stored| stored.schedule.ok());
-    let latest = all
-        .iter()
-        .rfind(|one| one.origin() == origin && one.began() <= now);
+    let latest = all.iter().rfind(|one| one.origin() == origin && one.began() <= now);
     let mut expired = match schedule.zip(latest) {
         // Otherwise the backups of a deleted namespace would be replaced by empty ones.
         Some((schedule, latest)) if schedule.namespaces.is_subset(&latest.namespaces) => {
@@ -268,11 +242,7 @@ pub fn expired<'a>(
         Some(_) | None => Vec::new(),
     };
     let needed = being_restored(state, now);
-    expired.retain(|one| {
-        needed
-            .as_ref()
-            .is_ok_and(|needed| !needed.contains(&one.id))
-    });
+    expired.retain(|one| needed.as_ref().is_ok_and(|needed| !needed.contains(&one.id)));
     expired
 }
 
@@ -295,12 +265,10 @@ pub fn restores(
     state: &State,
     now: Millis,
 ) -> impl Iterator<Item = (&Key, Result<RestoreRecord, Damaged>)> {
-    named(state, RESTORE)
-        .into_iter()
-        .filter_map(move |(_, config)| {
-            let record = RestoreRecord::read(&config.parse(), now);
-            Some((config.key(), record.transpose()?))
-        })
+    named(state, RESTORE).into_iter().filter_map(move |(_, config)| {
+        let record = RestoreRecord::read(&config.parse(), now);
+        Some((config.key(), record.transpose()?))
+    })
 }
 
 #[cfg(test)]

@@ -10,11 +10,8 @@ use crate::{Draft, Stamper, State, Write};
 
 /// The built-in aggregated ClusterRoles. Each is paired with the role that includes it in turn: `view` is part of
 /// `edit`, which is part of `admin`.
-const AGGREGATED: [(&str, Option<&str>); 3] = [
-    ("view", Some("edit")),
-    ("edit", Some("admin")),
-    ("admin", None),
-];
+const AGGREGATED: [(&str, Option<&str>); 3] =
+    [("view", Some("edit")), ("edit", Some("admin")), ("admin", None)];
 /// The ClusterRole that reads nodes, workloads and the whole status, but no Secret, ConfigMap or log.
 pub const READER_ROLE: &str = "skiff:reader";
 /// The group that has [`READER_ROLE`]. Its prefix keeps OIDC issuers and signing requests from claiming it.
@@ -25,10 +22,7 @@ const BOUND: [(&str, &str); 5] = [
     (READER_ROLE, READERS),
     ("system:basic-user", "system:authenticated"),
     ("system:discovery", "system:authenticated"),
-    (
-        "system:service-account-issuer-discovery",
-        "system:serviceaccounts",
-    ),
+    ("system:service-account-issuer-discovery", "system:serviceaccounts"),
 ];
 /// The ServiceAccount in `kube-system` as which autoscalers read metrics from adapters. Adapters' charts bind roles to
 /// this name. The object need not exist.
@@ -45,23 +39,14 @@ pub fn built_in(state: &State, stamper: &mut Stamper) -> Vec<Write> {
     let mut drafts = Vec::new();
     for (name, mut rules) in roles() {
         let key = Key::cluster(Kind::ClusterRole, name);
-        let had = state
-            .policy()
-            .roles
-            .get(&key)
-            .map_or(&[][..], |rules| rules);
+        let had = state.policy().roles.get(&key).map_or(&[][..], |rules| rules);
         rules.retain(|rule| !had.contains(rule));
         let draft = match state.get(&key) {
             Some(old) if rules.is_empty() || annotation(&old.to_value(), AUTOUPDATE) == "false" => {
                 continue;
             }
             Some(old) => Draft::of(old),
-            None => draft(
-                key.kind,
-                name,
-                name.strip_prefix("system:aggregate-to-"),
-                stamper,
-            ),
+            None => draft(key.kind, name, name.strip_prefix("system:aggregate-to-"), stamper),
         };
         drafts.push(draft.with("rules", json!([had, &rules].concat())));
     }
@@ -86,14 +71,9 @@ pub fn built_in(state: &State, stamper: &mut Stamper) -> Vec<Write> {
         let account = json!({"kind": "ServiceAccount", "namespace": "kube-system", "name": AUTOSCALER_ACCOUNT});
         drafts.push(binding(AUTOSCALER_ROLE, &account, stamper));
     }
-    if state
-        .get(&Key::new(Kind::Role, "kube-system", AUTHENTICATION_READER))
-        .is_none()
-    {
-        let rule = Rule {
-            resource_names: vec![AUTHENTICATION.to_owned()],
-            ..rule("read | | configmaps")
-        };
+    if state.get(&Key::new(Kind::Role, "kube-system", AUTHENTICATION_READER)).is_none() {
+        let rule =
+            Rule { resource_names: vec![AUTHENTICATION.to_owned()], ..rule("read | | configmaps") };
         drafts.push(
             draft(Kind::Role, AUTHENTICATION_READER, None, stamper).with("rules", json!([rule])),
         );
@@ -104,10 +84,7 @@ pub fn built_in(state: &State, stamper: &mut Stamper) -> Vec<Write> {
 /// A ClusterRoleBinding with the name of its role.
 fn binding(role: &str, subject: &serde_json::Value, stamper: &mut Stamper) -> Draft {
     draft(Kind::ClusterRoleBinding, role, None, stamper)
-        .with(
-            "roleRef",
-            json!({"apiGroup": GROUP, "kind": "ClusterRole", "name": role}),
-        )
+        .with("roleRef", json!({"apiGroup": GROUP, "kind": "ClusterRole", "name": role}))
         .with("subjects", json!([subject]))
 }
 
@@ -118,15 +95,8 @@ fn label(role: &str) -> String {
 
 fn draft(kind: Kind, name: &str, part_of: Option<&str>, stamper: &mut Stamper) -> Draft {
     let own = ("kubernetes.io/bootstrapping".to_owned(), "rbac-defaults");
-    let labels = part_of
-        .map(|role| (label(role), "true"))
-        .into_iter()
-        .chain([own]);
-    let namespace = if kind == Kind::Role {
-        "kube-system"
-    } else {
-        ""
-    };
+    let labels = part_of.map(|role| (label(role), "true")).into_iter().chain([own]);
+    let namespace = if kind == Kind::Role { "kube-system" } else { "" };
     Draft::new(kind, namespace, name, stamper)
         .with_meta("labels", labels.collect())
         .with_meta("annotations", json!({AUTOUPDATE: "true"}))
@@ -146,19 +116,9 @@ fn rule(line: &str) -> Rule {
     let verbs = verbs
         .replace("read", "get list watch")
         .replace("write", "create delete deletecollection patch update");
-    let rule = Rule {
-        verbs: split_cell(&verbs),
-        ..Rule::default()
-    };
+    let rule = Rule { verbs: split_cell(&verbs), ..Rule::default() };
     match group {
-        "/" => Rule {
-            non_resource_urls: split_cell(things),
-            ..rule
-        },
-        _ => Rule {
-            api_groups: split_cell(group),
-            resources: split_cell(things),
-            ..rule
-        },
+        "/" => Rule { non_resource_urls: split_cell(things), ..rule },
+        _ => Rule { api_groups: split_cell(group), resources: split_cell(things), ..rule },
     }
 }

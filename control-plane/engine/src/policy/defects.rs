@@ -53,11 +53,8 @@ pub fn scan(state: &State) -> Vec<Report> {
 fn report(object: &Object) -> Option<Report> {
     let key = object.key();
     let defects = key.kind.schema().defects(&object.to_value());
-    let fields: Vec<&str> = defects
-        .iter()
-        .take(FIELDS_MAX)
-        .map(|defect| defect.message.as_str())
-        .collect();
+    let fields: Vec<&str> =
+        defects.iter().take(FIELDS_MAX).map(|defect| defect.message.as_str()).collect();
     if fields.is_empty() {
         return None;
     }
@@ -127,9 +124,7 @@ pub(crate) fn check(
     if let Some(defect) = schema.new_defect(&old, &defects) {
         return Err(cannot_be_handled(of, &defect.message));
     }
-    let in_spec = defects
-        .into_iter()
-        .filter(|defect| defect.pointer.starts_with("/spec/"));
+    let in_spec = defects.into_iter().filter(|defect| defect.pointer.starts_with("/spec/"));
     Ok(in_spec.map(|defect| defect.message).collect())
 }
 
@@ -154,9 +149,7 @@ mod tests {
         let (mut world, key) = with(Kind::Deployment, json!({"template": template}));
         assert_eq!(world.active().len(), 1);
         let (reports, mut stamper) = (scan(&world.state), world.stamper());
-        let events = reports
-            .iter()
-            .filter_map(|report| report.event(&world.state, &mut stamper));
+        let events = reports.iter().filter_map(|report| report.event(&world.state, &mut stamper));
         world.apply(events.collect());
         let said = world.event_messages("MalformedField");
         assert_eq!(said.len(), 3, "Deployment, ReplicaSet and pod: {said:?}");
@@ -165,15 +158,8 @@ mod tests {
                 && message.contains("`skiff edit deployments.apps w -n d`")
         };
         assert!(said.iter().any(is_named), "{said:?}");
-        world.patch(
-            &key,
-            json!({"spec": {"template": {"spec": {"overhead": null}}}}),
-        );
-        assert!(
-            scan(&world.state)
-                .iter()
-                .all(|report| *report.object.key() != key)
-        );
+        world.patch(&key, json!({"spec": {"template": {"spec": {"overhead": null}}}}));
+        assert!(scan(&world.state).iter().all(|report| *report.object.key() != key));
     }
 
     #[test]
@@ -182,12 +168,8 @@ mod tests {
             json!({"name": "c", "image": "i", "resources": {"limits": {"memory": "400M"}}});
         let workload = json!({"replicas": 3, "template": {"spec": {"containers": [container]}}});
         let quota = |limit| ("ResourceQuota", json!({"hard": {"requests.memory": limit}}));
-        let range = |limit| {
-            (
-                "LimitRange",
-                json!({"limits": [{"type": "Pod", "max": {"memory": limit}}]}),
-            )
-        };
+        let range =
+            |limit| ("LimitRange", json!({"limits": [{"type": "Pod", "max": {"memory": limit}}]}));
         let rows = [
             (quota("1GB"), 2),
             (quota("lots"), 0),
@@ -198,9 +180,7 @@ mod tests {
         for ((kind, spec), pods) in rows {
             let mut world = crate::controllers::world::World::new(1);
             world.put(json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "q", "namespace": "d"}, "spec": spec}));
-            world
-                .admit(Kind::ReplicationController, workload.clone())
-                .unwrap();
+            world.admit(Kind::ReplicationController, workload.clone()).unwrap();
             assert_eq!(world.active().len(), pods, "{spec}");
         }
     }

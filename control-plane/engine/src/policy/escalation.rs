@@ -27,15 +27,8 @@ pub fn escalation(
     // A label change also counts as a change to the role, because its labels decide which ClusterRoles it is
     // aggregated into.
     let is_same = |before: &serde_json::Value| {
-        let fields = [
-            "/rules",
-            "/aggregationRule",
-            "/subjects",
-            "/metadata/labels",
-        ];
-        fields
-            .iter()
-            .all(|field| before.pointer(field) == value.pointer(field))
+        let fields = ["/rules", "/aggregationRule", "/subjects", "/metadata/labels"];
+        fields.iter().all(|field| before.pointer(field) == value.pointer(field))
     };
     let (verb, role) = match is_role(key.kind) {
         true => ("escalate", key.clone()),
@@ -50,14 +43,8 @@ pub fn escalation(
         return Ok(());
     }
     let forbidden = |why: &str| Status::forbidden(key.kind, &key.name, why);
-    if before
-        .iter()
-        .chain([&value])
-        .any(|role| role.get("aggregationRule").is_some())
-    {
-        return Err(forbidden(
-            "must have cluster-admin privileges to use the aggregationRule",
-        ));
+    if before.iter().chain([&value]).any(|role| role.get("aggregationRule").is_some()) {
+        return Err(forbidden("must have cluster-admin privileges to use the aggregationRule"));
     }
     let granted = match is_role(key.kind) {
         true => Rule::all(Role::of(&value)).into(),
@@ -98,10 +85,7 @@ fn describe(action: Action<'_>) -> String {
     if let Some(path) = action.path {
         return format!("{{NonResourceURLs:[{path:?}], Verbs:[{verb:?}]}}");
     }
-    let names = action
-        .name
-        .map(|name| format!(" ResourceNames:[{name:?}],"))
-        .unwrap_or_default();
+    let names = action.name.map(|name| format!(" ResourceNames:[{name:?}],")).unwrap_or_default();
     format!(
         "{{APIGroups:[{group:?}], Resources:[{:?}],{names} Verbs:[{verb:?}]}}",
         action.full_resource()

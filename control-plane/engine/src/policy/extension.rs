@@ -106,18 +106,13 @@ impl ExtensionApi {
     /// # Errors
     /// A message that names the APIService and the cause.
     pub fn check(&self) -> Result<(), String> {
-        self.failure
-            .as_ref()
-            .map_or(Ok(()), |why| Err(self.unavailable(why)))
+        self.failure.as_ref().map_or(Ok(()), |why| Err(self.unavailable(why)))
     }
 
     /// The message for a request that cannot reach the API.
     #[must_use]
     pub fn unavailable(&self, why: &str) -> String {
-        format!(
-            "APIService {} is not available: {why}",
-            self.object.key().name
-        )
+        format!("APIService {} is not available: {why}", self.object.key().name)
     }
 }
 
@@ -139,10 +134,7 @@ impl Trust {
             Some(old) => Draft::of(old),
             None => Draft::new(Kind::ConfigMap, "kube-system", AUTHENTICATION, stamper),
         };
-        let published = draft
-            .get::<ConfigMap>()
-            .data()
-            .text("requestheader-client-ca-file");
+        let published = draft.get::<ConfigMap>().data().text("requestheader-client-ca-file");
         let is_kept = self.keeps_published && published.contains(&self.front_proxy);
         let list = |name: &str| json!([name]).to_string();
         let data = json!({

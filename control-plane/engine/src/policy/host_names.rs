@@ -46,9 +46,7 @@ pub(crate) fn served<'a>(
     let classes = ingress_class::read(&listed);
     let parse = |one: &Object| serde_json::from_slice::<Ingress>(one.body()).ok();
     let typed = ingresses.into_iter().filter_map(parse);
-    typed
-        .filter(|one| elsewhere(class(one), &classes).is_none())
-        .collect()
+    typed.filter(|one| elsewhere(class(one), &classes).is_none()).collect()
 }
 
 fn class(ingress: &Ingress) -> Option<&str> {
@@ -68,9 +66,7 @@ pub fn refused(state: &State, namespace: &str) -> BTreeSet<String> {
     let owners = recorded(state);
     let ingresses = served(state, state.list(Kind::Ingress, Some(namespace)));
     let hosts = ingresses.iter().flat_map(names);
-    hosts
-        .filter(|host| !owners.allows(host, namespace))
-        .collect()
+    hosts.filter(|host| !owners.allows(host, namespace)).collect()
 }
 
 /// Checks the names that a write adds to an Ingress. Two such writes must not be checked on the same state.

@@ -32,9 +32,7 @@ const UNUSED_KEPT: usize = 10;
 
 /// The ConfigMaps of all records.
 pub fn objects(state: &State) -> impl Iterator<Item = &Object> {
-    state
-        .list(Kind::ConfigMap, Some(NAMESPACE))
-        .filter(|one| one.key().name.starts_with(PREFIX))
+    state.list(Kind::ConfigMap, Some(NAMESPACE)).filter(|one| one.key().name.starts_with(PREFIX))
 }
 
 /// The record in a ConfigMap; `None` if it is damaged.
@@ -49,38 +47,26 @@ pub fn parse(object: &Object) -> Option<Record> {
 #[must_use]
 pub fn platform(node: &Object) -> Option<String> {
     let labels = &node.meta().labels;
-    Some(format!(
-        "{}/{}",
-        labels.get("kubernetes.io/os")?,
-        labels.get("kubernetes.io/arch")?
-    ))
+    Some(format!("{}/{}", labels.get("kubernetes.io/os")?, labels.get("kubernetes.io/arch")?))
 }
 
 /// The nodes that are ready.
 pub fn ready_nodes(state: &State) -> impl Iterator<Item = &Object> {
-    state
-        .list(Kind::Node, None)
-        .filter(|node| node.node().is_some_and(|view| view.ready))
+    state.list(Kind::Node, None).filter(|node| node.node().is_some_and(|view| view.ready))
 }
 
 /// Whether a node reports the [`Record::copy_mark`] among its images.
 #[must_use]
 pub fn has_copy(node: &Object, mark: &str) -> bool {
-    let is_listed = |status: NodeStatus| {
-        status
-            .images()
-            .iter()
-            .any(|image| image.names().contains(mark))
-    };
+    let is_listed =
+        |status: NodeStatus| status.images().iter().any(|image| image.names().contains(mark));
     may_contain(node, mark) && is_listed(node.parse_status())
 }
 
 /// The ready nodes that report a copy of an image.
 pub fn holders<'a>(state: &'a State, record: &Record) -> impl Iterator<Item = &'a str> + use<'a> {
     let mark = record.copy_mark();
-    ready_nodes(state)
-        .filter(move |node| has_copy(node, &mark))
-        .map(|node| &*node.key().name)
+    ready_nodes(state).filter(move |node| has_copy(node, &mark)).map(|node| &*node.key().name)
 }
 
 /// The images that a node has or must fetch. A node of another platform can keep a copy too.
@@ -91,13 +77,9 @@ pub fn assignment(state: &State, node: &str) -> Assignment {
         let mark = record.copy_mark();
         let lacking = || COPIES - holders(state, record).take(COPIES).count();
         let has_room = |one: &&Object| one.node().is_some_and(|view| !view.disk_pressure);
-        let candidates = ready_nodes(state)
-            .filter(has_room)
-            .filter(|one| !has_copy(one, &mark));
+        let candidates = ready_nodes(state).filter(has_room).filter(|one| !has_copy(one, &mark));
         own.is_some_and(|own| has_copy(own, &mark))
-            || candidates
-                .take(lacking())
-                .any(|one| &*one.key().name == node)
+            || candidates.take(lacking()).any(|one| &*one.key().name == node)
     };
     let all = Vec::from_iter(objects(state).map(parse));
     Assignment {
@@ -112,10 +94,7 @@ pub fn assignment(state: &State, node: &str) -> Assignment {
 pub fn needed(state: &State, template_of: fn(Kind) -> Option<&'static str>) -> BTreeSet<String> {
     // The template of a built-in controller covers its pods.
     let is_covered = |object: &Object| {
-        let parent = object
-            .meta()
-            .controller()
-            .and_then(skiff_api::Owner::served_kind);
+        let parent = object.meta().controller().and_then(skiff_api::Owner::served_kind);
         object
             .pod()
             .is_some_and(|pod| pod.phase.is_terminal() || parent.and_then(template_of).is_some())
@@ -139,15 +118,11 @@ pub fn needed(state: &State, template_of: fn(Kind) -> Option<&'static str>) -> B
 #[must_use]
 pub fn of_template(workload: &Value, template: &str) -> Vec<String> {
     let mut names = Vec::new();
-    for (list, field) in [
-        ("initContainers", "/image"),
-        ("containers", "/image"),
-        ("volumes", "/image/reference"),
-    ] {
+    for (list, field) in
+        [("initContainers", "/image"), ("containers", "/image"), ("volumes", "/image/reference")]
+    {
         let listed = items(workload, &format!("{template}/spec/{list}"));
-        let images = listed
-            .iter()
-            .filter_map(|item| item.pointer(field)?.as_str());
+        let images = listed.iter().filter_map(|item| item.pointer(field)?.as_str());
         names.extend(images.map(|image| ImageName::parse(image).canonical()));
     }
     names
@@ -183,10 +158,9 @@ pub fn save(
     stamper: &mut Stamper,
 ) -> Option<Write> {
     let data = json!({"record": json!(record).to_string(), "loaded": stamper.at().rfc3339()});
-    let draft = state.get(key).map_or_else(
-        || Draft::new(key.kind, NAMESPACE, &key.name, stamper),
-        Draft::of,
-    );
+    let draft = state
+        .get(key)
+        .map_or_else(|| Draft::new(key.kind, NAMESPACE, &key.name, stamper), Draft::of);
     let write = draft.with("data", data).write()?;
     let repository = ImageName::parse(&record.name).name;
     let is_unused = |other: Record| {
@@ -195,11 +169,5 @@ pub fn save(
     let others = objects(state).filter(|one| one.key() != key);
     let mut unused = Vec::from_iter(others.filter(|one| parse(one).is_some_and(is_unused)));
     unused.sort_by_key(|one| std::cmp::Reverse(one.revision()));
-    Some(
-        unused
-            .into_iter()
-            .skip(UNUSED_KEPT)
-            .map(Write::remove)
-            .fold(write, Write::and),
-    )
+    Some(unused.into_iter().skip(UNUSED_KEPT).map(Write::remove).fold(write, Write::and))
 }

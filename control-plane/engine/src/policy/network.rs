@@ -129,22 +129,13 @@ impl Settings {
         ];
         for (range, what, min, max) in sizes {
             if !(min..=max).contains(&range.prefix()) {
-                return Err(SettingsError::Size {
-                    range,
-                    what,
-                    min,
-                    max,
-                });
+                return Err(SettingsError::Size { range, what, min, max });
             }
         }
         if pods.overlaps(services) {
             return Err(SettingsError::Overlap { pods, services });
         }
-        Ok(Self {
-            pods,
-            services,
-            ..Self::default()
-        })
+        Ok(Self { pods, services, ..Self::default() })
     }
 
     /// Reads the settings from the cluster's ConfigMap. Missing or unparsable entries get their defaults.

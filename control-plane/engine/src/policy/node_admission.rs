@@ -33,17 +33,10 @@ fn misfit(state: &State, uncommitted: &[Object], pod: &Pod) -> Option<(String, S
     let value = node.parse::<Node>();
     // Before its agent has reported, a node's labels and resources are unknown.
     let allocatable = Some(value.status().allocatable()).filter(|all| all.exists())?;
-    let failed = |reason: &str, why| {
-        Some((
-            reason.to_owned(),
-            format!("Predicate {reason} failed: {why}"),
-        ))
-    };
+    let failed =
+        |reason: &str, why| Some((reason.to_owned(), format!("Predicate {reason} failed: {why}")));
     if !Affinity::read(pod.spec()).admits(name, &node.meta().labels) {
-        return failed(
-            "NodeAffinity",
-            "node(s) didn't match Pod's node affinity/selector",
-        );
+        return failed("NodeAffinity", "node(s) didn't match Pod's node affinity/selector");
     }
     let object = Object::new(Kind::Pod, pod.clone().into(), None).ok()?;
     let own = object.pod()?;
@@ -60,10 +53,7 @@ fn misfit(state: &State, uncommitted: &[Object], pod: &Pod) -> Option<(String, S
     let mut taken = others.iter().flat_map(|other| &other.host_ports);
     let has_rival = taken.any(|taken| own.host_ports.iter().any(|port| port.collides_with(taken)));
     if has_rival || is_reserved(state, name, &object, &own.host_ports) {
-        return failed(
-            "NodePorts",
-            "node(s) didn't have free ports for the requested pod ports",
-        );
+        return failed("NodePorts", "node(s) didn't have free ports for the requested pod ports");
     }
     // The kubelet admits critical pods on a full node too.
     if pod.spec().priority() >= SYSTEM[0].1 {
@@ -108,9 +98,6 @@ fn amounts(requests: &Requests) -> impl Iterator<Item = (&str, i64)> {
         ("memory", requests.memory_bytes),
         ("ephemeral-storage", requests.storage_bytes),
     ];
-    let extended = requests
-        .others
-        .iter()
-        .map(|(name, amount)| (&**name, *amount));
+    let extended = requests.others.iter().map(|(name, amount)| (&**name, *amount));
     standard.into_iter().chain(extended)
 }

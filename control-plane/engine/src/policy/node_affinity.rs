@@ -53,20 +53,12 @@ impl Affinity {
         let pairs = spec.node_selector().as_object().into_iter().flatten();
         let node = spec.affinity().node_affinity();
         let required = node.required_during_scheduling_ignored_during_execution();
-        let preferred = node
-            .preferred_during_scheduling_ignored_during_execution()
-            .iter();
+        let preferred = node.preferred_during_scheduling_ignored_during_execution().iter();
         Self {
-            selector: pairs
-                .map(|(key, value)| (key.as_str().into(), text(value)))
-                .collect(),
-            required: required.is_object().then(|| {
-                required
-                    .node_selector_terms()
-                    .iter()
-                    .map(Term::read)
-                    .collect()
-            }),
+            selector: pairs.map(|(key, value)| (key.as_str().into(), text(value))).collect(),
+            required: required
+                .is_object()
+                .then(|| required.node_selector_terms().iter().map(Term::read).collect()),
             preferred: preferred
                 .map(|entry| {
                     let weight = entry.weight();
@@ -78,18 +70,10 @@ impl Affinity {
 
     /// Reads a PersistentVolume's node affinity.
     pub(crate) fn of_volume(volume: &PersistentVolume) -> Self {
-        let terms = volume
-            .spec()
-            .node_affinity()
-            .required()
-            .node_selector_terms_json()
-            .as_array();
+        let terms = volume.spec().node_affinity().required().node_selector_terms_json().as_array();
         Self {
             required: terms.map(|terms| {
-                terms
-                    .iter()
-                    .map(|one| Term::read(NodeSelectorTerm::of(one)))
-                    .collect()
+                terms.iter().map(|one| Term::read(NodeSelectorTerm::of(one))).collect()
             }),
             ..Self::default()
         }
@@ -109,10 +93,7 @@ impl Affinity {
                 Term(expressions.map(requirement).collect())
             })
             .collect();
-        Self {
-            required: (!terms.is_empty()).then_some(terms),
-            ..Self::default()
-        }
+        Self { required: (!terms.is_empty()).then_some(terms), ..Self::default() }
     }
 
     /// The values in the required terms, joined for messages.
@@ -134,10 +115,7 @@ impl Affinity {
 
     /// The sum of the weights of the preferred terms that a node meets.
     pub(crate) fn preference(&self, name: &str, labels: &Labels) -> i64 {
-        let met = self
-            .preferred
-            .iter()
-            .filter(|(_, term)| term.matches(name, labels));
+        let met = self.preferred.iter().filter(|(_, term)| term.matches(name, labels));
         met.map(|(weight, _)| weight).sum()
     }
 }
@@ -149,10 +127,7 @@ impl Term {
             .iter()
             .map(|entry| Requirement::read(entry, On::Label(text(entry.key_json()))));
         // `metadata.name` is the only field that Kubernetes supports in `matchFields`.
-        let fields = term
-            .match_fields()
-            .iter()
-            .map(|entry| Requirement::read(entry, On::Name));
+        let fields = term.match_fields().iter().map(|entry| Requirement::read(entry, On::Name));
         Self(labels.chain(fields).collect())
     }
 
@@ -172,11 +147,7 @@ impl Requirement {
             "Lt" => Operator::Less,
             _ => Operator::Unknown,
         };
-        Self {
-            on,
-            operator,
-            values: items(entry.values()).map(text).collect(),
-        }
+        Self { on, operator, values: items(entry.values()).map(text).collect() }
     }
 
     fn holds(&self, name: &str, labels: &Labels) -> bool {
@@ -221,50 +192,23 @@ mod tests {
         let term = |key: &str, operator: &str, values: Value| json!({"matchExpressions": [{"key": key, "operator": operator, "values": values}]});
         let name = |name: &str| json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [name]}]});
         let cases = [
-            (
-                "one of the values",
-                vec![term("zone", "In", json!(["a", "b"]))],
-                true,
-            ),
-            (
-                "none of the values",
-                vec![term("zone", "In", json!(["b"]))],
-                false,
-            ),
+            ("one of the values", vec![term("zone", "In", json!(["a", "b"]))], true),
+            ("none of the values", vec![term("zone", "In", json!(["b"]))], false),
             (
                 "one of the terms",
-                vec![
-                    term("zone", "In", json!(["b"])),
-                    term("cores", "Exists", json!([])),
-                ],
+                vec![term("zone", "In", json!(["b"])), term("cores", "Exists", json!([]))],
                 true,
             ),
-            (
-                "not the value",
-                vec![term("zone", "NotIn", json!(["a"]))],
-                false,
-            ),
-            (
-                "an absent label is not in",
-                vec![term("disk", "NotIn", json!(["ssd"]))],
-                true,
-            ),
-            (
-                "an absent label",
-                vec![term("disk", "DoesNotExist", json!([]))],
-                true,
-            ),
+            ("not the value", vec![term("zone", "NotIn", json!(["a"]))], false),
+            ("an absent label is not in", vec![term("disk", "NotIn", json!(["ssd"]))], true),
+            ("an absent label", vec![term("disk", "DoesNotExist", json!([]))], true),
             ("more than", vec![term("cores", "Gt", json!(["4"]))], true),
             ("less than", vec![term("cores", "Lt", json!(["8"]))], false),
             ("no number", vec![term("zone", "Gt", json!(["4"]))], false),
             ("the name", vec![name("n1")], true),
             ("another name", vec![name("n2")], false),
             ("an empty term", vec![json!({})], false),
-            (
-                "an unknown operator",
-                vec![term("zone", "Like", json!(["a"]))],
-                false,
-            ),
+            ("an unknown operator", vec![term("zone", "Like", json!(["a"]))], false),
         ];
         for (what, terms, expected) in cases {
             let spec = json!({"affinity": {"nodeAffinity": {

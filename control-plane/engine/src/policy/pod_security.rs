@@ -114,10 +114,7 @@ impl fmt::Display for Standard {
 }
 
 impl Standard {
-    const NONE: Self = Self {
-        level: Level::Privileged,
-        version: Version(None),
-    };
+    const NONE: Self = Self { level: Level::Privileged, version: Version(None) };
 
     pub(crate) fn has_version_of(self, other: Self) -> bool {
         self.version == other.version
@@ -168,11 +165,8 @@ pub(crate) struct InvalidLabel {
 
 impl Policy {
     /// Everything is allowed.
-    pub(crate) const NONE: Self = Self {
-        enforce: Standard::NONE,
-        audit: Standard::NONE,
-        warn: Standard::NONE,
-    };
+    pub(crate) const NONE: Self =
+        Self { enforce: Standard::NONE, audit: Standard::NONE, warn: Standard::NONE };
 
     /// The cluster-wide default policy, for namespaces without labels.
     pub(crate) fn defaults(state: &State) -> Self {
@@ -263,9 +257,6 @@ pub fn set_default(state: &State, level: Level, stamper: &mut Stamper) -> Option
         Some(config) => Draft::of(config),
         None => Draft::new(key.kind, &key.namespace, &key.name, stamper),
     };
-    draft
-        .edit::<ConfigMap>()
-        .data_mut()
-        .insert("enforce", level.to_string());
+    draft.edit::<ConfigMap>().data_mut().insert("enforce", level.to_string());
     draft.write()
 }

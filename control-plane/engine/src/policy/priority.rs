@@ -9,10 +9,8 @@ use crate::object::edit::{entry, fill};
 use crate::{Draft, Stamper, State, Write};
 
 /// The built-in system classes. They apply even before their objects have been created.
-pub(crate) const SYSTEM: [(&str, i64); 2] = [
-    ("system-cluster-critical", 2_000_000_000),
-    ("system-node-critical", 2_000_001_000),
-];
+pub(crate) const SYSTEM: [(&str, i64); 2] =
+    [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
 
 const PREEMPTS: &str = "PreemptLowerPriority";
 
@@ -33,11 +31,7 @@ impl Class {
             return Some(default.as_ref().map(Self::read).unwrap_or_default());
         }
         if let Some((_, value)) = SYSTEM.into_iter().find(|(system, _)| *system == name) {
-            return Some(Self {
-                name: name.into(),
-                value,
-                never_preempts: false,
-            });
+            return Some(Self { name: name.into(), value, never_preempts: false });
         }
         let class = state.get(&Key::cluster(Kind::PriorityClass, name))?;
         Some(Self::read(&class.parse()))
@@ -53,15 +47,8 @@ impl Class {
 
     /// The pod spec fields that this class determines.
     fn fields(&self) -> [(&'static str, Value); 2] {
-        let policy = if self.never_preempts {
-            "Never"
-        } else {
-            PREEMPTS
-        };
-        [
-            ("priority", self.value.into()),
-            ("preemptionPolicy", policy.into()),
-        ]
+        let policy = if self.never_preempts { "Never" } else { PREEMPTS };
+        [("priority", self.value.into()), ("preemptionPolicy", policy.into())]
     }
 }
 
@@ -119,11 +106,7 @@ pub(crate) fn keep(old: &Pod, new: &mut Value) {
 pub fn built_in(state: &State, stamper: &mut Stamper) -> Vec<Write> {
     SYSTEM
         .into_iter()
-        .filter(|(name, _)| {
-            state
-                .get(&Key::cluster(Kind::PriorityClass, name))
-                .is_none()
-        })
+        .filter(|(name, _)| state.get(&Key::cluster(Kind::PriorityClass, name)).is_none())
         .map(|(name, value)| {
             Draft::new(Kind::PriorityClass, "", name, stamper)
                 .with("value", value.into())

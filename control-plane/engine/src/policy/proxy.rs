@@ -70,32 +70,16 @@ pub fn destination(state: &State, key: &Key, random: u16) -> Result<Destination,
     let node = pod.pod().and_then(|view| view.node.clone());
     let node = node.ok_or_else(|| bad(format!("pod {name} does not have a host assigned")))?;
     let host = format!("{}:{port}", value.status().pod_ip());
-    Ok(Destination {
-        node,
-        uid: pod.meta().uid.clone(),
-        port,
-        host,
-        is_tls,
-    })
+    Ok(Destination { node, uid: pod.meta().uid.clone(), port, host, is_tls })
 }
 
 /// The names and numbers of the ports of a pod or a Service.
 fn ports(object: &Value) -> Vec<(String, u16)> {
-    let of_pod = Pod::of(object)
-        .spec()
-        .containers()
-        .iter()
-        .flat_map(Container::ports);
-    let of_service = Service::of(object)
-        .spec()
-        .ports()
-        .iter()
-        .map(|port| (port.name(), port.port()));
-    let all = of_pod
-        .map(|port| (port.name(), port.container_port()))
-        .chain(of_service);
-    all.filter_map(|(name, number)| Some((name.to_owned(), number.try_into().ok()?)))
-        .collect()
+    let of_pod = Pod::of(object).spec().containers().iter().flat_map(Container::ports);
+    let of_service =
+        Service::of(object).spec().ports().iter().map(|port| (port.name(), port.port()));
+    let all = of_pod.map(|port| (port.name(), port.container_port())).chain(of_service);
+    all.filter_map(|(name, number)| Some((name.to_owned(), number.try_into().ok()?))).collect()
 }
 
 fn endpoint<'a>(
@@ -110,12 +94,10 @@ fn endpoint<'a>(
         Backend::Host(..) => None,
     });
     let pods: Vec<_> = pods.collect();
-    let chosen = pods
-        .get(usize::from(random) % pods.len().max(1))
-        .and_then(|(uid, port)| {
-            let mut all = state.list(Kind::Pod, Some(&service.namespace));
-            Some((all.find(|pod| pod.meta().uid == *uid)?, *port))
-        });
+    let chosen = pods.get(usize::from(random) % pods.len().max(1)).and_then(|(uid, port)| {
+        let mut all = state.list(Kind::Pod, Some(&service.namespace));
+        Some((all.find(|pod| pod.meta().uid == *uid)?, *port))
+    });
     chosen.ok_or_else(|| format!("service {:?} has no endpoint that is a pod", service.name))
 }
 
@@ -130,21 +112,13 @@ mod tests {
     fn requests_go_to_ports_of_pods_only() {
         let containers = json!([{"name": "c", "ports": [{"containerPort": 81}, {"name": "b", "containerPort": 82}]}]);
         let objects = [
-            (
-                "Pod",
-                "web",
-                json!({"nodeName": "n", "containers": containers}),
-            ),
+            ("Pod", "web", json!({"nodeName": "n", "containers": containers})),
             (
                 "Pod",
                 "host",
                 json!({"nodeName": "n", "hostNetwork": true, "containers": containers}),
             ),
-            (
-                "Service",
-                "out",
-                json!({"type": "ExternalName", "externalName": "localhost"}),
-            ),
+            ("Service", "out", json!({"type": "ExternalName", "externalName": "localhost"})),
         ];
         let objects = objects.map(|(kind, name, spec)| {
             let metadata = json!({"namespace": "a", "name": name, "uid": name});
@@ -168,9 +142,7 @@ mod tests {
         for (kind, name, expected) in cases {
             let found = destination(&state, &Key::new(kind, "a", name), 0);
             assert_eq!(
-                found
-                    .map(|to| (to.port, to.is_tls))
-                    .map_err(|status| status.code),
+                found.map(|to| (to.port, to.is_tls)).map_err(|status| status.code),
                 expected,
                 "{name}"
             );

@@ -48,9 +48,7 @@ impl Wait {
     /// Reads a Job's status.
     #[must_use]
     pub fn of(job: &Value) -> Option<Self> {
-        let queued = job
-            .condition(QUEUED)
-            .filter(|queued| queued.status() == "True")?;
+        let queued = job.condition(QUEUED).filter(|queued| queued.status() == "True")?;
         let reason = queued.reason();
         Self::ALL.into_iter().find(|wait| reason == wait.reason())
     }
@@ -120,9 +118,7 @@ pub(crate) fn group_name(object: &Object) -> Option<String> {
 pub(crate) fn requests_room(job: &Object) -> bool {
     let waits_for = |wait: Wait| {
         let queued = may_contain(job, wait.reason()).then(|| job.parse_condition(QUEUED));
-        queued
-            .flatten()
-            .is_some_and(|one| one.status() == "True" && one.reason() == wait.reason())
+        queued.flatten().is_some_and(|one| one.status() == "True" && one.reason() == wait.reason())
     };
     waits_for(Wait::Nodes) && !has_started(job) || waits_for(Wait::Reserved)
 }
@@ -133,8 +129,7 @@ pub(crate) fn requesting<'a>(
     namespace: &'a str,
 ) -> impl Iterator<Item = (&'a Object, Value)> {
     let jobs = state.list(Kind::Job, Some(namespace));
-    jobs.filter(|job| requests_room(job))
-        .map(|job| (job, job.to_value()))
+    jobs.filter(|job| requests_room(job)).map(|job| (job, job.to_value()))
 }
 
 pub(crate) fn set_place(draft: &mut Draft, new: Option<usize>) {

@@ -67,12 +67,7 @@ impl Quota {
                 Some(Some(limit)) => usage::amount(name, &limit.into()).unwrap_or(0),
                 Some(None) | None => 0,
             };
-            Some(Limit {
-                name: name.to_owned(),
-                measure: Measure::parse(name)?,
-                hard,
-                used: 0,
-            })
+            Some(Limit { name: name.to_owned(), measure: Measure::parse(name)?, hard, used: 0 })
         });
         Self {
             object: object.clone(),
@@ -86,9 +81,8 @@ impl Quota {
     pub(crate) fn read(state: &State, object: &Object, counts: &dyn Fn(&Object) -> bool) -> Self {
         let mut quota = Self::unused(object);
         let kinds: Vec<Kind> = state.kinds().filter(|kind| quota.concerns(*kind)).collect();
-        let users = kinds
-            .into_iter()
-            .flat_map(|kind| state.list(kind, Some(&object.key().namespace)));
+        let users =
+            kinds.into_iter().flat_map(|kind| state.list(kind, Some(&object.key().namespace)));
         for user in users.filter(|user| counts(user)) {
             quota.add(&quota.demand(user));
         }
@@ -101,15 +95,9 @@ impl Quota {
 
     /// How much of each limit an object uses.
     fn demand(&self, object: &Object) -> Vec<i64> {
-        let is_measured = matches!(
-            object.kind(),
-            Kind::Pod | Kind::Service | Kind::PersistentVolumeClaim
-        );
-        let value = if is_measured {
-            object.to_value()
-        } else {
-            Value::Null
-        };
+        let is_measured =
+            matches!(object.kind(), Kind::Pod | Kind::Service | Kind::PersistentVolumeClaim);
+        let value = if is_measured { object.to_value() } else { Value::Null };
         if !usage::in_scope(&self.spec, Pod::of(&value)) {
             return vec![0; self.limits.len()];
         }
@@ -135,10 +123,7 @@ impl Quota {
         }
         let quota = self.object.key().name.to_string();
         Err(Refused {
-            message: format!(
-                "failed quota: {quota}: must specify {}",
-                unspecified.join("; ")
-            ),
+            message: format!("failed quota: {quota}: must specify {}", unspecified.join("; ")),
             code: Refusal::QuotaNeedsResources { quota },
         })
     }
@@ -234,9 +219,7 @@ impl Quotas {
     ) -> Self {
         let all = state.list(Kind::ResourceQuota, Some(namespace));
         Self {
-            all: all
-                .map(|quota| Quota::read(state, quota, &counts))
-                .collect(),
+            all: all.map(|quota| Quota::read(state, quota, &counts)).collect(),
             revision: state.revision(),
         }
     }
@@ -246,11 +229,8 @@ impl Quotas {
     /// # Errors
     /// The quota that rejects it; nothing is reserved in that case.
     pub fn reserve(&mut self, old: Option<&Object>, new: &Object) -> Result<(), Refused> {
-        let growths: Result<Vec<_>, _> = self
-            .all
-            .iter()
-            .map(|quota| quota.growth(old, new))
-            .collect();
+        let growths: Result<Vec<_>, _> =
+            self.all.iter().map(|quota| quota.growth(old, new)).collect();
         for (quota, growth) in self.all.iter_mut().zip(growths?) {
             quota.is_charged |= growth.iter().any(|more| *more > 0);
             quota.add(&growth);
@@ -261,15 +241,11 @@ impl Quotas {
     /// Groups `write` atomically with an update of each quota in which usage was reserved.
     #[must_use]
     pub fn charge(self, write: Write) -> Write {
-        let entries = self
-            .all
-            .iter()
-            .filter(|quota| quota.is_charged)
-            .filter_map(|quota| {
-                let mut draft = quota.report();
-                draft.annotate(CHARGED, Some(&self.revision.to_string()));
-                draft.write()
-            });
+        let entries = self.all.iter().filter(|quota| quota.is_charged).filter_map(|quota| {
+            let mut draft = quota.report();
+            draft.annotate(CHARGED, Some(&self.revision.to_string()));
+            draft.write()
+        });
         entries.fold(write, Write::and)
     }
 }
@@ -284,26 +260,17 @@ pub fn charge(
     namespace: &str,
     mut writes: Vec<Write>,
 ) -> Result<Vec<Write>, Refused> {
-    if writes.is_empty()
-        || state
-            .list(Kind::ResourceQuota, Some(namespace))
-            .next()
-            .is_none()
-    {
+    if writes.is_empty() || state.list(Kind::ResourceQuota, Some(namespace)).next().is_none() {
         return Ok(writes);
     }
     let mut quotas = None;
     for write in writes.iter().flat_map(Write::parts) {
-        if let Write::Put {
-            expect: Expect::Absent,
-            object,
-        } = write
+        if let Write::Put { expect: Expect::Absent, object } = write
             && object.kind() != Kind::Event
             && Quotas::limit(state, namespace, object.kind())
         {
-            let taken = quotas
-                .get_or_insert_with(|| Quotas::read(state, namespace))
-                .reserve(None, object);
+            let taken =
+                quotas.get_or_insert_with(|| Quotas::read(state, namespace)).reserve(None, object);
             taken.map_err(|why| why.about(object.kind(), &object.key().name))?;
         }
     }

@@ -16,10 +16,7 @@ impl Refused {
     /// A refusal that has no code of its own.
     #[must_use]
     pub const fn other(message: String) -> Self {
-        Self {
-            code: Refusal::Other,
-            message,
-        }
+        Self { code: Refusal::Other, message }
     }
 
     /// The 403 response for the refused object.

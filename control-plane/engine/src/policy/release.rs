@@ -225,10 +225,7 @@ pub fn key(kind: Kind, namespace: &str, project: &str) -> Key {
     let plain = project.replace(['_', '.'], "-");
     let name = match plain == project {
         true => format!("{PREFIX}{plain}"),
-        false => format!(
-            "{PREFIX}{plain}.{:08x}",
-            crc32fast::hash(project.as_bytes())
-        ),
+        false => format!("{PREFIX}{plain}.{:08x}", crc32fast::hash(project.as_bytes())),
     };
     Key::new(kind, namespace, &name)
 }
@@ -429,8 +426,6 @@ pub fn is_held(state: &State, record: &Key, now: Millis) -> bool {
 /// replaces its pods without.
 pub(crate) fn first_answer(state: &State, set: &Object) -> Option<String> {
     let deployment = owners::parent(state, set)?;
-    let check = deployment
-        .annotation(FIRST_ANSWER)
-        .filter(|check| !check.is_empty())?;
+    let check = deployment.annotation(FIRST_ANSWER).filter(|check| !check.is_empty())?;
     (deployment.annotation(REVISION) == set.annotation(REVISION)).then_some(check)
 }

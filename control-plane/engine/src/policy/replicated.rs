@@ -51,11 +51,7 @@ pub(crate) fn is_wanted(state: &State, claim: &PersistentVolumeClaim) -> bool {
 
 /// Why a claim's access modes rule out a replicated volume.
 pub(crate) fn mode_refusal(claim: &PersistentVolumeClaim) -> Option<String> {
-    let mode = claim
-        .spec()
-        .access_modes()
-        .iter()
-        .find(|mode| mode.ends_with("Many"))?;
+    let mode = claim.spec().access_modes().iter().find(|mode| mode.ends_with("Many"))?;
     Some(format!(
         "a replicated volume is mounted on one node at a time, so it cannot be {mode}; use ReadWriteOnce, which \
          pods on one node can share, or an nfs volume"
@@ -112,10 +108,7 @@ pub fn unchecked_for(
 ) -> Option<Duration> {
     /// Periodic scrubs run one at a time, and wait for a volume that is unavailable.
     const QUEUE_TIME: Duration = Duration::from_secs(2 * 24 * 3600);
-    let fallback = record
-        .unchecked()
-        .next()
-        .map(|_| settings::SCRUB_EVERY.default());
+    let fallback = record.unchecked().next().map(|_| settings::SCRUB_EVERY.default());
     let interval = scrub_interval(state, &claim.parse()).or(fallback)?;
     let last = record.scrub.ended_millis.map(Millis);
     let age = now.since(last.unwrap_or(claim.meta().created));
@@ -166,19 +159,13 @@ pub(crate) fn add_restore_margin(volume: &mut Value) {
 /// A claim of the pod whose only in-sync copy is on the pod's node, although another node could have one.
 #[must_use]
 pub fn last_copy(state: &State, pod: &Object) -> Option<Key> {
-    let view = pod
-        .pod()
-        .filter(|view| view.phase == Phase::Running && pod.meta().deletion.is_none())?;
+    let view =
+        pod.pod().filter(|view| view.phase == Phase::Running && pod.meta().deletion.is_none())?;
     let node = view.node.as_deref()?;
     let is_last = |record: Record| record.healthy().eq([node]);
-    let claim = claims_of(pod)
-        .into_iter()
-        .find(|claim| record_of(state, claim).is_some_and(is_last))?;
-    state
-        .list(Kind::Node, None)
-        .filter_map(port)
-        .nth(1)
-        .map(|_| claim)
+    let claim =
+        claims_of(pod).into_iter().find(|claim| record_of(state, claim).is_some_and(is_last))?;
+    state.list(Kind::Node, None).filter_map(port).nth(1).map(|_| claim)
 }
 
 pub(crate) fn store(volume: &mut Value, record: &Record) {
@@ -194,12 +181,11 @@ pub fn record_of(state: &State, claim: &Key) -> Option<Record> {
 /// The replicated PersistentVolumes, each with its JSON and its record.
 pub fn volumes(state: &State) -> impl Iterator<Item = (&Object, Value, Record)> {
     let all = state.list(Kind::PersistentVolume, None);
-    all.filter(|one| may_contain(one, DRIVER))
-        .filter_map(|one| {
-            let value = one.to_value();
-            let record = replicated::image(&value).and(Record::of(&value))?;
-            Some((one, value, record))
-        })
+    all.filter(|one| may_contain(one, DRIVER)).filter_map(|one| {
+        let value = one.to_value();
+        let record = replicated::image(&value).and(Record::of(&value))?;
+        Some((one, value, record))
+    })
 }
 
 /// Marks the record of a volume that comes from a backup or a manifest as possibly out of date.

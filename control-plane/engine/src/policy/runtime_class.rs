@@ -18,9 +18,7 @@ const SHIM_PREFIX: &str = "io.containerd.";
 const OLD_AGENT: &str = "v1.33.0-skiff";
 
 fn find(state: &State, name: &str) -> Option<Value> {
-    state
-        .get(&Key::cluster(Kind::RuntimeClass, name))
-        .map(Object::to_value)
+    state.get(&Key::cluster(Kind::RuntimeClass, name)).map(Object::to_value)
 }
 
 fn may_be_docker_runtime(state: &State, name: &str) -> bool {
@@ -29,11 +27,7 @@ fn may_be_docker_runtime(state: &State, name: &str) -> bool {
         || nodes.any(|node| {
             let mut handlers = node.status().runtime_handlers().iter();
             handlers.any(|handler| handler.name() == name)
-                || node
-                    .status()
-                    .node_info()
-                    .kubelet_version()
-                    .starts_with(OLD_AGENT)
+                || node.status().node_info().kubelet_version().starts_with(OLD_AGENT)
         })
 }
 
@@ -74,10 +68,9 @@ pub(crate) fn complete(state: &State, pod: &mut Pod) {
     }
     let mut tolerations = pod.spec().tolerations().to_vec();
     let spec = entry(pod, "spec");
-    for (from, to) in [
-        ("/overhead/podFixed", "overhead"),
-        ("/scheduling/nodeSelector", "nodeSelector"),
-    ] {
+    for (from, to) in
+        [("/overhead/podFixed", "overhead"), ("/scheduling/nodeSelector", "nodeSelector")]
+    {
         for (key, value) in entries(class, from) {
             child(spec, to).insert(key.into(), value.clone());
         }
@@ -96,11 +89,7 @@ pub(crate) fn complete(state: &State, pod: &mut Pod) {
 pub(crate) fn keep(old: &Value, new: &mut Value) {
     let handler = annotation(old, HANDLER);
     if !handler.is_empty() {
-        fill(
-            child(entry(new, "metadata"), "annotations"),
-            HANDLER,
-            handler,
-        );
+        fill(child(entry(new, "metadata"), "annotations"), HANDLER, handler);
     }
 }
 

@@ -26,9 +26,7 @@ pub fn publish_trust(state: &State, bundle: &str, stamper: &mut Stamper) -> Opti
 
 /// The write that copies the published CA bundle into a namespace; `None` if there is nothing to change.
 pub(crate) fn copy_trust(state: &State, namespace: &str, stamper: &mut Stamper) -> Option<Write> {
-    let source = state
-        .get(&Key::new(Kind::ConfigMap, "kube-system", TRUST))?
-        .parse::<ConfigMap>();
+    let source = state.get(&Key::new(Kind::ConfigMap, "kube-system", TRUST))?.parse::<ConfigMap>();
     let bundle = source.data().text("ca.crt");
     keep_bundle(state, namespace, ROOT_CA, bundle, stamper)
 }
@@ -66,9 +64,7 @@ pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Pod) {
     // Few accounts have these fields, and a substring search is cheaper than parsing.
     let account =
         account.filter(|one| may_contain(one, AUTOMOUNT) || may_contain(one, "imagePullSecrets"));
-    let account = account
-        .map(Object::parse::<ServiceAccount>)
-        .unwrap_or_default();
+    let account = account.map(Object::parse::<ServiceAccount>).unwrap_or_default();
     if account.get(AUTOMOUNT) == Some(&Value::Bool(false)) {
         fill(entry(pod, "spec"), AUTOMOUNT, false);
     }

@@ -40,9 +40,7 @@ pub(crate) fn unsupported(volume: &PersistentVolume) -> Option<String> {
             format!("the CSI driver {driver}")
         }
         Some(_) | None => {
-            let source = UNSUPPORTED_SOURCES
-                .iter()
-                .find(|name| spec.get(name).is_some())?;
+            let source = UNSUPPORTED_SOURCES.iter().find(|name| spec.get(name).is_some())?;
             format!("type {source}")
         }
     };
@@ -53,9 +51,7 @@ pub(crate) fn unsupported(volume: &PersistentVolume) -> Option<String> {
 
 /// The write that creates the default StorageClass `local`, if the cluster has none but the replicated one.
 pub fn first_class(state: &State, stamper: &mut Stamper) -> Option<Write> {
-    let mut classes = state
-        .list(Kind::StorageClass, None)
-        .map(Object::parse::<StorageClass>);
+    let mut classes = state.list(Kind::StorageClass, None).map(Object::parse::<StorageClass>);
     if classes.any(|class| class.provisioner() != replicated::DRIVER || is_default(&class)) {
         return None;
     }
@@ -79,12 +75,9 @@ pub(crate) fn complete_claim(state: &State, claim: &mut PersistentVolumeClaim) {
     if claim.spec().has_storage_class_name() || volume::volume_ref(claim).is_some() {
         return;
     }
-    let defaults = state
-        .list(Kind::StorageClass, None)
-        .filter(|class| is_default(&class.to_value()));
-    let default = defaults
-        .max_by_key(|class| class.meta().created)
-        .map(|class| &*class.key().name);
+    let defaults =
+        state.list(Kind::StorageClass, None).filter(|class| is_default(&class.to_value()));
+    let default = defaults.max_by_key(|class| class.meta().created).map(|class| &*class.key().name);
     let name = claim.metadata().annotations().get(OLD_CLASS).or(default);
     if let Some(name) = name.map(str::to_owned) {
         claim.spec_mut().set_storage_class_name(name);
@@ -110,9 +103,7 @@ pub fn is_bound(claim: &Object) -> bool {
 }
 
 pub(crate) fn class_named(state: &State, name: &str) -> Option<StorageClass> {
-    state
-        .get(&Key::cluster(Kind::StorageClass, name))
-        .map(Object::parse)
+    state.get(&Key::cluster(Kind::StorageClass, name)).map(Object::parse)
 }
 
 /// The volume that a claim is bound to.
@@ -142,14 +133,8 @@ pub fn claims_of(pod: &Object) -> Vec<Key> {
         return Vec::new();
     }
     let value = pod.parse::<Pod>();
-    let names = value
-        .spec()
-        .volumes()
-        .iter()
-        .filter_map(|one| volume::claim_name(&value, one));
-    names
-        .map(|name| Key::new(Kind::PersistentVolumeClaim, &pod.key().namespace, &name))
-        .collect()
+    let names = value.spec().volumes().iter().filter_map(|one| volume::claim_name(&value, one));
+    names.map(|name| Key::new(Kind::PersistentVolumeClaim, &pod.key().namespace, &name)).collect()
 }
 
 /// The scheduled pods that use a claim, each with its node.
@@ -189,9 +174,7 @@ pub fn find_node<'a>(state: &'a State, name: &str) -> Option<&'a Object> {
 
 /// Whether a node exists and is ready.
 pub fn is_ready(state: &State, node: &str) -> bool {
-    find_node(state, node)
-        .and_then(Object::node)
-        .is_some_and(|node| node.ready)
+    find_node(state, node).and_then(Object::node).is_some_and(|node| node.ready)
 }
 
 /// Whether a node has failed. Not being ready is not enough: while its agent or Docker restarts, its pods keep running.
@@ -205,9 +188,7 @@ pub(crate) fn has_failed(node: &NodeView) -> bool {
 
 /// Whether a node has failed or has left the cluster.
 pub(crate) fn is_lost(state: &State, node: &str) -> bool {
-    find_node(state, node)
-        .and_then(Object::node)
-        .is_none_or(has_failed)
+    find_node(state, node).and_then(Object::node).is_none_or(has_failed)
 }
 
 /// Picks a node for a volume when no pod's placement determines one. The node is ready and schedulable, with the fewest
@@ -261,9 +242,7 @@ pub(crate) fn local_source(directory: &str) -> Value {
 /// Binds a claim and a volume to each other. The caller must write both in one atomic group.
 pub(crate) fn bind(claim: &mut PersistentVolumeClaim, volume: &mut PersistentVolume) {
     let meta = claim.metadata();
-    volume
-        .spec_mut()
-        .set_claim_ref(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+    volume.spec_mut().set_claim_ref(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "namespace": meta.namespace_json(), "name": meta.name_json(), "uid": meta.uid_json()}));
     volume.set_status(json!({"phase": "Bound"}));
     protect(volume, VOLUME_PROTECTION);

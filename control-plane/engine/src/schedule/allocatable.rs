@@ -14,11 +14,7 @@ const PODS_DEFAULT: i64 = 110;
 /// Reads a node's `allocatable`, falling back to its `capacity`. Returns the standard resources, and the extended
 /// resources by name.
 pub(super) fn read_allocatable(status: &NodeStatus) -> (Amounts, BTreeMap<Box<str>, i64>) {
-    let list = if status.has_allocatable() {
-        "allocatable"
-    } else {
-        "capacity"
-    };
+    let list = if status.has_allocatable() { "allocatable" } else { "capacity" };
     let mut amounts = Amounts {
         // If the node does not report its ephemeral storage, treat it as unlimited.
         storage_bytes: i64::MAX,

@@ -68,12 +68,7 @@ impl<'a> Choice<'a> {
                 choice.heaps.push(BinaryHeap::new());
             }
             let score = choice.score(cluster, slot);
-            choice.heaps[heap].push(Reverse(Candidate {
-                score,
-                rank,
-                slot,
-                heap,
-            }));
+            choice.heaps[heap].push(Reverse(Candidate { score, rank, slot, heap }));
         }
         choice
     }
@@ -90,9 +85,7 @@ impl<'a> Choice<'a> {
             best = self.pop()?;
         }
         if pod.nominated().is_none()
-            && self
-                .siblings_soon
-                .is_some_and(|fewest| fewest < self.siblings[best.slot.0])
+            && self.siblings_soon.is_some_and(|fewest| fewest < self.siblings[best.slot.0])
         {
             self.is_waiting = true;
             return None;
@@ -131,9 +124,8 @@ impl<'a> Choice<'a> {
         let best = tops
             .filter(|top| self.shared().all(|tally| tally.unfit(top.slot).is_none()))
             .min_by_key(|top| {
-                let score = self
-                    .shared()
-                    .fold(top.score, |score, tally| score.with(tally, top.slot));
+                let score =
+                    self.shared().fold(top.score, |score, tally| score.with(tally, top.slot));
                 (score, top.rank)
             })?;
         self.heaps[best.heap].pop();
@@ -146,8 +138,7 @@ impl<'a> Choice<'a> {
         if self.filter.last_node.is_some_and(|last| last != slot) {
             score = score.moving_ports();
         }
-        self.local()
-            .fold(score, |score, tally| score.with(tally, slot))
+        self.local().fold(score, |score, tally| score.with(tally, slot))
     }
 
     fn minima(&self) -> i64 {
@@ -159,10 +150,7 @@ impl<'a> Choice<'a> {
     }
 
     fn local(&self) -> impl Iterator<Item = &Tally<'a>> {
-        self.filter
-            .tallies
-            .iter()
-            .filter(|tally| !tally.is_shared())
+        self.filter.tallies.iter().filter(|tally| !tally.is_shared())
     }
 }
 

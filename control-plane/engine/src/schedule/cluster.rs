@@ -61,10 +61,7 @@ impl Cluster {
     /// Like [`Self::read`], but never schedules the `ignored` pods.
     #[must_use]
     pub fn without(state: &State, ignored: BTreeSet<Key>) -> Self {
-        let mut cluster = Self {
-            ignored,
-            ..Self::default()
-        };
+        let mut cluster = Self { ignored, ..Self::default() };
         for kind in [Kind::Node, Kind::Pod, Kind::Job] {
             cluster.read_kind(state, kind);
         }
@@ -139,11 +136,7 @@ impl Cluster {
         if let Some(pod) = &new {
             let is_deleted = pod.object.meta().deletion.is_some();
             if let Some(node) = pod.object.pod().and_then(|view| view.node.as_ref()) {
-                let presence = if is_deleted {
-                    Presence::Terminating
-                } else {
-                    Presence::Bound
-                };
+                let presence = if is_deleted { Presence::Terminating } else { Presence::Bound };
                 let slot = self.slot(node);
                 self.place(pod, slot, presence);
                 is = Some((slot, presence));
@@ -174,17 +167,10 @@ impl Cluster {
             for key in &demand.terms.label_keys {
                 count(&mut self.label_keys, key.clone(), 1);
             }
-            Template {
-                demand,
-                counts: BTreeMap::new(),
-                pods: 0,
-            }
+            Template { demand, counts: BTreeMap::new(), pods: 0 }
         });
         template.pods += 1;
-        Pod {
-            object: object.clone(),
-            demand: template.demand.clone(),
-        }
+        Pod { object: object.clone(), demand: template.demand.clone() }
     }
 
     fn leave_template(&mut self, demand: &Demand) {
@@ -202,10 +188,7 @@ impl Cluster {
 
     fn slot(&mut self, name: &Arc<str>) -> Slot {
         *self.slots.entry(name.clone()).or_insert_with(|| {
-            self.nodes.push(Node {
-                name: name.clone(),
-                ..Node::default()
-            });
+            self.nodes.push(Node { name: name.clone(), ..Node::default() });
             Slot(self.nodes.len() - 1)
         })
     }
@@ -253,9 +236,7 @@ impl Cluster {
             return !node.takes_any(ports);
         };
         let is_beside = |other: &Node| other.labels.get(MACHINE_LABEL) == Some(machine);
-        !self
-            .nodes()
-            .any(|(_, other)| is_beside(other) && other.takes_any(ports))
+        !self.nodes().any(|(_, other)| is_beside(other) && other.takes_any(ports))
     }
 
     /// The nodes on which pods use a claim.
@@ -307,10 +288,7 @@ impl Cluster {
 
     /// The named node's index in the node table, if that node exists.
     pub(super) fn find(&self, name: &str) -> Option<Slot> {
-        self.slots
-            .get(name)
-            .copied()
-            .filter(|slot| self.node(*slot).exists)
+        self.slots.get(name).copied().filter(|slot| self.node(*slot).exists)
     }
 
     /// The existing nodes, in name order.

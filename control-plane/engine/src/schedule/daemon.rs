@@ -19,11 +19,7 @@ pub(crate) enum DaemonEligibility {
 /// Returns a function that classifies nodes for a DaemonSet's pod spec.
 pub(crate) fn daemon_eligibility(spec: &PodSpec) -> impl Fn(&Object) -> DaemonEligibility {
     let affinity = Affinity::read(spec);
-    let tolerations: Vec<_> = spec
-        .tolerations()
-        .iter()
-        .map(|one| Toleration::read(one))
-        .collect();
+    let tolerations: Vec<_> = spec.tolerations().iter().map(|one| Toleration::read(one)).collect();
     move |node| {
         let name = &node.key().name;
         let named = spec.node_name();

@@ -126,9 +126,7 @@ impl Amounts {
             memory_bytes: self.memory_bytes.saturating_add(other.memory_bytes),
             storage_bytes: self.storage_bytes.saturating_add(other.storage_bytes),
             pods: self.pods.saturating_add(other.pods),
-            weight_millicores: self
-                .weight_millicores
-                .saturating_add(other.weight_millicores),
+            weight_millicores: self.weight_millicores.saturating_add(other.weight_millicores),
             weight_bytes: self.weight_bytes.saturating_add(other.weight_bytes),
         }
     }
@@ -139,9 +137,7 @@ impl Amounts {
             memory_bytes: self.memory_bytes.saturating_sub(other.memory_bytes),
             storage_bytes: self.storage_bytes.saturating_sub(other.storage_bytes),
             pods: self.pods.saturating_sub(other.pods),
-            weight_millicores: self
-                .weight_millicores
-                .saturating_sub(other.weight_millicores),
+            weight_millicores: self.weight_millicores.saturating_sub(other.weight_millicores),
             weight_bytes: self.weight_bytes.saturating_sub(other.weight_bytes),
         }
     }
@@ -184,9 +180,7 @@ impl Demand {
 
     /// The number of `PreferNoSchedule` taints that the pod does not tolerate.
     pub(super) fn soft_taint_count(&self, taints: &[Taint]) -> usize {
-        let prefer = taints
-            .iter()
-            .filter(|taint| taint.effect == Effect::PreferNoSchedule);
+        let prefer = taints.iter().filter(|taint| taint.effect == Effect::PreferNoSchedule);
         prefer.filter(|taint| !self.tolerates(taint)).count()
     }
 
@@ -201,15 +195,12 @@ impl Demand {
     }
 
     fn tolerates(&self, taint: &Taint) -> bool {
-        self.tolerations
-            .iter()
-            .any(|toleration| toleration.tolerates(taint))
+        self.tolerations.iter().any(|toleration| toleration.tolerates(taint))
     }
 }
 
 /// Whether a pod with this spec uses this scheduler and has no scheduling gates.
 pub(crate) fn is_ours(spec: &PodSpec) -> bool {
-    spec.scheduler_name_opt()
-        .is_none_or(|name| name == super::NAME)
+    spec.scheduler_name_opt().is_none_or(|name| name == super::NAME)
         && spec.scheduling_gates().is_empty()
 }

@@ -25,12 +25,7 @@ pub(super) struct Snapshot<'a> {
 
 impl<'a> Snapshot<'a> {
     pub(super) const fn new(state: &'a State) -> Self {
-        Self {
-            state,
-            domains: BTreeMap::new(),
-            pool: None,
-            ports: None,
-        }
+        Self { state, domains: BTreeMap::new(), pool: None, ports: None }
     }
 
     pub(super) fn domains(&mut self, cluster: &Cluster, key: &str) -> Rc<Domains> {
@@ -85,9 +80,8 @@ impl<'a> Filter<'a> {
             last_node: last_node.and_then(|name| cluster.find(&name)),
             awaits_last_node: false,
         };
-        filter.awaits_last_node = filter
-            .last_node
-            .is_some_and(|slot| filter.is_being_vacated(cluster, slot));
+        filter.awaits_last_node =
+            filter.last_node.is_some_and(|slot| filter.is_being_vacated(cluster, slot));
         Ok(filter)
     }
 
@@ -96,11 +90,7 @@ impl<'a> Filter<'a> {
         let node = cluster.node(slot);
         let shares_a_port = |pod: &Pod| {
             pod.demand.id.namespace == self.demand.id.namespace
-                && pod
-                    .demand
-                    .published
-                    .iter()
-                    .any(|port| self.demand.published.contains(port))
+                && pod.demand.published.iter().any(|port| self.demand.published.contains(port))
         };
         node.exists
             && self.excludes(slot, node).is_none()
@@ -122,13 +112,8 @@ impl<'a> Filter<'a> {
     }
 
     fn reserved_port(&self, node: &Node) -> Option<Unfit> {
-        let Demand {
-            id, labels, ports, ..
-        } = self.demand;
-        let holder = self
-            .ports
-            .as_ref()?
-            .fixed_holder(&node.name, &id.namespace, labels, ports);
+        let Demand { id, labels, ports, .. } = self.demand;
+        let holder = self.ports.as_ref()?.fixed_holder(&node.name, &id.namespace, labels, ports);
         holder.map(|_| Unfit::Ports)
     }
 
@@ -160,10 +145,7 @@ impl<'a> Filter<'a> {
             if unfit.is_empty() {
                 unfit.extend(self.conflict(cluster, slot));
             }
-            Verdict {
-                node: node.name.clone(),
-                unfit,
-            }
+            Verdict { node: node.name.clone(), unfit }
         };
         cluster.nodes().map(verdict).collect()
     }
@@ -239,10 +221,7 @@ fn shortages(cluster: &Cluster, node: &Node, demand: &Demand) -> Vec<Unfit> {
     ];
     let others = demand.others.iter();
     let others = others.map(|(name, amount)| (&**name, *amount, node.left_of(name)));
-    let short = amounts
-        .into_iter()
-        .chain(others)
-        .filter(|(_, wanted, free)| !fits(*wanted, *free));
+    let short = amounts.into_iter().chain(others).filter(|(_, wanted, free)| !fits(*wanted, *free));
     let short = short.map(|(resource, wanted, free)| Unfit::Insufficient {
         resource: resource.into(),
         wanted,

@@ -31,9 +31,7 @@ impl<'a> Gang<'a> {
         key: &Key,
         member: &Demand,
     ) -> Result<Self, String> {
-        let object = state
-            .get(key)
-            .ok_or_else(|| format!("podgroup {:?} not found", key.name))?;
+        let object = state.get(key).ok_or_else(|| format!("podgroup {:?} not found", key.name))?;
         let bound: i64 = cluster
             .templates()
             .filter(|template| template.demand.group == member.group)
@@ -47,12 +45,7 @@ impl<'a> Gang<'a> {
             .iter()
             .flat_map(|uid| state.owned_by(uid))
             .filter(|pod| pod.pod().is_some_and(|view| view.phase == Phase::Succeeded));
-        let least = object
-            .parse::<PodGroup>()
-            .spec()
-            .scheduling_policy()
-            .gang()
-            .min_count();
+        let least = object.parse::<PodGroup>().spec().scheduling_policy().gang().min_count();
         let lacking = usize::try_from(least.saturating_sub(bound)).unwrap_or(0);
         Ok(Self {
             object,
@@ -68,10 +61,7 @@ impl<'a> Gang<'a> {
     /// The message for a gang that cannot be scheduled, ending in `why`.
     pub(super) fn waits(&self, why: &str) -> String {
         let name = &self.object.key().name;
-        format!(
-            "podgroup {name:?} needs {} pod(s) scheduled at once, {why}",
-            self.needed
-        )
+        format!("podgroup {name:?} needs {} pod(s) scheduled at once, {why}", self.needed)
     }
 
     /// The write that marks the PodGroup as scheduled, to be applied atomically with its pods' bindings. It conflicts
@@ -79,9 +69,7 @@ impl<'a> Gang<'a> {
     pub(super) fn scheduled(&self, now: Millis) -> Write {
         let mut draft = self.report("True", "Scheduled", "Enough pods were scheduled.", now);
         queue::set_answer(&mut draft, None, false);
-        draft
-            .write()
-            .unwrap_or_else(|| Write::unchanged(self.object))
+        draft.write().unwrap_or_else(|| Write::unchanged(self.object))
     }
 
     /// The write that reports why the group is unschedulable, its place among the waiting gangs, and whether the nodes
@@ -103,12 +91,7 @@ impl<'a> Gang<'a> {
         let mut draft = Draft::of(self.object);
         let known = draft.value.condition(GROUP_SCHEDULED);
         if known.is_none_or(|known| known.status() != "True") {
-            let wanted = Condition {
-                kind: GROUP_SCHEDULED,
-                status,
-                reason,
-                message,
-            };
+            let wanted = Condition { kind: GROUP_SCHEDULED, status, reason, message };
             condition::set(draft.status_mut(), &wanted, now);
         }
         draft

@@ -91,9 +91,7 @@ impl Node {
 
 /// The taint to assume for a not-ready node until the node controller has written one.
 fn not_ready(taints: &[Taint]) -> Option<Taint> {
-    let is_tainted = taints
-        .iter()
-        .any(|taint| [NOT_READY, UNREACHABLE].contains(&&*taint.key));
+    let is_tainted = taints.iter().any(|taint| [NOT_READY, UNREACHABLE].contains(&&*taint.key));
     (!is_tainted).then(|| Taint {
         key: NOT_READY.into(),
         value: "".into(),

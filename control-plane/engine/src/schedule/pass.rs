@@ -77,10 +77,8 @@ impl Cluster {
         stamper: &mut Stamper,
     ) -> Option<Decisions> {
         self.confirm(state);
-        let decisions = Decisions {
-            others: self.dequeue_changed_gangs(state),
-            ..Decisions::default()
-        };
+        let decisions =
+            Decisions { others: self.dequeue_changed_gangs(state), ..Decisions::default() };
         if self.stopping.take_retry(stamper.at()) {
             self.queue.wake_all();
         }
@@ -189,9 +187,7 @@ impl Pass<'_> {
     }
 
     fn schedule_gang(&mut self, mut unit: Vec<Class>, gang: &Gang<'_>) {
-        let early = self
-            .cluster
-            .choose_members(gang.key(), &mut unit, gang.needed);
+        let early = self.cluster.choose_members(gang.key(), &mut unit, gang.needed);
         self.refuse(&early, &gang.waits(INCOMPLETE));
         self.is_trial = pods(&unit).any(Pod::is_placeholder);
         if unit.is_empty() {
@@ -211,8 +207,7 @@ impl Pass<'_> {
         }
         if let Some(required) = placed.get(..gang.needed).filter(|_| self.is_trial) {
             self.refuse(pods(&whole), &gang.waits(INCOMPLETE));
-            self.cluster
-                .enqueue_gang(gang.key(), &whole, assignment(required));
+            self.cluster.enqueue_gang(gang.key(), &whole, assignment(required));
             return self.report_room(gang);
         }
         if placed.len() >= gang.needed.max(1) {
@@ -239,22 +234,13 @@ impl Pass<'_> {
         reserved: Option<Assignment>,
     ) {
         for class in unit.iter_mut().filter(|_| gang.needed > 0) {
-            class.why = gang
-                .waits(&format!("but only {} fit: {}", placed.len(), class.why))
-                .into();
+            class.why = gang.waits(&format!("but only {} fit: {}", placed.len(), class.why)).into();
         }
-        let why = unit
-            .first()
-            .map(|class| class.why.clone())
-            .unwrap_or_default();
+        let why = unit.first().map(|class| class.why.clone()).unwrap_or_default();
         let preferred = reserved.unwrap_or_else(|| assignment(&placed));
         let fitting = placed.into_iter().map(|Placement { pod, slot, .. }| {
             self.cluster.place(&pod, slot, Presence::Nominated);
-            Nomination {
-                pod,
-                slot,
-                why: why.clone(),
-            }
+            Nomination { pod, slot, why: why.clone() }
         });
         let fitting = fitting.collect();
         let is_nominated = self.preempt(unit, fitting, gang.needed);
@@ -290,21 +276,14 @@ impl Pass<'_> {
             own_view = self.cluster.when_idle(Some(gang.key()));
             &mut own_view
         } else {
-            self.idle
-                .get_or_insert_with(|| self.cluster.when_idle(None))
+            self.idle.get_or_insert_with(|| self.cluster.when_idle(None))
         };
-        let nodes = [preferred, &Assignment::new()]
-            .into_iter()
-            .find_map(|preferred| {
-                let (placed, _) = idle.try_placing(&mut self.snapshot, unit, preferred);
-                placed.get(..gang.needed).map(assignment)
-            });
+        let nodes = [preferred, &Assignment::new()].into_iter().find_map(|preferred| {
+            let (placed, _) = idle.try_placing(&mut self.snapshot, unit, preferred);
+            placed.get(..gang.needed).map(assignment)
+        });
         if !gang.is_running {
-            let fit = IdleFit {
-                members,
-                needed: gang.needed,
-                nodes: nodes.clone(),
-            };
+            let fit = IdleFit { members, needed: gang.needed, nodes: nodes.clone() };
             self.cluster.gangs.idle_fits.insert(gang.key().clone(), fit);
         }
         nodes
@@ -342,11 +321,7 @@ impl Pass<'_> {
                 if can_wait && self.victims + preemption.victims.len() >= VICTIMS_MAX {
                     postponed.push(pod.clone());
                 } else if let Some(slot) = preemption.nominate(self.cluster, filter, pod) {
-                    nominations.push(Nomination {
-                        pod: pod.clone(),
-                        slot,
-                        why: why.clone(),
-                    });
+                    nominations.push(Nomination { pod: pod.clone(), slot, why: why.clone() });
                 } else {
                     break;
                 }
@@ -365,11 +340,7 @@ impl Pass<'_> {
         }
         // If this pass evicted nothing, an immediate retry of the postponed pods would get no further, so they wait
         // until the cluster changes.
-        let wait = if self.victims > 0 {
-            Queue::add
-        } else {
-            Queue::park
-        };
+        let wait = if self.victims > 0 { Queue::add } else { Queue::park };
         for pod in postponed {
             wait(&mut self.cluster.queue, pod);
         }

@@ -28,9 +28,7 @@ pub(super) struct Pool {
 impl Pool {
     pub(super) fn read(state: &State) -> Self {
         let read = |kind, size| {
-            let live = state
-                .list(kind, None)
-                .filter(|object| object.meta().deletion.is_none());
+            let live = state.list(kind, None).filter(|object| object.meta().deletion.is_none());
             let mut all: Vec<_> = live.map(|object| Storage::read(object, size)).collect();
             all.sort_by_key(|one| one.bytes);
             all.into_iter()
@@ -40,34 +38,21 @@ impl Pool {
                 .filter(|volume| {
                     PersistentVolume::of(&volume.value).status().phase() == "Available"
                 })
-                .map(|volume| {
-                    (
-                        Affinity::of_volume(PersistentVolume::of(&volume.value)),
-                        volume,
-                    )
+                .map(|volume| (Affinity::of_volume(PersistentVolume::of(&volume.value)), volume))
+                .collect(),
+            claims: read(Kind::PersistentVolumeClaim, "/spec/resources/requests/storage")
+                .filter(|claim| {
+                    PersistentVolumeClaim::of(&claim.value).spec().volume_name().is_empty()
                 })
                 .collect(),
-            claims: read(
-                Kind::PersistentVolumeClaim,
-                "/spec/resources/requests/storage",
-            )
-            .filter(|claim| {
-                PersistentVolumeClaim::of(&claim.value)
-                    .spec()
-                    .volume_name()
-                    .is_empty()
-            })
-            .collect(),
         }
     }
 
     /// The sorted indexes of the nodes that have no available volume for at least one of the `wanted` claims. Other
     /// unbound claims that already have a node get their volumes first.
     pub(super) fn unserved(&self, cluster: &Cluster, wanted: &[Key]) -> Vec<Slot> {
-        let (own, others): (Vec<_>, Vec<_>) = self
-            .claims
-            .iter()
-            .partition(|claim| wanted.contains(claim.object.key()));
+        let (own, others): (Vec<_>, Vec<_>) =
+            self.claims.iter().partition(|claim| wanted.contains(claim.object.key()));
         let mut promised = vec![false; self.volumes.len()];
         for claim in others {
             let selected = cluster.find(annotation(&claim.value, SELECTED_NODE));
@@ -77,8 +62,7 @@ impl Pool {
         }
         let unserved = cluster.nodes().filter(|(_, node)| {
             let mut promised = promised.clone();
-            !own.iter()
-                .all(|claim| self.reserve_volume(claim, node, &mut promised))
+            !own.iter().all(|claim| self.reserve_volume(claim, node, &mut promised))
         });
         let mut slots: Vec<Slot> = unserved.map(|(slot, _)| slot).collect();
         slots.sort();
@@ -118,10 +102,7 @@ fn serves(volume: &Storage, claim: &Storage) -> bool {
         && (has.volume_mode() == "Block") == (wants.volume_mode() == "Block")
         && (reserved.is_null()
             || (reserved.namespace() == &*key.namespace && reserved.name() == &*key.name))
-        && wants
-            .access_modes()
-            .iter()
-            .all(|mode| has.access_modes().contains(mode))
+        && wants.access_modes().iter().all(|mode| has.access_modes().contains(mode))
         && LabelSelector::from_json(wants.selector())
             .is_ok_and(|selector| selector.matches(&volume.object.meta().labels))
 }

@@ -40,11 +40,7 @@ fn outranks(pod: &Demand, other: &Demand) -> bool {
 
 impl<'a> Preemption<'a> {
     pub(super) const fn new(state: &'a State) -> Self {
-        Self {
-            budgets: Budgets::new(state),
-            victims: Vec::new(),
-            obstacle: None,
-        }
+        Self { budgets: Budgets::new(state), victims: Vec::new(), obstacle: None }
     }
 
     /// Chooses a node and victims for a pod, and reserves the resources for it.
@@ -55,10 +51,8 @@ impl<'a> Preemption<'a> {
         pod: &Pod,
     ) -> Option<Slot> {
         let nominated = pod.nominated().and_then(|name| cluster.find(name));
-        let slots: Vec<Slot> = nominated
-            .into_iter()
-            .chain(cluster.nodes().map(|(slot, _)| slot))
-            .collect();
+        let slots: Vec<Slot> =
+            nominated.into_iter().chain(cluster.nodes().map(|(slot, _)| slot)).collect();
         let mut best: Option<(Cost, Slot, Vec<Pod>, Budgets<'a>)> = None;
         for slot in slots {
             let to_beat = best.as_ref().map(|(cost, ..)| *cost);
@@ -76,10 +70,7 @@ impl<'a> Preemption<'a> {
                 continue;
             };
             let mut budgets = self.budgets.clone();
-            match victims
-                .iter()
-                .try_for_each(|pod| budgets.reserve(&pod.object))
-            {
+            match victims.iter().try_for_each(|pod| budgets.reserve(&pod.object)) {
                 Ok(()) => best = Some((cost(&victims), slot, victims, budgets)),
                 Err(exhausted) => self.obstacle = Some(exhausted),
             }
@@ -129,26 +120,17 @@ impl<'a> Preemption<'a> {
     /// Sorts preemption candidates so that the pods to spare come first: those protected by a PodDisruptionBudget, then
     /// by higher priority, smaller requests and greater age.
     fn most_important_first(&mut self, lower: &[(Pod, Presence)]) -> Vec<Pod> {
-        let bound = lower
-            .iter()
-            .filter(|(_, presence)| *presence == Presence::Bound);
+        let bound = lower.iter().filter(|(_, presence)| *presence == Presence::Bound);
         let mut pods: Vec<&Pod> = bound.map(|(pod, _)| pod).collect();
         pods.sort_by_key(|pod| {
-            (
-                Reverse(pod.demand.priority),
-                pod.demand.amounts,
-                pod.object.meta().created,
-                pod.key(),
-            )
+            (Reverse(pod.demand.priority), pod.demand.amounts, pod.object.meta().created, pod.key())
         });
         for pod in &pods {
             self.budgets.load(&pod.key().namespace);
         }
         let mut budgets = self.budgets.clone();
-        let (free, protected): (Vec<_>, Vec<_>) = pods
-            .into_iter()
-            .rev()
-            .partition(|pod| budgets.reserve(&pod.object).is_ok());
+        let (free, protected): (Vec<_>, Vec<_>) =
+            pods.into_iter().rev().partition(|pod| budgets.reserve(&pod.object).is_ok());
         free.into_iter().chain(protected).rev().cloned().collect()
     }
 }
@@ -177,9 +159,5 @@ fn least_cost(cluster: &Cluster, filter: &Filter<'_>, slot: Slot) -> Option<Cost
 
 fn cost(victims: &[Pod]) -> Cost {
     let priorities = || victims.iter().map(|pod| pod.demand.priority);
-    (
-        priorities().max(),
-        victims.len(),
-        priorities().fold(0, i64::saturating_add),
-    )
+    (priorities().max(), victims.len(), priorities().fold(0, i64::saturating_add))
 }

@@ -94,10 +94,8 @@ impl Queue {
         if is_woken || !batch.is_empty() {
             batch.extend(std::mem::take(&mut self.nominated));
         }
-        let groups: BTreeSet<Key> = batch
-            .iter()
-            .filter_map(|(_, pod)| pod.demand.group.clone())
-            .collect();
+        let groups: BTreeSet<Key> =
+            batch.iter().filter_map(|(_, pod)| pod.demand.group.clone()).collect();
         for queue in self.sub_queues().into_iter().filter(|_| !groups.is_empty()) {
             queue.retain(|rank, pod| {
                 let group = pod.demand.group.as_ref();

@@ -32,25 +32,19 @@ const TRIES_MAX: usize = 8;
 /// after [`MOVE_INTERVAL`]. Returns `None` if there is no new node, or no Deployment has opted in.
 pub(crate) fn next_move(state: &State, stamper: &mut Stamper) -> Option<Vec<Write>> {
     let now = stamper.at();
-    state
-        .list(Kind::Node, None)
-        .find(|node| is_new(node, now))?;
+    state.list(Kind::Node, None).find(|node| is_new(node, now))?;
     let opted_in: Vec<&Object> = state
         .list(Kind::Deployment, None)
         .filter_map(|one| Some((one, one.parse_if(settings::REBALANCE.key)?)))
         .filter_map(|(one, deployment)| has_opted_in(&deployment).then_some(one))
         .collect();
     opted_in.first()?;
-    let mut all = opted_in
-        .iter()
-        .flat_map(|deployment| pods(state, deployment));
+    let mut all = opted_in.iter().flat_map(|deployment| pods(state, deployment));
     if all.any(|pod| now.since(last_moved(pod)) < MOVE_INTERVAL) {
         return Some(Vec::new());
     }
     let mut cluster = Cluster::read(state);
-    let mut stable = opted_in
-        .iter()
-        .filter(|deployment| is_stable(state, deployment));
+    let mut stable = opted_in.iter().filter(|deployment| is_stable(state, deployment));
     let eviction = stable.find_map(|deployment| move_one(state, &mut cluster, deployment, stamper));
     Some(eviction.into_iter().collect())
 }
@@ -77,8 +71,7 @@ fn pods<'a>(state: &'a State, deployment: &'a Object) -> impl Iterator<Item = &'
 /// When a pod was created, or its deletion began.
 fn last_moved(pod: &Object) -> Millis {
     let meta = pod.meta();
-    meta.deletion
-        .map_or(meta.created, |deletion| deletion.due.before(deletion.grace))
+    meta.deletion.map_or(meta.created, |deletion| deletion.due.before(deletion.grace))
 }
 
 /// Whether a Deployment has exactly its desired number of pods, all ready and of one revision.
@@ -98,9 +91,8 @@ fn move_one(
     deployment: &Object,
     stamper: &mut Stamper,
 ) -> Option<Write> {
-    let mut pods: Vec<_> = pods(state, deployment)
-        .filter_map(|pod| cluster.placed(pod.key()))
-        .collect();
+    let mut pods: Vec<_> =
+        pods(state, deployment).filter_map(|pod| cluster.placed(pod.key())).collect();
     let mut counts = BTreeMap::new();
     for (_, slot) in &pods {
         count(&mut counts, *slot, 1);
@@ -112,20 +104,12 @@ fn move_one(
             && pod.demand.claims.is_empty()
             && pod.demand.group.is_none()
     });
-    pods.sort_by_key(|(pod, slot)| {
-        (
-            Reverse(on(*slot)),
-            *slot,
-            Reverse(pod.object.meta().created),
-        )
-    });
+    pods.sort_by_key(|(pod, slot)| (Reverse(on(*slot)), *slot, Reverse(pod.object.meta().created)));
     pods.dedup_by_key(|(_, slot)| *slot);
     pods.iter().take(TRIES_MAX).find_map(|(pod, from)| {
         let to = destination(state, cluster, pod, *from).filter(|to| on(*to) + 1 < on(*from))?;
         let (old, new) = (&cluster.node(*from).name, &cluster.node(to).name);
-        state
-            .get(&Key::cluster(Kind::Node, new))
-            .filter(|node| is_new(node, stamper.at()))?;
+        state.get(&Key::cluster(Kind::Node, new)).filter(|node| is_new(node, stamper.at()))?;
         let mut budgets = Budgets::new(state);
         budgets.reserve(&pod.object).ok()?;
         let message = format!(
@@ -146,9 +130,7 @@ fn move_one(
 fn destination(state: &State, cluster: &mut Cluster, pod: &Pod, from: Slot) -> Option<Slot> {
     cluster.unplace(pod.key());
     let filter = Filter::new(cluster, &mut Snapshot::new(state), &pod.demand, When::Now);
-    let to = filter
-        .ok()
-        .and_then(|filter| Choice::begin(cluster, filter).place(cluster, pod));
+    let to = filter.ok().and_then(|filter| Choice::begin(cluster, filter).place(cluster, pod));
     cluster.place(pod, from, Presence::Bound);
     to
 }

@@ -149,17 +149,15 @@ impl Cluster {
     /// the PodGroups without pods, which no pass will look at again.
     pub(super) fn dequeue_changed_gangs(&mut self, state: &State) -> Vec<Write> {
         let is_pending = |key: &Key| {
-            self.pod(key)
-                .is_some_and(|pod| !pod.is_bound() && pod.object.meta().deletion.is_none())
+            self.pod(key).is_some_and(|pod| !pod.is_bound() && pod.object.meta().deletion.is_none())
         };
         let waiting = self.gangs.waiting.iter();
         let changed = waiting.filter(|(_, gang)| !gang.nodes.keys().all(is_pending));
         let mut writes = Vec::new();
         for group in Vec::from_iter(changed.map(|(group, _)| group.clone())) {
             self.dequeue_gang(&group);
-            let has_pods = self
-                .templates()
-                .any(|template| template.demand.group.as_ref() == Some(&group));
+            let has_pods =
+                self.templates().any(|template| template.demand.group.as_ref() == Some(&group));
             if let Some(mut draft) = state.get(&group).filter(|_| !has_pods).map(Draft::of) {
                 set_answer(&mut draft, None, false);
                 writes.extend(draft.write());

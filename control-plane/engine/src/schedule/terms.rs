@@ -55,20 +55,14 @@ impl Terms {
         };
         for (side, sign, required) in [
             (spec.affinity().pod_affinity(), 1, &mut terms.affinity),
-            (
-                spec.affinity().pod_anti_affinity(),
-                -1,
-                &mut terms.anti_affinity,
-            ),
+            (spec.affinity().pod_anti_affinity(), -1, &mut terms.anti_affinity),
         ] {
             for term in side.required_during_scheduling_ignored_during_execution() {
                 required.push(read(term));
             }
             for entry in side.preferred_during_scheduling_ignored_during_execution() {
                 let weight = sign * entry.weight().clamp(0, 100);
-                terms
-                    .preferred
-                    .push((weight, read(entry.pod_affinity_term())));
+                terms.preferred.push((weight, read(entry.pod_affinity_term())));
             }
         }
         for entry in spec.topology_spread_constraints() {
@@ -88,8 +82,7 @@ impl Terms {
     /// The weighted terms with which this pod, once placed, attracts or repels later pods. Required affinity has weight
     /// 1, as in Kubernetes.
     pub(super) fn attractions(&self) -> impl Iterator<Item = (i64, &Term)> {
-        self.preferences()
-            .chain(self.affinity.iter().map(|term| (1, term)))
+        self.preferences().chain(self.affinity.iter().map(|term| (1, term)))
     }
 
     pub(super) fn preferences(&self) -> impl Iterator<Item = (i64, &Term)> {
@@ -131,9 +124,7 @@ impl Term {
     /// Whether this term selects the pods of a template.
     pub(super) fn selects(&self, state: &State, pods: &Demand) -> bool {
         let (labels, mut own) = (&pods.labels, self.own_labels.iter());
-        self.selector
-            .as_ref()
-            .is_some_and(|selector| selector.matches(labels))
+        self.selector.as_ref().is_some_and(|selector| selector.matches(labels))
             && own.all(|(key, value, equal)| (labels.get(key) == Some(value)) == *equal)
             && self.covers(state, &pods.id.namespace)
     }

@@ -95,27 +95,16 @@ fn pod(text: &str) -> Value {
 }
 
 fn apply(state: &mut State, writes: Vec<Write>) -> Vec<crate::Change> {
-    state
-        .apply(&Command {
-            term: 1,
-            at: Millis(0),
-            writes,
-        })
-        .changes
+    state.apply(&Command { term: 1, at: Millis(0), writes }).changes
 }
 
 fn state(nodes: &str, pods: &str) -> State {
     let lines = |text: &str| -> Vec<String> {
-        text.split(',')
-            .map(|line| line.trim().to_owned())
-            .filter(|line| !line.is_empty())
-            .collect()
+        text.split(',').map(|line| line.trim().to_owned()).filter(|line| !line.is_empty()).collect()
     };
     let nodes = lines(nodes).into_iter().map(|line| node(&line));
     let pods = lines(pods).into_iter().map(|line| pod(&line));
-    let objects = nodes
-        .chain(pods)
-        .map(|value| Object::from_value(value).unwrap());
+    let objects = nodes.chain(pods).map(|value| Object::from_value(value).unwrap());
     let mut state = State::default();
     apply(&mut state, objects.map(Write::create).collect());
     state
@@ -157,105 +146,35 @@ fn placements(state: &State) -> String {
 const PLACEMENTS: &[(&str, &str, &str, &str)] = &[
     ("one node takes a pod", "n1", "a", "a→n1"),
     ("no node has huge pages", "n1", "a hugepages-2Mi=2Mi", "a→?"),
-    (
-        "no node has that resource",
-        "n1",
-        "a example.com/x=1",
-        "a→?",
-    ),
+    ("no node has that resource", "n1", "a example.com/x=1", "a→?"),
     ("names break ties", "n2, n1", "a", "a→n1"),
-    (
-        "sisters spread",
-        "n1, n2, n3",
-        "a of=w, b of=w, c of=w",
-        "a→n1 b→n2 c→n3",
-    ),
+    ("sisters spread", "n1, n2, n3", "a of=w, b of=w, c of=w", "a→n1 b→n2 c→n3"),
     (
         "sisters spread before balance",
         "n1 cpu=1, n2 cpu=64",
         "a cpu=500m of=w, b cpu=500m of=w",
         "a→n2 b→n1",
     ),
-    (
-        "strangers balance",
-        "n1, n2",
-        "a cpu=2, b cpu=1, c cpu=500m",
-        "a→n1 b→n2 c→n2",
-    ),
-    (
-        "pods without requests balance too",
-        "n1, n2",
-        "a, b",
-        "a→n1 b→n2",
-    ),
-    (
-        "bound pods count",
-        "n1, n2",
-        "a cpu=1 on=n1, b cpu=1",
-        "a→n1 b→n2",
-    ),
-    (
-        "finished pods do not",
-        "n1 cpu=1",
-        "a cpu=1 on=n1 done, b cpu=1",
-        "a→n1 b→n1",
-    ),
-    (
-        "a full node takes none",
-        "n1 cpu=1",
-        "a cpu=1, b cpu=1",
-        "a→n1 b→?",
-    ),
-    (
-        "memory is limited",
-        "n1 mem=1Gi",
-        "a mem=600Mi, b mem=600Mi",
-        "a→n1 b→?",
-    ),
-    (
-        "the number of pods is limited",
-        "n1 pods=1",
-        "a, b",
-        "a→n1 b→?",
-    ),
-    (
-        "a selector chooses",
-        "n1 zone=a, n2 zone=b",
-        "a zone=b",
-        "a→n2",
-    ),
+    ("strangers balance", "n1, n2", "a cpu=2, b cpu=1, c cpu=500m", "a→n1 b→n2 c→n2"),
+    ("pods without requests balance too", "n1, n2", "a, b", "a→n1 b→n2"),
+    ("bound pods count", "n1, n2", "a cpu=1 on=n1, b cpu=1", "a→n1 b→n2"),
+    ("finished pods do not", "n1 cpu=1", "a cpu=1 on=n1 done, b cpu=1", "a→n1 b→n1"),
+    ("a full node takes none", "n1 cpu=1", "a cpu=1, b cpu=1", "a→n1 b→?"),
+    ("memory is limited", "n1 mem=1Gi", "a mem=600Mi, b mem=600Mi", "a→n1 b→?"),
+    ("the number of pods is limited", "n1 pods=1", "a, b", "a→n1 b→?"),
+    ("a selector chooses", "n1 zone=a, n2 zone=b", "a zone=b", "a→n2"),
     ("a cordon keeps off", "n1 cordon, n2", "a", "a→n2"),
     ("a node that is down keeps off", "n1 down, n2", "a", "a→n2"),
-    (
-        "a taint keeps off",
-        "n1 taint=gpu:NoSchedule, n2",
-        "a",
-        "a→n2",
-    ),
-    (
-        "a toleration lets in",
-        "n1 taint=gpu:NoExecute",
-        "a tolerates=gpu",
-        "a→n1",
-    ),
-    (
-        "a taint may only discourage",
-        "n1 taint=x:PreferNoSchedule, n2",
-        "a, b, c",
-        "a→n2 b→n2 c→n2",
-    ),
+    ("a taint keeps off", "n1 taint=gpu:NoSchedule, n2", "a", "a→n2"),
+    ("a toleration lets in", "n1 taint=gpu:NoExecute", "a tolerates=gpu", "a→n1"),
+    ("a taint may only discourage", "n1 taint=x:PreferNoSchedule, n2", "a, b, c", "a→n2 b→n2 c→n2"),
     (
         "a preference goes before balance",
         "n1, n2 zone=a",
         "x cpu=2 on=n2, a prefers=zone:a",
         "a→n2 x→n2",
     ),
-    (
-        "host ports are taken once",
-        "n1, n2",
-        "a port=80, b port=80, c port=80",
-        "a→n1 b→n2 c→?",
-    ),
+    ("host ports are taken once", "n1, n2", "a port=80, b port=80, c port=80", "a→n1 b→n2 c→?"),
     (
         "one port of two addresses is two ports",
         "n1",
@@ -283,9 +202,7 @@ fn pods_go_where_they_fit_best() {
 /// The message of the first pod's `PodScheduled` condition, which must be `Unschedulable`.
 fn said(state: &State) -> String {
     let pod = state.list(Kind::Pod, None).next().unwrap().to_value();
-    let condition = condition::find(&pod["status"], "PodScheduled")
-        .unwrap()
-        .clone();
+    let condition = condition::find(&pod["status"], "PodScheduled").unwrap().clone();
     let words = (&condition["status"], &condition["reason"]);
     assert_eq!(words, (&json!("False"), &json!("Unschedulable")));
     condition["message"].as_str().unwrap().to_owned()
@@ -302,10 +219,7 @@ fn an_unschedulable_pod_is_reported_once() {
     assert_eq!(placed(&mut state), "a→?");
     assert_eq!(said(&state), labels);
     let event = state.list(Kind::Event, None).next().unwrap().to_value();
-    assert_eq!(
-        (&event["reason"], &event["message"]),
-        (&json!("FailedScheduling"), &json!(labels))
-    );
+    assert_eq!((&event["reason"], &event["message"]), (&json!("FailedScheduling"), &json!(labels)));
     let before = state.revision();
     placed(&mut state);
     assert_eq!(state.revision(), before, "nothing new is said");
@@ -329,36 +243,13 @@ fn changed_numbers_in_a_reason_are_not_reported_at_once() {
 fn each_node_lists_all_reasons_why_a_pod_does_not_fit() {
     let mut state = state("n1 cpu=1, n2 cpu=1 mem=1Mi", "a cpu=2 mem=1Gi");
     placed(&mut state);
-    assert_eq!(
-        said(&state),
-        "0/2 nodes are available: 1 Insufficient memory, 2 Insufficient cpu."
-    );
+    assert_eq!(said(&state), "0/2 nodes are available: 1 Insufficient memory, 2 Insufficient cpu.");
     let pod = state.list(Kind::Pod, None).next().unwrap();
     let verdicts = explain(&state, pod).unwrap();
-    let cpu = Unfit::Insufficient {
-        resource: "cpu".into(),
-        wanted: 2000,
-        free: 1000,
-    };
-    let memory = Unfit::Insufficient {
-        resource: "memory".into(),
-        wanted: 1 << 30,
-        free: 1 << 20,
-    };
-    assert_eq!(
-        verdicts[0],
-        Verdict {
-            node: "n1".into(),
-            unfit: vec![cpu.clone()]
-        }
-    );
-    assert_eq!(
-        verdicts[1],
-        Verdict {
-            node: "n2".into(),
-            unfit: vec![cpu, memory]
-        }
-    );
+    let cpu = Unfit::Insufficient { resource: "cpu".into(), wanted: 2000, free: 1000 };
+    let memory = Unfit::Insufficient { resource: "memory".into(), wanted: 1 << 30, free: 1 << 20 };
+    assert_eq!(verdicts[0], Verdict { node: "n1".into(), unfit: vec![cpu.clone()] });
+    assert_eq!(verdicts[1], Verdict { node: "n2".into(), unfit: vec![cpu, memory] });
 
     let mut state = self::state("", "a");
     placed(&mut state);
@@ -370,16 +261,11 @@ fn a_bound_pod_is_well_formed_and_announced() {
     let mut state = state("n1", "a");
     placed(&mut state);
     let pod = state.list(Kind::Pod, None).next().unwrap().to_value();
-    let (spliced, read) = (
-        state.pods_on("n1").next().unwrap(),
-        Object::from_value(pod.clone()).unwrap(),
-    );
+    let (spliced, read) =
+        (state.pods_on("n1").next().unwrap(), Object::from_value(pod.clone()).unwrap());
     assert_eq!((spliced.body(), spliced.view()), (read.body(), read.view()));
     assert_eq!(Kind::Pod.schema().conform(&mut pod.clone()), Ok(vec![]));
-    assert_eq!(
-        condition::find(&pod["status"], "PodScheduled").unwrap()["status"],
-        "True"
-    );
+    assert_eq!(condition::find(&pod["status"], "PodScheduled").unwrap()["status"], "True");
     let event = state.list(Kind::Event, None).next().unwrap().to_value();
     assert_eq!(event["message"], "Successfully assigned d/a to n1");
 }
@@ -396,14 +282,8 @@ fn unschedulable_pods_wait_for_a_relevant_change() {
 
 fn any_node() -> impl Strategy<Value = String> {
     (1..4u8, 1..4u8, 1..6u8, 0..6u8).prop_map(|(cpu, mem, pods, flag)| {
-        let flag = [
-            "",
-            "",
-            " cordon",
-            " down",
-            " zone=a",
-            " taint=gpu:NoExecute",
-        ][usize::from(flag)];
+        let flag =
+            ["", "", " cordon", " down", " zone=a", " taint=gpu:NoExecute"][usize::from(flag)];
         format!("cpu={cpu} mem={mem}Gi pods={pods}{flag}")
     })
 }
@@ -411,10 +291,7 @@ fn any_node() -> impl Strategy<Value = String> {
 fn any_pod() -> impl Strategy<Value = String> {
     (0..3u8, 0..3u8, 0..3u8, 0..6u8).prop_map(|(cpu, mem, owner, flag)| {
         let flag = ["", "", "", " port=80", " zone=a", " tolerates=gpu"][usize::from(flag)];
-        format!(
-            "cpu={}m mem={mem}Gi of=w{owner}{flag}",
-            u16::from(cpu) * 400
-        )
+        format!("cpu={}m mem={mem}Gi of=w{owner}{flag}", u16::from(cpu) * 400)
     })
 }
 

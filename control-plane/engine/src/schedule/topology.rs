@@ -44,16 +44,9 @@ impl Domains {
         let (mut of, mut numbers) = (vec![None; cluster.rows()], BTreeMap::new());
         for (slot, node) in cluster.nodes() {
             let next = numbers.len();
-            of[slot.0] = node
-                .labels
-                .get(key)
-                .map(|value| *numbers.entry(value).or_insert(next));
+            of[slot.0] = node.labels.get(key).map(|value| *numbers.entry(value).or_insert(next));
         }
-        Self {
-            len: numbers.len(),
-            are_shared: of.iter().flatten().count() > numbers.len(),
-            of,
-        }
+        Self { len: numbers.len(), are_shared: of.iter().flatten().count() > numbers.len(), of }
     }
 }
 
@@ -72,10 +65,8 @@ enum Rule<'a> {
 impl<'a> Rule<'a> {
     fn all(cluster: &Cluster, state: &State, demand: &'a Demand) -> Vec<Self> {
         let own = &demand.terms;
-        let mut preferred: BTreeSet<_> = own
-            .preferences()
-            .map(|(_, term)| &term.topology_key)
-            .collect();
+        let mut preferred: BTreeSet<_> =
+            own.preferences().map(|(_, term)| &term.topology_key).collect();
         let mut repelled = BTreeSet::new();
         let selects = |term: &&Term| term.selects(state, demand);
         for other in cluster.templates().filter(|other| !other.counts.is_empty()) {
@@ -171,10 +162,7 @@ impl<'a> Tally<'a> {
             }
             tally
         };
-        Rule::all(cluster, state, demand)
-            .into_iter()
-            .map(tally)
-            .collect()
+        Rule::all(cluster, state, demand).into_iter().map(tally).collect()
     }
 
     /// Excludes the nodes that a spread constraint ignores, and initializes the tracking of the lowest per-domain pod
@@ -276,10 +264,9 @@ impl<'a> Tally<'a> {
         let pods = self.domain(slot).map(|domain| self.counts[domain]);
         match self.rule {
             Rule::Preference(_) => (pods.unwrap_or(0), 0),
-            Rule::Spread(spread) if !spread.is_required => (
-                0,
-                pods.map_or(UNLABELLED, |pods| pods * CROWDING / spread.max_skew),
-            ),
+            Rule::Spread(spread) if !spread.is_required => {
+                (0, pods.map_or(UNLABELLED, |pods| pods * CROWDING / spread.max_skew))
+            }
             Rule::Spread(_) | Rule::Affinity(_) | Rule::AntiAffinity(_) | Rule::Repulsion(_) => {
                 (0, 0)
             }

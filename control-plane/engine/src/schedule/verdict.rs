@@ -103,18 +103,10 @@ pub fn unavailable(verdicts: &[Verdict]) -> String {
     for unfit in verdicts.iter().flat_map(|verdict| &verdict.unfit) {
         *reasons.entry(unfit.to_string()).or_default() += 1;
     }
-    let fitting = verdicts
-        .iter()
-        .filter(|verdict| verdict.unfit.is_empty())
-        .count();
-    let mut reasons: Vec<String> = reasons
-        .into_iter()
-        .map(|(reason, nodes)| format!("{nodes} {reason}"))
-        .collect();
+    let fitting = verdicts.iter().filter(|verdict| verdict.unfit.is_empty()).count();
+    let mut reasons: Vec<String> =
+        reasons.into_iter().map(|(reason, nodes)| format!("{nodes} {reason}")).collect();
     reasons.sort();
     let all = verdicts.len();
-    format!(
-        "{fitting}/{all} nodes are available: {}.",
-        reasons.join(", ")
-    )
+    format!("{fitting}/{all} nodes are available: {}.", reasons.join(", "))
 }

@@ -34,10 +34,7 @@ impl Claim {
         let key = |name: &str| Key::new(Kind::PersistentVolumeClaim, &pod.key().namespace, name);
         let claim = |volume: &Volume| {
             if let Some(name) = volume.persistent_volume_claim().claim_name_opt() {
-                return Some(Self {
-                    key: key(name),
-                    owner: None,
-                });
+                return Some(Self { key: key(name), owner: None });
             }
             volume.has_ephemeral().then(|| Self {
                 key: key(&format!("{}-{}", pod.key().name, volume.name())),
@@ -143,8 +140,7 @@ impl Volumes {
         }
         // The primary of a new volume is not in sync yet.
         let nodes = record.healthy().chain([record.placement.primary.as_str()]);
-        self.copies
-            .push(nodes.filter_map(|node| cluster.find(node)).collect());
+        self.copies.push(nodes.filter_map(|node| cluster.find(node)).collect());
         Ok(())
     }
 
@@ -158,9 +154,7 @@ impl Volumes {
         let name = value.spec().storage_class_name();
         let class = state.get(&Key::cluster(Kind::StorageClass, name));
         if class.is_none() && !name.is_empty() {
-            return Err(format!(
-                "is not bound, and there is no StorageClass {name:?}"
-            ));
+            return Err(format!("is not bound, and there is no StorageClass {name:?}"));
         }
         let class = class.map(Object::parse::<StorageClass>).unwrap_or_default();
         if class.volume_binding_mode() != "WaitForFirstConsumer" {
@@ -176,8 +170,7 @@ impl Volumes {
         self.unselected.push(claim.clone());
         // If several pods share the unbound claim, the first one placed determines the node for all of them.
         self.for_one_node.push(claim.key().clone());
-        self.affinities
-            .push((Affinity::of_class(&class), Unfit::NoVolume));
+        self.affinities.push((Affinity::of_class(&class), Unfit::NoVolume));
         if class.provisioner() == NO_PROVISIONER {
             self.pooled.push(claim.key().clone());
         }
@@ -203,9 +196,7 @@ impl Volumes {
     /// Whether a node lacks an in-sync copy of one of the pod's replicated volumes.
     pub(super) fn missing_copy(&self, slot: Slot) -> Option<Unfit> {
         let mut copies = self.copies.iter();
-        copies
-            .any(|nodes| !nodes.contains(&slot))
-            .then_some(Unfit::NoCopy)
+        copies.any(|nodes| !nodes.contains(&slot)).then_some(Unfit::NoCopy)
     }
 
     /// Why other pods that use the same claims exclude a node.
@@ -215,8 +206,6 @@ impl Volumes {
             return Some(Unfit::ClaimInUse);
         }
         let mut nodes = self.for_one_node.iter().flat_map(users);
-        nodes
-            .any(|other| other != slot)
-            .then_some(Unfit::ClaimOnOtherNode)
+        nodes.any(|other| other != slot).then_some(Unfit::ClaimOnOtherNode)
     }
 }

@@ -36,10 +36,8 @@ impl Decisions {
     #[must_use]
     pub fn writes(self, state: &State, stamper: &mut Stamper) -> Vec<Write> {
         let mut binder = Binder::default();
-        let bindings = self
-            .bindings
-            .iter()
-            .filter_map(|(pod, node)| binder.bind(state, pod, node, stamper));
+        let bindings =
+            self.bindings.iter().filter_map(|(pod, node)| binder.bind(state, pod, node, stamper));
         bindings.flatten().chain(self.others).collect()
     }
 }
@@ -59,10 +57,7 @@ impl Binder {
     ) -> Option<[Write; 2]> {
         let bound = self.bound(pod, node, stamper.at())?;
         let key = pod.key();
-        let message = format!(
-            "Successfully assigned {}/{} to {node}",
-            key.namespace, key.name
-        );
+        let message = format!("Successfully assigned {}/{} to {node}", key.namespace, key.name);
         Some([
             Write::replace(pod, bound),
             event::record(state, &note(pod, "Scheduled", &message), stamper),
@@ -73,12 +68,7 @@ impl Binder {
         if let Some(bound) = self.0.as_ref().and_then(|edit| edit.apply(pod, node)) {
             return Some(bound);
         }
-        let scheduled = Condition {
-            kind: SCHEDULED,
-            status: "True",
-            reason: "",
-            message: "",
-        };
+        let scheduled = Condition { kind: SCHEDULED, status: "True", reason: "", message: "" };
         let edit = BindingEdit::of(pod, |status| {
             condition::set_observed(status, &scheduled, pod.meta().generation, now)
         })?;
@@ -113,33 +103,21 @@ pub(super) fn refuse(
         Some(node) => entry(&mut value, "status").insert(NOMINATED.into(), node.into()),
         None => entry(&mut value, "status").remove(NOMINATED),
     };
-    let unschedulable = Condition {
-        kind: SCHEDULED,
-        status: "False",
-        reason: "Unschedulable",
-        message: why,
-    };
+    let unschedulable =
+        Condition { kind: SCHEDULED, status: "False", reason: "Unschedulable", message: why };
     condition::set_observed(value.status_mut(), &unschedulable, generation, stamper.at());
     if let Some(stored) = condition::find_mut(value.status_mut(), SCHEDULED) {
         stored.set_last_probe_time(stamper.at());
     }
-    let note = Note {
-        severity: Severity::Warning,
-        ..note(pod, "FailedScheduling", why)
-    };
-    vec![
-        Write::replace(pod, whole(pod.kind(), value.into())),
-        event::record(state, &note, stamper),
-    ]
+    let note = Note { severity: Severity::Warning, ..note(pod, "FailedScheduling", why) };
+    vec![Write::replace(pod, whole(pod.kind(), value.into())), event::record(state, &note, stamper)]
 }
 
 /// Whether the status already has this message for this generation, or recently got one that differs only in its numbers.
 fn is_reported(status: &Value, why: &str, generation: i64, now: Millis) -> bool {
     fn words(text: &str) -> Vec<&str> {
-        let mut words: Vec<_> = text
-            .split(|c: char| !c.is_alphabetic())
-            .filter(|word| !word.is_empty())
-            .collect();
+        let mut words: Vec<_> =
+            text.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty()).collect();
         words.sort_unstable();
         words
     }
@@ -165,11 +143,5 @@ pub(super) fn evict(
 }
 
 pub(super) const fn note<'a>(about: &'a Object, reason: &'a str, message: &'a str) -> Note<'a> {
-    Note {
-        about,
-        severity: Severity::Normal,
-        reason,
-        message,
-        source: NAME,
-    }
+    Note { about, severity: Severity::Normal, reason, message, source: NAME }
 }

@@ -36,15 +36,9 @@ impl Change {
     /// # Panics
     /// Never: `apply` always sets at least one of `was` and `now`.
     #[must_use]
-    #[expect(
-        clippy::expect_used,
-        reason = "apply always sets at least one of `was` and `now`"
-    )]
+    #[expect(clippy::expect_used, reason = "apply always sets at least one of `was` and `now`")]
     pub fn object(&self) -> &Object {
-        self.now
-            .as_ref()
-            .or(self.was.as_ref())
-            .expect("a change has an old or a new object")
+        self.now.as_ref().or(self.was.as_ref()).expect("a change has an old or a new object")
     }
 
     /// The key of the changed object.

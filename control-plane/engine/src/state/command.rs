@@ -74,28 +74,19 @@ impl Write {
     /// Creates an object that does not exist yet.
     #[must_use]
     pub const fn create(object: Object) -> Self {
-        Self::Put {
-            expect: Expect::Absent,
-            object,
-        }
+        Self::Put { expect: Expect::Absent, object }
     }
 
     /// Replaces `old`, provided that it has not changed since it was read.
     #[must_use]
     pub fn replace(old: &Object, object: Object) -> Self {
-        Self::Put {
-            expect: Expect::At(old.revision()),
-            object,
-        }
+        Self::Put { expect: Expect::At(old.revision()), object }
     }
 
     /// Removes `old`, provided that it has not changed since it was read.
     #[must_use]
     pub fn remove(old: &Object) -> Self {
-        Self::Delete {
-            expect: Expect::At(old.revision()),
-            key: old.key().clone(),
-        }
+        Self::Delete { expect: Expect::At(old.revision()), key: old.key().clone() }
     }
 
     /// A no-op write that conflicts if `old` has changed. Used as a precondition in a group.
@@ -125,10 +116,7 @@ impl Write {
     fn into_group(self) -> Group {
         match self {
             Self::Group(group) => *group,
-            first @ (Self::Put { .. } | Self::Delete { .. }) => Group {
-                first,
-                rest: Vec::new(),
-            },
+            first @ (Self::Put { .. } | Self::Delete { .. }) => Group { first, rest: Vec::new() },
         }
     }
 
@@ -139,13 +127,7 @@ impl Write {
             Self::Put { object, .. } => 16 + object.body().len(),
             Self::Delete { key, .. } => {
                 let info = key.kind.info();
-                let texts = [
-                    info.group,
-                    info.plural,
-                    info.name,
-                    &key.namespace,
-                    &key.name,
-                ];
+                let texts = [info.group, info.plural, info.name, &key.namespace, &key.name];
                 40 + texts.into_iter().map(str::len).sum::<usize>()
             }
             Self::Group(group) => 8 + group.writes().map(Self::size).sum::<usize>(),

@@ -35,9 +35,7 @@ impl State {
 
     /// The objects of all kinds in a namespace.
     pub fn in_namespace<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Object> {
-        let kinds = self
-            .kinds()
-            .filter(|kind| kind.info().scope == Scope::Namespaced);
+        let kinds = self.kinds().filter(|kind| kind.info().scope == Scope::Namespaced);
         kinds.flat_map(move |kind| self.list(kind, Some(name)))
     }
 

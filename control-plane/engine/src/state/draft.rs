@@ -52,12 +52,7 @@ impl Draft {
         if !namespace.is_empty() {
             value.metadata_mut().set_namespace(namespace);
         }
-        Self {
-            kind,
-            old: None,
-            spec: None,
-            value,
-        }
+        Self { kind, old: None, spec: None, value }
     }
 
     /// The object, as its type.
@@ -122,18 +117,14 @@ impl Draft {
             "controller": true,
             "blockOwnerDeletion": true,
         });
-        self.value
-            .metadata_mut()
-            .push_owner_references(OwnerReference(reference));
+        self.value.metadata_mut().push_owner_references(OwnerReference(reference));
         self
     }
 
     /// Removes all owner references with this UID.
     #[must_use]
     pub fn released_by(mut self, owner: &Uid) -> Self {
-        self.retain("ownerReferences", |entry| {
-            OwnerReference::of(entry).uid() != owner.as_str()
-        });
+        self.retain("ownerReferences", |entry| OwnerReference::of(entry).uid() != owner.as_str());
         self
     }
 
@@ -166,9 +157,7 @@ impl Draft {
             return Some(self.create());
         };
         if self.spec.as_ref() != Some(&self.value["spec"]) && old.meta().generation > 0 {
-            self.value
-                .metadata_mut()
-                .set_generation(old.meta().generation + 1);
+            self.value.metadata_mut().set_generation(old.meta().generation + 1);
         }
         let new = self.object();
         (!new.same_content(&old)).then(|| Write::replace(&old, new))

@@ -25,22 +25,13 @@ impl Fork {
     /// Starts without writes.
     #[must_use]
     pub fn new(base: State) -> Self {
-        Self {
-            state: base.clone(),
-            base,
-            written_bytes: 0,
-            changes: Vec::new(),
-        }
+        Self { state: base.clone(), base, written_bytes: 0, changes: Vec::new() }
     }
 
     /// Applies writes, as the store would.
     pub fn apply(&mut self, writes: Vec<Write>) -> Vec<Outcome> {
         self.written_bytes += writes.iter().map(Write::size).sum::<usize>();
-        let applied = self.state.apply(&Command {
-            term: 0,
-            at: Millis(0),
-            writes,
-        });
+        let applied = self.state.apply(&Command { term: 0, at: Millis(0), writes });
         self.changes.extend(applied.changes);
         applied.outcomes
     }
@@ -48,11 +39,7 @@ impl Fork {
     /// Each written object as it was and as it is, in the order of the first writes.
     pub fn differences(&self) -> impl Iterator<Item = (&Key, Option<&Object>, Option<&Object>)> {
         let mut seen = BTreeSet::new();
-        let keys = self
-            .changes
-            .iter()
-            .map(Change::key)
-            .filter(move |key| seen.insert(*key));
+        let keys = self.changes.iter().map(Change::key).filter(move |key| seen.insert(*key));
         keys.map(|key| (key, self.base.get(key), self.state.get(key)))
     }
 
@@ -63,17 +50,12 @@ impl Fork {
         let namespaces = BTreeSet::from_iter(
             created.map(|(key, ..)| Key::cluster(Kind::Namespace, &key.namespace)),
         );
-        let guards = namespaces
-            .iter()
-            .filter_map(|key| self.base.get(key))
-            .map(Write::unchanged);
-        let writes = self
-            .differences()
-            .filter_map(|(_, was, now)| match (was, now) {
-                (Some(was), Some(now)) => Some(Write::replace(was, now.clone())),
-                (Some(was), None) => Some(Write::remove(was)),
-                (None, now) => now.cloned().map(Write::create),
-            });
+        let guards = namespaces.iter().filter_map(|key| self.base.get(key)).map(Write::unchanged);
+        let writes = self.differences().filter_map(|(_, was, now)| match (was, now) {
+            (Some(was), Some(now)) => Some(Write::replace(was, now.clone())),
+            (Some(was), None) => Some(Write::remove(was)),
+            (None, now) => now.cloned().map(Write::create),
+        });
         guards.chain(writes).reduce(Write::and)
     }
 
@@ -86,13 +68,8 @@ impl Fork {
                 .list(Kind::Service, None)
                 .filter(|other| other.revision() > self.base.revision());
             newer.filter_map(Object::service).any(|other| {
-                own.cluster_ips
-                    .iter()
-                    .any(|ip| other.cluster_ips.contains(ip))
-                    || own
-                        .node_ports
-                        .iter()
-                        .any(|port| other.node_ports.contains(port))
+                own.cluster_ips.iter().any(|ip| other.cluster_ips.contains(ip))
+                    || own.node_ports.iter().any(|port| other.node_ports.contains(port))
             })
         })
     }

@@ -33,12 +33,7 @@ impl History {
     /// Creates a history that starts after revision `start` and holds about `bytes_max` bytes of objects.
     #[must_use]
     pub fn new(start: Revision, bytes_max: usize) -> Self {
-        Self {
-            changes: Vector::new(),
-            forgotten: start,
-            bytes: 0,
-            bytes_max,
-        }
+        Self { changes: Vector::new(), forgotten: start, bytes: 0, bytes_max }
     }
 
     /// Advances the starting revision of an empty history. Does nothing if it has changes.
@@ -87,10 +82,7 @@ impl History {
         revision: Revision,
     ) -> Result<impl Iterator<Item = Change> + use<>, Expired> {
         if revision < self.forgotten {
-            return Err(Expired {
-                asked: revision,
-                oldest: self.forgotten,
-            });
+            return Err(Expired { asked: revision, oldest: self.forgotten });
         }
         let side = |change: &Change| change.revision.cmp(&revision).then(Ordering::Less);
         // The comparison never returns `Equal`, so this is the index of the first newer change.
@@ -117,11 +109,7 @@ mod tests {
         let object = Object::from_value(json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": "a", "namespace": "d"}}))
         .unwrap();
-        Change {
-            revision: Revision(revision),
-            was: None,
-            now: Some(object),
-        }
+        Change { revision: Revision(revision), was: None, now: Some(object) }
     }
 
     #[test]
@@ -137,10 +125,7 @@ mod tests {
         }
         assert_eq!(since(&history, 10), Ok(vec![11, 12, 13]));
         history.push(change(14));
-        let expired = Expired {
-            asked: Revision(10),
-            oldest: Revision(11),
-        };
+        let expired = Expired { asked: Revision(10), oldest: Revision(11) };
         assert_eq!(since(&history, 10), Err(expired));
         assert_eq!(since(&history, 11), Ok(vec![12, 13, 14]));
         assert_eq!(since(&history, 14), Ok(vec![]));

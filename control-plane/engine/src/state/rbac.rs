@@ -62,8 +62,7 @@ impl Policy {
 
     /// All rules that apply to a subject in a namespace.
     pub fn rules(&self, who: Subject<'_>, namespace: &str) -> impl Iterator<Item = &Rule> {
-        self.grants(who, namespace)
-            .flat_map(|grant| self.rules_of(grant))
+        self.grants(who, namespace).flat_map(|grant| self.rules_of(grant))
     }
 
     /// An error message, in Kubernetes' wording, for the first of the subject's bound roles that does not exist.
@@ -71,31 +70,21 @@ impl Policy {
     pub fn missing_role(&self, who: Subject<'_>, namespace: &str) -> Option<String> {
         let mut roles = self.grants(who, namespace).map(|grant| &grant.role);
         let role = roles.find(|role| !self.roles.contains_key(*role))?;
-        Some(format!(
-            "{}.{GROUP} {:?} not found",
-            role.kind.info().singular,
-            role.name
-        ))
+        Some(format!("{}.{GROUP} {:?} not found", role.kind.info().singular, role.name))
     }
 
     fn grants(&self, who: Subject<'_>, namespace: &str) -> impl Iterator<Item = &Grant> {
         let own = self.grants.get(namespace).filter(|_| !namespace.is_empty());
         let scopes = self.grants.get("").into_iter().chain(own);
         scopes.flat_map(move |scope| {
-            let of_groups = who
-                .groups
-                .iter()
-                .filter_map(|group| scope.groups.get(group.as_str()));
+            let of_groups = who.groups.iter().filter_map(|group| scope.groups.get(group.as_str()));
             let of_user = scope.users.get(who.user).into_iter();
             of_user.chain(of_groups).flat_map(|grants| grants.iter())
         })
     }
 
     fn rules_of(&self, grant: &Grant) -> impl Iterator<Item = &Rule> {
-        self.roles
-            .get(&grant.role)
-            .into_iter()
-            .flat_map(|rules| rules.iter())
+        self.roles.get(&grant.role).into_iter().flat_map(|rules| rules.iter())
     }
 
     /// Whether the kind is a role or a binding.
@@ -107,8 +96,7 @@ impl Policy {
     /// Adds a role or a binding.
     pub(crate) fn insert(&mut self, object: &Object) {
         if is_role(object.kind()) {
-            self.roles
-                .insert(object.key().clone(), Rule::all(&object.parse()).into());
+            self.roles.insert(object.key().clone(), Rule::all(&object.parse()).into());
         } else {
             self.change_grants(object, |grants, grant| {
                 if grants.last() != Some(grant) {
@@ -123,9 +111,7 @@ impl Policy {
         if is_role(object.kind()) {
             self.roles.remove(object.key());
         } else {
-            self.change_grants(object, |grants, grant| {
-                grants.retain(|other| other != grant)
-            });
+            self.change_grants(object, |grants, grant| grants.retain(|other| other != grant));
         }
     }
 
@@ -133,10 +119,7 @@ impl Policy {
     fn change_grants(&mut self, binding: &Object, change: fn(&mut Vec<Grant>, &Grant)) {
         let value = binding.parse::<RoleBinding>();
         let namespace = &binding.key().namespace;
-        let grant = Grant {
-            binding: binding.key().clone(),
-            role: role_of(&value, namespace),
-        };
+        let grant = Grant { binding: binding.key().clone(), role: role_of(&value, namespace) };
         let scope = self.grants.entry(Arc::clone(namespace)).or_default();
         for subject in value.subjects() {
             let name = subject.name();

@@ -82,9 +82,7 @@ pub(crate) fn letters(mut number: u64, count: usize) -> String {
     let base = ALPHABET.len() as u64;
     (0..count)
         .map(|_| {
-            let letter = usize::try_from(number % base)
-                .ok()
-                .and_then(|at| ALPHABET.get(at));
+            let letter = usize::try_from(number % base).ok().and_then(|at| ALPHABET.get(at));
             number /= base;
             letter.copied().unwrap_or('b')
         })
@@ -105,11 +103,7 @@ pub struct Stamp {
 impl Stamp {
     /// Takes the next timestamp, UID and suffix from a stamper.
     pub fn draw(stamper: &mut Stamper) -> Self {
-        Self {
-            at: stamper.at(),
-            uid: stamper.uid(),
-            suffix: stamper.suffix(),
-        }
+        Self { at: stamper.at(), uid: stamper.uid(), suffix: stamper.suffix() }
     }
 }
 

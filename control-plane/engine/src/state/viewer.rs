@@ -22,20 +22,13 @@ impl Viewer {
     /// An administrator.
     #[must_use]
     pub fn admin(state: State) -> Self {
-        Self {
-            user: "admin".into(),
-            groups: [MASTERS.to_owned()].into(),
-            state,
-        }
+        Self { user: "admin".into(), groups: [MASTERS.to_owned()].into(), state }
     }
 
     /// Whether the user may do this in the namespace; an empty namespace means all of them.
     #[must_use]
     pub fn allows(&self, namespace: &str, action: &Action<'_>) -> bool {
-        let who = Subject {
-            user: &self.user,
-            groups: &self.groups,
-        };
+        let who = Subject { user: &self.user, groups: &self.groups };
         self.groups.iter().any(|group| group == MASTERS)
             || self.state.policy().allows(who, namespace, action).is_some()
     }
@@ -49,14 +42,8 @@ impl Viewer {
     /// Whether the user may use a verb on an object or its subresource. An empty name stands for all objects.
     #[must_use]
     pub fn may(&self, verb: &str, key: &Key, subresource: &str) -> bool {
-        let (info, name) = (
-            key.kind.info(),
-            Some(&*key.name).filter(|name| !name.is_empty()),
-        );
-        let action = Action {
-            subresource,
-            ..Action::new(verb, info.group, info.plural, name)
-        };
+        let (info, name) = (key.kind.info(), Some(&*key.name).filter(|name| !name.is_empty()));
+        let action = Action { subresource, ..Action::new(verb, info.group, info.plural, name) };
         self.allows(namespace_of(key), &action)
     }
 
@@ -77,10 +64,7 @@ impl Viewer {
     #[must_use]
     pub fn past_begins(&self, key: &Key) -> Millis {
         let info = key.kind.info();
-        self.right_begins(
-            namespace_of(key),
-            &Action::new("list", info.group, info.plural, None),
-        )
+        self.right_begins(namespace_of(key), &Action::new("list", info.group, info.plural, None))
     }
 
     /// Like [`Viewer::past_begins`], for any action that the user may take in a namespace.
@@ -96,9 +80,5 @@ impl Viewer {
 
 /// The namespace whose RoleBindings apply to an object.
 fn namespace_of(key: &Key) -> &str {
-    if key.kind == Kind::Namespace {
-        &key.name
-    } else {
-        &key.namespace
-    }
+    if key.kind == Kind::Namespace { &key.name } else { &key.namespace }
 }

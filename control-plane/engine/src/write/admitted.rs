@@ -21,11 +21,7 @@ pub struct Decision {
 
 impl Decision {
     pub(super) const fn unchanged(object: Object) -> Self {
-        Self {
-            object,
-            removes: false,
-            write: None,
-        }
+        Self { object, removes: false, write: None }
     }
 }
 
@@ -45,11 +41,7 @@ enum Pending<'a> {
 
 impl<'a> Admitted<'a> {
     pub(super) fn create(request: &Request<'_>, new: Object, guard: Option<Write>) -> Step<'a> {
-        Self::step(
-            request,
-            allocates(request, &new),
-            Pending::Create(new, guard),
-        )
+        Self::step(request, allocates(request, &new), Pending::Create(new, guard))
     }
 
     pub(super) fn update(request: &Request<'_>, old: &'a Object, new: Object) -> Step<'a> {
@@ -66,11 +58,7 @@ impl<'a> Admitted<'a> {
     }
 
     fn step(request: &Request<'_>, allocates: bool, pending: Pending<'a>) -> Step<'a> {
-        Step::Admitted(Self {
-            pending,
-            allocates,
-            dry_run: request.dry_run,
-        })
+        Step::Admitted(Self { pending, allocates, dry_run: request.dry_run })
     }
 
     /// The object after the request, or its last state if it is removed.
@@ -119,14 +107,8 @@ impl<'a> Admitted<'a> {
             Pending::Decided(decision) => decision,
             Pending::Create(new, guard) => {
                 let (object, quotas) = allocate(state, None, new)?;
-                let write = guard
-                    .into_iter()
-                    .fold(Write::create(object.clone()), Write::and);
-                Decision {
-                    object,
-                    removes: false,
-                    write: Some(charge(quotas, write)),
-                }
+                let write = guard.into_iter().fold(Write::create(object.clone()), Write::and);
+                Decision { object, removes: false, write: Some(charge(quotas, write)) }
             }
             Pending::Update(old, new) => {
                 let (new, quotas) = allocate(state, Some(old), new)?;
@@ -139,11 +121,7 @@ impl<'a> Admitted<'a> {
                 } else {
                     charge(quotas, Write::replace(old, new.clone()))
                 };
-                Decision {
-                    object: new.with_revision(old.revision()),
-                    removes,
-                    write: Some(write),
-                }
+                Decision { object: new.with_revision(old.revision()), removes, write: Some(write) }
             }
         };
         decision.write.take_if(|_| self.dry_run);

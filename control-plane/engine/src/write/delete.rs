@@ -25,9 +25,7 @@ pub(super) fn delete<'a>(
         }
     })?;
     let options = DeleteOptions {
-        propagation: options
-            .propagation
-            .or_else(|| default_propagation(request, old)),
+        propagation: options.propagation.or_else(|| default_propagation(request, old)),
         ..options.clone()
     };
     let deletion = admit::delete(old, &options, &request.admission())?;
@@ -48,10 +46,7 @@ pub(super) fn delete<'a>(
 fn default_propagation(request: &Request<'_>, old: &Object) -> Option<Propagation> {
     let meta = old.meta();
     let is_decided = meta.deletion.is_some()
-        || meta
-            .finalizers
-            .iter()
-            .any(|name| &**name == "foregroundDeletion");
+        || meta.finalizers.iter().any(|name| &**name == "foregroundDeletion");
     if is_decided || !matches!(old.kind(), Kind::Job | Kind::ReplicationController) {
         return None;
     }
@@ -78,21 +73,14 @@ fn decide(request: &Request<'_>, old: &Object, deletion: Deletion) -> Result<Dec
             Refusal::LastCopy(_) => Status::failure(Reason::TooManyRequests, why.to_string()),
         })?;
     }
-    Ok(Decision {
-        object,
-        removes,
-        write: Some(write),
-    })
+    Ok(Decision { object, removes, write: Some(write) })
 }
 
 fn over_budget(why: &Exhausted) -> Status {
     let message = "Cannot evict pod as it would violate the pod's disruption budget.";
     let mut status = Status::failure(Reason::TooManyRequests, message);
-    let cause = Cause {
-        reason: "DisruptionBudget".into(),
-        message: why.to_string(),
-        field: String::new(),
-    };
+    let cause =
+        Cause { reason: "DisruptionBudget".into(), message: why.to_string(), field: String::new() };
     status.details.get_or_insert_default().causes.push(cause);
     status
 }

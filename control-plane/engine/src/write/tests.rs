@@ -4,10 +4,7 @@ use skiff_api::Kind;
 use super::*;
 use crate::controllers::world::World;
 
-const USER: Subject<'static> = Subject {
-    user: "u",
-    groups: &[],
-};
+const USER: Subject<'static> = Subject { user: "u", groups: &[] };
 
 /// A user without any rights.
 struct Unprivileged;
@@ -45,9 +42,7 @@ fn object(kind: Kind, name: &str, mut fields: Value) -> Value {
 fn services_get_distinct_addresses_until_the_quota_is_used_up() {
     let mut world = World::new(1);
     let quota = json!({"spec": {"hard": {"services": "2"}}});
-    world
-        .create(Kind::ResourceQuota, object(Kind::ResourceQuota, "q", quota))
-        .unwrap();
+    world.create(Kind::ResourceQuota, object(Kind::ResourceQuota, "q", quota)).unwrap();
     let spec = json!({"spec": {"ports": [{"port": 80}]}});
     let [a, b, c] = ["a", "b", "c"]
         .map(|name| world.create(Kind::Service, object(Kind::Service, name, spec.clone())));
@@ -64,9 +59,7 @@ fn a_user_cannot_grant_rights_that_they_lack() {
     let rules = json!({"rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]}]});
     let create = |requester| {
         let role = Operation::Create("d", object(Kind::Role, "r", rules.clone()));
-        begin(&request(&world, &of, requester), role)
-            .err()
-            .map(|status| status.code)
+        begin(&request(&world, &of, requester), role).err().map(|status| status.code)
     };
     assert_eq!((create(&Unprivileged), create(&USER)), (Some(403), None));
 }
@@ -77,18 +70,10 @@ fn webhooks_are_steps_for_the_caller_and_are_never_skipped() {
     let rule = json!({"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["configmaps"], "scope": "*"});
     let hook = json!({"name": "a.b.c", "rules": [rule], "sideEffects": "None", "admissionReviewVersions": ["v1"],
         "clientConfig": {"url": "https://127.0.0.1:1/"}});
-    world.put(object(
-        Kind::MutatingWebhookConfiguration,
-        "m",
-        json!({"webhooks": [hook]}),
-    ));
+    world.put(object(Kind::MutatingWebhookConfiguration, "m", json!({"webhooks": [hook]})));
     let request = request(&world, &of, &USER);
     let start = || {
-        begin(
-            &request,
-            Operation::Create("d", object(Kind::ConfigMap, "c", json!({}))),
-        )
-        .unwrap()
+        begin(&request, Operation::Create("d", object(Kind::ConfigMap, "c", json!({})))).unwrap()
     };
     assert!(start().without_webhooks().is_err());
 
@@ -98,33 +83,16 @@ fn webhooks_are_steps_for_the_caller_and_are_never_skipped() {
         call.new["data"] = json!({"by": format!("{:?}", call.phase)});
         step = call.resume(Vec::new()).unwrap();
     }
-    assert_eq!(
-        seen,
-        [
-            (Phase::Mutate, Value::Null),
-            (Phase::Validate, "Mutate".into())
-        ]
-    );
-    let decision = step
-        .without_webhooks()
-        .unwrap()
-        .finish(&world.state)
-        .unwrap();
+    assert_eq!(seen, [(Phase::Mutate, Value::Null), (Phase::Validate, "Mutate".into())]);
+    let decision = step.without_webhooks().unwrap().finish(&world.state).unwrap();
     assert_eq!(decision.object.to_value()["data"]["by"], "Mutate");
-    assert_eq!(
-        decision.write.unwrap().parts().count(),
-        2,
-        "the namespace is guarded"
-    );
+    assert_eq!(decision.write.unwrap().parts().count(), 2, "the namespace is guarded");
 }
 
 #[test]
 fn a_policy_may_use_only_parameters_that_its_author_can_read() {
     let world = World::new(1);
-    for kind in [
-        Kind::MutatingAdmissionPolicyBinding,
-        Kind::ValidatingAdmissionPolicyBinding,
-    ] {
+    for kind in [Kind::MutatingAdmissionPolicyBinding, Kind::ValidatingAdmissionPolicyBinding] {
         let of = kind.into();
         let request = request(&world, &of, &Unprivileged);
         let refusal = |params: Value| {
@@ -134,9 +102,6 @@ fn a_policy_may_use_only_parameters_that_its_author_can_read() {
             begin(&request, create).err().map(|status| status.code)
         };
         assert_eq!(refusal(Value::Null), None);
-        assert_eq!(
-            refusal(json!({"name": "s", "parameterNotFoundAction": "Deny"})),
-            Some(403)
-        );
+        assert_eq!(refusal(json!({"name": "s", "parameterNotFoundAction": "Deny"})), Some(403));
     }
 }

@@ -49,9 +49,7 @@ impl<'a> WebhookCall<'a> {
     /// # Errors
     /// The refusal of a later step.
     pub fn resume(mut self, warnings: Vec<String>) -> Result<Step<'a>, Status> {
-        let Request {
-            state, requester, ..
-        } = self.request;
+        let Request { state, requester, .. } = self.request;
         requester.warn(warnings);
         let user = || requester.user_info();
         self.attempt.reinvoke_policies(
@@ -143,14 +141,11 @@ impl<'a> Reviewed<'a> {
         mut new: Value,
         next: impl FnOnce(Value) -> Result<Step<'a>, Status> + Send + 'a,
     ) -> Result<Step<'a>, Status> {
-        let Request {
-            state, requester, ..
-        } = *self.request;
+        let Request { state, requester, .. } = *self.request;
         let reinvocation = match phase {
             Phase::Mutate => {
                 let user = || requester.user_info();
-                self.attempt
-                    .mutate_by_policies(state, user, &old, &mut new)?
+                self.attempt.mutate_by_policies(state, user, &old, &mut new)?
             }
             Phase::Validate | Phase::Both => {
                 apply_policies(state, requester, &self.attempt, &old, &new)?;
@@ -166,11 +161,7 @@ impl<'a> Reviewed<'a> {
             reinvocation,
             next: Box::new(next),
         };
-        if self.has_webhooks {
-            Ok(Step::Webhooks(Box::new(call)))
-        } else {
-            call.resume(Vec::new())
-        }
+        if self.has_webhooks { Ok(Step::Webhooks(Box::new(call))) } else { call.resume(Vec::new()) }
     }
 
     /// Whether the rules of a mutating webhook or policy match.

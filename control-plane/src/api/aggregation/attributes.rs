@@ -24,16 +24,9 @@ impl Attributes {
         // Go decodes a path before it splits it.
         let path =
             percent_decode(uri.path()).ok_or_else(|| bad_request("the path is not valid UTF-8"))?;
-        let parts: Vec<&str> = path
-            .strip_suffix('/')
-            .unwrap_or(&path)
-            .split('/')
-            .skip(4)
-            .collect();
+        let parts: Vec<&str> = path.strip_suffix('/').unwrap_or(&path).split('/').skip(4).collect();
         if parts.iter().any(|part| matches!(*part, "" | "." | "..")) {
-            return Err(bad_request(
-                "the path may not have an empty segment, '.' or '..'",
-            ));
+            return Err(bad_request("the path may not have an empty segment, '.' or '..'"));
         }
         let (verb, parts) = match (method.as_str(), parts.as_slice()) {
             ("GET" | "HEAD", []) => return Ok(Self::default()),
@@ -57,16 +50,12 @@ impl Attributes {
         let query = Query::parse(uri.query())?;
         // Go ignores a parameter that contains a semicolon.
         if uri.query().is_some_and(|text| text.contains(';')) {
-            return Err(bad_request(
-                "a semicolon in the query must be percent-encoded",
-            ));
+            return Err(bad_request("a semicolon in the query must be percent-encoded"));
         }
-        let selected = query
-            .get("fieldSelector")
-            .and_then(|all| all.strip_prefix("metadata.name="));
-        let selected = selected
-            .filter(|name| !name.contains([',', '=', '%', '\\']))
-            .map(str::to_owned);
+        let selected =
+            query.get("fieldSelector").and_then(|all| all.strip_prefix("metadata.name="));
+        let selected =
+            selected.filter(|name| !name.contains([',', '=', '%', '\\'])).map(str::to_owned);
         let (verb, name) = match (verb, part(1)) {
             ("get", None) if query.flag("watch") => ("watch", selected),
             ("get", None) => ("list", selected),
@@ -101,30 +90,14 @@ mod tests {
             ("GET", "/", "||||"),
             ("POST", "", "405"),
             ("GET", "/cows", "list||cows||"),
-            (
-                "GET",
-                "/cows?watch=1&fieldSelector=metadata.name%3Da",
-                "watch||cows|a|",
-            ),
-            (
-                "GET",
-                "/cows?fieldSelector=metadata.name%3Da,b%3D%zz",
-                "list||cows||",
-            ),
+            ("GET", "/cows?watch=1&fieldSelector=metadata.name%3Da", "watch||cows|a|"),
+            ("GET", "/cows?fieldSelector=metadata.name%3Da,b%3D%zz", "list||cows||"),
             ("GET", "/cows?watch=0;&watch=1", "400"),
             ("GET", "/watch/namespaces/d/cows", "watch|d|cows||"),
             ("DELETE", "/watch/cows", "405"),
             ("GET", "/namespaces/d/pods/*/jobs", "get|d|pods|*|jobs"),
-            (
-                "PUT",
-                "/namespaces/d/cows/a%2Fstatus",
-                "update|d|cows|a|status",
-            ),
-            (
-                "PATCH",
-                "/namespaces/d/status",
-                "patch|d|namespaces|d|status",
-            ),
+            ("PUT", "/namespaces/d/cows/a%2Fstatus", "update|d|cows|a|status"),
+            ("PATCH", "/namespaces/d/status", "patch|d|namespaces|d|status"),
             ("DELETE", "/namespaces/d/cows", "deletecollection|d|cows||"),
             ("GET", "/namespaces/d/cows/%2e%2e/pigs", "400"),
             ("GET", "//cows", "400"),

@@ -36,11 +36,8 @@ const MESSAGE_CHARACTERS_MAX: usize = 300;
 
 /// Percent-encodes a path segment, a query value or a part of a header name.
 pub(crate) fn escape(text: &str) -> PercentEncode<'_> {
-    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-        .remove(b'-')
-        .remove(b'.')
-        .remove(b'_')
-        .remove(b'*');
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'*');
     utf8_percent_encode(text, ESCAPED)
 }
 
@@ -69,19 +66,9 @@ impl Client {
         let backends = backends(&self.store.state(), &api.service, api.port)?;
         let host = format!("{}.{}.svc", api.service.name, api.service.namespace);
         set_identity(request.headers_mut(), user)?;
-        request
-            .headers_mut()
-            .insert(HOST, format!("{host}:{}", api.port).try_into()?);
-        let tls = Arc::new(front_proxy_tls(
-            self.authorities.serving(),
-            api.ca_bundle.as_deref(),
-        )?);
-        let dialer = Dialer {
-            nodes: &self.nodes,
-            caller,
-            tls,
-            host: &host,
-        };
+        request.headers_mut().insert(HOST, format!("{host}:{}", api.port).try_into()?);
+        let tls = Arc::new(front_proxy_tls(self.authorities.serving(), api.ca_bundle.as_deref())?);
+        let dialer = Dialer { nodes: &self.nodes, caller, tls, host: &host };
         let (_, stream) = Box::pin(dialer.any(backends, CONNECT_TIMEOUT)).await?;
         let mut sender = dial::http1(stream).await?;
         Ok(sender.send_request(request).await?)
@@ -89,8 +76,7 @@ impl Client {
 
     /// Reads an API's `APIResourceList`, whether or not it is known to be available.
     pub(crate) async fn discover(&self, api: &ExtensionApi) -> Result<Value, String> {
-        self.within(DISCOVERY_TIMEOUT, api, &aggregator(), Method::GET, "")
-            .await
+        self.within(DISCOVERY_TIMEOUT, api, &aggregator(), Method::GET, "").await
     }
 
     /// Sends a request without a body to a path below the API's version, and reads the response.
@@ -114,24 +100,17 @@ impl Client {
     ) -> Result<Value, String> {
         let exchange =
             tokio::time::timeout(timeout, Box::pin(self.exchange(api, user, method, path)));
-        let response = exchange
-            .await
-            .map_err(|_| DEADLINE_EXCEEDED)?
-            .map_err(|err| err.to_string())?;
+        let response =
+            exchange.await.map_err(|_| DEADLINE_EXCEEDED)?.map_err(|err| err.to_string())?;
         let value = serde_json::from_slice::<Value>(response.body());
         if response.status().is_success() {
             return value.map_err(|err| format!("the response is not JSON: {err}"));
         }
         let status = value.unwrap_or_default();
-        let message = text(&status, "/message")
-            .chars()
-            .filter(|one| !one.is_control());
+        let message = text(&status, "/message").chars().filter(|one| !one.is_control());
         let message: String = message.take(MESSAGE_CHARACTERS_MAX).collect();
         let colon = if message.is_empty() { "" } else { ": " };
-        Err(format!(
-            "the server returned {}{colon}{message}",
-            response.status()
-        ))
+        Err(format!("the server returned {}{colon}{message}", response.status()))
     }
 
     async fn exchange(
@@ -146,10 +125,7 @@ impl Client {
             .uri(api.path() + path)
             .header(ACCEPT, "application/json")
             .body(Body::empty())?;
-        let (head, body) = self
-            .send(api, Caller::Server, user, request)
-            .await?
-            .into_parts();
+        let (head, body) = self.send(api, Caller::Server, user, request).await?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
         Ok(Response::from_parts(head, body.to_bytes()))
     }
@@ -168,10 +144,8 @@ fn set_identity(headers: &mut HeaderMap, user: &Value) -> Result<(), Failed> {
         if value.trim() != value {
             return Err(format!("cannot send {value:?} in the header {name}").into());
         }
-        headers.try_append(
-            HeaderName::try_from(name)?,
-            HeaderValue::from_bytes(value.as_bytes())?,
-        )?;
+        headers
+            .try_append(HeaderName::try_from(name)?, HeaderValue::from_bytes(value.as_bytes())?)?;
         Ok(())
     };
     add("x-remote-user", text(user, "/username"))?;
@@ -181,11 +155,7 @@ fn set_identity(headers: &mut HeaderMap, user: &Value) -> Result<(), Failed> {
     texts(user, "/groups").try_for_each(|group| add("x-remote-group", group))?;
     for (key, values) in entries(user, "/extra") {
         let name = format!("x-remote-extra-{}", escape(key));
-        let mut values = values
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str);
+        let mut values = values.as_array().into_iter().flatten().filter_map(Value::as_str);
         values.try_for_each(|value| add(&name, value))?;
     }
     Ok(())

@@ -29,14 +29,10 @@ pub(in crate::api) struct Cache(tokio::sync::Mutex<BTreeMap<Revision, (Instant, 
 impl Cache {
     /// Concurrent callers share one request to each API.
     pub(in crate::api) async fn get(&self, client: &Client, state: &State) -> Discovered {
-        let apis: Vec<_> = ExtensionApi::all(state)
-            .filter(|api| api.failure.is_none())
-            .collect();
+        let apis: Vec<_> = ExtensionApi::all(state).filter(|api| api.failure.is_none()).collect();
         let mut known = self.0.lock().await;
         known.retain(|_, (at, _)| at.elapsed() < CACHE_TTL);
-        let missing = apis
-            .iter()
-            .filter(|api| !known.contains_key(&api.object.revision()));
+        let missing = apis.iter().filter(|api| !known.contains_key(&api.object.revision()));
         let requests: Vec<_> = missing
             .map(|api| async move {
                 let list = tokio::time::timeout(WAIT_MAX, client.discover(api)).await;
@@ -51,10 +47,7 @@ impl Cache {
         known.extend(fetched);
         let found = apis.into_iter().filter_map(|api| {
             let (_, json) = known.get(&api.object.revision())?;
-            Some((
-                (api.group, api.version),
-                serde_json::from_str(json.as_ref()?).ok()?,
-            ))
+            Some(((api.group, api.version), serde_json::from_str(json.as_ref()?).ok()?))
         });
         found.collect()
     }
@@ -66,19 +59,13 @@ fn aggregate(group: &str, version: &str, list: &Value) -> Value {
     let mut resources = Map::new();
     for one in items(list, "/resources") {
         let or = |pointer, default| {
-            Some(text(one, pointer))
-                .filter(|own| !own.is_empty())
-                .unwrap_or(default)
+            Some(text(one, pointer)).filter(|own| !own.is_empty()).unwrap_or(default)
         };
         let kind = json!({"group": or("/group", group), "version": or("/version", version), "kind": text(one, "/kind")});
         let words = |pointer| texts(one, pointer).collect::<Value>();
         let name = text(one, "/name");
         let (name, part) = name.split_once('/').unwrap_or((name, ""));
-        let scope = if flag(one, "/namespaced") {
-            "Namespaced"
-        } else {
-            "Cluster"
-        };
+        let scope = if flag(one, "/namespaced") { "Namespaced" } else { "Cluster" };
         // Metrics adapters list subresources without their parent, which then has an empty kind.
         let resource = resources.entry(name).or_insert_with(|| {
             json!({"resource": name, "scope": scope, "singularResource": "", "verbs": [], "subresources": [],

@@ -30,11 +30,7 @@ impl BodyBudget {
         }
         *taken.entry(user.to_owned()).or_default() += bytes;
         *total += bytes;
-        Some(BodyReservation {
-            budget: budget.clone(),
-            user: user.to_owned(),
-            bytes,
-        })
+        Some(BodyReservation { budget: budget.clone(), user: user.to_owned(), bytes })
     }
 
     fn release(&self, user: &str, bytes: usize) {

@@ -107,11 +107,7 @@ impl Ledger {
         if !is_watch && bucket.open >= REQUESTS_MAX {
             return Err(Rejection::Requests);
         }
-        let tolerated = if is_contended {
-            Duration::ZERO
-        } else {
-            DELAY_TOLERATED
-        };
+        let tolerated = if is_contended { Duration::ZERO } else { DELAY_TOLERATED };
         if bucket.open >= QUEUE_MAX && bucket.delay(rate, now) > tolerated {
             return Err(Rejection::Share);
         }
@@ -216,21 +212,14 @@ mod tests {
     use super::*;
 
     fn flow(user: &str, class: Class) -> Flow {
-        Flow {
-            class,
-            user: user.into(),
-            is_node: user == "node",
-        }
+        Flow { class, user: user.into(), is_node: user == "node" }
     }
 
     /// Runs `loops` request loops of one user for a minute on two cores, beside a flow with ten requests a second.
     /// Returns the cores that the loops used in the last half, and whether any was rejected.
     fn flood(share: f64, loops: usize, cost_millis: u64, beside: &Flow) -> (f64, bool) {
         let (start, cost) = (Instant::now(), Duration::from_millis(cost_millis));
-        let (mut ledger, own) = (
-            Ledger::new(2.0, share, start),
-            flow("flood", Class::Requests),
-        );
+        let (mut ledger, own) = (Ledger::new(2.0, share, start), flow("flood", Class::Requests));
         let (mut due, mut used, mut rejected) =
             (vec![(start, false); loops], Duration::ZERO, false);
         for tick in 0..60_000 {
@@ -257,43 +246,11 @@ mod tests {
         use Class::{Leases, Requests, Watches};
         let cases = [
             ("beside a user", 0.05, 64, 2, ("ann", Requests), 0.1, true),
-            (
-                "one request at a time",
-                0.05,
-                1,
-                50,
-                ("ann", Requests),
-                0.1,
-                false,
-            ),
+            ("one request at a time", 0.05, 1, 50, ("ann", Requests), 0.1, false),
             ("beside a node", 0.05, 64, 2, ("node", Requests), 1.0, false),
-            (
-                "beside a leader election",
-                0.05,
-                64,
-                2,
-                ("ann", Leases),
-                1.0,
-                false,
-            ),
-            (
-                "expensive, beside its own watches",
-                0.05,
-                64,
-                50,
-                ("flood", Watches),
-                1.0,
-                true,
-            ),
-            (
-                "with the whole server as its share",
-                1.0,
-                64,
-                2,
-                ("ann", Requests),
-                2.0,
-                false,
-            ),
+            ("beside a leader election", 0.05, 64, 2, ("ann", Leases), 1.0, false),
+            ("expensive, beside its own watches", 0.05, 64, 50, ("flood", Watches), 1.0, true),
+            ("with the whole server as its share", 1.0, 64, 2, ("ann", Requests), 2.0, false),
         ];
         for (name, share, loops, cost, (user, class), expected, is_rejected) in cases {
             let (cores, rejected) = flood(share, loops, cost, &flow(user, class));

@@ -49,17 +49,11 @@ struct HttpLimits {
 
 /// Limits for clients with a certificate. kubectl and agents make a few concurrent requests, load generators a few
 /// hundred.
-const AUTHENTICATED_LIMITS: HttpLimits = HttpLimits {
-    streams: 1024,
-    window: 1 << 20,
-    buffer: 400 << 10,
-};
+const AUTHENTICATED_LIMITS: HttpLimits =
+    HttpLimits { streams: 1024, window: 1 << 20, buffer: 400 << 10 };
 /// Limits for clients without a certificate: enough for health checks, joining and bearer tokens.
-const ANONYMOUS_LIMITS: HttpLimits = HttpLimits {
-    streams: 128,
-    window: 64 << 10,
-    buffer: HEAD_MAX,
-};
+const ANONYMOUS_LIMITS: HttpLimits =
+    HttpLimits { streams: 128, window: 64 << 10, buffer: HEAD_MAX };
 
 /// The tasks that serve a connection after it was upgraded from HTTP to another protocol. Attached to each request as
 /// an extension.
@@ -101,11 +95,7 @@ pub(super) async fn serve(
     stop: CancellationToken,
 ) -> io::Result<()> {
     let is_known = shown.is_some_and(|shown| !shown.has_expired());
-    let builder = builder(if is_known {
-        &AUTHENTICATED_LIMITS
-    } else {
-        &ANONYMOUS_LIMITS
-    });
+    let builder = builder(if is_known { &AUTHENTICATED_LIMITS } else { &ANONYMOUS_LIMITS });
     let upgrades = UpgradeTasks::default();
     let _over_with_this_call = upgrades.over.clone().drop_guard();
     let mut about = client_extensions(shown, &stream);
@@ -122,10 +112,7 @@ pub(super) async fn serve(
             if response.extensions().get::<TokenAuthenticated>().is_some() {
                 under_way.mark_authenticated();
             }
-            Ok::<_, Infallible>(response.map(|body| TrackedBody {
-                body,
-                _under_way: under_way,
-            }))
+            Ok::<_, Infallible>(response.map(|body| TrackedBody { body, _under_way: under_way }))
         }
     });
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
@@ -242,11 +229,7 @@ fn client_extensions(
 /// connections.
 fn builder(limits: &HttpLimits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder
-        .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(None)
-        .max_buf_size(limits.buffer);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(None).max_buf_size(limits.buffer);
     builder
         .http2()
         .timer(TokioTimer::new())

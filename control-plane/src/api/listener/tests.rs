@@ -27,10 +27,7 @@ struct Port {
 impl Port {
     fn open() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let names = ServerNames {
-            dns: vec!["localhost".into()],
-            ips: vec![],
-        };
+        let names = ServerNames { dns: vec!["localhost".into()], ips: vec![] };
         let pki = Pki::open(dir.path(), &names).unwrap();
         let known = peers::tls_config(&pki).unwrap();
         let mut roots = RootCertStore::empty();
@@ -101,30 +98,18 @@ async fn idle_connections_do_not_block_new_clients() {
     assert!(ask(&mut known).await.unwrap().contains(" 200 "));
     let first = idle.first_mut().unwrap();
     let closed = first.read(&mut [0; 1]).await;
-    assert!(
-        matches!(closed, Ok(0) | Err(_)),
-        "the first one had to go: {closed:?}"
-    );
+    assert!(matches!(closed, Ok(0) | Err(_)), "the first one had to go: {closed:?}");
 }
 
 #[test]
 fn authenticated_clients_get_most_connection_slots() {
     let cases = [
-        (
-            usize::MAX,
-            (ANONYMOUS_CONNECTIONS_MAX, AUTHENTICATED_CONNECTIONS_MAX),
-        ),
-        (
-            9700,
-            (ANONYMOUS_CONNECTIONS_MAX, 9700 - ANONYMOUS_CONNECTIONS_MAX),
-        ),
+        (usize::MAX, (ANONYMOUS_CONNECTIONS_MAX, AUTHENTICATED_CONNECTIONS_MAX)),
+        (9700, (ANONYMOUS_CONNECTIONS_MAX, 9700 - ANONYMOUS_CONNECTIONS_MAX)),
         (250, (62, 188)),
     ];
     for (descriptors, (strangers, known)) in cases {
-        let expected = Limits {
-            unauthenticated: strangers,
-            authenticated: known,
-        };
+        let expected = Limits { unauthenticated: strangers, authenticated: known };
         assert_eq!(limits(descriptors), expected, "{descriptors}");
     }
 }

@@ -35,11 +35,7 @@ struct CachedConfig {
 pub fn tls_config(pki: &Pki) -> Result<Tls, TlsError> {
     let (authorities, shown) = (pki.watch_authorities(), pki.current());
     let cached = build_config(authorities.borrow().clone(), &shown)?;
-    Ok(Tls {
-        authorities,
-        shown,
-        cached: Mutex::new(cached),
-    })
+    Ok(Tls { authorities, shown, cached: Mutex::new(cached) })
 }
 
 fn build_config(
@@ -57,9 +53,8 @@ fn build_config(
         .map_err(TlsError::Certificate)?
         .with_client_cert_verifier(Arc::new(AllowExpired(verifier)))
         .with_cert_resolver(shown.clone());
-    config.alpn_protocols = [peers::ALPN, nodes::ALPN, b"h2", b"http/1.1"]
-        .map(<[u8]>::to_vec)
-        .to_vec();
+    config.alpn_protocols =
+        [peers::ALPN, nodes::ALPN, b"h2", b"http/1.1"].map(<[u8]>::to_vec).to_vec();
     let config = Arc::new(config);
     Ok(CachedConfig { of, config })
 }

@@ -7,18 +7,13 @@ use skiff_api::json::{at, entries, flag, text, texts};
 /// The schema as written, without defaults, `nullable`, `allOf`, `anyOf`, `oneOf` and `not`.
 pub(super) fn to_v2(schema: &Value) -> Value {
     let kept = entries(schema, "").filter(|(keyword, value)| is_copied(keyword, value));
-    let mut result: Map<_, _> = kept
-        .map(|(keyword, value)| (keyword.to_owned(), value.clone()))
-        .collect();
+    let mut result: Map<_, _> =
+        kept.map(|(keyword, value)| (keyword.to_owned(), value.clone())).collect();
     let is_nullable = flag(schema, "/nullable");
     // kubectl rejects null wherever there is a type, and unknown fields wherever there are properties.
     let is_open = is_nullable || flag(schema, "/x-kubernetes-preserve-unknown-fields");
     if !is_open {
-        result.extend(
-            schema
-                .get("items")
-                .map(|items| ("items".into(), to_v2(items))),
-        );
+        result.extend(schema.get("items").map(|items| ("items".into(), to_v2(items))));
         result.extend(properties(schema).map(|all| ("properties".into(), all)));
     }
     let has_type = match text(schema, "/type") {
@@ -44,15 +39,10 @@ pub(super) fn to_v2(schema: &Value) -> Value {
 
 fn properties(schema: &Value) -> Option<Value> {
     let fields = entries(schema.get("properties")?, "");
-    let mut fields: Map<_, _> = fields
-        .map(|(name, field)| (name.to_owned(), to_v2(field)))
-        .collect();
+    let mut fields: Map<_, _> =
+        fields.map(|(name, field)| (name.to_owned(), to_v2(field))).collect();
     if flag(schema, "/x-kubernetes-embedded-resource") {
-        for (name, of) in [
-            ("apiVersion", "string"),
-            ("kind", "string"),
-            ("metadata", "object"),
-        ] {
+        for (name, of) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {
             fields.insert(name.into(), json!({"type": of}));
         }
     }
@@ -88,14 +78,8 @@ mod tests {
         let open = "x-kubernetes-preserve-unknown-fields";
         for (written, published) in [
             (plain.clone(), plain),
-            (
-                json!({"type": "object", open: true, "properties": {"a": {}}}),
-                json!({open: true}),
-            ),
-            (
-                json!({"type": "array", open: true, "items": {}}),
-                json!({open: true}),
-            ),
+            (json!({"type": "object", open: true, "properties": {"a": {}}}), json!({open: true})),
+            (json!({"type": "array", open: true, "items": {}}), json!({open: true})),
             (
                 json!({"type": "string", "default": "a", "oneOf": [{}], "maxLength": "3"}),
                 json!({"type": "string"}),

@@ -47,11 +47,7 @@ fn described(
     descriptions: Descriptions<'_>,
     kinds: impl Iterator<Item = Resource>,
 ) -> Map<String, Value> {
-    let mut types = Types {
-        edition,
-        descriptions,
-        found: Map::new(),
-    };
+    let mut types = Types { edition, descriptions, found: Map::new() };
     for of in kinds {
         let info = of.kind().info();
         let name = match (of.custom(), of.schema().node()) {
@@ -161,9 +157,7 @@ impl Types<'_> {
         }
         let common = Kind::ConfigMap.schema();
         for name in ["apiVersion", "kind", "metadata"] {
-            let described = common
-                .field(name)
-                .map(|(field, _)| self.field(field, common));
+            let described = common.field(name).map(|(field, _)| self.field(field, common));
             let fields = whole.as_object_mut().map(|whole| {
                 let fields = whole.entry("properties").or_insert_with(|| json!({}));
                 fields.as_object_mut()
@@ -231,11 +225,7 @@ impl Types<'_> {
 
 /// The name of an object type; empty for other types.
 fn type_name(of: Type<'_>) -> &str {
-    if let Node::Object(object) = of.node() {
-        &object.name
-    } else {
-        ""
-    }
+    if let Node::Object(object) = of.node() { &object.name } else { "" }
 }
 
 /// Adds an `x-kubernetes-…` extension to a schema.
@@ -272,12 +262,9 @@ mod tests {
         for kind in types.values().filter(is_kind) {
             assert!(kind["description"].is_string(), "{kind}");
         }
-        let fields = types
-            .values()
-            .filter_map(|one| one["properties"].as_object());
-        let (with, without): (Vec<_>, Vec<_>) = fields
-            .flatten()
-            .partition(|(_, field)| field["description"].is_string());
+        let fields = types.values().filter_map(|one| one["properties"].as_object());
+        let (with, without): (Vec<_>, Vec<_>) =
+            fields.flatten().partition(|(_, field)| field["description"].is_string());
         assert!(without.len() * 50 < with.len(), "{without:?}");
         let spec = &types["io.k8s.api.apps.v1.DeploymentSpec"]["properties"];
         for (field, start) in [("replicas", "Number of desired"), ("template", "Template")] {
@@ -308,11 +295,7 @@ mod tests {
             for kind in Kind::all() {
                 let own = json!([{"group": kind.info().group, "version": kind.info().version, "kind": kind.info().name}]);
                 let is_own = |value: &Value| value["x-kubernetes-group-version-kind"] == own;
-                assert_eq!(
-                    found.values().filter(|value| is_own(value)).count(),
-                    1,
-                    "{kind}"
-                );
+                assert_eq!(found.values().filter(|value| is_own(value)).count(), 1, "{kind}");
             }
         }
     }

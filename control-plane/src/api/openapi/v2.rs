@@ -46,9 +46,7 @@ pub(super) fn document(
         .text(INFO_VERSION, &super::kubernetes_version());
     let paths = served.fold(Message::default(), |paths, of| {
         let name = format!("{}/{{name}}", collection_path(&of));
-        let path = Message::default()
-            .text(NAMED_NAME, &name)
-            .message(NAMED_VALUE, &path(&of));
+        let path = Message::default().text(NAMED_NAME, &name).message(NAMED_VALUE, &path(&of));
         paths.message(PATHS_PATH, &path)
     });
     Message::default()
@@ -90,10 +88,7 @@ fn schema(schema: &Value) -> Message {
             ("maxProperties", _) => message.integer(17, value),
             ("minProperties", _) => message.integer(18, value),
             ("enum", Value::Array(values)) => values.iter().fold(message, |message, value| {
-                message.message(
-                    SCHEMA_ENUM,
-                    &Message::default().text(ANY_YAML, &value.to_string()),
-                )
+                message.message(SCHEMA_ENUM, &Message::default().text(ANY_YAML, &value.to_string()))
             }),
             ("type", _) => message.message(SCHEMA_TYPE, &Message::default().text(INNER, text)),
             ("required", Value::Array(names)) => names
@@ -107,10 +102,7 @@ fn schema(schema: &Value) -> Message {
             ("additionalProperties", _) => {
                 message.message(SCHEMA_ADDITIONAL_PROPERTIES, &within(value))
             }
-            _ => message.message(
-                SCHEMA_VENDOR_EXTENSION,
-                &extension(name, &value.to_string()),
-            ),
+            _ => message.message(SCHEMA_VENDOR_EXTENSION, &extension(name, &value.to_string())),
         }
     })
 }
@@ -152,10 +144,8 @@ fn query_parameter(name: &str) -> Message {
         .text(QUERY_IN, "query")
         .text(QUERY_NAME, name)
         .text(QUERY_TYPE, "string");
-    let parameter = Message::default().message(
-        PARAMETER_NON_BODY,
-        &Message::default().message(NON_BODY_QUERY, &query),
-    );
+    let parameter = Message::default()
+        .message(PARAMETER_NON_BODY, &Message::default().message(NON_BODY_QUERY, &query));
     Message::default().message(PARAMETERS_ITEM_PARAMETER, &parameter)
 }
 
@@ -183,8 +173,7 @@ impl Message {
     fn double(mut self, field: u8, value: &Value) -> Self {
         const FIXED_64: usize = 1;
         self.number(usize::from(field) << 3 | FIXED_64);
-        self.0
-            .extend(value.as_f64().unwrap_or_default().to_le_bytes());
+        self.0.extend(value.as_f64().unwrap_or_default().to_le_bytes());
         self
     }
 

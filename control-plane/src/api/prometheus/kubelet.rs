@@ -37,10 +37,8 @@ pub(super) fn metrics(page: &mut Page, report: &Report) {
     let volumes = report.pods.iter().flat_map(|pod| &pod.volumes);
     let claims: BTreeMap<_, _> = volumes.map(|one| (&one.claim, one.stats)).collect();
     for (claim, stats) in claims {
-        let labels = Labels::of([
-            ("namespace", &*claim.namespace),
-            ("persistentvolumeclaim", &*claim.name),
-        ]);
+        let labels =
+            Labels::of([("namespace", &*claim.namespace), ("persistentvolumeclaim", &*claim.name)]);
         #[rustfmt::skip]
         let series = [
             ("kubelet_volume_stats_capacity_bytes", "The volume's capacity.", stats.capacity_bytes),
@@ -59,18 +57,8 @@ pub(super) fn metrics(page: &mut Page, report: &Report) {
 /// Adds the series of `/metrics/cadvisor`.
 pub(super) fn cadvisor(page: &mut Page, report: &Report) {
     let none = Labels::default();
-    page.add(
-        "machine_cpu_cores",
-        "Logical CPUs.",
-        &none,
-        report.cpu_cores,
-    );
-    page.add(
-        "machine_memory_bytes",
-        "Installed memory.",
-        &none,
-        report.memory_bytes,
-    );
+    page.add("machine_cpu_cores", "Logical CPUs.", &none, report.cpu_cores);
+    page.add("machine_memory_bytes", "Installed memory.", &none, report.memory_bytes);
     for pod in &report.pods {
         let of_pod = pod_labels(&none, pod);
         for one in &pod.containers {
@@ -134,29 +122,17 @@ pub(super) fn resource_of_one(page: &mut Page, report: &Report) {
 
 /// Adds the series of `/metrics/resource`, each with the labels `node`.
 pub(super) fn resource(page: &mut Page, node: &Labels, report: &Report) {
-    let (help, failed) = (
-        "Whether the node's usage is unknown.",
-        report.stats.cpu_nanos.is_none(),
-    );
+    let (help, failed) = ("Whether the node's usage is unknown.", report.stats.cpu_nanos.is_none());
     page.add("resource_scrape_error", help, node, failed);
-    let names = [
-        "node_cpu_usage_seconds_total",
-        "node_memory_working_set_bytes",
-    ];
+    let names = ["node_cpu_usage_seconds_total", "node_memory_working_set_bytes"];
     usage(page, names, node, &report.stats);
     for pod in &report.pods {
         let of_pod = pod_labels(node, pod);
-        let names = [
-            "pod_cpu_usage_seconds_total",
-            "pod_memory_working_set_bytes",
-        ];
+        let names = ["pod_cpu_usage_seconds_total", "pod_memory_working_set_bytes"];
         usage(page, names, &of_pod, &pod.total());
         for one in pod.running() {
             let labels = of_pod.with([("container", &*one.name)]);
-            let names = [
-                "container_cpu_usage_seconds_total",
-                "container_memory_working_set_bytes",
-            ];
+            let names = ["container_cpu_usage_seconds_total", "container_memory_working_set_bytes"];
             usage(page, names, &labels, &one.stats);
             if let Some(time) = one.started_at {
                 page.add("container_start_time_seconds", START_HELP, &labels, time);

@@ -70,11 +70,7 @@ pub(super) fn page(state: &State) -> Page {
                 labels = labels.with([("namespace", &*key.namespace)]);
             }
             let has_data = [Kind::ConfigMap, Kind::Secret].contains(kind);
-            let value = if has_data {
-                Value::Null
-            } else {
-                object.to_value()
-            };
+            let value = if has_data { Value::Null } else { object.to_value() };
             if *kind == Kind::Pod {
                 labels = labels.with([("uid", object.meta().uid.as_str())]);
                 containers(&mut page, &labels, Pod::of(&value));
@@ -127,9 +123,7 @@ impl Source {
             Self::Time(path) => plain(Millis::parse(text(object, path)).map(Sample::from)),
             Self::Exists(path) => plain(Some((!at(object, path).is_null()).into())),
             Self::Info(fields) => {
-                let fields = fields
-                    .iter()
-                    .map(|(name, path)| (*name, text(object, path)));
+                let fields = fields.iter().map(|(name, path)| (*name, text(object, path)));
                 emit(labels.with(fields), true.into());
             }
             Self::Text(_, path) if text(object, path).is_empty() => {}
@@ -146,12 +140,7 @@ impl Source {
                 let all = object.status_conditions().iter().take(ENTRIES_MAX);
                 let by_type: BTreeMap<_, _> = all.map(|one| (one.type_(), one)).collect();
                 for (kind, condition) in by_type {
-                    status(
-                        &labels.with([("condition", kind)]),
-                        "status",
-                        condition,
-                        emit,
-                    );
+                    status(&labels.with([("condition", kind)]), "status", condition, emit);
                 }
             }
             Self::Resources(path) => resources(labels, at(object, path), emit),
@@ -186,19 +175,14 @@ fn number(value: &Value) -> Option<Sample> {
 fn amount(resource: &str, quantity: &Value) -> Option<Sample> {
     let quantity = quantity.as_str()?;
     if resource.rsplit('.').next() == Some("cpu") {
-        return Some(Sample::Float(
-            quantity::millicores(quantity).ok()? as f64 / 1000.0,
-        ));
+        return Some(Sample::Float(quantity::millicores(quantity).ok()? as f64 / 1000.0));
     }
     quantity::units(quantity).ok().map(Sample::from)
 }
 
 fn one_of(labels: &Labels, name: &'static str, values: &[&str], actual: &str, emit: Emit<'_>) {
     for value in values {
-        emit(
-            labels.with([(name, *value)]),
-            value.eq_ignore_ascii_case(actual).into(),
-        );
+        emit(labels.with([(name, *value)]), value.eq_ignore_ascii_case(actual).into());
     }
 }
 
@@ -223,10 +207,7 @@ fn resources(labels: &Labels, list: &Value, emit: Emit<'_>) {
             _ => "integer",
         };
         if let Some(value) = amount(name, quantity) {
-            emit(
-                labels.with([("resource", label.as_str()), ("unit", unit)]),
-                value,
-            );
+            emit(labels.with([("resource", label.as_str()), ("unit", unit)]), value);
         }
     }
 }
@@ -275,11 +256,7 @@ fn snake_case(name: &str) -> String {
             converted.push('_');
         }
         let is_valid = letter.is_ascii_alphanumeric();
-        converted.push(if is_valid {
-            letter.to_ascii_lowercase()
-        } else {
-            '_'
-        });
+        converted.push(if is_valid { letter.to_ascii_lowercase() } else { '_' });
         previous = letter;
     }
     converted

@@ -18,10 +18,7 @@ const INTERFACE_BYTES_MAX: usize = 15;
 const CONTAINER_LISTS: [(&str, &str); 3] = [
     ("/spec/initContainers", "/status/initContainerStatuses"),
     ("/spec/containers", "/status/containerStatuses"),
-    (
-        "/spec/ephemeralContainers",
-        "/status/ephemeralContainerStatuses",
-    ),
+    ("/spec/ephemeralContainers", "/status/ephemeralContainerStatuses"),
 ];
 
 /// A node and its pods, with their counters.
@@ -121,9 +118,7 @@ impl PodReport {
 
     /// The containers that are running.
     pub(super) fn running(&self) -> impl Iterator<Item = &ContainerReport> {
-        self.containers
-            .iter()
-            .filter(|one| one.stats.cpu_nanos.is_some())
+        self.containers.iter().filter(|one| one.stats.cpu_nanos.is_some())
     }
 
     /// The CPU time and the working set of the running containers together.

@@ -12,10 +12,7 @@ use crate::telemetry::RequestClass;
 pub(in crate::api) fn of_method(method: &Method) -> RequestClass {
     let known = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"];
     let verb = known.into_iter().find(|verb| *verb == method.as_str());
-    RequestClass {
-        verb: verb.unwrap_or("other"),
-        ..RequestClass::default()
-    }
+    RequestClass { verb: verb.unwrap_or("other"), ..RequestClass::default() }
 }
 
 /// Adds the labels of a route that serves no stored objects. As in Kubernetes, a non-resource URL is a subresource.

@@ -113,35 +113,15 @@ fn replication(page: &mut Page, state: &State) {
             ("degraded", Health::Degraded),
             ("unavailable", Health::Unavailable),
         ] {
-            let (help, labels) = (
-                "Whether a replicated volume is in this state.",
-                labels.with([("state", word)]),
-            );
-            page.add(
-                "skiff_volume_replication_state",
-                help,
-                &labels,
-                record.health == health,
-            );
+            let (help, labels) =
+                ("Whether a replicated volume is in this state.", labels.with([("state", word)]));
+            page.add("skiff_volume_replication_state", help, &labels, record.health == health);
         }
         let help = "The working copies that hold every acknowledged write.";
-        page.add(
-            "skiff_volume_copies_in_sync",
-            help,
-            &labels,
-            record.healthy().count(),
-        );
+        page.add("skiff_volume_copies_in_sync", help, &labels, record.healthy().count());
         let help = "The data of which no copy is proven right.";
-        page.add(
-            "skiff_volume_damaged_bytes",
-            help,
-            &labels,
-            record.scrub.damaged_bytes,
-        );
-        if let Some(percent) = record
-            .percent()
-            .and_then(|percent| u8::try_from(percent).ok())
-        {
+        page.add("skiff_volume_damaged_bytes", help, &labels, record.scrub.damaged_bytes);
+        if let Some(percent) = record.percent().and_then(|percent| u8::try_from(percent).ok()) {
             let help = "The verified share of the copy that is being rebuilt.";
             page.add(
                 "skiff_volume_rebuild_progress_ratio",
@@ -181,14 +161,10 @@ fn backups(page: &mut Page, state: &State) {
             time,
         );
     }
-    for (result, count) in [
-        ("success", counts.volumes_succeeded),
-        ("failure", counts.volumes_failed),
-    ] {
-        let (help, labels) = (
-            "Scheduled volume backups.",
-            Labels::of([("result", result)]),
-        );
+    for (result, count) in
+        [("success", counts.volumes_succeeded), ("failure", counts.volumes_failed)]
+    {
+        let (help, labels) = ("Scheduled volume backups.", Labels::of([("result", result)]));
         page.add("skiff_volume_backups_total", help, &labels, count);
     }
     for stored in state.list(Kind::PersistentVolume, None) {
@@ -205,12 +181,7 @@ fn backups(page: &mut Page, state: &State) {
         let last = Millis::parse(annotation(&value, volume::LAST_BACKUP_AT));
         if let Some(every) = every {
             let help = "The interval of the volume's scheduled backups.";
-            page.add(
-                "skiff_volume_backup_interval_seconds",
-                help,
-                &labels,
-                every.as_secs(),
-            );
+            page.add("skiff_volume_backup_interval_seconds", help, &labels, every.as_secs());
         }
         if every.is_some() || last.is_some() {
             page.add(
@@ -263,20 +234,10 @@ fn process(page: &mut Page) {
     page.add("skiff_build_info", "The server's version.", &version, true);
     let none = Labels::default();
     if let Some(bytes) = resident_bytes() {
-        page.add(
-            "process_resident_memory_bytes",
-            "Resident memory.",
-            &none,
-            bytes,
-        );
+        page.add("process_resident_memory_bytes", "Resident memory.", &none, bytes);
     }
     if let Some(seconds) = cpu_seconds() {
-        page.add(
-            "process_cpu_seconds_total",
-            "User and system CPU time.",
-            &none,
-            seconds,
-        );
+        page.add("process_cpu_seconds_total", "User and system CPU time.", &none, seconds);
     }
 }
 

@@ -15,21 +15,10 @@ pub(super) fn summary(report: &Report, rates: &Measured, now: Millis) -> Value {
     let mut node = resources(&report.stats, nanocores, &time);
     set(&mut node, "nodeName", name);
     if let (Some(memory), Some(used)) = (node.get_mut("memory"), report.stats.working_set_bytes) {
-        set(
-            memory,
-            "availableBytes",
-            report.memory_bytes.saturating_sub(used),
-        );
+        set(memory, "availableBytes", report.memory_bytes.saturating_sub(used));
     }
-    set(
-        &mut node,
-        "fs",
-        report.file_system.map(|stats| file_system(&stats, &time)),
-    );
-    let running = report
-        .pods
-        .iter()
-        .filter(|one| one.running().next().is_some());
+    set(&mut node, "fs", report.file_system.map(|stats| file_system(&stats, &time)));
+    let running = report.pods.iter().filter(|one| one.running().next().is_some());
     let pods: Vec<Value> = running.map(|one| pod(one, rates, &time)).collect();
     let mut summary = json!({"node": node, "pods": pods});
     remove_nulls(&mut summary);
@@ -42,11 +31,7 @@ fn pod(report: &PodReport, rates: &Measured, time: &str) -> Value {
     let containers = report.running().map(|one| {
         let mut container = resources(&one.stats, nanocores(&one.name), time);
         set(&mut container, "name", one.name.as_str());
-        set(
-            &mut container,
-            "startTime",
-            one.started_at.map(Millis::rfc3339),
-        );
+        set(&mut container, "startTime", one.started_at.map(Millis::rfc3339));
         container
     });
     let volumes = report.volumes.iter().map(|one| {
@@ -61,25 +46,13 @@ fn pod(report: &PodReport, rates: &Measured, time: &str) -> Value {
     let (key, uid) = (report.pod.key(), report.pod.meta().uid.as_str());
     let reference = json!({"name": &*key.name, "namespace": &*key.namespace, "uid": uid});
     set(&mut pod, "podRef", reference);
-    set(
-        &mut pod,
-        "startTime",
-        report.started_at.map(Millis::rfc3339),
-    );
+    set(&mut pod, "startTime", report.started_at.map(Millis::rfc3339));
     set(&mut pod, "containers", containers.collect::<Value>());
     set(&mut pod, "volume", volumes.collect::<Value>());
-    if let Some(first) = report
-        .interfaces
-        .iter()
-        .min_by_key(|(name, _)| name != "eth0")
-    {
+    if let Some(first) = report.interfaces.iter().min_by_key(|(name, _)| name != "eth0") {
         let mut network = interface(first);
         set(&mut network, "time", time);
-        set(
-            &mut network,
-            "interfaces",
-            report.interfaces.iter().map(interface).collect::<Value>(),
-        );
+        set(&mut network, "interfaces", report.interfaces.iter().map(interface).collect::<Value>());
         set(&mut pod, "network", network);
     }
     pod

@@ -9,17 +9,8 @@ use http::header::{
 use http::{HeaderMap, HeaderName};
 
 /// The attributes that hold one URL.
-const ATTRIBUTES: [&str; 9] = [
-    "action",
-    "background",
-    "cite",
-    "data",
-    "formaction",
-    "href",
-    "manifest",
-    "poster",
-    "src",
-];
+const ATTRIBUTES: [&str; 9] =
+    ["action", "background", "cite", "data", "formaction", "href", "manifest", "poster", "src"];
 /// What starts and ends the parts of a page that contain no tags.
 const RAW_TEXT: [(&str, &str); 4] = [
     ("script", "</script"),
@@ -56,10 +47,7 @@ pub(super) fn rewrite(mut response: Response, prefix: &str, host: &str) -> Respo
         ..Page::default()
     };
     response.map(|body| {
-        let pieces = body
-            .into_data_stream()
-            .map(Some)
-            .chain(stream::iter([None]));
+        let pieces = body.into_data_stream().map(Some).chain(stream::iter([None]));
         Body::from_stream(pieces.map(move |piece| {
             match piece.transpose()? {
                 Some(piece) => piece.iter().for_each(|byte| page.push(*byte)),
@@ -133,23 +121,13 @@ impl Page {
             TagName if self.word.is_empty() && !byte.is_ascii_alphabetic() && byte != b'!' => Text,
             TagName if self.word == b"!-" && byte == b'-' => Until("-->"),
             TagName if is_space || byte == b'>' => {
-                let raw = RAW_TEXT
-                    .iter()
-                    .find(|(name, _)| name.as_bytes() == self.word);
+                let raw = RAW_TEXT.iter().find(|(name, _)| name.as_bytes() == self.word);
                 self.content = raw.map_or(Text, |(_, end)| Until(end));
-                if is_space {
-                    BetweenAttributes
-                } else {
-                    self.content
-                }
+                if is_space { BetweenAttributes } else { self.content }
             }
             Value(quote) if quote.map_or(is_space || byte == b'>', |quote| quote == byte) => {
                 self.flush_link();
-                if byte == b'>' {
-                    self.content
-                } else {
-                    BetweenAttributes
-                }
+                if byte == b'>' { self.content } else { BetweenAttributes }
             }
             Value(_) => self.position,
             BetweenAttributes | AttributeName | BeforeValue if byte == b'>' => self.content,
@@ -166,10 +144,8 @@ impl Page {
             }
             BeforeValue if is_space => BeforeValue,
             BeforeValue => {
-                self.link = ATTRIBUTES
-                    .iter()
-                    .any(|name| name.as_bytes() == self.word)
-                    .then(Vec::new);
+                self.link =
+                    ATTRIBUTES.iter().any(|name| name.as_bytes() == self.word).then(Vec::new);
                 Value(matches!(byte, b'"' | b'\'').then_some(byte))
             }
         }
@@ -178,10 +154,7 @@ impl Page {
     fn flush_link(&mut self) {
         let Some(link) = self.link.take() else { return };
         let is_local = !link.starts_with(b"//") && !link.starts_with(self.prefix.as_bytes());
-        let path = self
-            .origins
-            .iter()
-            .find_map(|origin| link.strip_prefix(origin.as_bytes()));
+        let path = self.origins.iter().find_map(|origin| link.strip_prefix(origin.as_bytes()));
         let path = path.or_else(|| link.strip_prefix(b"/").filter(|_| is_local));
         if path.is_some() {
             self.output.extend(self.prefix.as_bytes());

@@ -49,22 +49,14 @@ fn at(name: &str) -> String {
 #[tokio::test]
 async fn a_custom_resource_is_checked_completed_and_changed() {
     let server = server().await;
-    let bad = server
-        .post(WIDGETS, widget("a", json!({"colour": "green", "size": 0})))
-        .await;
+    let bad = server.post(WIDGETS, widget("a", json!({"colour": "green", "size": 0}))).await;
     let bad = bad.fails(422, "Widget.http.test \"a\" is invalid");
     assert_eq!(bad["details"]["causes"].as_array().unwrap().len(), 2);
     let odd = widget("a", json!({"colour": "red", "odd": 1}));
-    let strict = server
-        .post(&format!("{WIDGETS}?fieldValidation=Strict"), odd.clone())
-        .await;
+    let strict = server.post(&format!("{WIDGETS}?fieldValidation=Strict"), odd.clone()).await;
     strict.fails(400, "unknown field \"spec.odd\"");
     let made = server.post(WIDGETS, odd).await;
-    assert!(
-        made.warnings()[0].contains("unknown field"),
-        "{:?}",
-        made.warnings()
-    );
+    assert!(made.warnings()[0].contains("unknown field"), "{:?}", made.warnings());
     let made = made.is(201);
     assert_eq!(made["spec"], json!({"colour": "red", "size": 3}));
     assert_eq!(made["metadata"]["generation"], 1);
@@ -73,50 +65,28 @@ async fn a_custom_resource_is_checked_completed_and_changed() {
         .await
         .fails(409, "widgets.http.test \"a\" already exists");
     let patch = json!({"spec": {"size": 5}, "status": {"size": 9}});
-    server
-        .patch(&at("a"), "strategic-merge-patch", patch.clone())
-        .await
-        .is(415);
+    server.patch(&at("a"), "strategic-merge-patch", patch.clone()).await.is(415);
     let patched = server.patch(&at("a"), "merge-patch", patch).await.is(200);
-    assert_eq!(
-        (&patched["spec"]["size"], patched.get("status")),
-        (&json!(5), None)
-    );
+    assert_eq!((&patched["spec"]["size"], patched.get("status")), (&json!(5), None));
     assert_eq!(patched["metadata"]["generation"], 2);
     let status = json!({"status": {"size": 2, "selector": "a=b"}, "spec": {"size": 8}});
-    let status = server
-        .patch(&format!("{}/status", at("a")), "merge-patch", status)
-        .await
-        .is(200);
-    assert_eq!(
-        (&status["status"]["size"], &status["spec"]["size"]),
-        (&json!(2), &json!(5))
-    );
+    let status = server.patch(&format!("{}/status", at("a")), "merge-patch", status).await.is(200);
+    assert_eq!((&status["status"]["size"], &status["spec"]["size"]), (&json!(2), &json!(5)));
     assert_eq!(status["metadata"]["generation"], 2);
     let scale = server
-        .patch(
-            &format!("{}/scale", at("a")),
-            "merge-patch",
-            json!({"spec": {"replicas": 7}}),
-        )
+        .patch(&format!("{}/scale", at("a")), "merge-patch", json!({"spec": {"replicas": 7}}))
         .await
         .is(200);
     assert_eq!(scale["status"], json!({"replicas": 2, "selector": "a=b"}));
     assert_eq!(server.get(&at("a")).await.is(200)["spec"]["size"], 7);
     server.delete(&at("a"), Value::Null).await.is(200);
-    server
-        .get(&at("a"))
-        .await
-        .fails(404, "widgets.http.test \"a\" not found");
+    server.get(&at("a")).await.fails(404, "widgets.http.test \"a\" not found");
 }
 
 #[tokio::test]
 async fn each_version_shows_the_same_objects() {
     let server = server().await;
-    server
-        .post(WIDGETS, widget("a", json!({"colour": "red"})))
-        .await
-        .is(201);
+    server.post(WIDGETS, widget("a", json!({"colour": "red"}))).await.is(201);
     let old = WIDGETS.replace("/v1/", "/v1beta1/");
     let list = server.get(&old).await.is(200);
     assert_eq!(
@@ -147,16 +117,10 @@ async fn fields_of_custom_resources_have_owners() {
         request.headers_mut().insert("content-type", media);
         server.send(request)
     };
-    apply("one", json!([{"name": "x", "weight": 1}]))
-        .await
-        .is(201);
-    let both = apply("two", json!([{"name": "y", "weight": 2}]))
-        .await
-        .is(200);
+    apply("one", json!([{"name": "x", "weight": 1}])).await.is(201);
+    let both = apply("two", json!([{"name": "y", "weight": 2}])).await.is(200);
     assert_eq!(both["spec"]["parts"].as_array().unwrap().len(), 2);
-    apply("two", json!([{"name": "x", "weight": 2}]))
-        .await
-        .fails(409, "conflict with \"one\"");
+    apply("two", json!([{"name": "x", "weight": 2}])).await.fails(409, "conflict with \"one\"");
     let untouched = apply("three", Value::Null).await.is(200);
     assert_eq!(untouched["spec"], both["spec"], "null claims nothing");
     let less = apply("one", json!([])).await.is(200);
@@ -167,54 +131,33 @@ async fn fields_of_custom_resources_have_owners() {
 async fn custom_kinds_are_found_selected_and_printed() {
     let server = server().await;
     for (name, colour) in [("a", "red"), ("b", "blue")] {
-        server
-            .post(WIDGETS, widget(name, json!({"colour": colour})))
-            .await
-            .is(201);
+        server.post(WIDGETS, widget(name, json!({"colour": colour}))).await.is(201);
     }
     let groups = server.get("/apis").await.is(200);
     let groups = groups["groups"].as_array().unwrap();
-    let own = groups
-        .iter()
-        .find(|group| group["name"] == "http.test")
-        .unwrap();
+    let own = groups.iter().find(|group| group["name"] == "http.test").unwrap();
     assert_eq!(own["preferredVersion"]["version"], "v1");
     let resources = server.get("/apis/http.test/v1").await.is(200);
     assert_eq!(resources["resources"][0]["shortNames"], json!(["wd"]));
     assert_eq!(resources["resources"].as_array().unwrap().len(), 3);
-    let blue = server
-        .get(&format!("{WIDGETS}?fieldSelector=spec.colour=blue"))
-        .await
-        .is(200);
+    let blue = server.get(&format!("{WIDGETS}?fieldSelector=spec.colour=blue")).await.is(200);
     assert_eq!(blue["items"][0]["metadata"]["name"], "b");
-    server
-        .get(&format!("{WIDGETS}?fieldSelector=spec.size=3"))
-        .await
-        .fails(400, "not supported");
+    server.get(&format!("{WIDGETS}?fieldSelector=spec.size=3")).await.fails(400, "not supported");
     let table = server.table(WIDGETS).await.is(200);
     assert_eq!(table["rows"][0]["cells"], json!(["a", "red", 3]));
     let document = server.get("/openapi/v3/apis/http.test/v1").await.is(200);
     let described = &document["components"]["schemas"]["test.http.v1.Widget"];
-    assert_eq!(
-        described["properties"]["spec"]["properties"]["size"]["minimum"],
-        1
-    );
+    assert_eq!(described["properties"]["spec"]["properties"]["size"]["minimum"], 1);
 }
 
 #[tokio::test]
 async fn a_definition_waits_for_its_objects() {
     let server = server().await;
-    server
-        .post(WIDGETS, widget("a", json!({"colour": "red"})))
-        .await
-        .is(201);
+    server.post(WIDGETS, widget("a", json!({"colour": "red"}))).await.is(201);
     let path = format!("{DEFINITIONS}/widgets.http.test");
     let marked = server.delete(&path, Value::Null).await.is(200);
     assert!(marked["metadata"]["deletionTimestamp"].is_string());
-    server
-        .post(WIDGETS, widget("b", json!({"colour": "red"})))
-        .await
-        .fails(405, "terminating");
+    server.post(WIDGETS, widget("b", json!({"colour": "red"}))).await.fails(405, "terminating");
     let freed = json!({"metadata": {"finalizers": []}});
     server.patch(&path, "merge-patch", freed).await.is(200);
     server.get(&path).await.is(200);
@@ -226,17 +169,12 @@ async fn stored_objects_outlive_changes_of_their_definition() {
     let mut old = widget("a", json!({"colour": "red"}));
     old["status"] = json!({"size": 1});
     assert_eq!(server.post(WIDGETS, old).await.is(201).get("status"), None);
-    let watch = server
-        .raw(request(Method::GET, &format!("{WIDGETS}?watch=1"), ""))
-        .await;
+    let watch = server.raw(request(Method::GET, &format!("{WIDGETS}?watch=1"), "")).await;
     let fields = "/spec/versions/1/schema/openAPIV3Schema/properties/spec/properties";
     let add = |path: &str, value: Value| json!({"op": "add", "path": path, "value": value});
     let patch = json!([
         add(&format!("{fields}/colour/enum"), json!(["blue"])),
-        add(
-            &format!("{fields}/shape"),
-            json!({"type": "string", "default": "round"})
-        ),
+        add(&format!("{fields}/shape"), json!({"type": "string", "default": "round"})),
         add("/spec/versions/0/storage", true.into()),
         add("/spec/versions/1/storage", false.into()),
         add("/spec/versions/1/deprecated", true.into()),
@@ -250,11 +188,7 @@ async fn stored_objects_outlive_changes_of_their_definition() {
     let label = json!({"metadata": {"labels": {"a": "b"}}});
     let labelled = server.patch(&at("a"), "merge-patch", label).await.is(200);
     assert_eq!(labelled["metadata"]["generation"], 1);
-    assert!(
-        labelled["metadata"]["managedFields"]
-            .to_string()
-            .contains("f:colour")
-    );
+    assert!(labelled["metadata"]["managedFields"].to_string().contains("f:colour"));
     let none = json!({"spec": {"replicas": 0}});
     let scaled = server.patch(&at("a/scale"), "merge-patch", none).await;
     scaled.fails(422, "greater than or equal to 1");
@@ -270,10 +204,7 @@ async fn events_are_the_same_in_both_groups() {
         "reportingInstance": "a"});
     assert_eq!(server.post(NEWER, event).await.is(201)["note"], "first");
     let (path, patch) = (format!("{NEWER}/e"), json!({"deprecatedCount": 2}));
-    server
-        .patch(&path, "strategic-merge-patch", patch)
-        .await
-        .is(200);
+    server.patch(&path, "strategic-merge-patch", patch).await.is(200);
     let older = server.get("/api/v1/namespaces/shop/events/e").await.is(200);
     assert_eq!(
         (&older["message"], &older["count"], older.get("note")),
@@ -294,15 +225,11 @@ async fn an_operator_applies_its_status_and_names_its_finalizer() {
     server.post(WIDGETS, held).await.is(201);
     for status in [json!({"size": 1}), json!({"selector": "a=b"})] {
         let config = json!({"apiVersion": "http.test/v1", "kind": "Widget", "status": status});
-        let mut request = request(
-            Method::PATCH,
-            &at("a/status?fieldManager=m"),
-            config.to_string(),
-        );
-        request.headers_mut().insert(
-            "content-type",
-            "application/apply-patch+yaml".parse().unwrap(),
-        );
+        let mut request =
+            request(Method::PATCH, &at("a/status?fieldManager=m"), config.to_string());
+        request
+            .headers_mut()
+            .insert("content-type", "application/apply-patch+yaml".parse().unwrap());
         assert_eq!(server.send(request).await.is(200)["status"], status);
     }
     for path in ["/", "/version/", "/apis/http.test/v1/"] {
@@ -316,10 +243,7 @@ async fn stored_objects_round_trip() {
     let nested =
         |levels| (0..levels).fold(json!("\\\"{[".repeat(200)), |inner, _| json!({"a": inner}));
     let post = |name, free: Value| {
-        server.post(
-            WIDGETS,
-            widget(name, json!({"colour": "red", "free": free})),
-        )
+        server.post(WIDGETS, widget(name, json!({"colour": "red", "free": free})))
     };
     post("deep", nested(100)).await.is(201);
     post("deeper", nested(122)).await.fails(413, "nest deeper");
@@ -330,9 +254,7 @@ async fn stored_objects_round_trip() {
         .await
         .fails(400, "is reserved and may not be used in any map");
     post("quoted", reserved.to_string().into()).await.is(201);
-    let numbers = post("numbers", json!([985.690_694_632_869_5, 1.0]))
-        .await
-        .is(201);
+    let numbers = post("numbers", json!([985.690_694_632_869_5, 1.0])).await.is(201);
     assert_eq!(numbers["spec"]["free"].to_string(), "[985.6906946328695,1]");
     assert!(server.get(WIDGETS).await.is(200).is_object());
 }
@@ -348,10 +270,7 @@ async fn nested_defaulting_is_bounded() {
     let mut definition = definition();
     definition["spec"]["versions"][1]["schema"]["openAPIV3Schema"]["properties"]["a"] = many;
     server.post(DEFINITIONS, definition).await.is(201);
-    server
-        .post(WIDGETS, widget("a", json!({"colour": "red"})))
-        .await
-        .is(413);
+    server.post(WIDGETS, widget("a", json!({"colour": "red"}))).await.is(413);
 }
 
 #[tokio::test]
@@ -359,23 +278,12 @@ async fn a_strict_apply_is_refused_in_kubernetes_words() {
     let server = server().await;
     let start = "\napiVersion: http.test/v1\nkind: Widget\nmetadata:\n  name: a\n";
     for (rest, expected) in [
-        (
-            "spec:\n  extra: 1",
-            ".spec.extra: field not declared in schema",
-        ),
-        (
-            "  extra: 1",
-            ".metadata.extra: field not declared in schema",
-        ),
-        (
-            "spec:\n  colour: red\n  colour: blue",
-            "line 8: key \"colour\" already set in map",
-        ),
+        ("spec:\n  extra: 1", ".spec.extra: field not declared in schema"),
+        ("  extra: 1", ".metadata.extra: field not declared in schema"),
+        ("spec:\n  colour: red\n  colour: blue", "line 8: key \"colour\" already set in map"),
     ] {
         let query = "fieldManager=m&fieldValidation=Strict";
-        let answer = server
-            .apply(&at("a"), query, format!("{start}{rest}"))
-            .await;
+        let answer = server.apply(&at("a"), query, format!("{start}{rest}")).await;
         answer.fails(400, expected);
     }
 }
@@ -388,16 +296,8 @@ async fn the_common_fields_of_a_custom_resource_are_described() {
     let meta = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
     for (name, field, start) in [
         ("test.http.v1.Widget", "apiVersion", "APIVersion defines"),
-        (
-            "test.http.v1.Widget",
-            "metadata",
-            "Standard object's metadata",
-        ),
-        (
-            meta,
-            "creationTimestamp",
-            "CreationTimestamp is a timestamp",
-        ),
+        ("test.http.v1.Widget", "metadata", "Standard object's metadata"),
+        (meta, "creationTimestamp", "CreationTimestamp is a timestamp"),
     ] {
         let text = types[name]["properties"][field]["description"].as_str();
         assert!(text.unwrap().starts_with(start), "{text:?}");

@@ -17,10 +17,7 @@ fn service(name: &str, ip: &str) -> Value {
 async fn the_service_range_is_a_service_cidr() {
     let server = Server::new().await;
     let mut events = Events::begin(&server, &format!("{RANGES}?watch=true")).await;
-    let settings = Settings {
-        services: "10.9.0.0/20".parse().unwrap(),
-        ..Settings::default()
-    };
+    let settings = Settings { services: "10.9.0.0/20".parse().unwrap(), ..Settings::default() };
     let write = settings.config_map(&mut crate::util::stamper()).create();
     server.api.store.propose(vec![write]).await.unwrap();
     assert_eq!(events.told().await, "ADDED kubernetes");
@@ -40,10 +37,7 @@ async fn ip_addresses_follow_the_services() {
     }
     let table = server.table(ADDRESSES).await.is(200);
     assert_eq!(table["rows"].as_array().unwrap().len(), 1);
-    assert_eq!(
-        table["rows"][0]["cells"],
-        json!(["10.43.0.7", "services/shop/a"])
-    );
+    assert_eq!(table["rows"][0]["cells"], json!(["10.43.0.7", "services/shop/a"]));
     let mut all = Events::begin(&server, &format!("{ADDRESSES}?watch=true")).await;
     let mut one = Events::begin(&server, &format!("{ADDRESSES}/10.43.0.8?watch=true")).await;
     let created = server.post(SERVICES, service("b", "10.43.0.8")).await;
@@ -55,12 +49,8 @@ async fn ip_addresses_follow_the_services() {
     server.patch(&path, "merge-patch", external).await.is(200);
     let path = format!("{SERVICES}/b");
     server.delete(&path, Value::Null).await.is(200);
-    for expected in [
-        "ADDED 10.43.0.7",
-        "ADDED 10.43.0.8",
-        "DELETED 10.43.0.7",
-        "DELETED 10.43.0.8",
-    ] {
+    for expected in ["ADDED 10.43.0.7", "ADDED 10.43.0.8", "DELETED 10.43.0.7", "DELETED 10.43.0.8"]
+    {
         assert_eq!(all.told().await, expected);
     }
     assert_eq!(one.told().await, "ADDED 10.43.0.8");
@@ -78,9 +68,7 @@ async fn derived_kinds_cannot_be_written() {
         let answers = [
             server.post(all, object.clone()).await,
             server.put(&one, object.clone()).await,
-            server
-                .apply(&one, "fieldManager=m", object.to_string())
-                .await,
+            server.apply(&one, "fieldManager=m", object.to_string()).await,
             server.delete(&one, Value::Null).await,
             server.delete(all, Value::Null).await,
         ];

@@ -10,9 +10,7 @@ fn rule(operation: &str, resource: &str) -> Value {
 }
 
 fn object(mut spec: Value, more: Value) -> Value {
-    spec.as_object_mut()
-        .unwrap()
-        .extend(more.as_object().unwrap().clone());
+    spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     json!({"metadata": {"name": "p"}, "spec": spec})
 }
 
@@ -24,10 +22,7 @@ fn policy(expression: &str, more: Value) -> Value {
 }
 
 fn binding(more: Value) -> Value {
-    object(
-        json!({"policyName": "p", "validationActions": ["Deny"]}),
-        more,
-    )
+    object(json!({"policyName": "p", "validationActions": ["Deny"]}), more)
 }
 
 #[tokio::test]
@@ -67,24 +62,13 @@ async fn a_bound_policy_decides_a_create() {
         ("false", kind(), params("absent", "Allow"), 201, ""),
     ];
     for (index, (expression, spec, bound, code, words)) in cases.into_iter().enumerate() {
-        server
-            .post(POLICIES, policy(expression, spec))
-            .await
-            .is(201);
+        server.post(POLICIES, policy(expression, spec)).await.is(201);
         server.post(BINDINGS, binding(bound)).await.is(201);
-        let answer = server
-            .post(&format!("{CONFIG_MAPS}?dryRun=All"), config_map("a"))
-            .await;
+        let answer = server.post(&format!("{CONFIG_MAPS}?dryRun=All"), config_map("a")).await;
         let said = format!("{} {:?}", answer.body, answer.warnings());
-        assert!(
-            answer.code == code && said.contains(words),
-            "{index}: {said}"
-        );
+        assert!(answer.code == code && said.contains(words), "{index}: {said}");
         for all in [POLICIES, BINDINGS] {
-            server
-                .delete(&format!("{all}/p"), Value::Null)
-                .await
-                .is(200);
+            server.delete(&format!("{all}/p"), Value::Null).await.is(200);
         }
     }
 }
@@ -98,49 +82,25 @@ async fn a_policy_sees_every_operation() {
     server.post(POLICIES, policy("", spec)).await.is(201);
     server.post(BINDINGS, binding(json!({}))).await.is(201);
     let path = format!("{PODS}/a");
-    server
-        .patch(&path, "merge-patch", json!({}))
-        .await
-        .fails(422, "UPDATE Pod");
-    server
-        .delete(&path, Value::Null)
-        .await
-        .fails(422, "DELETE Pod");
+    server.patch(&path, "merge-patch", json!({})).await.fails(422, "UPDATE Pod");
+    server.delete(&path, Value::Null).await.fails(422, "DELETE Pod");
     server
         .get(&format!("{path}/exec?command=ls&stdout=1"))
         .await
         .fails(422, "CONNECT PodExecOptions");
     let eviction =
         json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "a"}});
-    server
-        .post(&format!("{path}/eviction"), eviction)
-        .await
-        .fails(422, "CREATE Eviction");
+    server.post(&format!("{path}/eviction"), eviction).await.fails(422, "CREATE Eviction");
 }
 
 #[tokio::test]
 async fn an_expression_that_does_not_compile_is_refused() {
     let server = Server::new().await;
-    for expression in [
-        "1 +",
-        "1",
-        "params.a",
-        "variables.a",
-        "request.nme == ''",
-        "object.nope()",
-    ] {
-        server
-            .post(POLICIES, policy(expression, json!({})))
-            .await
-            .fails(422, "compilation failed");
+    for expression in ["1 +", "1", "params.a", "variables.a", "request.nme == ''", "object.nope()"]
+    {
+        server.post(POLICIES, policy(expression, json!({}))).await.fails(422, "compilation failed");
     }
-    server
-        .post(
-            BINDINGS,
-            binding(json!({"validationActions": ["Deny", "Warn"]})),
-        )
-        .await
-        .is(422);
+    server.post(BINDINGS, binding(json!({"validationActions": ["Deny", "Warn"]}))).await.is(422);
 }
 
 /// Creates and binds a mutating policy for all writes of a resource.
@@ -149,15 +109,9 @@ async fn mutate(server: &Server, name: &str, resource: &str, expression: &str) {
     let mutation = json!({"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": expression}});
     let policy = json!({"matchConstraints": {"resourceRules": [rule("*", resource)]},
         "reinvocationPolicy": "Never", "mutations": [mutation]});
-    for (plural, spec) in [
-        ("policies", policy),
-        ("policybindings", json!({"policyName": name})),
-    ] {
+    for (plural, spec) in [("policies", policy), ("policybindings", json!({"policyName": name}))] {
         let object = json!({"metadata": {"name": name}, "spec": spec});
-        server
-            .post(&format!("{GROUP}/mutatingadmission{plural}"), object)
-            .await
-            .is(201);
+        server.post(&format!("{GROUP}/mutatingadmission{plural}"), object).await.is(201);
     }
 }
 
@@ -176,23 +130,11 @@ async fn a_mutating_policy_changes_creates_updates_and_scales() {
         assert_eq!(patched["spec"]["replicas"], expected, "{path}");
     }
 
-    mutate(
-        &server,
-        "broken",
-        "*/*",
-        &replicas(1).replace('1', "object.typo"),
-    )
-    .await;
-    server
-        .post(PODS, pod("a"))
-        .await
-        .fails(403, "no such key: typo");
+    mutate(&server, "broken", "*/*", &replicas(1).replace('1', "object.typo")).await;
+    server.post(PODS, pod("a")).await.fails(403, "no such key: typo");
     let eviction =
         json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "a"}});
-    server
-        .post(&format!("{PODS}/a/eviction"), eviction)
-        .await
-        .fails(403, "no such key: typo");
+    server.post(&format!("{PODS}/a/eviction"), eviction).await.fails(403, "no such key: typo");
     server.delete(&path, Value::Null).await.is(200);
 }
 
@@ -208,21 +150,9 @@ async fn a_mutating_policy_merges_by_the_schema_of_a_custom_resource() {
             "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}]}});
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     server.post(definitions, definition).await.is(201);
-    mutate(
-        &server,
-        "jib",
-        "sloops",
-        "Object{sails: [Object.sails{name: 'jib'}]}",
-    )
-    .await;
+    mutate(&server, "jib", "sloops", "Object{sails: [Object.sails{name: 'jib'}]}").await;
     let sloop = json!({"apiVersion": "mutation.test/v1", "kind": "Sloop", "metadata": {"name": "a"},
         "sails": [{"name": "main", "size": 9}]});
-    let created = server
-        .post("/apis/mutation.test/v1/sloops", sloop)
-        .await
-        .is(201);
-    assert_eq!(
-        created["sails"],
-        json!([{"name": "main", "size": 9}, {"name": "jib", "size": 3}])
-    );
+    let created = server.post("/apis/mutation.test/v1/sloops", sloop).await.is(201);
+    assert_eq!(created["sails"], json!([{"name": "main", "size": 9}, {"name": "jib", "size": 3}]));
 }

@@ -27,10 +27,7 @@ async fn send(server: &Server, method: Method, path: &str, body: Vec<u8>) -> Ans
     let headers = request.headers_mut();
     let media = "application/vnd.kubernetes.protobuf";
     headers.insert("content-type", media.parse().unwrap());
-    headers.insert(
-        "accept",
-        format!("{media},application/json").parse().unwrap(),
-    );
+    headers.insert("accept", format!("{media},application/json").parse().unwrap());
     server.send(request).await
 }
 
@@ -40,68 +37,35 @@ async fn every_verb_with_an_object_takes_protobuf() {
     let secret = |object: &[u8]| body("v1", "Secret", object);
     // `metadata.name` is `s`, `data.a` is `1`.
     let made = secret(b"\x0a\x03\x0a\x01s\x12\x06\x0a\x01a\x12\x011");
-    let created = send(&server, Method::POST, SECRETS, made.clone())
-        .await
-        .is(201);
-    assert_eq!(
-        (&created["data"], &created["type"]),
-        (&json!({"a": "MQ=="}), &json!("Opaque"))
-    );
+    let created = send(&server, Method::POST, SECRETS, made.clone()).await.is(201);
+    assert_eq!((&created["data"], &created["type"]), (&json!({"a": "MQ=="}), &json!("Opaque")));
     let path = format!("{SECRETS}/s");
     let changed = secret(b"\x0a\x03\x0a\x01s\x12\x03\x0a\x01b");
     let changed = send(&server, Method::PUT, &path, changed).await.is(200);
     assert_eq!(changed["data"], json!({"b": ""}));
     // `preconditions.uid` is `u`.
     let other = body("v1", "DeleteOptions", b"\x12\x03\x0a\x01u");
-    send(&server, Method::DELETE, &path, other.clone())
-        .await
-        .fails(409, "UID in precondition: u");
-    send(&server, Method::DELETE, SECRETS, other)
-        .await
-        .fails(409, "UID in precondition: u");
+    send(&server, Method::DELETE, &path, other.clone()).await.fails(409, "UID in precondition: u");
+    send(&server, Method::DELETE, SECRETS, other).await.fails(409, "UID in precondition: u");
     let options = body("v1", "DeleteOptions", b"\x08\x00");
     send(&server, Method::DELETE, &path, options).await.is(200);
-    server
-        .send(request(Method::POST, SECRETS, made))
-        .await
-        .is(201);
+    server.send(request(Method::POST, SECRETS, made)).await.is(201);
 }
 
 #[tokio::test]
 async fn subresources_and_reviews_take_protobuf() {
     let server = Server::new().await;
     server.post(DEPLOYMENTS, deployment("web")).await.is(201);
-    let scale = body(
-        "autoscaling/v1",
-        "Scale",
-        b"\x0a\x05\x0a\x03web\x12\x02\x08\x05",
-    );
+    let scale = body("autoscaling/v1", "Scale", b"\x0a\x05\x0a\x03web\x12\x02\x08\x05");
     let path = format!("{DEPLOYMENTS}/web/scale");
     let scaled = send(&server, Method::PUT, &path, scale).await.is(200);
     assert_eq!(scaled["spec"]["replicas"], 5);
 
     server.post(PODS, pod("p")).await.is(201);
-    let binding = body(
-        "v1",
-        "Binding",
-        b"\x0a\x03\x0a\x01p\x12\x0a\x0a\x04Node\x1a\x02n1",
-    );
-    send(&server, Method::POST, &format!("{PODS}/p/binding"), binding)
-        .await
-        .is(201);
-    let eviction = body(
-        "policy/v1",
-        "Eviction",
-        b"\x0a\x03\x0a\x01p\x12\x02\x08\x00",
-    );
-    send(
-        &server,
-        Method::POST,
-        &format!("{PODS}/p/eviction"),
-        eviction,
-    )
-    .await
-    .is(201);
+    let binding = body("v1", "Binding", b"\x0a\x03\x0a\x01p\x12\x0a\x0a\x04Node\x1a\x02n1");
+    send(&server, Method::POST, &format!("{PODS}/p/binding"), binding).await.is(201);
+    let eviction = body("policy/v1", "Eviction", b"\x0a\x03\x0a\x01p\x12\x02\x08\x00");
+    send(&server, Method::POST, &format!("{PODS}/p/eviction"), eviction).await.is(201);
 
     let review = body(
         "authorization.k8s.io/v1",
@@ -119,34 +83,10 @@ async fn unsupported_protobuf_requests_are_refused() {
     let secret = body("v1", "Secret", b"\x0a\x03\x0a\x01s");
     let cut = secret[..secret.len() - 1].to_vec();
     let cases = [
-        (
-            Method::POST,
-            CONFIG_MAPS,
-            secret.clone(),
-            400,
-            "Secret in version \"v1\" cannot be",
-        ),
-        (
-            Method::POST,
-            SECRETS,
-            cut,
-            400,
-            "unexpected end of the protobuf data",
-        ),
-        (
-            Method::POST,
-            SECRETS,
-            Vec::new(),
-            400,
-            "the body of the request is empty",
-        ),
-        (
-            Method::PATCH,
-            "/api/v1/namespaces/shop/secrets/s",
-            secret,
-            415,
-            "unknown format",
-        ),
+        (Method::POST, CONFIG_MAPS, secret.clone(), 400, "Secret in version \"v1\" cannot be"),
+        (Method::POST, SECRETS, cut, 400, "unexpected end of the protobuf data"),
+        (Method::POST, SECRETS, Vec::new(), 400, "the body of the request is empty"),
+        (Method::PATCH, "/api/v1/namespaces/shop/secrets/s", secret, 415, "unknown format"),
     ];
     for (method, path, body, code, words) in cases {
         send(&server, method, path, body).await.fails(code, words);
@@ -159,13 +99,7 @@ async fn a_malformed_quantity_is_refused_in_protobuf() {
     // `metadata.name` is `q`, `spec.hard.memory` is `1GB`.
     let quota = b"\x0a\x03\x0a\x01q\x12\x11\x0a\x0f\x0a\x06memory\x12\x05\x0a\x031GB";
     let path = "/api/v1/namespaces/shop/resourcequotas";
-    let answer = send(
-        &server,
-        Method::POST,
-        path,
-        body("v1", "ResourceQuota", quota),
-    )
-    .await;
+    let answer = send(&server, Method::POST, path, body("v1", "ResourceQuota", quota)).await;
     answer.fails(400, "spec.hard[memory]: \"1GB\" is not a quantity");
 }
 

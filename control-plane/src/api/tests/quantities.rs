@@ -25,18 +25,11 @@ async fn every_kind_of_write_refuses_a_malformed_quantity() {
         server.put(&path, bad.clone()).await,
         server.patch(&path, "json-patch", replace).await,
         server.patch(&path, "merge-patch", bad.clone()).await,
-        server
-            .patch(&path, "strategic-merge-patch", bad.clone())
-            .await,
-        server
-            .patch(&format!("{path}/status"), "merge-patch", status)
-            .await,
+        server.patch(&path, "strategic-merge-patch", bad.clone()).await,
+        server.patch(&format!("{path}/status"), "merge-patch", status).await,
     ]);
     for answer in answers {
-        answer.fails(
-            400,
-            ".hard[memory]: \"1GB\" is not a quantity: write 1Gi or 1G",
-        );
+        answer.fails(400, ".hard[memory]: \"1GB\" is not a quantity: write 1Gi or 1G");
     }
     assert_eq!(server.get(&path).await.is(200), small.is(201));
 }
@@ -44,15 +37,10 @@ async fn every_kind_of_write_refuses_a_malformed_quantity() {
 #[tokio::test]
 async fn a_stored_malformed_quantity_blocks_no_write_and_can_be_repaired() {
     let server = Server::new().await;
-    for (name, repair) in [
-        ("fixed", json!("1Mi")),
-        ("removed", Value::Null),
-        ("kept", json!("1MB")),
-    ] {
-        let mut old = server
-            .post(&format!("{PODS}?dryRun=All"), pod(name))
-            .await
-            .is(201);
+    for (name, repair) in
+        [("fixed", json!("1Mi")), ("removed", Value::Null), ("kept", json!("1MB"))]
+    {
+        let mut old = server.post(&format!("{PODS}?dryRun=All"), pod(name)).await.is(201);
         old["spec"]["overhead"] = json!({"memory": "1MB"});
         old["metadata"]["finalizers"] = json!(["example.com/hold"]);
         let stored = Write::create(Object::from_value(old).unwrap());
@@ -65,21 +53,14 @@ async fn a_stored_malformed_quantity_blocks_no_write_and_can_be_repaired() {
         running["status"]["phase"] = "Running".into();
         server.put(&format!("{path}/status"), running).await.is(200);
         let labelled = patch(json!({"metadata": {"labels": {"a": "b"}}})).await;
-        assert!(
-            labelled
-                .warnings()
-                .concat()
-                .contains("spec.overhead[memory]")
-        );
+        assert!(labelled.warnings().concat().contains("spec.overhead[memory]"));
         labelled.is(200);
         patch(overhead(json!("2MB"))).await.fails(400, "2Mi or 2M");
         let repaired = patch(overhead(repair.clone())).await.is(200);
         assert_eq!(repaired["spec"]["overhead"]["memory"], repair);
 
         server.delete(&path, Value::Null).await.is(200);
-        patch(json!({"metadata": {"finalizers": null}}))
-            .await
-            .is(200);
+        patch(json!({"metadata": {"finalizers": null}})).await.is(200);
         server.get(&path).await.is(404);
     }
 }

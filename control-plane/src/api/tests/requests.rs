@@ -18,29 +18,19 @@ async fn the_resource_version_of_a_put_or_post_is_checked_by_kind() {
     let deleted = json!({"metadata": {"name": "a", "uid": "u"}});
     server.put(LEASE, deleted).await.fails(409, "uid mismatch");
     let created = server.put(LEASE, lease.clone()).await.is(201);
-    server
-        .put(LEASE, lease.clone())
-        .await
-        .fails(422, "must be specified for an update");
+    server.put(LEASE, lease.clone()).await.fails(422, "must be specified for an update");
     server.put(LEASE, created).await.is(200);
 
     let (path, mut map) = (format!("{CONFIG_MAPS}/a"), config_map("a"));
     server.put(&path, map.clone()).await.is(404);
     map["metadata"]["resourceVersion"] = "7".into();
-    server
-        .post(CONFIG_MAPS, map.clone())
-        .await
-        .fails(400, "should not be set");
+    server.post(CONFIG_MAPS, map.clone()).await.fails(400, "should not be set");
 
-    for (method, path, body, code) in [
-        (Method::PUT, LEASE, &lease, 200),
-        (Method::POST, CONFIG_MAPS, &map, 201),
-    ] {
+    for (method, path, body, code) in
+        [(Method::PUT, LEASE, &lease, 200), (Method::POST, CONFIG_MAPS, &map, 201)]
+    {
         let request = request(method, path, body.to_string());
-        server
-            .with_header(request, "user-agent", "skiff/0.1.0")
-            .await
-            .is(code);
+        server.with_header(request, "user-agent", "skiff/0.1.0").await.is(code);
     }
     map["metadata"]["resourceVersion"] = "0".into();
     server.put(&path, map).await.is(200);
@@ -68,17 +58,12 @@ async fn the_placement_of_a_gated_pod_can_only_be_narrowed() {
         (affinity(&[&["a", "b"], &["c"]]), 422),
         (json!({"affinity": null}), 422),
         (json!({"hostname": "h"}), 422),
-        (
-            json!({"nodeSelector": {"zone": "a"}, "schedulingGates": null}),
-            200,
-        ),
+        (json!({"nodeSelector": {"zone": "a"}, "schedulingGates": null}), 200),
         (json!({"nodeSelector": {"rack": "a"}}), 422),
     ];
     let path = format!("{PODS}/a");
     for (spec, code) in steps {
-        let answer = server
-            .patch(&path, "merge-patch", json!({"spec": spec}))
-            .await;
+        let answer = server.patch(&path, "merge-patch", json!({"spec": spec})).await;
         assert_eq!(answer.code, code, "{spec}: {}", answer.body);
     }
 }
@@ -87,10 +72,7 @@ async fn the_placement_of_a_gated_pod_can_only_be_narrowed() {
 async fn an_apply_may_set_late_defaults_but_no_unknown_field() {
     let (server, services) = (Server::new().await, "/api/v1/namespaces/shop/services");
     let service = |spec| json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"}, "spec": spec});
-    server
-        .post(services, service(json!({"ports": [{"port": 1}]})))
-        .await
-        .is(201);
+    server.post(services, service(json!({"ports": [{"port": 1}]}))).await.is(201);
     let path = format!("{services}/a");
     for (spec, code) in [
         (
@@ -100,10 +82,7 @@ async fn an_apply_may_set_late_defaults_but_no_unknown_field() {
         (json!({"sessionAffinity": "ClientIP"}), 409),
         (json!({"prots": []}), 400),
     ] {
-        server
-            .apply(&path, "fieldManager=one", service(spec).to_string())
-            .await
-            .is(code);
+        server.apply(&path, "fieldManager=one", service(spec).to_string()).await.is(code);
     }
 }
 
@@ -114,34 +93,14 @@ async fn bodies_are_read_as_in_kubernetes() {
     for (media, validation, body, code, warnings) in [
         ("json", "Strict", twice, 400, 0),
         ("json", "Warn", twice, 201, 1),
-        (
-            "yaml",
-            "Warn",
-            "{metadata: {name: c}, immutable: on}",
-            201,
-            0,
-        ),
-        (
-            "yaml",
-            "Warn",
-            "{metadata: {name: d}, data: {a: yes}}",
-            400,
-            0,
-        ),
+        ("yaml", "Warn", "{metadata: {name: c}, immutable: on}", 201, 0),
+        ("yaml", "Warn", "{metadata: {name: d}, data: {a: yes}}", 400, 0),
     ] {
-        let post = request(
-            Method::POST,
-            &format!("{CONFIG_MAPS}?fieldValidation={validation}"),
-            body,
-        );
-        let answer = server
-            .with_header(post, "content-type", &format!("application/{media}"))
-            .await;
-        assert_eq!(
-            (answer.code, answer.warnings().len()),
-            (code, warnings),
-            "{body}"
-        );
+        let post =
+            request(Method::POST, &format!("{CONFIG_MAPS}?fieldValidation={validation}"), body);
+        let answer =
+            server.with_header(post, "content-type", &format!("application/{media}")).await;
+        assert_eq!((answer.code, answer.warnings().len()), (code, warnings), "{body}");
     }
 
     let owner =
@@ -152,10 +111,7 @@ async fn bodies_are_read_as_in_kubernetes() {
     odd["spec"]["terminationGracePeriodSeconds"] = json!(-1);
     server.post(PODS, odd).await.is(201);
     let patch = json!([{"op": "remove", "path": "/metadata/finalizers/-1"}]);
-    let stored = server
-        .patch(&format!("{PODS}/a"), "json-patch", patch)
-        .await
-        .is(200);
+    let stored = server.patch(&format!("{PODS}/a"), "json-patch", patch).await.is(200);
     assert_eq!(stored["metadata"]["ownerReferences"], json!([owner]));
     assert_eq!(stored["metadata"]["finalizers"], json!(["a.io/a"]));
     assert_eq!(stored["spec"]["terminationGracePeriodSeconds"], 1);
@@ -167,11 +123,9 @@ async fn pages_have_a_count_and_watches_have_their_old_path() {
     for name in ["a", "b", "c"] {
         server.post(CONFIG_MAPS, config_map(name)).await.is(201);
     }
-    for (query, count) in [
-        ("limit=1", json!(2)),
-        ("limit=3", Value::Null),
-        ("limit=1&labelSelector=!x", Value::Null),
-    ] {
+    for (query, count) in
+        [("limit=1", json!(2)), ("limit=3", Value::Null), ("limit=1&labelSelector=!x", Value::Null)]
+    {
         let page = server.get(&format!("{CONFIG_MAPS}?{query}")).await.is(200);
         assert_eq!(page["metadata"]["remainingItemCount"], count, "{query}");
     }
@@ -181,10 +135,7 @@ async fn pages_have_a_count_and_watches_have_their_old_path() {
     let event: Value = serde_json::from_slice(&first).unwrap();
     assert_eq!(event["object"]["metadata"]["name"], "b");
     server.delete(path, Value::Null).await.is(405);
-    server
-        .get("/api/v1/watch/namespaces/shop/pods/a/exec")
-        .await
-        .is(404);
+    server.get("/api/v1/watch/namespaces/shop/pods/a/exec").await.is(404);
 }
 
 #[tokio::test]
@@ -193,26 +144,15 @@ async fn the_source_of_an_event_defaults_to_its_reporting_controller() {
     let event = json!({"metadata": {"name": "e"}, "reportingComponent": "mine",
         "involvedObject": {"kind": "Pod", "namespace": "shop", "name": "a"}});
     server.post(events, event).await.is(201);
-    let found = server
-        .get(&format!("{events}?fieldSelector=source=mine"))
-        .await
-        .is(200);
+    let found = server.get(&format!("{events}?fieldSelector=source=mine")).await.is(200);
     assert_eq!(found["items"][0]["metadata"]["name"], "e");
 }
 
 #[tokio::test]
 async fn a_review_has_no_table() {
-    let post = request(
-        Method::POST,
-        "/apis/authentication.k8s.io/v1/selfsubjectreviews",
-        "{}",
-    );
+    let post = request(Method::POST, "/apis/authentication.k8s.io/v1/selfsubjectreviews", "{}");
     let table = "application/json;as=Table;v=v1;g=meta.k8s.io";
-    Server::new()
-        .await
-        .with_header(post, "accept", table)
-        .await
-        .is(406);
+    Server::new().await.with_header(post, "accept", table).await.is(406);
 }
 
 #[tokio::test]
@@ -221,10 +161,7 @@ async fn deleting_a_job_without_a_policy_orphans_its_pods() {
     let mut spec = pod("a")["spec"].take();
     spec["restartPolicy"] = "Never".into();
     server
-        .post(
-            jobs,
-            json!({"metadata": {"name": "a"}, "spec": {"template": {"spec": spec}}}),
-        )
+        .post(jobs, json!({"metadata": {"name": "a"}, "spec": {"template": {"spec": spec}}}))
         .await
         .is(201);
     let answer = server.delete(&format!("{jobs}/a"), Value::Null).await;
@@ -255,9 +192,7 @@ async fn the_proxy_adds_the_trailing_slash() {
     for plural in ["pods", "services"] {
         let path = format!("/api/v1/namespaces/shop/{plural}/web/proxy");
         for method in [Method::GET, Method::HEAD] {
-            let answer = server
-                .send(request(method, &format!("{path}?a=b"), ""))
-                .await;
+            let answer = server.send(request(method, &format!("{path}?a=b"), "")).await;
             assert_eq!(answer.code, 301);
             assert_eq!(answer.headers["location"], format!("{path}/?a=b"));
         }

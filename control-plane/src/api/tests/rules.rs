@@ -41,10 +41,7 @@ async fn a_broken_rule_gives_its_message_reason_and_path() {
         {"rule": "self.size != 3", "messageExpression": "string(1 / 0)", "message": "fallback"},
         {"rule": "oldSelf.hasValue() || self.size != 4", "optionalOldSelf": true, "message": "not at first"},
     ]);
-    server
-        .post(DEFINITIONS, definition(sized(rules)))
-        .await
-        .is(201);
+    server.post(DEFINITIONS, definition(sized(rules))).await.is(201);
     for (size, words) in [
         (Some(1), "failed rule: self.size != 1"),
         (Some(2), "spec.size: Forbidden: not 2"),
@@ -52,41 +49,23 @@ async fn a_broken_rule_gives_its_message_reason_and_path() {
         (Some(4), "not at first"),
         (None, "no such key: size"),
     ] {
-        server
-            .post(BOATS, boat(json!({"name": "a", "size": size})))
-            .await
-            .fails(422, words);
+        server.post(BOATS, boat(json!({"name": "a", "size": size}))).await.fails(422, words);
     }
-    server
-        .post(BOATS, boat(json!({"name": "a", "size": 0})))
-        .await
-        .is(201);
-    server
-        .patch(BOAT, "merge-patch", json!({"spec": {"size": 4}}))
-        .await
-        .is(200);
+    server.post(BOATS, boat(json!({"name": "a", "size": 0}))).await.is(201);
+    server.patch(BOAT, "merge-patch", json!({"spec": {"size": 4}})).await.is(200);
 }
 
 #[tokio::test]
 async fn items_are_paired_by_key_and_unchanged_values_pass_new_rules() {
     let server = Server::new().await;
+    server.post(DEFINITIONS, definition(keyed(sized(json!([]))))).await.is(201);
     server
-        .post(DEFINITIONS, definition(keyed(sized(json!([])))))
-        .await
-        .is(201);
-    server
-        .post(
-            BOATS,
-            boat(json!([{"name": "a", "size": 9}, {"name": "b", "size": 1}])),
-        )
+        .post(BOATS, boat(json!([{"name": "a", "size": 9}, {"name": "b", "size": 1}])))
         .await
         .is(201);
     let rules = json!([{"rule": "self.size < 5"}, {"rule": "self.size >= oldSelf.size"}]);
     let mut stricter = definition(keyed(sized(rules)));
-    server
-        .patch(DEFINITION, "merge-patch", stricter.clone())
-        .await
-        .is(200);
+    server.patch(DEFINITION, "merge-patch", stricter.clone()).await.is(200);
     let resize = |a, b| {
         server.patch(
             BOAT,
@@ -100,79 +79,35 @@ async fn items_are_paired_by_key_and_unchanged_values_pass_new_rules() {
 
     stricter["spec"]["versions"][0]["schema"]["openAPIV3Schema"][RULES] =
         json!([{"rule": "self.metadata.name == 'b'"}]);
-    server
-        .patch(DEFINITION, "merge-patch", stricter)
-        .await
-        .is(200);
+    server.patch(DEFINITION, "merge-patch", stricter).await.is(200);
     resize(9, 3).await.fails(422, "self.metadata.name");
-    server
-        .patch(
-            BOAT,
-            "merge-patch",
-            json!({"metadata": {"finalizers": ["a.b/c"]}}),
-        )
-        .await
-        .is(200);
-    server
-        .patch(
-            &format!("{BOAT}/status"),
-            "merge-patch",
-            json!({"status": {}}),
-        )
-        .await
-        .is(200);
+    server.patch(BOAT, "merge-patch", json!({"metadata": {"finalizers": ["a.b/c"]}})).await.is(200);
+    server.patch(&format!("{BOAT}/status"), "merge-patch", json!({"status": {}})).await.is(200);
 }
 
 #[tokio::test]
 async fn a_schema_that_cannot_work_is_refused() {
     let server = Server::new().await;
     let cases = [
-        (
-            sized(json!([{"rule": "self.sise > 1"}])),
-            "undefined field 'sise'",
-        ),
-        (
-            sized(json!([{"rule": "true", "fieldPath": ".x"}])),
-            "valid path",
-        ),
-        (
-            sized(json!([{"rule": "true", "messageExpression": "1"}])),
-            "must evaluate to string",
-        ),
+        (sized(json!([{"rule": "self.sise > 1"}])), "undefined field 'sise'"),
+        (sized(json!([{"rule": "true", "fieldPath": ".x"}])), "valid path"),
+        (sized(json!([{"rule": "true", "messageExpression": "1"}])), "must evaluate to string"),
         (
             json!({"type": "array", "items": sized(json!([{"rule": "self == oldSelf"}]))}),
             "uncorrelatable",
         ),
-        (
-            json!({"type": "integer", "default": "x"}),
-            "must be of type integer",
-        ),
-        (
-            json!({"type": "integer", "default": 0, RULES: [{"rule": "self > 0"}]}),
-            "failed rule",
-        ),
-        (
-            json!({"type": "object", "default": {"a": 1}}),
-            "unknown fields",
-        ),
-        (
-            json!({"type": "array", "x-kubernetes-list-type": "bag"}),
-            "Unsupported value",
-        ),
+        (json!({"type": "integer", "default": "x"}), "must be of type integer"),
+        (json!({"type": "integer", "default": 0, RULES: [{"rule": "self > 0"}]}), "failed rule"),
+        (json!({"type": "object", "default": {"a": 1}}), "unknown fields"),
+        (json!({"type": "array", "x-kubernetes-list-type": "bag"}), "Unsupported value"),
         (
             keyed(json!({"type": "object", "properties": {"name": {"type": "string"}}})),
             "required property",
         ),
-        (
-            json!({"type": "string", "anyOf": [{RULES: [{"rule": "false"}]}]}),
-            "structural",
-        ),
+        (json!({"type": "string", "anyOf": [{RULES: [{"rule": "false"}]}]}), "structural"),
     ];
     for (spec, words) in cases {
-        server
-            .post(DEFINITIONS, definition(spec))
-            .await
-            .fails(422, words);
+        server.post(DEFINITIONS, definition(spec)).await.fails(422, words);
     }
 }
 
@@ -190,18 +125,13 @@ async fn a_definition_loses_empty_keywords_and_keeps_stored_versions() {
         json!({"type": "string", "default": ""})
     );
     version["name"] = "v2".into();
-    server
-        .put(DEFINITION, stored)
-        .await
-        .fails(422, "status.storedVersions[0]");
+    server.put(DEFINITION, stored).await.fails(422, "status.storedVersions[0]");
 }
 
 #[tokio::test]
 async fn a_stored_rule_that_does_not_compile_is_named_and_the_others_are_enforced() {
     let server = Server::new().await;
-    let stored = definition(sized(
-        json!([{"rule": "self.nope()"}, {"rule": "self.name != 'b'"}]),
-    ));
+    let stored = definition(sized(json!([{"rule": "self.nope()"}, {"rule": "self.name != 'b'"}])));
     let write = Write::create(Object::from_value(stored).unwrap());
     server.api.store.propose(vec![write]).await.unwrap();
     server.post(BOATS, boat(json!({"name": "b"}))).await.is(422);
@@ -209,11 +139,7 @@ async fn a_stored_rule_that_does_not_compile_is_named_and_the_others_are_enforce
     assert!(created.warnings()[0].contains("boats.rules.test is not enforced"));
     created.is(201);
     server
-        .patch(
-            DEFINITION,
-            "merge-patch",
-            json!({"metadata": {"labels": {"a": "b"}}}),
-        )
+        .patch(DEFINITION, "merge-patch", json!({"metadata": {"labels": {"a": "b"}}}))
         .await
         .is(200);
 }
@@ -225,10 +151,7 @@ async fn an_expensive_rule_gets_the_full_budget_and_no_more() {
     let spec = json!({"type": "array", "items": {"type": "integer"}, RULES: rules});
     server.post(DEFINITIONS, definition(spec)).await.is(201);
     for count in [5000, 50_000] {
-        server
-            .post(BOATS, boat(json!(vec![1; count])))
-            .await
-            .fails(422, "cost limit exceeded");
+        server.post(BOATS, boat(json!(vec![1; count]))).await.fails(422, "cost limit exceeded");
     }
     server.post(BOATS, boat(json!(vec![1; 200]))).await.is(201);
 }

@@ -69,10 +69,7 @@ async fn a_token_has_an_id_and_names_the_node_of_its_pod() {
 async fn the_published_key_verifies_a_token() {
     let server = server().await;
     let token = token(&server, "Pod", "p").await;
-    let issuer = server
-        .get("/.well-known/openid-configuration")
-        .await
-        .is(200);
+    let issuer = server.get("/.well-known/openid-configuration").await.is(200);
     assert_eq!(issuer["issuer"], part(&token, 1)["iss"]);
     let uri: http::Uri = issuer["jwks_uri"].as_str().unwrap().parse().unwrap();
     let key = server.get(uri.path()).await.is(200)["keys"][0].take();
@@ -88,10 +85,8 @@ async fn only_a_token_opens_a_web_socket_from_another_origin() {
     let server = server().await;
     let bearer = format!("Bearer {}", token(&server, "Pod", "p").await);
     let certificate = Identity::authenticated("admin", ["system:masters"]);
-    let cases = [
-        ("a token", None, true),
-        ("a certificate takes precedence", Some(certificate), false),
-    ];
+    let cases =
+        [("a token", None, true), ("a certificate takes precedence", Some(certificate), false)];
     for (name, shown, expected) in cases {
         let request = Request::get("/api/v1/pods?watch=true")
             .header("host", "skiff:6443")

@@ -37,9 +37,7 @@ impl Server {
                 Some(kind) => path(&Key::new(kind, "shop", document.name().unwrap())),
                 None => "/apis/unchanged.test/v1/namespaces/shop/samples/a".to_owned(),
             };
-            let answer = self
-                .apply(&path, "fieldManager=test", document.value.to_string())
-                .await;
+            let answer = self.apply(&path, "fieldManager=test", document.value.to_string()).await;
             assert!(answer.code < 300, "{path}: {}", answer.body);
         }
     }
@@ -54,10 +52,9 @@ fn path(key: &Key) -> String {
     };
     match info.scope {
         Scope::Cluster => format!("{root}/{}/{}", info.plural, key.name),
-        Scope::Namespaced => format!(
-            "{root}/namespaces/{}/{}/{}",
-            key.namespace, info.plural, key.name
-        ),
+        Scope::Namespaced => {
+            format!("{root}/namespaces/{}/{}/{}", key.namespace, info.plural, key.name)
+        }
     }
 }
 
@@ -74,10 +71,7 @@ async fn a_write_that_changes_nothing_keeps_the_revision() {
         _ => crate::api::derived::Derived::of(*kind).is_none(),
     };
     for kind in Kind::all().filter(can_be_created) {
-        assert!(
-            state.list(kind, None).next().is_some(),
-            "every_kind.yaml has no {kind}"
-        );
+        assert!(state.list(kind, None).next().is_some(), "every_kind.yaml has no {kind}");
     }
 
     server.apply_every_kind().await;
@@ -92,16 +86,9 @@ async fn a_write_that_changes_nothing_keeps_the_revision() {
         compare("apply", &object.to_value(), server.get(&whole).await);
         let parts = [Status, Scale, Approval, Resize, EphemeralContainers].into_iter();
         let parts = parts.filter(|part| !kind.is_custom() && Resource::from(kind).has(*part));
-        for path in parts
-            .map(|part| format!("{whole}/{}", part.path()))
-            .chain([whole.clone()])
-        {
+        for path in parts.map(|part| format!("{whole}/{}", part.path())).chain([whole.clone()]) {
             let read = server.get(&path).await.is(200);
-            compare(
-                &path,
-                &read,
-                server.patch(&path, "merge-patch", json!({})).await,
-            );
+            compare(&path, &read, server.patch(&path, "merge-patch", json!({})).await);
             compare(&path, &read, server.put(&path, read.clone()).await);
             if !kind.is_custom() && read["kind"] != "Scale" {
                 // A Go client omits zeros and empty maps.
@@ -117,10 +104,7 @@ async fn a_write_that_changes_nothing_keeps_the_revision() {
     // A real change keeps the status as it is, so that its controller does not write again.
     for object in state.objects() {
         let label = json!({"metadata": {"labels": {"new": "label"}}});
-        let changed = server
-            .patch(&path(object.key()), "merge-patch", label)
-            .await
-            .is(200);
+        let changed = server.patch(&path(object.key()), "merge-patch", label).await.is(200);
         assert_eq!(json::text(&changed, "/metadata/labels/new"), "label");
         assert_eq!(changed["status"], object.to_value()["status"], "{object:?}");
     }

@@ -12,10 +12,7 @@ impl Events {
     pub(super) async fn begin(server: &Server, path: &str) -> Self {
         let response = server.raw(request(Method::GET, path, "")).await;
         assert_eq!(response.status().as_u16(), 200);
-        Self {
-            body: response.into_body(),
-            lines: Vec::new(),
-        }
+        Self { body: response.into_body(), lines: Vec::new() }
     }
 
     /// The next event, or `None` if the watch has ended.
@@ -53,15 +50,9 @@ async fn a_watch_sends_existing_objects_and_then_changes() {
     assert_eq!(events.told().await, "ADDED a");
     server.post(CONFIG_MAPS, config_map("b")).await.is(201);
     let path = format!("{CONFIG_MAPS}/a");
-    server
-        .patch(&path, "merge-patch", json!({"data": {"x": "y"}}))
-        .await
-        .is(200);
+    server.patch(&path, "merge-patch", json!({"data": {"x": "y"}})).await.is(200);
     server.delete(&path, Value::Null).await.is(200);
-    server
-        .post("/api/v1/namespaces/default/configmaps", config_map("other"))
-        .await
-        .is(201);
+    server.post("/api/v1/namespaces/default/configmaps", config_map("other")).await.is(201);
     assert_eq!(events.told().await, "ADDED b");
     assert_eq!(events.told().await, "MODIFIED a");
     let deleted = events.next().await.unwrap();
@@ -94,20 +85,14 @@ async fn an_object_enters_and_leaves_a_selection() {
     server.post(CONFIG_MAPS, labelled("a", "db")).await.is(201);
     let relabel = async |app: &str| {
         let body = json!({"metadata": {"labels": {"app": app}}});
-        server
-            .patch(&format!("{CONFIG_MAPS}/a"), "merge-patch", body)
-            .await
-            .is(200)
+        server.patch(&format!("{CONFIG_MAPS}/a"), "merge-patch", body).await.is(200)
     };
     relabel("web").await;
     assert_eq!(events.told().await, "ADDED a");
     relabel("db").await;
     let left = events.next().await.unwrap();
     assert_eq!(left["type"], "DELETED");
-    assert_eq!(
-        left["object"]["metadata"]["labels"]["app"], "web",
-        "as it was last seen"
-    );
+    assert_eq!(left["object"]["metadata"]["labels"]["app"], "web", "as it was last seen");
     relabel("web").await;
     assert_eq!(events.told().await, "ADDED a");
 }
@@ -155,19 +140,12 @@ async fn a_watch_times_out_and_reports_its_last_revision() {
     let mut events = Events::begin(&server, &path).await;
     let mut silent = Events::begin(&server, &format!("{CONFIG_MAPS}?{query}")).await;
     // This write is in another namespace, so only the bookmark shows that the watch has advanced past it.
-    server
-        .post("/api/v1/namespaces/default/configmaps", config_map("x"))
-        .await
-        .is(201);
+    server.post("/api/v1/namespaces/default/configmaps", config_map("x")).await.is(201);
     let bookmark = events.next().await.unwrap();
     assert_eq!(bookmark["type"], "BOOKMARK");
     assert_eq!(bookmark["object"]["metadata"]["resourceVersion"], "3");
     assert_eq!(events.next().await, None);
-    assert_eq!(
-        silent.next().await,
-        None,
-        "who wants no bookmarks gets none"
-    );
+    assert_eq!(silent.next().await, None, "who wants no bookmarks gets none");
 }
 
 #[tokio::test]
@@ -182,16 +160,10 @@ async fn a_watch_from_an_expired_revision_must_relist() {
     let path = format!("{CONFIG_MAPS}?watch=true&resourceVersion=1");
     let mut events = Events::begin(&server, &path).await;
     let event = events.next().await.unwrap();
-    assert_eq!(
-        (&event["type"], &event["object"]["code"]),
-        (&json!("ERROR"), &json!(410))
-    );
+    assert_eq!((&event["type"], &event["object"]["code"]), (&json!("ERROR"), &json!(410)));
     assert_eq!(event["object"]["reason"], "Expired");
     let message = event["object"]["message"].as_str().unwrap();
-    assert!(
-        message.starts_with("too old resource version: 1 ("),
-        "{message}"
-    );
+    assert!(message.starts_with("too old resource version: 1 ("), "{message}");
     assert_eq!(events.next().await, None);
 }
 
@@ -211,10 +183,7 @@ async fn events_before_expiry(server: Server) -> usize {
     let query = "watch=true&resourceVersion=2";
     let mut events = Events::begin(&server, &format!("{CONFIG_MAPS}?{query}")).await;
     for n in 0..5000 {
-        server
-            .post(CONFIG_MAPS, config_map(&format!("c{n}")))
-            .await
-            .is(201);
+        server.post(CONFIG_MAPS, config_map(&format!("c{n}"))).await.is(201);
     }
     let mut last = events.next().await.unwrap();
     let mut count = 0;
@@ -223,10 +192,7 @@ async fn events_before_expiry(server: Server) -> usize {
         last = event;
         count += 1;
     }
-    assert_eq!(
-        (&last["type"], &last["object"]["code"]),
-        (&json!("ERROR"), &json!(410))
-    );
+    assert_eq!((&last["type"], &last["object"]["code"]), (&json!("ERROR"), &json!(410)));
     count
 }
 
@@ -235,32 +201,21 @@ async fn a_watch_can_be_a_table() {
     let server = Server::new().await;
     let mut request = request(Method::GET, &format!("{PODS}?watch=true"), "");
     let accept = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
-    request
-        .headers_mut()
-        .insert("accept", accept.parse().unwrap());
+    request.headers_mut().insert("accept", accept.parse().unwrap());
     let response = server.raw(request).await;
-    let mut events = Events {
-        body: response.into_body(),
-        lines: Vec::new(),
-    };
+    let mut events = Events { body: response.into_body(), lines: Vec::new() };
     server.post(PODS, pod("a")).await.is(201);
     let event = events.next().await.unwrap();
     assert_eq!(event["type"], "ADDED");
     let table = &event["object"];
-    assert_eq!(
-        (&table["kind"], &table["rows"][0]["cells"][0]),
-        (&json!("Table"), &json!("a"))
-    );
+    assert_eq!((&table["kind"], &table["rows"][0]["cells"][0]), (&json!("Table"), &json!("a")));
     assert_eq!(table["metadata"]["resourceVersion"], "3");
 
     let path = format!("{CONFIG_MAPS}?watch=true&timeoutSeconds=1");
     let mut a_second = Events::begin(&server, &path).await;
     while a_second.next().await.is_some() {}
     let label = json!({"metadata": {"labels": {"a": "b"}}});
-    server
-        .patch(&format!("{PODS}/a"), "merge-patch", label)
-        .await
-        .is(200);
+    server.patch(&format!("{PODS}/a"), "merge-patch", label).await.is(200);
     let event = events.next().await.unwrap();
     let age = event["object"]["rows"][0]["cells"][4].as_str().unwrap();
     assert!(age.ends_with('s') && age != "0s", "{age}");
@@ -272,10 +227,7 @@ async fn a_watch_from_another_history_must_relist() {
     let path = format!("{CONFIG_MAPS}?watch=true&resourceVersion=99");
     let mut events = Events::begin(&server, &path).await;
     let event = events.next().await.unwrap();
-    assert_eq!(
-        (&event["type"], &event["object"]["code"]),
-        (&json!("ERROR"), &json!(410))
-    );
+    assert_eq!((&event["type"], &event["object"]["code"]), (&json!("ERROR"), &json!(410)));
     assert_eq!(events.next().await, None);
 }
 
@@ -285,22 +237,13 @@ async fn the_routing_view_sends_only_the_last_change_that_affects_routes() {
     let server = Server::new().await;
     let annotate = async |node: &str, name: &str, value: &str| {
         let patch = json!({"metadata": {"annotations": {name: value}}});
-        server
-            .patch(&format!("{NODES}/{node}"), "merge-patch", patch)
-            .await
-            .is(200)
+        server.patch(&format!("{NODES}/{node}"), "merge-patch", patch).await.is(200)
     };
     for name in ["a", "b"] {
-        server
-            .post(NODES, json!({"metadata": {"name": name}}))
-            .await
-            .is(201);
+        server.post(NODES, json!({"metadata": {"name": name}})).await.is(201);
     }
     let list = server.get(&format!("{NODES}?view=routing")).await.is(200);
-    assert_eq!(
-        list["items"][1]["metadata"],
-        json!({"name": "b", "annotations": {}})
-    );
+    assert_eq!(list["items"][1]["metadata"], json!({"name": "b", "annotations": {}}));
     let watch = async |from: &Value| {
         let from = from["metadata"]["resourceVersion"].as_str().unwrap();
         let path = format!("{NODES}?view=routing&watch=1&timeoutSeconds=60&resourceVersion={from}");
@@ -317,17 +260,11 @@ async fn the_routing_view_sends_only_the_last_change_that_affects_routes() {
         json!({"network.skiff.io/mode": "vxlan"})
     );
     let bookmark = first.next().await.unwrap()["object"].take();
-    assert_eq!(
-        bookmark["metadata"]["resourceVersion"],
-        last["metadata"]["resourceVersion"]
-    );
+    assert_eq!(bookmark["metadata"]["resourceVersion"], last["metadata"]["resourceVersion"]);
 
     let mut resumed = watch(&bookmark).await;
     assert_eq!(resumed.told().await, "BOOKMARK -");
-    server
-        .delete(&format!("{NODES}/b"), Value::Null)
-        .await
-        .is(200);
+    server.delete(&format!("{NODES}/b"), Value::Null).await.is(200);
     for events in [&mut first, &mut resumed] {
         assert_eq!(events.told().await, "DELETED b");
         assert_eq!(events.told().await, "BOOKMARK -");

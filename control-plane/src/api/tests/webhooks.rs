@@ -87,12 +87,7 @@ impl Hooked {
                 tokio::spawn(http.serve_connection(TokioIo::new(stream), service.clone()));
             }
         });
-        Self {
-            server: Server::new().await,
-            port,
-            ca: STANDARD.encode(cert.pem()),
-            asked,
-        }
+        Self { server: Server::new().await, port, ca: STANDARD.encode(cert.pem()), asked }
     }
 
     /// Registers a `mutating` or `validating` webhook that matches all requests. Fields in `more` override the
@@ -101,15 +96,10 @@ impl Hooked {
         let mut hook = json!({"name": "hook.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
             "clientConfig": {"url": format!("https://127.0.0.1:{}/{path}", self.port), "caBundle": self.ca},
             "rules": rules("*", "*/*")});
-        hook.as_object_mut()
-            .unwrap()
-            .extend(more.as_object().unwrap().clone());
+        hook.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         let configuration = json!({"metadata": {"name": path}, "webhooks": [hook]});
         self.server
-            .post(
-                &format!("{CONFIGURATIONS}/{phase}webhookconfigurations"),
-                configuration,
-            )
+            .post(&format!("{CONFIGURATIONS}/{phase}webhookconfigurations"), configuration)
             .await
     }
 
@@ -119,12 +109,7 @@ impl Hooked {
 
     /// Waits for an object of the given kind whose JSON contains `text`.
     async fn until(&self, kind: Kind, text: &str) -> Object {
-        let mut watch = self
-            .server
-            .api
-            .hub
-            .watch(Interest::Kind(kind), Revision(0))
-            .unwrap();
+        let mut watch = self.server.api.hub.watch(Interest::Kind(kind), Revision(0)).unwrap();
         loop {
             let object = watch.next().await.unwrap().object().clone();
             if String::from_utf8_lossy(object.body()).contains(text) {
@@ -144,91 +129,19 @@ async fn each_answer_and_each_selector_has_its_effect() {
     let other = json!({"matchLabels": {"other": "one"}});
     let nowhere = json!({"service": {"namespace": "shop", "name": "hook"}});
     let cases = [
-        (
-            "validating",
-            "deny",
-            json!({}),
-            403,
-            "denied the request: not",
-        ),
-        (
-            "validating",
-            "deny",
-            json!({"failurePolicy": "Ignore"}),
-            403,
-            "denied",
-        ),
-        (
-            "validating",
-            "deny",
-            json!({"objectSelector": other}),
-            201,
-            "",
-        ),
-        (
-            "validating",
-            "deny",
-            json!({"namespaceSelector": other}),
-            201,
-            "",
-        ),
-        (
-            "validating",
-            "deny",
-            json!({"rules": rules("UPDATE", "*")}),
-            201,
-            "",
-        ),
-        (
-            "validating",
-            "deny",
-            json!({"rules": rules("*", "*/status")}),
-            201,
-            "",
-        ),
-        (
-            "validating",
-            "hang",
-            json!({"timeoutSeconds": 1}),
-            500,
-            "deadline exceeded",
-        ),
-        (
-            "validating",
-            "stranger",
-            json!({}),
-            500,
-            "expected response.uid",
-        ),
-        (
-            "validating",
-            "stranger",
-            json!({"failurePolicy": "Ignore"}),
-            201,
-            "",
-        ),
-        (
-            "validating",
-            "annotate",
-            json!({}),
-            500,
-            "may not return response.patch",
-        ),
-        (
-            "validating",
-            "allow",
-            json!({"clientConfig": nowhere}),
-            500,
-            "not found",
-        ),
+        ("validating", "deny", json!({}), 403, "denied the request: not"),
+        ("validating", "deny", json!({"failurePolicy": "Ignore"}), 403, "denied"),
+        ("validating", "deny", json!({"objectSelector": other}), 201, ""),
+        ("validating", "deny", json!({"namespaceSelector": other}), 201, ""),
+        ("validating", "deny", json!({"rules": rules("UPDATE", "*")}), 201, ""),
+        ("validating", "deny", json!({"rules": rules("*", "*/status")}), 201, ""),
+        ("validating", "hang", json!({"timeoutSeconds": 1}), 500, "deadline exceeded"),
+        ("validating", "stranger", json!({}), 500, "expected response.uid"),
+        ("validating", "stranger", json!({"failurePolicy": "Ignore"}), 201, ""),
+        ("validating", "annotate", json!({}), 500, "may not return response.patch"),
+        ("validating", "allow", json!({"clientConfig": nowhere}), 500, "not found"),
         ("mutating", "annotate", json!({}), 201, "seen"),
-        (
-            "mutating",
-            "mistype",
-            json!({}),
-            500,
-            "the patch of admission webhook",
-        ),
+        ("mutating", "mistype", json!({}), 500, "the patch of admission webhook"),
         ("mutating", "misname", json!({}), 422, "metadata.name"),
     ];
     for (phase, path, more, code, words) in cases {
@@ -249,80 +162,27 @@ async fn no_write_path_bypasses_a_webhook() {
     let server = &hooked.server;
     server.post(PODS, pod("p")).await.is(201);
     server.post(DEPLOYMENTS, deployment("d")).await.is(201);
-    hooked
-        .install("validating", "deny", json!({}))
-        .await
-        .is(201);
+    hooked.install("validating", "deny", json!({})).await.is(201);
     let (json, merge, apply) = ("json", "merge-patch+json", "apply-patch+yaml");
     let scale = json!({"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": 2}});
     let cases = [
-        (
-            "PUT",
-            DEPLOYMENTS,
-            "/d",
-            json,
-            deployment("d"),
-            "UPDATE Deployment",
-        ),
-        (
-            "PATCH",
-            DEPLOYMENTS,
-            "/d",
-            apply,
-            deployment("d"),
-            "UPDATE Deployment",
-        ),
-        (
-            "PATCH",
-            DEPLOYMENTS,
-            "/e",
-            apply,
-            deployment("e"),
-            "CREATE Deployment",
-        ),
-        (
-            "PATCH",
-            DEPLOYMENTS,
-            "/d/scale",
-            merge,
-            scale.clone(),
-            "UPDATE Scale",
-        ),
-        (
-            "PATCH",
-            DEPLOYMENTS,
-            "/d/scale",
-            apply,
-            scale,
-            "UPDATE Scale",
-        ),
+        ("PUT", DEPLOYMENTS, "/d", json, deployment("d"), "UPDATE Deployment"),
+        ("PATCH", DEPLOYMENTS, "/d", apply, deployment("d"), "UPDATE Deployment"),
+        ("PATCH", DEPLOYMENTS, "/e", apply, deployment("e"), "CREATE Deployment"),
+        ("PATCH", DEPLOYMENTS, "/d/scale", merge, scale.clone(), "UPDATE Scale"),
+        ("PATCH", DEPLOYMENTS, "/d/scale", apply, scale, "UPDATE Scale"),
         ("PATCH", PODS, "/p/status", merge, json!({}), "UPDATE Pod"),
-        (
-            "POST",
-            PODS,
-            "/p/eviction",
-            json,
-            json!({}),
-            "CREATE Eviction",
-        ),
-        (
-            "POST",
-            PODS,
-            "/p/binding",
-            json,
-            json!({}),
-            "CREATE Binding",
-        ),
+        ("POST", PODS, "/p/eviction", json, json!({}), "CREATE Eviction"),
+        ("POST", PODS, "/p/binding", json, json!({}), "CREATE Binding"),
         ("DELETE", PODS, "/p", json, json!({}), "DELETE Pod"),
         ("DELETE", PODS, "", json, json!({}), "DELETE Pod"),
     ];
     for (method, collection, path, media, body, expected) in cases {
         let path = format!("{collection}{path}?fieldManager=test");
         let mut request = request(method.parse().unwrap(), &path, body.to_string());
-        request.headers_mut().insert(
-            "content-type",
-            format!("application/{media}").parse().unwrap(),
-        );
+        request
+            .headers_mut()
+            .insert("content-type", format!("application/{media}").parse().unwrap());
         server.send(request).await.fails(403, "denied the request");
         let asked = hooked.asked().remove(0);
         let seen = format!("{} {}", asked["operation"], asked["kind"]["kind"]);
@@ -334,30 +194,15 @@ async fn no_write_path_bypasses_a_webhook() {
 #[tokio::test]
 async fn webhooks_see_defaults_and_each_others_changes() {
     let hooked = Hooked::new().await;
-    hooked
-        .install(
-            "mutating",
-            "allow",
-            json!({"reinvocationPolicy": "IfNeeded"}),
-        )
-        .await
-        .is(201);
-    hooked
-        .install("mutating", "annotate", json!({}))
-        .await
-        .is(201);
-    hooked
-        .install("validating", "allow", json!({}))
-        .await
-        .is(201);
+    hooked.install("mutating", "allow", json!({"reinvocationPolicy": "IfNeeded"})).await.is(201);
+    hooked.install("mutating", "annotate", json!({})).await.is(201);
+    hooked.install("validating", "allow", json!({})).await.is(201);
     let made = hooked.server.post(PODS, pod("p")).await;
     assert_eq!(made.warnings(), ["299 - \"mind the gap\""]);
     let asked = hooked.asked();
     assert_eq!(asked[0]["object"]["spec"]["restartPolicy"], "Always");
     assert_eq!(asked[0]["userInfo"]["username"], "admin");
-    let seen = asked
-        .iter()
-        .map(|one| one["object"]["metadata"]["annotations"].is_object());
+    let seen = asked.iter().map(|one| one["object"]["metadata"]["annotations"].is_object());
     assert_eq!(seen.collect::<Vec<_>>(), [false, false, true, true]);
 }
 
@@ -369,15 +214,8 @@ async fn only_the_bundle_is_trusted_and_only_for_its_names() {
         let ca = if is_own { &hooked.ca } else { &other };
         let client =
             json!({"url": format!("https://{host}:{}/allow", hooked.port), "caBundle": ca});
-        hooked
-            .install("validating", "allow", json!({"clientConfig": client}))
-            .await
-            .is(201);
-        hooked
-            .server
-            .post(PODS, pod("p"))
-            .await
-            .fails(500, "certificate");
+        hooked.install("validating", "allow", json!({"clientConfig": client})).await.is(201);
+        hooked.server.post(PODS, pod("p")).await.fails(500, "certificate");
     }
 }
 
@@ -393,16 +231,10 @@ async fn configurations_are_checked() {
         ("rules", rules("GET", "*")),
     ];
     for (field, value) in cases {
-        hooked
-            .install("mutating", "allow", json!({field: value}))
-            .await
-            .fails(422, field);
+        hooked.install("mutating", "allow", json!({field: value})).await.fails(422, field);
     }
     let conditions = json!({"matchConditions": [{"name": "a", "expression": "nope"}]});
-    hooked
-        .install("mutating", "allow", conditions)
-        .await
-        .fails(422, "undeclared reference");
+    hooked.install("mutating", "allow", conditions).await.fails(422, "undeclared reference");
 }
 
 #[tokio::test]
@@ -416,11 +248,7 @@ async fn a_webhook_is_called_only_if_its_conditions_hold() {
         hooked.server.post(PODS, pod("exempt")).await.is(201);
         hooked.server.post(PODS, pod("no-data")).await.is(code);
         assert!(hooked.asked().is_empty());
-        hooked
-            .server
-            .post(CONFIG_MAPS, config_map("a"))
-            .await
-            .fails(403, "denied");
+        hooked.server.post(CONFIG_MAPS, config_map("a")).await.fails(403, "denied");
     }
 }
 
@@ -442,37 +270,21 @@ async fn pods_of_a_set_are_reviewed_and_hold_up_no_other_set() {
         let more = json!({"rules": rules("CREATE", "pods"), "timeoutSeconds": 30,
             "objectSelector": {"matchLabels": {"app": name}}});
         hooked.install("mutating", name, more).await.is(201);
-        hooked
-            .server
-            .post(DEPLOYMENTS, deployment(name))
-            .await
-            .is(201);
+        hooked.server.post(DEPLOYMENTS, deployment(name)).await.is(201);
     }
     hooked.until(Kind::Deployment, "denied the request").await;
     hooked.until(Kind::Deployment, "removed the labels").await;
     hooked.until(Kind::Pod, "seen").await;
-    hooked
-        .until(Kind::ReplicaSet, r#""fullyLabeledReplicas":2"#)
-        .await;
+    hooked.until(Kind::ReplicaSet, r#""fullyLabeledReplicas":2"#).await;
     assert_eq!(api.store.state().list(Kind::Pod, None).count(), 2);
     let sets = hooked.server.get("/apis/apps/v1/replicasets").await.is(200);
-    assert!(
-        !sets.to_string().contains("deadline"),
-        "the first one still waits"
-    );
+    assert!(!sets.to_string().contains("deadline"), "the first one still waits");
     let denier = format!("{CONFIGURATIONS}/mutatingwebhookconfigurations/deny");
     hooked.server.delete(&denier, Value::Null).await.is(200);
     hooked.until(Kind::Pod, "deny-").await;
     let impatient = json!({"rules": rules("CREATE", "pods"), "timeoutSeconds": 1});
-    hooked
-        .install("validating", "hang", impatient)
-        .await
-        .is(201);
-    hooked
-        .server
-        .post(DEPLOYMENTS, deployment("late"))
-        .await
-        .is(201);
+    hooked.install("validating", "hang", impatient).await.is(201);
+    hooked.server.post(DEPLOYMENTS, deployment("late")).await.is(201);
     hooked.until(Kind::Event, "WebhookUnavailable").await;
 }
 
@@ -480,41 +292,20 @@ async fn pods_of_a_set_are_reviewed_and_hold_up_no_other_set() {
 async fn connections_to_pods_are_reviewed() {
     let hooked = Hooked::new().await;
     hooked
-        .install(
-            "validating",
-            "deny",
-            json!({"rules": rules("CONNECT", "pods/*")}),
-        )
+        .install("validating", "deny", json!({"rules": rules("CONNECT", "pods/*")}))
         .await
         .is(201);
     hooked.server.post(PODS, pod("a")).await.is(201);
     let cases = [
-        (
-            "exec?command=ls&stdout=1",
-            "PodExecOptions",
-            "command",
-            json!(["ls"]),
-        ),
+        ("exec?command=ls&stdout=1", "PodExecOptions", "command", json!(["ls"])),
         ("attach?stdin=1", "PodAttachOptions", "stdin", json!(true)),
-        (
-            "portforward?ports=1,2",
-            "PodPortForwardOptions",
-            "ports",
-            json!([1, 2]),
-        ),
+        ("portforward?ports=1,2", "PodPortForwardOptions", "ports", json!([1, 2])),
         ("proxy/x/y/", "PodProxyOptions", "path", json!("/x/y/")),
     ];
     for (path, kind, field, value) in cases {
-        hooked
-            .server
-            .get(&format!("{PODS}/a/{path}"))
-            .await
-            .fails(403, "denied");
+        hooked.server.get(&format!("{PODS}/a/{path}")).await.fails(403, "denied");
         let asked = hooked.asked().remove(0);
-        assert_eq!(
-            [&asked["operation"], &asked["kind"]["kind"]],
-            ["CONNECT", kind]
-        );
+        assert_eq!([&asked["operation"], &asked["kind"]["kind"]], ["CONNECT", kind]);
         assert_eq!(asked["object"][field], value);
     }
 }

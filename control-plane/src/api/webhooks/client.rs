@@ -46,11 +46,7 @@ struct Connection {
 impl Webhooks {
     /// Creates a client that reaches webhook pods through the agents in `nodes`.
     pub(crate) fn new(nodes: Nodes) -> Self {
-        Self {
-            nodes,
-            slots: Mutex::default(),
-            idle: Mutex::default(),
-        }
+        Self { nodes, slots: Mutex::default(), idle: Mutex::default() }
     }
 
     /// Sends an AdmissionReview or a ConversionReview, and returns the response body.
@@ -109,21 +105,15 @@ impl Webhooks {
             host,
         };
         let (backend, stream) = dialer.any(backends, timeout).await?;
-        let connection = Connection {
-            config: config.clone(),
-            backend,
-            sender: dial::http1(stream).await?,
-        };
+        let connection =
+            Connection { config: config.clone(), backend, sender: dial::http1(stream).await? };
         self.exchange(connection, request).await
     }
 
     fn slots(&self, config: &ClientConfig) -> Arc<Semaphore> {
         let mut all = lock(&self.slots);
         all.retain(|_, places| Arc::strong_count(places) > 1);
-        Arc::clone(
-            all.entry(config.clone())
-                .or_insert_with(|| Arc::new(Semaphore::new(CALLS_MAX))),
-        )
+        Arc::clone(all.entry(config.clone()).or_insert_with(|| Arc::new(Semaphore::new(CALLS_MAX))))
     }
 
     fn take_idle(&self, config: &ClientConfig, backends: &[Backend]) -> Option<Connection> {

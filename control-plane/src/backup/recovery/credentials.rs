@@ -32,11 +32,7 @@ pub(super) fn reset_credentials(
         let replaced = at.state.get(&ca_rotation::key());
         writes.extend(replaced.map(Write::remove));
     }
-    at.state.apply(&Command {
-        term: at.mark.term,
-        at: now,
-        writes,
-    });
+    at.state.apply(&Command { term: at.mark.term, at: now, writes });
     at.mark.revision = at.state.revision().0;
     at
 }
@@ -54,11 +50,7 @@ mod tests {
     fn a_restored_cluster_keeps_its_name_and_no_token() {
         let hash = "a1b2c3d4".repeat(8);
         let mut stamper = Stamper::new(Millis(0), 1);
-        let terms = TokenTerms {
-            usage: Usage::Server,
-            expires: None,
-            description: String::new(),
-        };
+        let terms = TokenTerms { usage: Usage::Server, expires: None, description: String::new() };
         let token = Token::generate(&hash);
         let stage = Stage::Settled { ca: "CA".into() };
         let rotation = CaRotation { step: 3, stage };

@@ -46,11 +46,7 @@ impl DataDir {
         }
         refuse_unfinished(dir)?;
         let lock = lock(dir)?;
-        Ok(Self {
-            dir: dir.to_owned(),
-            storage_key: None,
-            _lock: lock,
-        })
+        Ok(Self { dir: dir.to_owned(), storage_key: None, _lock: lock })
     }
 
     /// Reads the storage key from `file` instead of from the data directory.
@@ -68,10 +64,7 @@ impl DataDir {
         let record = record(&self.dir)?;
         let key_file = self.storage_key.as_deref();
         let config = StoreConfig::of_server(&self.dir, record.id, key_file);
-        Ok(StoreConfig {
-            founders: record.founders,
-            ..config.map_err(RecoveryError::Store)?
-        })
+        Ok(StoreConfig { founders: record.founders, ..config.map_err(RecoveryError::Store)? })
     }
 
     /// Reads the store and builds a report on this member. If the stored state lacks the member's name, the name comes
@@ -81,9 +74,7 @@ impl DataDir {
     /// [`RecoveryError`] if the store is damaged or in use.
     pub fn examine(&self) -> Result<ExaminedStore, RecoveryError> {
         let mut found = examine(&mut self.store()?, &self.cluster()?)?;
-        let Survivor {
-            id, name, names, ..
-        } = &mut found.survivor;
+        let Survivor { id, name, names, .. } = &mut found.survivor;
         if name.is_empty() {
             *name = record(&self.dir)?.name;
             names.insert(*id, name.clone());
@@ -115,10 +106,7 @@ pub fn read_keys(dir: &Path) -> Result<Keys, RecoveryError> {
         let path = dir.join(name);
         fs::read_to_string(&path).map_err(file("read", &path))
     };
-    Ok(Keys {
-        ca_cert: read("ca.crt")?,
-        ca_key: read("ca.key")?,
-    })
+    Ok(Keys { ca_cert: read("ca.crt")?, ca_key: read("ca.key")? })
 }
 
 /// Checks that the CA certificate has the hash `ca_hash` and matches the CA key.
@@ -128,9 +116,7 @@ pub fn read_keys(dir: &Path) -> Result<Keys, RecoveryError> {
 pub fn check_keys(keys: &Keys, ca_hash: &str) -> Result<(), RecoveryError> {
     let (der, found) = hash(&keys.ca_cert)?;
     if found != ca_hash {
-        return Err(RecoveryError::Ca(
-            "the backup was taken from a cluster with a different CA",
-        ));
+        return Err(RecoveryError::Ca("the backup was taken from a cluster with a different CA"));
     }
     let no_key = |_| RecoveryError::Ca("ca.key holds no private key");
     let key = KeyPair::from_pem(&keys.ca_key).map_err(no_key)?;
@@ -194,11 +180,7 @@ pub fn restore_into(
         Pki::adopt_ca(dir, &keys.ca_cert, &keys.ca_key)?;
     }
     let member = restore::member_for(&at);
-    let record = Record {
-        id: member,
-        founders: vec![member],
-        ..Record::founder(&name)
-    };
+    let record = Record { id: member, founders: vec![member], ..Record::founder(&name) };
     record.save(dir)?;
     let config = StoreConfig::of_server(dir, member, None);
     let mut config = config.map_err(RecoveryError::Store)?;
@@ -247,9 +229,7 @@ fn clear(dir: &Path) -> Result<(), RecoveryError> {
 
 fn lock(dir: &Path) -> Result<File, RecoveryError> {
     let lock = skiff_store::private::lock_dir(dir).map_err(file("use", dir))?;
-    lock.ok_or_else(|| RecoveryError::Running {
-        dir: dir.to_owned(),
-    })
+    lock.ok_or_else(|| RecoveryError::Running { dir: dir.to_owned() })
 }
 
 fn sync(dir: &Path) -> Result<(), RecoveryError> {
@@ -259,9 +239,5 @@ fn sync(dir: &Path) -> Result<(), RecoveryError> {
 
 pub(super) fn file(step: &'static str, path: &Path) -> impl Fn(io::Error) -> RecoveryError {
     let path = path.to_owned();
-    move |source| RecoveryError::File {
-        step,
-        path: path.clone(),
-        source,
-    }
+    move |source| RecoveryError::File { step, path: path.clone(), source }
 }

@@ -88,9 +88,7 @@ pub fn judge(survivors: &[Survivor], chosen: usize) -> Result<Verdict, JudgeErro
         chosen,
         best,
         done: is_alone(one),
-        recovered: survivors
-            .iter()
-            .position(|other| other.id != one.id && is_alone(other)),
+        recovered: survivors.iter().position(|other| other.id != one.id && is_alone(other)),
         quorum_survives: has_quorum(most, &present),
         may_have_lost: has_quorum(most, &missing),
         member: voters.contains(&one.id) || most.learners.contains(&one.id),

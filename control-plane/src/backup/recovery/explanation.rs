@@ -24,16 +24,7 @@ pub fn explain(survivors: &[Survivor], verdict: &Verdict) -> Vec<String> {
 }
 
 fn describe(survivor: &Survivor) -> String {
-    let Survivor {
-        id,
-        term,
-        last_index,
-        last_term,
-        commit,
-        checkpoint,
-        revision,
-        ..
-    } = survivor;
+    let Survivor { id, term, last_index, last_term, commit, checkpoint, revision, .. } = survivor;
     format!(
         "{}: last entry {last_index} of term {last_term}, committed up to {commit}, checkpoint at \
              {checkpoint}, term {term}, revision {revision}",
@@ -119,10 +110,7 @@ fn obstacles(
         ));
     }
     if !verdict.member {
-        lines.push(format!(
-            "STOP: {this} was no longer a member at entry {}",
-            best.last_index
-        ));
+        lines.push(format!("STOP: {this} was no longer a member at entry {}", best.last_index));
     }
     lines
 }

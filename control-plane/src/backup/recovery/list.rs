@@ -15,12 +15,7 @@ use crate::cluster::members::{self, NEXT_ID, PREFIX};
 pub(super) fn fresh_id(at: &StateAt) -> u64 {
     let conf = &at.mark.conf_state;
     let listed = members::of(&at.state).into_keys();
-    let groups = [
-        &conf.voters,
-        &conf.learners,
-        &conf.voters_outgoing,
-        &conf.learners_next,
-    ];
+    let groups = [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next];
     let highest = groups.into_iter().flatten().copied().chain(listed).max();
     let behind = highest.map_or(1, |highest| highest + 1);
     behind.max(next_id(&at.state).unwrap_or(1))
@@ -35,10 +30,7 @@ pub(super) fn advance_revision(
     margin: u64,
 ) -> Result<StateAt, RecoveryError> {
     let before = at.mark.revision;
-    let beyond = || RecoveryError::Revision {
-        revision: before,
-        margin,
-    };
+    let beyond = || RecoveryError::Revision { revision: before, margin };
     let revision = before.checked_add(margin).ok_or_else(beyond)?;
     // Advance by at least one, because the changed list needs its own revision.
     let revision = revision.max(before.checked_add(1).ok_or_else(beyond)?);
@@ -51,10 +43,7 @@ pub(super) fn advance_revision(
     let held = trash::restored(&state).chain(holds::restored(&state));
     let held = held.map(|object| object.with_revision(Revision(revision)));
     let state = State::restore(Revision(revision), state.objects().cloned().chain(held));
-    let mark = Mark {
-        revision,
-        ..at.mark
-    };
+    let mark = Mark { revision, ..at.mark };
     Ok(StateAt { mark, state })
 }
 
@@ -75,9 +64,7 @@ fn only(state: &State, kept: u64, next: u64) -> Result<Option<Object>, RecoveryE
         data.insert(entry, old.clone());
     }
     fields.insert("data".into(), data);
-    Object::from_value(value)
-        .map(Some)
-        .map_err(RecoveryError::List)
+    Object::from_value(value).map(Some).map_err(RecoveryError::List)
 }
 
 fn next_id(state: &State) -> Option<u64> {

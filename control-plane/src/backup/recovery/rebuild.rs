@@ -29,9 +29,7 @@ pub fn rebuild(
     found: ExaminedStore,
     margin: u64,
 ) -> Result<Rebuilt, RecoveryError> {
-    let ExaminedStore {
-        mut log, at, lock, ..
-    } = found;
+    let ExaminedStore { mut log, at, lock, .. } = found;
     let next = list::fresh_id(&at);
     let term = log.view().hard_state().term + 1;
     let mut at = list::advance_revision(at, config.member, next, margin)?;
@@ -39,9 +37,7 @@ pub fn rebuild(
     // Write the checkpoint twice: at startup a server may fall back to the second newest checkpoint, which must not
     // contain the old membership.
     for _ in 0..2 {
-        config
-            .checkpoints
-            .write(&at.mark, at.bytes(), &mut at.records())?;
+        config.checkpoints.write(&at.mark, at.bytes(), &mut at.records())?;
     }
     match begin(&mut log, &at.mark, term) {
         // A full disk is not an error here: the checkpoint is already in effect, and the server truncates the log at
@@ -50,26 +46,16 @@ pub fn rebuild(
         Err(err) => return Err(err.into()),
     }
     drop((log, lock));
-    Ok(Rebuilt {
-        objects: at.state.len(),
-        mark: at.mark,
-    })
+    Ok(Rebuilt { objects: at.state.len(), mark: at.mark })
 }
 
 /// The Raft configuration with `member` as the only voter.
 pub(super) fn only(member: u64) -> ConfState {
-    ConfState {
-        voters: vec![member],
-        ..ConfState::default()
-    }
+    ConfState { voters: vec![member], ..ConfState::default() }
 }
 
 /// Resets the log to start after a checkpoint, with everything up to it committed.
 pub(super) fn begin(log: &mut Log, mark: &Mark, term: u64) -> Result<(), LogError> {
-    let hard_state = HardState {
-        term,
-        commit: mark.index,
-        ..HardState::default()
-    };
+    let hard_state = HardState { term, commit: mark.index, ..HardState::default() };
     log.replace(Base::at(mark), Some(&hard_state))
 }

@@ -74,21 +74,11 @@ pub fn examine(config: &mut StoreConfig, cluster: &str) -> Result<ExaminedStore,
             RecoveryError::Store(err)
         }
     });
-    let Stopped {
-        log,
-        at: checkpoint,
-        lock,
-        ..
-    } = read?;
+    let Stopped { log, at: checkpoint, lock, .. } = read?;
     let checkpoint_index = checkpoint.mark.index;
     let at = replay::replay(config.member, checkpoint, &log.view())?;
     let survivor = describe(config.member, cluster, checkpoint_index, &log, &at);
-    Ok(ExaminedStore {
-        survivor,
-        log,
-        at,
-        lock,
-    })
+    Ok(ExaminedStore { survivor, log, at, lock })
 }
 
 /// Whether a Raft log exists. Does not open the log, because opening would create it.

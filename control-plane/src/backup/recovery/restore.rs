@@ -42,16 +42,10 @@ pub fn restore(
     at.mark.index = at.mark.index.max(1);
     at.mark.term = at.mark.term.max(1);
     at.mark.conf_state = only(member);
-    config
-        .checkpoints
-        .write(&at.mark, at.bytes(), &mut at.records())?;
+    config.checkpoints.write(&at.mark, at.bytes(), &mut at.records())?;
     let dir = log::dir_below(&config.dir);
     let base = Base::at(&at.mark);
     let mut log = Log::open(config.disk.clone(), &dir, &base, config.key.clone())?;
     begin(&mut log, &at.mark, at.mark.term + 1)?;
-    Ok(Restored {
-        member,
-        revision: at.mark.revision,
-        objects: at.state.len(),
-    })
+    Ok(Restored { member, revision: at.mark.revision, objects: at.state.len() })
 }

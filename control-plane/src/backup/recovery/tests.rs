@@ -61,28 +61,16 @@ fn has(state: &State, name: &str) -> bool {
 }
 
 fn voters(ids: &[u64]) -> ConfState {
-    ConfState {
-        voters: ids.to_vec(),
-        ..ConfState::default()
-    }
+    ConfState { voters: ids.to_vec(), ..ConfState::default() }
 }
 
 fn entry(index: u64, term: u64, data: Vec<u8>) -> Entry {
-    Entry {
-        index,
-        term,
-        data: data.into(),
-        ..Entry::default()
-    }
+    Entry { index, term, data: data.into(), ..Entry::default() }
 }
 
 /// A Raft log entry that contains one write.
 fn writing(index: u64, term: u64, write: Write) -> Entry {
-    let command = Command {
-        term,
-        at: Millis(0),
-        writes: vec![write],
-    };
+    let command = Command { term, at: Millis(0), writes: vec![write] };
     let mut bytes = Vec::new();
     command.encode(&mut bytes);
     let len = u32::try_from(bytes.len()).unwrap();
@@ -142,11 +130,7 @@ struct World {
 
 impl World {
     fn new(member: u64, seed: u64) -> Self {
-        Self {
-            member,
-            disk: MemoryDisk::new(seed),
-            checkpoints: Failing::default(),
-        }
+        Self { member, disk: MemoryDisk::new(seed), checkpoints: Failing::default() }
     }
 
     fn config(&self) -> StoreConfig {
@@ -164,10 +148,7 @@ impl World {
     }
 
     fn write_log(&self, entries: Vec<Entry>, commit: u64) {
-        let base = Base {
-            conf_state: voters(&[1, 2, 3]),
-            ..Base::default()
-        };
+        let base = Base { conf_state: voters(&[1, 2, 3]), ..Base::default() };
         let config = self.config();
         let mut log =
             Log::open(config.disk, &log::dir_below(&config.dir), &base, config.key).unwrap();
@@ -178,11 +159,7 @@ impl World {
             ..HardState::default()
         };
         log.view().append(&entries);
-        log.append(&mut Batch {
-            hard_state: Some(hard_state),
-            entries,
-        })
-        .unwrap();
+        log.append(&mut Batch { hard_state: Some(hard_state), entries }).unwrap();
     }
 
     fn survivor(&self) -> Survivor {
@@ -193,10 +170,7 @@ impl World {
     fn recover(&self) -> Result<Option<Rebuilt>, RecoveryError> {
         let mut config = self.config();
         let found = examine(&mut config, "ca")?;
-        if judge(std::slice::from_ref(&found.survivor), 0)
-            .unwrap()
-            .done
-        {
+        if judge(std::slice::from_ref(&found.survivor), 0).unwrap().done {
             return Ok(None);
         }
         rebuild(&mut config, found, MARGIN).map(Some)
@@ -206,11 +180,7 @@ impl World {
 fn run<T>(work: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = { runtime }.worker_threads(2).enable_all().build().unwrap();
-    runtime.block_on(async {
-        tokio::time::timeout(Duration::from_secs(60), work)
-            .await
-            .unwrap()
-    })
+    runtime.block_on(async { tokio::time::timeout(Duration::from_secs(60), work).await.unwrap() })
 }
 
 /// Member 1 of a three-member group. Its log ends with entries that it does not know to be committed.
@@ -233,10 +203,7 @@ fn assert_goes_on(world: &World, context: &str) {
         assert!(store.is_leader(), "{context}");
         let state = store.read().await.unwrap();
         for index in 3..=WRITTEN {
-            assert!(
-                has(&state, &format!("c{index}")),
-                "{context}: c{index} is gone"
-            );
+            assert!(has(&state, &format!("c{index}")), "{context}: c{index} is gone");
         }
         assert!(state.revision().0 >= WRITTEN - 1 + MARGIN, "{context}");
         let listed: Vec<u64> = members::of(&state).into_keys().collect();
@@ -267,10 +234,7 @@ fn a_survivor_becomes_the_only_member_and_keeps_all_that_it_has() {
     let rebuilt = world.recover().unwrap().unwrap();
     assert_eq!(rebuilt.mark.index, WRITTEN);
     assert_eq!(rebuilt.mark.revision, WRITTEN - 1 + MARGIN);
-    assert!(
-        world.recover().unwrap().is_none(),
-        "the second time there is nothing to do"
-    );
+    assert!(world.recover().unwrap().is_none(), "the second time there is nothing to do");
     let after = world.survivor();
     assert_eq!((after.term, after.commit), (5, WRITTEN));
     assert_eq!((after.voters, after.last_index), (vec![1], WRITTEN));
@@ -293,10 +257,7 @@ fn a_power_loss_at_any_write_leaves_the_old_group_or_the_new_one() {
             let context = format!("power lost after {operations}, seed {seed}: {outcome:?}");
             let left = world.survivor();
             assert_eq!(left.last_index, WRITTEN, "{context}");
-            assert!(
-                [&[1][..], &[1, 2, 3]].contains(&&left.voters[..]),
-                "{context}"
-            );
+            assert!([&[1][..], &[1, 2, 3]].contains(&&left.voters[..]), "{context}");
             world.recover().unwrap();
             assert_goes_on(&world, &context);
         }
@@ -329,21 +290,9 @@ fn changes_of_members_count_whether_committed_or_not() {
     use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
     type Case = (&'static str, Vec<(ConfChangeType, u64)>, [Vec<u64>; 3]);
     let cases: [Case; 4] = [
-        (
-            "a learner",
-            vec![(AddLearnerNode, 4)],
-            [vec![1, 2, 3], vec![], vec![4]],
-        ),
-        (
-            "a voter",
-            vec![(AddNode, 4)],
-            [vec![1, 2, 3, 4], vec![], vec![]],
-        ),
-        (
-            "one less",
-            vec![(RemoveNode, 3)],
-            [vec![1, 2], vec![], vec![]],
-        ),
+        ("a learner", vec![(AddLearnerNode, 4)], [vec![1, 2, 3], vec![], vec![4]]),
+        ("a voter", vec![(AddNode, 4)], [vec![1, 2, 3, 4], vec![], vec![]]),
+        ("one less", vec![(RemoveNode, 3)], [vec![1, 2], vec![], vec![]]),
         (
             "a swap, under way",
             vec![(AddNode, 4), (RemoveNode, 3)],
@@ -356,11 +305,7 @@ fn changes_of_members_count_whether_committed_or_not() {
         let mut found = world.survivor();
         found.voters.sort_unstable();
         found.outgoing.sort_unstable();
-        assert_eq!(
-            (found.voters, found.outgoing),
-            (expected, outgoing),
-            "{name}"
-        );
+        assert_eq!((found.voters, found.outgoing), (expected, outgoing), "{name}");
         assert_eq!(found.learners, learners, "{name}");
         world.recover().unwrap();
         assert_eq!(world.survivor().voters, [1], "{name}");
@@ -372,10 +317,7 @@ fn an_entry_that_nobody_can_read_stops_the_recovery() {
     let world = World::new(1, 1);
     world.write_log(vec![entry(1, 1, vec![9])], 1);
     let err = world.recover().unwrap_err();
-    assert_eq!(
-        err.to_string(),
-        "entry 1 cannot be applied: its data is not a list of commands"
-    );
+    assert_eq!(err.to_string(), "entry 1 cannot be applied: its data is not a list of commands");
 }
 
 #[test]

@@ -22,11 +22,7 @@ impl Backups {
         };
         let end = match self.run_drill(namespace, &drill.settings).await {
             Ok(outcome) => {
-                tracing::info!(
-                    namespace,
-                    result = outcome.verdict(),
-                    "a restore drill has ended"
-                );
+                tracing::info!(namespace, result = outcome.verdict(), "a restore drill has ended");
                 return Duration::ZERO;
             }
             Err(error) => error.to_string(),
@@ -49,8 +45,6 @@ impl Backups {
     async fn run_drill(&self, namespace: &str, settings: &Settings) -> io::Result<Outcome> {
         let session = self.session()?;
         let running = Box::pin(run(&session, namespace, settings.clone(), Runner::Leader));
-        timeout(drill::RUN_MAX, running)
-            .await?
-            .map_err(io::Error::other)
+        timeout(drill::RUN_MAX, running).await?.map_err(io::Error::other)
     }
 }

@@ -30,21 +30,14 @@ pub(super) async fn run(
     let link = PodLink {
         nodes: nodes.clone(),
         user: "skiff-backup".into(),
-        node: pod
-            .pod()
-            .and_then(|pod| pod.node.clone())
-            .unwrap_or_default(),
+        node: pod.pod().and_then(|pod| pod.node.clone()).unwrap_or_default(),
         uid: pod.meta().uid.clone(),
     };
     let target = Target::Process {
         container: hook.container,
         command: Some(hook.command),
         overrides: skiff_streams::Overrides::default(),
-        stdio: Stdio {
-            stdout: true,
-            stderr: true,
-            ..Stdio::default()
-        },
+        stdio: Stdio { stdout: true, stderr: true, ..Stdio::default() },
     };
     let session = link.open(&target).await.map_err(|status| status.message)?;
     let keep = |piece: &[u8]| {

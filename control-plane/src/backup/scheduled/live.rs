@@ -19,12 +19,7 @@ pub(super) async fn describe(
 ) -> Result<Response, Failure> {
     let query = Query::parse(query.as_deref()).map_err(|refused| *refused)?;
     let namespace = query.get("namespace").unwrap_or_default();
-    let state = backups
-        .transfer
-        .store
-        .read()
-        .await
-        .map_err(response::unavailable)?;
+    let state = backups.transfer.store.read().await.map_err(response::unavailable)?;
     let mut backup = Backup {
         id: "live".into(),
         time: now().rfc3339(),

@@ -52,10 +52,7 @@ fn save_without(points: &Points, unneeded: &[Held], state: &State) -> Option<Wri
         (Held::of(&value) == *held && volume::claim_ref(&value).is_none()).then_some(copy)
     });
     let deletions = stored.filter_map(|copy| copies::delete(state, copy, &mut stamper()));
-    let all = points
-        .save(state, &mut stamper())
-        .into_iter()
-        .chain(deletions);
+    let all = points.save(state, &mut stamper()).into_iter().chain(deletions);
     all.reduce(Write::and)
 }
 
@@ -67,9 +64,7 @@ impl Backups {
         change: impl Fn(&mut Points, &State) -> Vec<Held>,
     ) -> io::Result<Points> {
         let read = |state: &State| {
-            let stored = state
-                .get(&empty.key())
-                .and_then(|one| Points::read(one).ok());
+            let stored = state.get(&empty.key()).and_then(|one| Points::read(one).ok());
             stored.unwrap_or_else(|| empty.clone())
         };
         let write = |state: &State| {
@@ -88,10 +83,8 @@ impl Backups {
         repository: &str,
         may_create: bool,
     ) -> io::Result<Repository> {
-        let access = Access {
-            repository: repository.to_owned(),
-            password: points.password.clone(),
-        };
+        let access =
+            Access { repository: repository.to_owned(), password: points.password.clone() };
         let opened = self.open(&access, may_create).await?;
         opened.remove_locks().await?;
         Ok(opened)
@@ -108,9 +101,8 @@ impl Backups {
             return Duration::ZERO;
         }
         let cleaned = async {
-            let points = self
-                .change_points(&points, |points, state| points.expire(state, now()))
-                .await?;
+            let points =
+                self.change_points(&points, |points, state| points.expire(state, now())).await?;
             self.tidy(&points).await
         };
         let Err(error) = Box::pin(cleaned).await else {
@@ -155,14 +147,8 @@ async fn prune(repository: &Repository, needed: &BTreeSet<String>) -> io::Result
     let progress = Progress::new();
     if is_emptied {
         // A repository without any snapshot is taken for a damaged one, and is not pruned.
-        let new = NewSnapshot {
-            time: now(),
-            path: "/empty".into(),
-            labels: BTreeMap::new(),
-        };
-        repository
-            .store_blob(new, "empty", "\n".into(), &progress)
-            .await?;
+        let new = NewSnapshot { time: now(), path: "/empty".into(), labels: BTreeMap::new() };
+        repository.store_blob(new, "empty", "\n".into(), &progress).await?;
     }
     repository.prune(&progress).await.map(drop)
 }
@@ -181,9 +167,7 @@ impl Project {
 
     async fn change(&self, change: impl Fn(&mut Points) -> Vec<Held>) -> io::Result<Points> {
         let points = self.read(&self.state())?;
-        self.backups
-            .change_points(&points, |points, _| change(points))
-            .await
+        self.backups.change_points(&points, |points, _| change(points)).await
     }
 
     fn claim_key(&self, name: &str) -> Key {
@@ -209,9 +193,7 @@ impl Project {
     ) -> io::Result<()> {
         let session = self.backups.session()?;
         for (node, bytes) in needed {
-            space::check(&session.client, &node, bytes, purpose)
-                .await
-                .map_err(io::Error::other)?;
+            space::check(&session.client, &node, bytes, purpose).await.map_err(io::Error::other)?;
         }
         Ok(())
     }
@@ -224,9 +206,8 @@ impl Project {
     ) -> io::Result<Option<ReleasePoint>> {
         let state = self.state();
         let mut subjects = Vec::new();
-        for subject in BTreeSet::from_iter(claims)
-            .into_iter()
-            .filter_map(|name| self.subject(&state, name))
+        for subject in
+            BTreeSet::from_iter(claims).into_iter().filter_map(|name| self.subject(&state, name))
         {
             let coverage = run::coverage(&self.backups, &state, &subject.claim).await;
             subjects.extend((coverage == Coverage::Missing).then_some(subject));
@@ -234,8 +215,7 @@ impl Project {
         if subjects.is_empty() || clones::is_drill(&state, &self.namespace) {
             return Ok(None);
         }
-        self.check_space(growth(&self.read(&state)?, &subjects), "the restore point")
-            .await?;
+        self.check_space(growth(&self.read(&state)?, &subjects), "the restore point").await?;
         let location =
             |points: &Points, node: &str| format!("node/{node}/{}", points.repository_name);
         let intent = |points: &mut Points| {
@@ -249,11 +229,7 @@ impl Project {
         };
         let untidy = self.read(&state)?.untidy;
         let points = self.change(intent).await?;
-        let mut point = ReleasePoint {
-            before,
-            time: now().rfc3339(),
-            claims: BTreeMap::new(),
-        };
+        let mut point = ReleasePoint { before, time: now().rfc3339(), claims: BTreeMap::new() };
         for node in BTreeSet::from_iter(subjects.iter().map(|one| one.node.clone())) {
             let location = location(&points, &node);
             let repository = self.backups.open_points(&points, &location, true).await?;
@@ -311,9 +287,7 @@ impl Project {
 
     /// Copies a point's snapshots into new volumes beside their claims.
     pub(super) async fn stage(&self, release: ReleaseId) -> io::Result<()> {
-        let points = self
-            .change(|points| points.drop_points(|_, _| false))
-            .await?;
+        let points = self.change(|points| points.drop_points(|_, _| false)).await?;
         let point = self.point(&points, release)?;
         let mut needed = BTreeMap::new();
         let state = self.state();
@@ -357,9 +331,7 @@ impl Project {
         let note = |is_filled| {
             let held = &held;
             move |points: &mut Points| {
-                points
-                    .staged
-                    .insert(name.to_owned(), (held.clone(), is_filled));
+                points.staged.insert(name.to_owned(), (held.clone(), is_filled));
                 Vec::new()
             }
         };
@@ -400,10 +372,7 @@ impl Project {
             // Volumes that return to their claims are no longer a point.
             let is_used_up = |one: &ReleasePoint| {
                 one.before == release
-                    && one
-                        .claims
-                        .values()
-                        .any(|source| source.repository().is_none())
+                    && one.claims.values().any(|source| source.repository().is_none())
             };
             points.items.retain(|one| !is_used_up(one));
             points.items.push(ReleasePoint {
@@ -438,9 +407,7 @@ impl Project {
         if self.read(&self.state())?.password.is_empty() {
             return Ok(());
         }
-        let points = self
-            .change(|points| points.drop_points(|_, _| true))
-            .await?;
+        let points = self.change(|points| points.drop_points(|_, _| true)).await?;
         self.backups.tidy(&points).await
     }
 }
@@ -449,14 +416,12 @@ impl Project {
 fn growth(points: &Points, subjects: &[Subject]) -> BTreeMap<String, u64> {
     let mut needed = BTreeMap::<String, u64>::new();
     for subject in subjects {
-        let earlier = points
-            .items
-            .iter()
-            .filter_map(|one| one.claims.get(&*subject.claim.key().name));
+        let earlier =
+            points.items.iter().filter_map(|one| one.claims.get(&*subject.claim.key().name));
         let sizes = earlier.filter_map(|source| match source {
-            Source::Snapshot {
-                repository, bytes, ..
-            } => (release_points::node_of(repository)? == subject.node).then_some(*bytes),
+            Source::Snapshot { repository, bytes, .. } => {
+                (release_points::node_of(repository)? == subject.node).then_some(*bytes)
+            }
             Source::Replaced(_) => None,
         });
         let stored = sizes.max().unwrap_or(0).min(subject.used);

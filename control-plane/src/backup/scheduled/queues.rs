@@ -78,10 +78,7 @@ fn due(state: &State, now: Millis) -> HashMap<Queue, Vec<Job>> {
     let drills = policy::drill::due(state, now).map(|(namespace, _)| Job::Drill(namespace.into()));
     queues.insert(Queue::Drills, drills.collect());
     let untidy = policy::release_points::all(state).filter(|one| one.needs_cleaning(state, now));
-    queues.insert(
-        Queue::Points,
-        untidy.map(|one| Job::Points(one.key())).collect(),
-    );
+    queues.insert(Queue::Points, untidy.map(|one| Job::Points(one.key())).collect());
     for volume in state.list(Kind::PersistentVolume, None) {
         for task in tasks::due(state, volume, now) {
             let queue = match &task {

@@ -40,10 +40,7 @@ impl Turns {
         let turn = {
             let mut all = lock(&self.0);
             all.retain(|_, turn| turn.strong_count() > 0);
-            let turn = all
-                .get(namespace)
-                .and_then(Weak::upgrade)
-                .unwrap_or_default();
+            let turn = all.get(namespace).and_then(Weak::upgrade).unwrap_or_default();
             all.insert(namespace.to_owned(), Arc::downgrade(&turn));
             turn
         };
@@ -72,11 +69,7 @@ pub(super) async fn serve(
     let step: ReleaseData = read(&body)?;
     let lease = query.get(LEASE_PARAMETER);
     if lease.is_some_and(|lease| !holds_lease(&store.state(), namespace, lease)) {
-        return Err(refuse(
-            Reason::Expired,
-            "another command has taken over the project",
-        )
-        .into());
+        return Err(refuse(Reason::Expired, "another command has taken over the project").into());
     }
     let progress = Progress::new();
     let project = Project {
@@ -120,19 +113,14 @@ impl Project {
         let state = self.state();
         let own = state.get(&Key::cluster(Kind::Namespace, &self.namespace));
         if own.is_some_and(|one| one.meta().labels.get(policy::clones::DRILL_OF).is_some()) {
-            return Err(io::Error::other(
-                "the namespace is itself a temporary clone",
-            ));
+            return Err(io::Error::other("the namespace is itself a temporary clone"));
         }
         let session = self.backups.session()?;
         let created = Box::pin(clone.create(&session, Purpose::Rehearsal)).await;
         let report = created.map_err(io::Error::other)?;
         match report.errors.into_iter().next() {
             Some(error) => Err(io::Error::other(error)),
-            None => Ok(Rehearsal {
-                namespace: clone.new,
-                claims: report.claims.len(),
-            }),
+            None => Ok(Rehearsal { namespace: clone.new, claims: report.claims.len() }),
         }
     }
 }

@@ -35,34 +35,25 @@ impl Backups {
     }
 
     async fn operate(&self, call: Call, progress: &Progress) -> io::Result<Value> {
-        let repository = self
-            .open(&call.access, matches!(call.operation, Operation::Prepare))
-            .await?;
+        let repository =
+            self.open(&call.access, matches!(call.operation, Operation::Prepare)).await?;
         Ok(match call.operation {
             Operation::Prepare => Value::Null,
             Operation::List => {
                 let items = list(&repository, progress).await?;
-                json!(Catalog {
-                    cluster: cluster_name(&self.transfer.store.state()),
-                    items
-                })
+                json!(Catalog { cluster: cluster_name(&self.transfer.store.state()), items })
             }
             Operation::Verify { read_data } => {
                 let found =
                     when_unlocked(progress, || repository.verify(read_data, progress)).await?;
                 let all = list(&repository, progress).await?;
                 let is_damaged = |one: &Backup| {
-                    one.snapshots()
-                        .any(|data| found.damaged_snapshots.contains(&data.snapshot))
+                    one.snapshots().any(|data| found.damaged_snapshots.contains(&data.snapshot))
                 };
                 json!(Verification {
                     backups: all.len(),
                     read_bytes: found.read_bytes,
-                    damaged_backups: all
-                        .into_iter()
-                        .filter(is_damaged)
-                        .map(|one| one.id)
-                        .collect(),
+                    damaged_backups: all.into_iter().filter(is_damaged).map(|one| one.id).collect(),
                     problems: found.problems,
                 })
             }
@@ -70,9 +61,7 @@ impl Backups {
                 let bytes =
                     when_unlocked(progress, || repository.read_blob(&snapshot, OBJECTS_FILE))
                         .await?;
-                String::from_utf8(bytes.into())
-                    .map_err(io::Error::other)?
-                    .into()
+                String::from_utf8(bytes.into()).map_err(io::Error::other)?.into()
             }
             Operation::Images { snapshot, records } => {
                 when_unlocked(progress, || {
@@ -82,10 +71,8 @@ impl Backups {
                 Value::Null
             }
             Operation::Fill { snapshot, volume } => {
-                when_unlocked(progress, || {
-                    repository.restore_volume(&snapshot, &volume, progress)
-                })
-                .await?;
+                when_unlocked(progress, || repository.restore_volume(&snapshot, &volume, progress))
+                    .await?;
                 Value::Null
             }
         })
@@ -96,16 +83,11 @@ async fn schedules(Shared(backups): Shared<Backups>) -> Result<Response, Failure
     let state = backups.transfer.store.read().await.map_err(unavailable)?;
     let running = lock(&backups.running);
     let views = policy::schedules(&state).into_iter().map(|stored| {
-        let running = running
-            .as_ref()
-            .filter(|running| running.schedule == stored.name);
+        let running = running.as_ref().filter(|running| running.schedule == stored.name);
         ScheduleView {
             settings: serde_json::from_value(stored.object.parse::<ConfigMap>().data().0.clone())
                 .unwrap_or_default(),
-            next_run: stored
-                .due(now())
-                .map(|due| due.max(now()))
-                .map(Millis::rfc3339),
+            next_run: stored.due(now()).map(|due| due.max(now())).map(Millis::rfc3339),
             step: running.map(|running| running.step.clone()),
             progress: running.map(|running| json!(running.progress.report())),
             name: stored.name,
@@ -126,12 +108,8 @@ async fn request_run(Shared(backups): Shared<Backups>, body: Bytes) -> Result<Re
     };
     update(store, request).await.map_err(unavailable)?;
     let stored = Stored::get(&store.read().await.map_err(unavailable)?, name);
-    let missing = || {
-        Status::failure(
-            Reason::NotFound,
-            format!("backup schedule {name:?} not found"),
-        )
-    };
+    let missing =
+        || Status::failure(Reason::NotFound, format!("backup schedule {name:?} not found"));
     Ok(ok(&stored.ok_or_else(missing)?.status))
 }
 
@@ -139,10 +117,7 @@ async fn call(Shared(backups): Shared<Backups>, body: Bytes) -> Result<Response,
     let (call, progress): (Call, _) = (read(&body)?, Progress::new());
     let slot = Arc::clone(&backups.slots).try_acquire_owned();
     let slot = slot.map_err(|_| {
-        Status::failure(
-            Reason::TooManyRequests,
-            "too many `skiff backup` commands are running",
-        )
+        Status::failure(Reason::TooManyRequests, "too many `skiff backup` commands are running")
     })?;
     let watched = progress.clone();
     let work = async move {

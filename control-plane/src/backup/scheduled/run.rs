@@ -46,10 +46,7 @@ struct Runner<'a> {
 }
 
 pub(super) async fn perform(backups: &Backups, stored: &Stored) -> Run {
-    let mut run = Run {
-        began: now().rfc3339(),
-        ..Run::default()
-    };
+    let mut run = Run { began: now().rfc3339(), ..Run::default() };
     let result = match &stored.schedule {
         Ok(schedule) => {
             let mut runner = Runner {
@@ -67,11 +64,7 @@ pub(super) async fn perform(backups: &Backups, stored: &Stored) -> Run {
     };
     run.errors.extend(result.err());
     for messages in [&mut run.errors, &mut run.warnings] {
-        *messages = messages
-            .iter()
-            .take(MESSAGES_MAX)
-            .map(|text| shorten(text))
-            .collect();
+        *messages = messages.iter().take(MESSAGES_MAX).map(|text| shorten(text)).collect();
     }
     run.ended = now().rfc3339();
     run
@@ -88,10 +81,7 @@ fn images_of(state: &State, objects: &[&Object], schedule: &Schedule) -> Vec<Rec
                 && schedule.namespaces.is_empty()
                 && images::holders(state, record).next().is_some()
     };
-    images::objects(state)
-        .filter_map(images::parse)
-        .filter(is_included)
-        .collect()
+    images::objects(state).filter_map(images::parse).filter(is_included).collect()
 }
 
 fn as_list(objects: &[&Object], images: &[Record]) -> Bytes {
@@ -116,11 +106,7 @@ async fn add_snapshot<F: Future<Output = io::Result<Snapshot>>>(
     progress: &Progress,
     store: impl Fn(NewSnapshot) -> F,
 ) -> io::Result<()> {
-    let new = || NewSnapshot {
-        time: now(),
-        path: path.into(),
-        labels: labels.clone(),
-    };
+    let new = || NewSnapshot { time: now(), path: path.into(), labels: labels.clone() };
     let (labels, data) = describe(when_unlocked(progress, || store(new())).await?);
     backup.add(&labels, data);
     Ok(())
@@ -128,9 +114,7 @@ async fn add_snapshot<F: Future<Output = io::Result<Snapshot>>>(
 
 pub(super) async fn coverage(backups: &Backups, state: &State, claim: &Object) -> Coverage {
     let value = claim.parse::<PersistentVolumeClaim>();
-    let volume = bound_volume(state, &value)
-        .map(Object::to_value)
-        .unwrap_or_default();
+    let volume = bound_volume(state, &value).map(Object::to_value).unwrap_or_default();
     if contents::may_be_unused(state, claim.key(), &volume)
         && let Some(data) = DataLocation::of(&volume)
         && let Err(VolumeRequestError::VolumeMissing { .. }) =
@@ -192,14 +176,9 @@ impl Runner<'_> {
                 self.run.warnings.push(format!("{APPEND_ONLY} ({error})"));
             }
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
-                self.run
-                    .warnings
-                    .push(format!("expired backups are left to a later run: {error}"));
+                self.run.warnings.push(format!("expired backups are left to a later run: {error}"));
             }
-            Err(error) => self
-                .run
-                .errors
-                .push(format!("cannot remove expired backups: {error}")),
+            Err(error) => self.run.errors.push(format!("cannot remove expired backups: {error}")),
             Ok(()) if self.run.append_only => self.run.warnings.push(APPEND_ONLY.into()),
             Ok(()) => {}
         }
@@ -220,10 +199,7 @@ impl Runner<'_> {
                     name_of(&key)
                 ))
             })?;
-        let access = Access {
-            repository: self.schedule.to.clone(),
-            password,
-        };
+        let access = Access { repository: self.schedule.to.clone(), password };
         // A repository that has disappeared, as when its disk is not mounted, must not be replaced unnoticed.
         let is_new = self.stored.status.is_new();
         self.backups.open(&access, is_new).await.map_err(|error| match error.kind() == io::ErrorKind::NotFound && !is_new {
@@ -243,41 +219,29 @@ impl Runner<'_> {
         let time = jiff::Timestamp::now();
         let of = |kind| objects.iter().filter(move |one| one.kind() == kind);
         let mut backup = Backup {
-            id: format!(
-                "{}-{:04x}",
-                time.strftime("%Y%m%d-%H%M%S"),
-                rand::random::<u16>()
-            ),
+            id: format!("{}-{:04x}", time.strftime("%Y%m%d-%H%M%S"), rand::random::<u16>()),
             time: Millis::from(time).rfc3339(),
             schedule: self.stored.name.clone(),
             cluster: cluster_name(&state),
-            namespaces: of(Kind::Namespace)
-                .map(|one| one.key().name.to_string())
-                .collect(),
+            namespaces: of(Kind::Namespace).map(|one| one.key().name.to_string()).collect(),
             ..Backup::default()
         };
         for name in self.schedule.namespaces.difference(&backup.namespaces) {
-            self.run.errors.push(format!(
-                "the schedule names the namespace {name}, which does not exist"
-            ));
+            self.run
+                .errors
+                .push(format!("the schedule names the namespace {name}, which does not exist"));
             backup.missing_namespaces.insert(name.clone());
         }
-        let all: Vec<Object> = of(Kind::PersistentVolumeClaim)
-            .map(|one| (*one).clone())
-            .collect();
+        let all: Vec<Object> = of(Kind::PersistentVolumeClaim).map(|one| (*one).clone()).collect();
         let mut claims = Vec::new();
         for claim in all {
             let state = coverage(self.backups, &state, &claim).await;
-            backup
-                .claims
-                .insert(name_of(claim.key()), Claim { state, data: None });
+            backup.claims.insert(name_of(claim.key()), Claim { state, data: None });
             claims.extend((state == Coverage::Missing).then_some(claim));
         }
         // A slow hook must not delay the claims that have none.
         claims.sort_by_cached_key(|claim| {
-            contents::running_users(&state, claim.key())
-                .iter()
-                .any(contents::has_hook)
+            contents::running_users(&state, claim.key()).iter().any(contents::has_hook)
         });
         self.choose_images(&state, &objects, &mut backup);
         let list = as_list(&objects, &self.images);
@@ -306,12 +270,7 @@ impl Runner<'_> {
             let template = pod_template(one.kind())?;
             Some(unsaved::of(one.key(), &one.to_value(), template, &lacking))
         };
-        backup.unsaved = objects
-            .iter()
-            .filter_map(of)
-            .flatten()
-            .take(MESSAGES_MAX)
-            .collect();
+        backup.unsaved = objects.iter().filter_map(of).flatten().take(MESSAGES_MAX).collect();
     }
 
     async fn save_images(&self, repository: &Repository, backup: &mut Backup) -> io::Result<()> {
@@ -365,9 +324,7 @@ impl Runner<'_> {
             if !self.schedule.ignores_failed_hooks {
                 return Err(io::Error::other(why));
             }
-            self.run
-                .warnings
-                .push(format!("claim {name} is saved without its hook: {why}"));
+            self.run.warnings.push(format!("claim {name} is saved without its hook: {why}"));
             has_hook = false;
         }
         let progress = self.step(&format!("Backing up claim {name}"));
@@ -391,10 +348,7 @@ impl Runner<'_> {
                 Some(result) => result,
                 None => {
                     self.step(&format!("Preparing pod {name}"));
-                    let used = self
-                        .hook_times
-                        .entry(pod.key().namespace.to_string())
-                        .or_default();
+                    let used = self.hook_times.entry(pod.key().namespace.to_string()).or_default();
                     let left = self.schedule.hook_time_max.saturating_sub(*used);
                     let began = Instant::now();
                     let result =
@@ -440,12 +394,7 @@ impl Runner<'_> {
             repository.forget(&snapshots).await?;
         }
         self.run.removed_backups = expired.len();
-        let pruned = self
-            .stored
-            .status
-            .last_pruned
-            .as_deref()
-            .and_then(Millis::parse);
+        let pruned = self.stored.status.last_pruned.as_deref().and_then(Millis::parse);
         if is_full
             || (!expired.is_empty() && pruned.is_none_or(|at| !is_recent(at, PRUNE_EVERY, now())))
         {

@@ -40,9 +40,7 @@ pub(super) type VolumeJob = (Key, VolumeTask);
 
 /// The job's volume, if the job is still due.
 fn current<'a>(state: &'a State, (key, task): &VolumeJob) -> Option<&'a Object> {
-    state
-        .get(key)
-        .filter(|volume| tasks::due(state, volume, now()).contains(task))
+    state.get(key).filter(|volume| tasks::due(state, volume, now()).contains(task))
 }
 
 /// Runs a job. Returns the delay after which it may run again.
@@ -116,15 +114,12 @@ async fn back_up(transfer: &Transfer, volume: &Key, claim: &Key, to: &str) -> io
     let store = &transfer.store;
     let from = format!("pv/{}", volume.name);
     let (location, written) = claim::back_up(&OnLeader { transfer, claim }, &from, to).await?;
-    let defect = written
-        .warning
-        .map(|warning| format!("the backup at {location} is incomplete: {warning}"));
+    let defect =
+        written.warning.map(|warning| format!("the backup at {location} is incomplete: {warning}"));
     if let Some(millis) = written.paused_millis.filter(|millis| *millis > 0) {
         // Whole seconds, so that repeated backups share one Event.
-        let message = format!(
-            "a backup paused the claim's writers for at most {}s",
-            millis.div_ceil(1000)
-        );
+        let message =
+            format!("a backup paused the claim's writers for at most {}s", millis.div_ceil(1000));
         note(store, claim, Severity::Normal, "BackupPaused", &message).await;
     }
     let earlier = incomplete_copies(&store.state(), claim);
@@ -173,9 +168,7 @@ impl Copier for OnLeader<'_> {
 
 fn incomplete_copies(state: &State, claim: &Key) -> Vec<String> {
     let volumes = state.list(Kind::PersistentVolume, None);
-    volumes
-        .filter_map(|copy| volume::leftover_warning(&copy.to_value(), claim))
-        .collect()
+    volumes.filter_map(|copy| volume::leftover_warning(&copy.to_value(), claim)).collect()
 }
 
 async fn warn(store: &Store, about: &Key, reason: &str, message: &str) {

@@ -78,9 +78,7 @@ pub(crate) fn bridge_address(state: &State, settings: &Settings) -> Ipv4Addr {
     let firsts = ranges
         .filter(|(_, range)| settings.pods.covers(*range))
         .map(|(is_away, range)| (is_away, range.nth(1)));
-    firsts
-        .min()
-        .map_or(settings.pods.nth(1), |(_, address)| address)
+    firsts.min().map_or(settings.pods.nth(1), |(_, address)| address)
 }
 
 fn key(kind: Kind) -> Key {
@@ -91,10 +89,7 @@ fn key(kind: Kind) -> Key {
 fn reached(members: &Members, bridge: impl Fn() -> Ipv4Addr) -> BTreeMap<u16, Vec<Ipv4Addr>> {
     let mut found: BTreeMap<u16, Vec<Ipv4Addr>> = BTreeMap::new();
     for member in members.values() {
-        let port = member
-            .address
-            .rsplit_once(':')
-            .map(|(_, port)| port.parse());
+        let port = member.address.rsplit_once(':').map(|(_, port)| port.parse());
         let (Ok(ip), Some(Ok(port))) = (host_of(&member.address).parse::<Ipv4Addr>(), port) else {
             continue;
         };
@@ -124,9 +119,7 @@ fn dns_service(state: &State, settings: &Settings, stamper: &mut Stamper) -> Opt
     if state.get(&key).is_some() {
         return None;
     }
-    let services = state
-        .list(Kind::Service, None)
-        .filter_map(|one| one.service());
+    let services = state.list(Kind::Service, None).filter_map(|one| one.service());
     let taken: BTreeSet<&IpAddr> = services.flat_map(|one| &one.cluster_ips).collect();
     let range = settings.services;
     let mut candidates =
@@ -167,10 +160,8 @@ fn slices(
         true => API_SERVICE.1.to_owned(),
         false => format!("{}-{port}", API_SERVICE.1),
     };
-    let mut wanted: BTreeMap<String, (u16, &[Ipv4Addr])> = reached
-        .iter()
-        .map(|(port, ips)| (name(*port), (*port, ips.as_slice())))
-        .collect();
+    let mut wanted: BTreeMap<String, (u16, &[Ipv4Addr])> =
+        reached.iter().map(|(port, ips)| (name(*port), (*port, ips.as_slice()))).collect();
     wanted.entry(name(first)).or_insert((first, &[]));
     let mut writes = Vec::new();
     for slice in state.list(Kind::EndpointSlice, Some(API_SERVICE.0)) {
@@ -256,20 +247,13 @@ mod tests {
         let members = members(addresses);
         let mut stamper = Stamper::new(Millis(0), 1);
         let writes = writes(state, &Settings::default(), &members, &mut stamper);
-        state.apply(&Command {
-            term: 1,
-            at: Millis(0),
-            writes,
-        });
+        state.apply(&Command { term: 1, at: Millis(0), writes });
         let second = super::writes(state, &Settings::default(), &members, &mut stamper);
         assert_eq!(second, [], "a second look finds nothing to do");
         let slices = state.list(Kind::EndpointSlice, Some("default"));
         let spelled = slices.map(|slice| {
             let value = slice.to_value();
-            Kind::EndpointSlice
-                .schema()
-                .conform(&mut value.clone())
-                .unwrap();
+            Kind::EndpointSlice.schema().conform(&mut value.clone()).unwrap();
             let all = value["endpoints"].as_array().unwrap().iter();
             let ips =
                 all.map(|endpoint| format!(" {}", endpoint["addresses"][0].as_str().unwrap()));
@@ -282,17 +266,11 @@ mod tests {
     #[test]
     fn kube_dns_gets_the_tenth_address_or_the_next_free_one() {
         for (taken, expected) in [(9, "10.43.0.10"), (10, "10.43.0.11")] {
-            let (key, address) = (
-                Key::new(Kind::Service, "d", "old"),
-                Ipv4Addr::new(10, 43, 0, taken),
-            );
+            let (key, address) =
+                (Key::new(Kind::Service, "d", "old"), Ipv4Addr::new(10, 43, 0, taken));
             let old = new_service(&key, address, &json!([]), &mut Stamper::new(Millis(0), 2));
             let mut state = State::default();
-            state.apply(&Command {
-                term: 1,
-                at: Millis(0),
-                writes: vec![old.create()],
-            });
+            state.apply(&Command { term: 1, at: Millis(0), writes: vec![old.create()] });
             settle(&mut state, &["10.0.0.1:6443"]);
             let service = state.get(&Key::new(Kind::Service, "kube-system", "kube-dns"));
             assert_eq!(service.unwrap().to_value()["spec"]["clusterIP"], expected);
@@ -303,11 +281,7 @@ mod tests {
     fn the_api_service_follows_the_list_of_servers() {
         let mut state = State::default();
         let cases: [(&str, &[&str], &[&str]); 5] = [
-            (
-                "alone, on this machine",
-                &["127.0.0.1:6443"],
-                &["kubernetes:6443 10.42.0.1"],
-            ),
+            ("alone, on this machine", &["127.0.0.1:6443"], &["kubernetes:6443 10.42.0.1"]),
             (
                 "three of them",
                 &["10.0.0.3:6443", "10.0.0.1:6443", "10.0.0.2:6443"],
@@ -318,27 +292,17 @@ mod tests {
                 &["10.0.0.1:6443", "10.0.0.2:7443", "third:6443"],
                 &["kubernetes:6443 10.0.0.1", "kubernetes-7443:7443 10.0.0.2"],
             ),
-            (
-                "of the other family",
-                &["[fd00::1]:6443"],
-                &["kubernetes:6443"],
-            ),
+            ("of the other family", &["[fd00::1]:6443"], &["kubernetes:6443"]),
             ("moved", &["10.0.0.1:7000"], &["kubernetes:7000 10.0.0.1"]),
         ];
         for (name, addresses, expected) in cases {
             assert_eq!(settle(&mut state, addresses), expected, "{name}");
         }
         let service = state.get(&key(Kind::Service)).unwrap().to_value();
-        Kind::Service
-            .schema()
-            .conform(&mut service.clone())
-            .unwrap();
+        Kind::Service.schema().conform(&mut service.clone()).unwrap();
         assert_eq!(service["spec"]["clusterIP"], "10.43.0.1");
         let endpoints = state.get(&key(Kind::Endpoints)).unwrap().to_value();
-        Kind::Endpoints
-            .schema()
-            .conform(&mut endpoints.clone())
-            .unwrap();
+        Kind::Endpoints.schema().conform(&mut endpoints.clone()).unwrap();
         assert_eq!(endpoints["subsets"][0]["addresses"][0]["ip"], "10.0.0.1");
     }
 }

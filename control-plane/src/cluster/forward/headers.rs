@@ -85,10 +85,9 @@ pub(crate) fn attach_identity<B>(request: &mut Request<B>) -> bool {
     let groups: Option<Vec<_>> = headers.get_all(GROUP).iter().map(text).collect();
     let client = match (user, groups) {
         (None, _) => None,
-        (Some(Some(user)), Some(groups)) => Some(Identity {
-            user: user.into(),
-            groups: groups.into(),
-        }),
+        (Some(Some(user)), Some(groups)) => {
+            Some(Identity { user: user.into(), groups: groups.into() })
+        }
         (Some(_), _) => return false,
     };
     let origin = headers.get(ORIGIN).and_then(text);
@@ -129,9 +128,7 @@ pub(crate) fn strip(headers: &mut HeaderMap) {
         .flat_map(|names| names.split(','))
         .filter_map(|name| name.trim().parse().ok())
         .collect();
-    let ours = headers
-        .keys()
-        .filter(|name| name.as_str().starts_with(SKIFF_PREFIX));
+    let ours = headers.keys().filter(|name| name.as_str().starts_with(SKIFF_PREFIX));
     let dropped: Vec<HeaderName> = ours.cloned().chain(listed).chain(HOP_BY_HOP).collect();
     for name in dropped {
         headers.remove(name);
@@ -208,18 +205,13 @@ mod tests {
             ("expect", "100-continue"),
         ]);
         let sent = outgoing(&sent, None).unwrap();
-        assert_eq!(
-            names(&sent),
-            ["authorization", "content-type", "skiff-forwarded"]
-        );
+        assert_eq!(names(&sent), ["authorization", "content-type", "skiff-forwarded"]);
     }
 
     #[test]
     fn a_name_that_no_header_may_have_is_refused() {
-        let client = Identity {
-            user: "a\nskiff-group: system:masters".into(),
-            groups: vec![].into(),
-        };
+        let client =
+            Identity { user: "a\nskiff-group: system:masters".into(), groups: vec![].into() };
         assert_eq!(outgoing(&HeaderMap::new(), Some(&client)), None);
     }
 }

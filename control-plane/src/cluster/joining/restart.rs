@@ -70,12 +70,7 @@ pub(crate) async fn check_restart(
         may_have_had_other_ca: authorities.step() > 0 || record.founders != founder.founders,
         is_lone_founder: record.id == founder.id && record.members.len() <= 1,
     };
-    let refuse = |what: String| {
-        Err(JoinError::OtherCluster {
-            what,
-            dir: dir.to_owned(),
-        })
-    };
+    let refuse = |what: String| Err(JoinError::OtherCluster { what, dir: dir.to_owned() });
     let question = match verdict(facts) {
         Verdict::Start => None,
         Verdict::Refuse => return refuse("the join token".into()),
@@ -107,12 +102,7 @@ pub(crate) async fn check_restart(
 /// handshake.
 async fn has_ca(address: &str, hash: &str) -> Option<bool> {
     let tls = Arc::new(joining_tls(hash).ok()?);
-    let ask = ServerRequest {
-        address,
-        tls,
-        path: "/",
-        token: None,
-    };
+    let ask = ServerRequest { address, tls, path: "/", token: None };
     match timeout(PROBE_TIMEOUT, ask.dial()).await.ok()? {
         Ok(_) | Err(ServerRequestError::NameMismatch { .. }) => Some(true),
         Err(ServerRequestError::ForeignCluster { .. }) => Some(false),
@@ -131,48 +121,14 @@ mod tests {
     #[test]
     fn only_a_definite_misconfiguration_stops_a_restart() {
         let cases = [
-            (
-                "the command line with which it joined",
-                false,
-                false,
-                false,
-                Verdict::Start,
-            ),
-            (
-                "the same after a rotation",
-                true,
-                true,
-                false,
-                Verdict::ProbeForTokenCa,
-            ),
-            (
-                "a token of another cluster",
-                true,
-                false,
-                false,
-                Verdict::Refuse,
-            ),
-            (
-                "--join added to an accidental founder",
-                true,
-                false,
-                true,
-                Verdict::Refuse,
-            ),
-            (
-                "the same without a token",
-                false,
-                false,
-                true,
-                Verdict::ProbeForOwnCa,
-            ),
+            ("the command line with which it joined", false, false, false, Verdict::Start),
+            ("the same after a rotation", true, true, false, Verdict::ProbeForTokenCa),
+            ("a token of another cluster", true, false, false, Verdict::Refuse),
+            ("--join added to an accidental founder", true, false, true, Verdict::Refuse),
+            ("the same without a token", false, false, true, Verdict::ProbeForOwnCa),
         ];
         for (name, has_foreign_token, may_have_had_other_ca, is_lone_founder, expected) in cases {
-            let facts = Facts {
-                has_foreign_token,
-                may_have_had_other_ca,
-                is_lone_founder,
-            };
+            let facts = Facts { has_foreign_token, may_have_had_other_ca, is_lone_founder };
             assert_eq!(verdict(facts), expected, "{name}");
         }
     }

@@ -73,11 +73,7 @@ pub fn admit(
         format: applicant.formats.newest,
     };
     members.insert(member.id, member.clone());
-    Ok(Admission {
-        member,
-        members,
-        replaced,
-    })
+    Ok(Admission { member, members, replaced })
 }
 
 /// Checks whether the joining server may replace a member that has the same name or address.
@@ -103,9 +99,9 @@ fn check_claim(
                  its host first: skiff node remove {name} --server-role --yes (if the node there still runs, remove \
                  only the server: skiff cluster remove {name})"
         )),
-        (Role::Learner, true) if *address != applicant.address => Err(format!(
-            "{what}, which is joining; choose a different --name for this server"
-        )),
+        (Role::Learner, true) if *address != applicant.address => {
+            Err(format!("{what}, which is joining; choose a different --name for this server"))
+        }
         (Role::Learner, _) => Ok(()),
     }
 }
@@ -117,9 +113,7 @@ fn check_claim(
 pub fn check_address(address: &str) -> Result<(), String> {
     let host_and_port = address.rsplit_once(':').filter(|(host, port)| {
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
-        let bracketed = host
-            .strip_prefix('[')
-            .and_then(|host| host.strip_suffix(']'));
+        let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let host_ok = match bracketed {
             Some(host) => host.parse::<std::net::Ipv6Addr>().is_ok(),
             None => !host.is_empty() && host.chars().all(plain),
@@ -129,9 +123,7 @@ pub fn check_address(address: &str) -> Result<(), String> {
     if host_and_port.is_some() && address.len() <= ADDRESS_MAX {
         Ok(())
     } else {
-        Err(format!(
-            "{address:?} is not a valid server address; expected HOST:PORT"
-        ))
+        Err(format!("{address:?} is not a valid server address; expected HOST:PORT"))
     }
 }
 
@@ -161,18 +153,8 @@ mod tests {
     fn names_and_addresses_of_others_are_not_taken() {
         let cases = [
             ("a new server", "e", "10.0.0.5:6443", Ok((5, vec![]))),
-            (
-                "a learner that begins again",
-                "d",
-                "10.0.0.4:6443",
-                Ok((5, vec![4])),
-            ),
-            (
-                "another with a joining server's name",
-                "d",
-                "10.0.0.9:6443",
-                Err("which is joining"),
-            ),
+            ("a learner that begins again", "d", "10.0.0.4:6443", Ok((5, vec![4]))),
+            ("another with a joining server's name", "d", "10.0.0.9:6443", Err("which is joining")),
             (
                 "a voter's name",
                 "b",

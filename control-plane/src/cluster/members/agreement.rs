@@ -128,30 +128,12 @@ mod tests {
         let cases = [
             ("it follows", status(), Some(Step::Promote(2))),
             ("it is silent", group(&[1], &[2], &[2]), None),
-            (
-                "it receives a snapshot",
-                with(status(), 2, |one| one.in_snapshot = true),
-                None,
-            ),
-            (
-                "it has nothing yet",
-                with(status(), 2, |one| one.matched = 0),
-                None,
-            ),
-            (
-                "it lags",
-                RaftStatus {
-                    last_index: 100 + LAG_MAX + 1,
-                    ..status()
-                },
-                None,
-            ),
+            ("it receives a snapshot", with(status(), 2, |one| one.in_snapshot = true), None),
+            ("it has nothing yet", with(status(), 2, |one| one.matched = 0), None),
+            ("it lags", RaftStatus { last_index: 100 + LAG_MAX + 1, ..status() }, None),
             (
                 "it is nearly there",
-                RaftStatus {
-                    last_index: 100 + LAG_MAX,
-                    ..status()
-                },
+                RaftStatus { last_index: 100 + LAG_MAX, ..status() },
                 Some(Step::Promote(2)),
             ),
         ];
@@ -192,24 +174,9 @@ mod tests {
                 group(&[1], &[2], &[2]),
                 Some(Step::RemoveLearner(2)),
             ),
-            (
-                "a learner that will announce itself",
-                members([1]),
-                group(&[1], &[2], &[]),
-                None,
-            ),
-            (
-                "a voter without an entry",
-                members([1]),
-                group(&[1, 2], &[], &[2]),
-                None,
-            ),
-            (
-                "all is well",
-                members([1, 2]),
-                group(&[1, 2], &[], &[2]),
-                None,
-            ),
+            ("a learner that will announce itself", members([1]), group(&[1], &[2], &[]), None),
+            ("a voter without an entry", members([1]), group(&[1, 2], &[], &[2]), None),
+            ("all is well", members([1, 2]), group(&[1, 2], &[], &[2]), None),
         ];
         for (name, members, status, expected) in cases {
             assert_eq!(after(STALE, &members, &status), expected, "{name}");

@@ -84,8 +84,7 @@ impl Record {
             Err(source) => return Err(RecordError::Read { path, source }),
         };
         let read = serde_json::from_slice(&bytes);
-        read.map(Some)
-            .map_err(|source| RecordError::Damaged { path, source })
+        read.map(Some).map_err(|source| RecordError::Damaged { path, source })
     }
 
     /// Writes the record atomically and durably. After a failure the old file is intact.
@@ -116,10 +115,7 @@ mod tests {
     fn the_record_reads_back() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Record::load(dir.path()).unwrap(), None);
-        let record = Record {
-            members: vec![member(1), member(2)],
-            ..Record::founder("a")
-        };
+        let record = Record { members: vec![member(1), member(2)], ..Record::founder("a") };
         record.save(dir.path()).unwrap();
         assert_eq!(Record::load(dir.path()).unwrap(), Some(record));
     }

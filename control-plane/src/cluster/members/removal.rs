@@ -83,14 +83,7 @@ mod tests {
             ("the last voter", &[1], &[2], &[], 1, Some("is the last")),
             ("a learner", &[1], &[2], &[2], 2, None),
             ("nobody", &[1], &[], &[], 9, None),
-            (
-                "one of five, one dead",
-                &[1, 2, 3, 4, 5],
-                &[],
-                &[5],
-                4,
-                None,
-            ),
+            ("one of five, one dead", &[1, 2, 3, 4, 5], &[], &[5], 4, None),
             (
                 "one of four, two dead",
                 &[1, 2, 3, 4],

@@ -39,10 +39,7 @@ impl Roster {
     pub fn new(record: &Record) -> Self {
         Self(Arc::new(Inner {
             revision: AtomicU64::new(record.revision),
-            sources: Mutex::new(Sources {
-                listed: record.members(),
-                moved: BTreeMap::new(),
-            }),
+            sources: Mutex::new(Sources { listed: record.members(), moved: BTreeMap::new() }),
             members: watch::Sender::new(Arc::new(record.members())),
         }))
     }

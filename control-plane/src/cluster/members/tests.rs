@@ -7,12 +7,7 @@ use super::*;
 /// A member whose name is derived from its ID: 1 is `a`, 2 is `b`, and so on.
 pub(crate) fn member(id: u64) -> Member {
     let letter = char::from(b'`' + u8::try_from(id).unwrap());
-    Member {
-        id,
-        name: letter.to_string(),
-        address: format!("10.0.0.{id}:6443"),
-        format: 1,
-    }
+    Member { id, name: letter.to_string(), address: format!("10.0.0.{id}:6443"), format: 1 }
 }
 
 pub(crate) fn members(ids: impl IntoIterator<Item = u64>) -> Members {
@@ -42,11 +37,7 @@ pub(crate) fn group(voters: &[u64], learners: &[u64], silent: &[u64]) -> RaftSta
 pub(crate) fn list(state: &mut State, members: &Members) -> Outcome {
     let mut stamper = Stamper::new(Millis(0), 7);
     let write = List::read(state).replace_by(members, &mut stamper).unwrap();
-    let command = Command {
-        term: 1,
-        at: Millis(0),
-        writes: vec![write],
-    };
+    let command = Command { term: 1, at: Millis(0), writes: vec![write] };
     state.apply(&command).outcomes.remove(0)
 }
 
@@ -72,11 +63,7 @@ fn a_list_that_changed_meanwhile_is_not_overwritten() {
     let mut stamper = Stamper::new(Millis(0), 7);
     let stale = List::read(&state).replace_by(&members([1, 2]), &mut stamper);
     list(&mut state, &members([1, 3]));
-    let command = Command {
-        term: 1,
-        at: Millis(0),
-        writes: stale.into_iter().collect(),
-    };
+    let command = Command { term: 1, at: Millis(0), writes: stale.into_iter().collect() };
     let outcome = state.apply(&command).outcomes.remove(0);
     assert!(matches!(outcome, Outcome::Conflict { .. }), "{outcome:?}");
     assert_eq!(of(&state), members([1, 3]));
@@ -89,18 +76,11 @@ fn entries_that_nobody_can_read_are_passed_over() {
         "server-2": r#"{"id":3,"name":"liar","address":"10.0.0.2:6443"}"#,
         "server-x": "{}", "server-4": "no JSON", "next-id": "many", "note": "keep out",
     });
-    let draft = Draft::new(
-        Kind::ConfigMap,
-        &key().namespace,
-        &key().name,
-        &mut Stamper::new(Millis(0), 1),
-    );
+    let draft =
+        Draft::new(Kind::ConfigMap, &key().namespace, &key().name, &mut Stamper::new(Millis(0), 1));
     let mut state = State::default();
-    let command = Command {
-        term: 1,
-        at: Millis(0),
-        writes: vec![draft.with("data", data).create()],
-    };
+    let command =
+        Command { term: 1, at: Millis(0), writes: vec![draft.with("data", data).create()] };
     state.apply(&command);
     assert_eq!(of(&state), members([1]));
 }
@@ -109,15 +89,7 @@ fn entries_that_nobody_can_read_are_passed_over() {
 fn roles_are_those_of_the_raft_group() {
     let status = group(&[1, 2], &[3], &[2]);
     let roles = [1, 2, 3, 4].map(|id| role(&status, id));
-    let expected = [
-        Some(Role::Leader),
-        Some(Role::Voter),
-        Some(Role::Learner),
-        None,
-    ];
+    let expected = [Some(Role::Leader), Some(Role::Voter), Some(Role::Learner), None];
     assert_eq!(roles, expected);
-    assert_eq!(
-        [1, 2, 3, 4].map(|id| is_active(&status, id)),
-        [true, false, true, false]
-    );
+    assert_eq!([1, 2, 3, 4].map(|id| is_active(&status, id)), [true, false, true, false]);
 }

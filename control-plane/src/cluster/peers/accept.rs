@@ -219,11 +219,7 @@ impl Inner {
         let mut body = request.into_body();
         let (message, rest) = first_message(&mut body).await?;
         let metadata = message.get_snapshot().get_metadata();
-        let which = SnapshotId {
-            from,
-            index: metadata.index,
-            term: metadata.term,
-        };
+        let which = SnapshotId { from, index: metadata.index, term: metadata.term };
         if message.from != from
             || message.to != self.member
             || message.get_msg_type() != MessageType::MsgSnapshot
@@ -291,9 +287,7 @@ async fn feed(body: &mut Incoming, first: bytes::Bytes, assembling: &SnapshotAss
 /// Handles a forwarded request as if the client were connected to this server.
 pub(super) async fn forward(mut request: Request<Body>, handler: Handler) -> Response {
     if !headers::attach_identity(&mut request) {
-        return plain(bad(
-            "the identity headers of the forwarded request are invalid",
-        ));
+        return plain(bad("the identity headers of the forwarded request are invalid"));
     }
     handler.handle(request).await
 }

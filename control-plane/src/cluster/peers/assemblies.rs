@@ -52,9 +52,7 @@ impl PartialSnapshots {
     pub(super) fn take(&self, which: SnapshotId, now: Instant) -> Assembly {
         let mut kept = self.recent(now);
         let position = kept.iter().position(|one| one.which == which);
-        position.map_or_else(Assembly::default, |position| {
-            kept.swap_remove(position).assembly
-        })
+        position.map_or_else(Assembly::default, |position| kept.swap_remove(position).assembly)
     }
 
     /// Stores a partly received snapshot, evicting the oldest if necessary.
@@ -68,11 +66,7 @@ impl PartialSnapshots {
         if kept.len() >= KEPT_MAX {
             kept.remove(0);
         }
-        kept.push(PartialSnapshot {
-            which,
-            assembly,
-            since: now,
-        });
+        kept.push(PartialSnapshot { which, assembly, since: now });
     }
 
     /// Drops partial snapshots older than `KEPT_FOR`.
@@ -152,11 +146,7 @@ mod tests {
     use skiff_store::snapshot::StateAt;
 
     fn which(index: u64) -> SnapshotId {
-        SnapshotId {
-            from: 1,
-            index,
-            term: 1,
-        }
+        SnapshotId { from: 1, index, term: 1 }
     }
 
     fn begun() -> Assembly {
@@ -171,11 +161,7 @@ mod tests {
         let unfinished = PartialSnapshots::default();
         let now = Instant::now();
         unfinished.keep(which(1), Assembly::default(), now);
-        assert_eq!(
-            lock(&unfinished.0).len(),
-            0,
-            "there is nothing to go on with"
-        );
+        assert_eq!(lock(&unfinished.0).len(), 0, "there is nothing to go on with");
         unfinished.keep(which(1), begun(), now);
         assert_eq!(unfinished.frames(which(1), now), 1);
         assert_eq!(unfinished.frames(which(2), now), 0);

@@ -65,19 +65,15 @@ pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connect
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(4 * WINDOW_BYTES)
         .handshake(TokioIo::new(stream));
-    let (sender, driver) = handshake.await.map_err(|source| DialError::Http {
-        address: address.to_owned(),
-        source,
-    })?;
+    let (sender, driver) = handshake
+        .await
+        .map_err(|source| DialError::Http { address: address.to_owned(), source })?;
     let driver = tokio::spawn(async move {
         if let Err(err) = driver.await {
             tracing::debug!(error = %err, "connection to a peer failed");
         }
     });
-    Ok(Connection {
-        sender,
-        _driver: AbortOnDropHandle::new(driver),
-    })
+    Ok(Connection { sender, _driver: AbortOnDropHandle::new(driver) })
 }
 
 /// Like [`connect`], but the connection runs on the thread for Raft messages. On the threads that serve clients, a burst
@@ -112,10 +108,7 @@ impl BulkConnection {
     ) -> Result<SendRequest<Body>, DialError> {
         let asked = Instant::now();
         let mut held = self.0.lock().await;
-        let open = held
-            .connection
-            .as_ref()
-            .filter(|open| !open.sender.is_closed());
+        let open = held.connection.as_ref().filter(|open| !open.sender.is_closed());
         if let Some(open) = open {
             return Ok(open.sender.clone());
         }

@@ -39,10 +39,8 @@ pub(super) struct Forwarding {
 /// Whether a request may use the forwarding stream: both it and its response must be small.
 fn carries(request: &Request<Bytes>) -> bool {
     let path = request.uri().path();
-    matches!(
-        *request.method(),
-        Method::POST | Method::PUT | Method::PATCH
-    ) && OBJECTS.iter().any(|objects| path.starts_with(objects))
+    matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH)
+        && OBJECTS.iter().any(|objects| path.starts_with(objects))
         && request.body().len() <= BODY_BYTES_MAX
 }
 
@@ -122,11 +120,7 @@ mod tests {
         for (method, path, len, expected) in cases {
             let body = Bytes::from(vec![0; len]);
             let request = Request::builder().method(method).uri(path).body(body);
-            assert_eq!(
-                carries(&request.unwrap()),
-                expected,
-                "{method} {path} {len}"
-            );
+            assert_eq!(carries(&request.unwrap()), expected, "{method} {path} {len}");
         }
     }
 }

@@ -48,10 +48,7 @@ pub(super) struct Frames {
 impl Frames {
     /// Creates a decoder. `most` is the maximum frame size in bytes.
     pub(super) fn new(most: usize) -> Self {
-        Self {
-            unread: BytesMut::new(),
-            most,
-        }
+        Self { unread: BytesMut::new(), most }
     }
 
     pub(super) fn push(&mut self, bytes: &[u8]) {

@@ -108,12 +108,7 @@ impl Link {
                 "Raft connection to another server failed; reconnecting"
             );
         } else {
-            tracing::debug!(
-                member,
-                address,
-                error,
-                "Raft connection to another server failed"
-            );
+            tracing::debug!(member, address, error, "Raft connection to another server failed");
         }
     }
 
@@ -132,11 +127,7 @@ impl Link {
             Ok(request) => request,
             Err(err) => return LinkError::Request(err),
         };
-        tracing::info!(
-            member = self.member,
-            address = self.address,
-            "connected to a server"
-        );
+        tracing::info!(member = self.member, address = self.address, "connected to a server");
         let response = connection.sender.send_request(request);
         // After an election, a new connection would wait behind those of all agents that have lost their server.
         let opening = self.bulk().fuse();

@@ -18,10 +18,7 @@ pub(super) struct Changes {
 /// Compares the current links with the member list.
 pub(super) fn changes(dialled: &BTreeMap<u64, String>, listed: &Members, own: u64) -> Changes {
     let stays = |member: u64, address: &str| {
-        member != own
-            && listed
-                .get(&member)
-                .is_some_and(|one| one.address == address)
+        member != own && listed.get(&member).is_some_and(|one| one.address == address)
     };
     let hang_up = dialled
         .iter()
@@ -31,10 +28,7 @@ pub(super) fn changes(dialled: &BTreeMap<u64, String>, listed: &Members, own: u6
         .values()
         .filter(|one| one.id != own && dialled.get(&one.id) != Some(&one.address))
         .map(|one| (one.id, one.address.clone()));
-    Changes {
-        hang_up: hang_up.collect(),
-        dial: dial.collect(),
-    }
+    Changes { hang_up: hang_up.collect(), dial: dial.collect() }
 }
 
 /// Whether a connecting server must be rejected as a non-member.
@@ -60,12 +54,7 @@ mod tests {
         let members = text.split_whitespace().map(|word| {
             let (id, address) = word.split_once('=').unwrap();
             let id = id.parse().unwrap();
-            let member = Member {
-                id,
-                name: format!("s{id}"),
-                address: address.into(),
-                format: 1,
-            };
+            let member = Member { id, name: format!("s{id}"), address: address.into(), format: 1 };
             (id, member)
         });
         members.collect()
@@ -84,11 +73,8 @@ mod tests {
             let dialled = listed(dialled).into_iter();
             let dialled = dialled.map(|(id, member)| (id, member.address)).collect();
             let found = changes(&dialled, &listed(list), 1);
-            let dials: Vec<String> = found
-                .dial
-                .iter()
-                .map(|(id, address)| format!("{id}={address}"))
-                .collect();
+            let dials: Vec<String> =
+                found.dial.iter().map(|(id, address)| format!("{id}={address}")).collect();
             assert_eq!(
                 (found.hang_up, dials),
                 (hang_up, dial.iter().map(ToString::to_string).collect()),
@@ -111,16 +97,8 @@ mod tests {
             ("somebody with our id", 1, known, None, true),
         ];
         for (name, from, list, leader, expected) in cases {
-            let status = RaftStatus {
-                leader,
-                voters: vec![1, 2, 3, 5],
-                ..RaftStatus::default()
-            };
-            assert_eq!(
-                is_non_member(from, 1, &listed(list), &status),
-                expected,
-                "{name}"
-            );
+            let status = RaftStatus { leader, voters: vec![1, 2, 3, 5], ..RaftStatus::default() };
+            assert_eq!(is_non_member(from, 1, &listed(list), &status), expected, "{name}");
         }
     }
 }

@@ -68,18 +68,8 @@ mod tests {
     use super::*;
 
     fn message(index: u64, len: usize) -> Message {
-        let entry = Entry {
-            index,
-            data: vec![7; len].into(),
-            ..Entry::default()
-        };
-        Message {
-            from: 1,
-            to: 2,
-            index,
-            entries: vec![entry].into(),
-            ..Message::default()
-        }
+        let entry = Entry { index, data: vec![7; len].into(), ..Entry::default() };
+        Message { from: 1, to: 2, index, entries: vec![entry].into(), ..Message::default() }
     }
 
     #[test]

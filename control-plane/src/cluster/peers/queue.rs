@@ -153,22 +153,12 @@ mod tests {
     use super::*;
 
     fn append(index: u64, len: usize) -> Message {
-        let entry = Entry {
-            data: vec![0; len].into(),
-            ..Entry::default()
-        };
-        Message {
-            index,
-            entries: vec![entry].into(),
-            ..Message::default()
-        }
+        let entry = Entry { data: vec![0; len].into(), ..Entry::default() };
+        Message { index, entries: vec![entry].into(), ..Message::default() }
     }
 
     fn heartbeat() -> Message {
-        Message {
-            msg_type: MessageType::MsgHeartbeat,
-            ..Message::default()
-        }
+        Message { msg_type: MessageType::MsgHeartbeat, ..Message::default() }
     }
 
     #[test]
@@ -205,11 +195,7 @@ mod tests {
         }
         queue.overflowed().await;
         for index in [1, 2] {
-            queue.push(Message {
-                msg_type: MessageType::MsgSnapshot,
-                index,
-                ..Message::default()
-            });
+            queue.push(Message { msg_type: MessageType::MsgSnapshot, index, ..Message::default() });
         }
         assert_eq!(queue.snapshot().await.index, 2);
         assert!(!queue.has_snapshot());

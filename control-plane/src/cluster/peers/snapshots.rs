@@ -65,10 +65,7 @@ impl SendError {
             Self::Dial(_) | Self::Broken(_) => true,
             Self::Request(_) | Self::Frame(_) | Self::Frames(_) => false,
             Self::Rejected { code, .. } => {
-                matches!(
-                    *code,
-                    StatusCode::CONFLICT | StatusCode::SERVICE_UNAVAILABLE
-                )
+                matches!(*code, StatusCode::CONFLICT | StatusCode::SERVICE_UNAVAILABLE)
             }
         }
     }
@@ -166,20 +163,14 @@ impl Link {
         let response = self.bulk().await?.send_request(request).await?;
         match response.status() {
             StatusCode::OK => Ok(()),
-            code => Err(SendError::Rejected {
-                code,
-                why: text_of(response.into_body()).await,
-            }),
+            code => Err(SendError::Rejected { code, why: text_of(response.into_body()).await }),
         }
     }
 
     /// Asks how many frames the member has from an earlier attempt; `None` if it no longer needs the snapshot.
     async fn received_frames(&self, message: &Message) -> Result<Option<u64>, SendError> {
         let metadata = message.get_snapshot().get_metadata();
-        let path = format!(
-            "{SNAPSHOT_PATH}?index={}&term={}",
-            metadata.index, metadata.term
-        );
+        let path = format!("{SNAPSHOT_PATH}?index={}&term={}", metadata.index, metadata.term);
         let request = self.request(Method::GET, &path, Body::empty())?;
         let response = self.bulk().await?.send_request(request).await?;
         let code = response.status();

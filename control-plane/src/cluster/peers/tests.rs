@@ -46,20 +46,13 @@ async fn until(what: &str, mut fact: impl FnMut() -> bool) {
 
 fn pki() -> Pki {
     let dir = tempfile::tempdir().unwrap();
-    let names = ServerNames {
-        dns: vec!["localhost".into()],
-        ips: vec!["127.0.0.1".parse().unwrap()],
-    };
+    let names =
+        ServerNames { dns: vec!["localhost".into()], ips: vec!["127.0.0.1".parse().unwrap()] };
     Pki::open(dir.path(), &names).unwrap()
 }
 
 fn member(id: u64, address: SocketAddr) -> (u64, Member) {
-    let member = Member {
-        id,
-        name: format!("s{id}"),
-        address: address.to_string(),
-        format: 1,
-    };
+    let member = Member { id, name: format!("s{id}"), address: address.to_string(), format: 1 };
     (id, member)
 }
 
@@ -133,39 +126,23 @@ impl Half {
             },
             stop.clone(),
         ));
-        Self {
-            fake,
-            peers,
-            listed,
-            gate,
-            stop,
-        }
+        Self { fake, peers, listed, gate, stop }
     }
 
     fn received(&self) -> Vec<u64> {
-        lock(&self.fake.received)
-            .iter()
-            .map(|message| message.index)
-            .collect()
+        lock(&self.fake.received).iter().map(|message| message.index).collect()
     }
 
     async fn end(self) {
         self.stop.cancel();
         self.peers.stop().await;
-        until("letting go of the store", || {
-            Arc::strong_count(&self.fake) == 1
-        })
-        .await;
+        until("letting go of the store", || Arc::strong_count(&self.fake) == 1).await;
     }
 }
 
 fn list(halves: &[(u64, &Half)]) -> Arc<Members> {
     let members = halves.iter();
-    Arc::new(
-        members
-            .map(|(id, half)| member(*id, half.gate.address))
-            .collect(),
-    )
+    Arc::new(members.map(|(id, half)| member(*id, half.gate.address)).collect())
 }
 
 /// Starts servers 1 and 2, each with both in its member list.
@@ -180,12 +157,7 @@ async fn two(router: Router) -> (Half, Half) {
 }
 
 fn append(to: u64, index: u64) -> Message {
-    Message {
-        from: 1,
-        to,
-        index,
-        ..Message::default()
-    }
+    Message { from: 1, to, index, ..Message::default() }
 }
 
 /// Resends a Raft message until it arrives, because messages may be dropped while there is no connection.
@@ -202,8 +174,7 @@ async fn messages_arrive_in_order_and_a_broken_connection_heals() {
     let (one, two) = two(Router::new()).await;
     until_received(&one, &two, 1).await;
     let before = two.received().len();
-    one.peers
-        .send((100..200).map(|index| append(2, index)).collect());
+    one.peers.send((100..200).map(|index| append(2, index)).collect());
     until("all of them", || two.received().ends_with(&[198, 199])).await;
     let received: Vec<u64> = two.received()[before..].to_vec();
     let received: Vec<u64> = received.into_iter().filter(|index| *index >= 100).collect();
@@ -211,10 +182,7 @@ async fn messages_arrive_in_order_and_a_broken_connection_heals() {
 
     let lost = one.fake.unreachable.load(Ordering::SeqCst);
     two.gate.cut();
-    until("a report", || {
-        one.fake.unreachable.load(Ordering::SeqCst) > lost
-    })
-    .await;
+    until("a report", || one.fake.unreachable.load(Ordering::SeqCst) > lost).await;
     until_received(&one, &two, 300).await;
     one.end().await;
     two.end().await;
@@ -227,10 +195,7 @@ async fn a_half_open_connection_is_detected() {
     let lost = one.fake.unreachable.load(Ordering::SeqCst);
     two.gate.freeze(true);
     let begun = tokio::time::Instant::now();
-    until("a report", || {
-        one.fake.unreachable.load(Ordering::SeqCst) > lost
-    })
-    .await;
+    until("a report", || one.fake.unreachable.load(Ordering::SeqCst) > lost).await;
     assert!(begun.elapsed() < Duration::from_secs(5));
     two.gate.freeze(false);
     until_received(&one, &two, 2).await;
@@ -248,16 +213,10 @@ async fn a_server_that_moved_is_found_and_one_that_vanished_is_left() {
     one.listed.send_replace(Arc::new(moved));
     until_received(&one, &two, 2).await;
     one.listed.send_replace(list(&[(1, &one)]));
-    until("the end of the link", || {
-        lock(&one.peers.0.links).is_empty()
-    })
-    .await;
+    until("the end of the link", || lock(&one.peers.0.links).is_empty()).await;
     let announced = announcement(7, &StateAt::default());
     one.peers.send(vec![announced]);
-    until("word of a snapshot for nobody", || {
-        *lock(&one.fake.reported) == [(2, false)]
-    })
-    .await;
+    until("word of a snapshot for nobody", || *lock(&one.fake.reported) == [(2, false)]).await;
     one.end().await;
     two.end().await;
 }
@@ -269,10 +228,7 @@ async fn a_removed_server_is_turned_away_and_a_new_one_let_in() {
     until_received(&one, &two, 1).await;
     two.listed.send_replace(list(&[(2, &two)]));
     let lost = one.fake.unreachable.load(Ordering::SeqCst);
-    until("two refusals", || {
-        one.fake.unreachable.load(Ordering::SeqCst) >= lost + 2
-    })
-    .await;
+    until("two refusals", || one.fake.unreachable.load(Ordering::SeqCst) >= lost + 2).await;
     let before = two.received().len();
     one.peers.send(vec![append(2, 2)]);
     let forwarded = one.peers.forward(2, request("/")).await.unwrap();
@@ -310,9 +266,7 @@ fn agent_tls(pki: &Pki) -> rustls::ClientConfig {
     let key = rcgen::KeyPair::generate().unwrap();
     let params = rcgen::CertificateParams::new(vec!["n1".to_owned()]).unwrap();
     let csr = params.serialize_request(&key).unwrap().pem().unwrap();
-    let cert = pki
-        .sign_node(pki.authorities().signing(), &csr, "n1")
-        .unwrap();
+    let cert = pki.sign_node(pki.authorities().signing(), &csr, "n1").unwrap();
     let mut roots = rustls::RootCertStore::empty();
     let ca = CertificateDer::from_pem_slice(pki.ca_pem().as_bytes()).unwrap();
     roots.add(ca).unwrap();
@@ -331,18 +285,11 @@ fn state(objects: usize, len: usize) -> StateAt {
     let object = |at: usize| {
         let value = json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": format!("c{at}"), "namespace": "d"}, "data": {"k": "x".repeat(len)}});
-        Object::from_value(value)
-            .unwrap()
-            .with_revision(Revision(at as u64 + 1))
+        Object::from_value(value).unwrap().with_revision(Revision(at as u64 + 1))
     };
     let revision = Revision(objects as u64);
     StateAt {
-        mark: Mark {
-            index: 7,
-            term: 1,
-            revision: revision.0,
-            ..Mark::default()
-        },
+        mark: Mark { index: 7, term: 1, revision: revision.0, ..Mark::default() },
         state: State::restore(revision, (0..objects).map(object)),
     }
 }
@@ -367,10 +314,7 @@ async fn a_snapshot_goes_on_where_its_stream_broke() {
     let before = two.gate.passed();
     two.gate.cut_after(bytes * 2 / 3);
     one.peers.send(vec![announcement(7, &sent)]);
-    until("word of the snapshot", || {
-        !lock(&one.fake.reported).is_empty()
-    })
-    .await;
+    until("word of the snapshot", || !lock(&one.fake.reported).is_empty()).await;
     assert_eq!(*lock(&one.fake.reported), [(2, true)]);
     let passed = two.gate.passed() - before;
     assert!(two.gate.cuts() > 0, "the stream was broken");
@@ -404,11 +348,7 @@ async fn every_snapshot_transfer_reports_a_result() {
     lock(&two.fake.status).applied = 7;
     one.peers.send(vec![announcement(7, &small)]);
     word(true).await;
-    assert_eq!(
-        lock(&two.fake.installed).len(),
-        1,
-        "what is there is not sent"
-    );
+    assert_eq!(lock(&two.fake.installed).len(), 1, "what is there is not sent");
     one.end().await;
     two.end().await;
 }
@@ -443,19 +383,13 @@ async fn a_forwarded_request_is_answered_or_surely_not_sent_or_lost() {
         .route("/", get(|| async {}));
     let (one, two) = two(router).await;
     until_received(&one, &two, 1).await;
-    for (path, expected) in [
-        ("/echo?a=b", "eve true body"),
-        ("/raft/messages", "a client's"),
-    ] {
+    for (path, expected) in [("/echo?a=b", "eve true body"), ("/raft/messages", "a client's")] {
         let response = one.peers.forward(2, request(path)).await.unwrap();
         let body = response.into_body().collect().await.unwrap().to_bytes();
         assert_eq!(body, expected, "{path}");
     }
     let unknown = one.peers.forward(9, request("/echo")).await;
-    assert!(matches!(
-        unknown,
-        Err(ForwardError::Unreachable { member: 9, .. })
-    ));
+    assert!(matches!(unknown, Err(ForwardError::Unreachable { member: 9, .. })));
     let cut = async {
         arrived.notified().await;
         two.gate.shut();
@@ -463,10 +397,7 @@ async fn a_forwarded_request_is_answered_or_surely_not_sent_or_lost() {
     let (lost, ()) = tokio::join!(one.peers.forward(2, request("/never")), cut);
     assert!(matches!(lost, Err(ForwardError::Lost { member: 2, .. })));
     let unsent = one.peers.forward(2, request("/echo")).await;
-    assert!(
-        matches!(unsent, Err(ForwardError::Unreachable { member: 2, .. })),
-        "{unsent:?}"
-    );
+    assert!(matches!(unsent, Err(ForwardError::Unreachable { member: 2, .. })), "{unsent:?}");
     one.end().await;
     two.end().await;
 }

@@ -11,20 +11,15 @@ use tokio::runtime::{Builder, Handle, Runtime};
 /// The thread's runtime, or the caller's if it cannot be started.
 pub(super) fn runtime() -> Handle {
     static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
-        let built = Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("peers")
-            .enable_all()
-            .build();
+        let built =
+            Builder::new_multi_thread().worker_threads(1).thread_name("peers").enable_all().build();
         built
             .inspect_err(
                 |error| tracing::warn!(%error, "cannot start the thread for Raft messages"),
             )
             .ok()
     });
-    RUNTIME
-        .as_ref()
-        .map_or_else(Handle::current, |runtime| runtime.handle().clone())
+    RUNTIME.as_ref().map_or_else(Handle::current, |runtime| runtime.handle().clone())
 }
 
 /// Lets that thread wait for a socket that another runtime has accepted.

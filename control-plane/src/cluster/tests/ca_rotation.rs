@@ -73,12 +73,7 @@ impl Running {
         what: Option<Value>,
     ) -> Result<Value, ServerRequestError> {
         let address = self.address();
-        let ask = ServerRequest {
-            address: &address,
-            tls: as_admin.clone(),
-            path: CA,
-            token: None,
-        };
+        let ask = ServerRequest { address: &address, tls: as_admin.clone(), path: CA, token: None };
         match what {
             Some(what) => ask.post(&what).await,
             None => ask.get().await,
@@ -105,10 +100,7 @@ async fn the_ca_is_rotated_and_nobody_is_locked_out_without_warning() {
     let begin = || Some(json!({"do": "begin"}));
     let finish = |force: bool| Some(json!({"do": "finish", "force": force}));
     let no = |answer, words: &str| refused(answer, 409, words);
-    no(
-        a.rotate(&before, finish(true)).await,
-        "no CA rotation is in progress",
-    );
+    no(a.rotate(&before, finish(true)).await, "no CA rotation is in progress");
 
     let Running { server, dir } = c;
     server.stop().await;
@@ -121,24 +113,15 @@ async fn the_ca_is_rotated_and_nobody_is_locked_out_without_warning() {
     // Repeating the request on another server changes nothing.
     let again = b.rotate(&before, begin()).await.unwrap();
     assert_eq!(again["ca"], view["ca"]);
-    no(
-        a.rotate(&before, finish(true)).await,
-        "locked out: c. Start",
-    );
+    no(a.rotate(&before, finish(true)).await, "locked out: c. Start");
     let server = Server::start(config(dir.path(), "c")).await.unwrap();
     let c = Running { server, dir };
     until(|| c.step() == 1).await;
 
-    no(
-        a.rotate(&before, finish(false)).await,
-        "locked out: n1; start",
-    );
+    no(a.rotate(&before, finish(false)).await, "locked out: n1; start");
     let instance = node.joined["instance"].clone();
     node.renew(&a).await.unwrap();
-    assert_eq!(
-        (node.authorities(), &node.joined["instance"]),
-        (2, &instance)
-    );
+    assert_eq!((node.authorities(), &node.joined["instance"]), (2, &instance));
     assert_eq!(a.ca(), first, "the servers still show the old one");
     a.rotate(&before, finish(false)).await.unwrap();
     until(|| [&a, &b, &c].iter().all(|one| one.step() == 3)).await;
@@ -146,10 +129,7 @@ async fn the_ca_is_rotated_and_nobody_is_locked_out_without_warning() {
     assert!(a.ca() != first && a.ca() == b.ca() && b.ca() == c.ca());
     assert_eq!(a.ask("admin", CA, None).await.unwrap()["stage"], "settled");
     let stranger = a.rotate(&before, None).await;
-    assert!(
-        matches!(stranger, Err(ServerRequestError::ForeignCluster { .. })),
-        "{stranger:?}"
-    );
+    assert!(matches!(stranger, Err(ServerRequestError::ForeignCluster { .. })), "{stranger:?}");
     node.renew(&c).await.unwrap();
     assert_eq!(node.authorities(), 1);
     let d = late(&a).await;

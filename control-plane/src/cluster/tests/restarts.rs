@@ -19,15 +19,8 @@ async fn the_first_command_line_works_after_a_rotation_and_another_clusters_does
     until(|| pinned().contains("\"step\":3")).await;
     b.server.stop().await;
 
-    let rebuilt_host = JoinOptions {
-        servers: other.invitation().servers,
-        ..first.clone()
-    };
-    for (invitation, starts) in [
-        (other.invitation(), false),
-        (first, true),
-        (rebuilt_host, true),
-    ] {
+    let rebuilt_host = JoinOptions { servers: other.invitation().servers, ..first.clone() };
+    for (invitation, starts) in [(other.invitation(), false), (first, true), (rebuilt_host, true)] {
         let mut again = config(b.dir.path(), "b");
         again.join = invitation;
         match Server::start(again).await {
@@ -35,10 +28,9 @@ async fn the_first_command_line_works_after_a_rotation_and_another_clusters_does
                 assert!(starts && !server.created_cluster);
                 server.stop().await;
             }
-            Err(error) => assert!(
-                !starts && error.to_string().contains("different cluster"),
-                "{error}"
-            ),
+            Err(error) => {
+                assert!(!starts && error.to_string().contains("different cluster"), "{error}")
+            }
         }
     }
     a.server.stop().await;

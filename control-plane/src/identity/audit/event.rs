@@ -78,10 +78,7 @@ struct ResponseStatus<'a> {
 
 impl<'a> From<&'a Identity> for User<'a> {
     fn from(who: &'a Identity) -> Self {
-        Self {
-            username: truncate(&who.user),
-            groups: &who.groups,
-        }
+        Self { username: truncate(&who.user), groups: &who.groups }
     }
 }
 
@@ -105,10 +102,7 @@ impl Record {
             let name = key.map(|key| &*key.name).or(about.name.as_deref());
             let namespace = key.map(|key| &*key.namespace);
             let namespace = namespace.or(about.namespace.as_deref()).unwrap_or("");
-            let mut action = Action {
-                name,
-                ..about.action
-            };
+            let mut action = Action { name, ..about.action };
             if let Some([group, resource, part]) = self.extension.as_deref() {
                 (action.group, action.resource, action.subresource) = (group, resource, part);
             }
@@ -117,10 +111,8 @@ impl Record {
             method = truncate(self.method.as_str()).to_ascii_lowercase();
             (Action::on_path(&method, self.uri.path()), "")
         };
-        let user = self
-            .user
-            .as_ref()
-            .map_or_else(|| Cow::Owned(Identity::anonymous()), Cow::Borrowed);
+        let user =
+            self.user.as_ref().map_or_else(|| Cow::Owned(Identity::anonymous()), Cow::Borrowed);
         let level = match &self.audit.policy {
             Some(policy) => policy.level(&user, namespace, &action),
             None => policy::default_level(&user, &action, code),
@@ -132,9 +124,7 @@ impl Record {
             .as_ref()
             .zip(new.as_ref())
             .map(|(old, new)| (CHANGED, difference::fields(old, new)));
-        let body = new
-            .as_ref()
-            .filter(|new| level > Level::Metadata && new.kind() != Kind::Secret);
+        let body = new.as_ref().filter(|new| level > Level::Metadata && new.kind() != Kind::Secret);
         let agent = self.agent.as_ref().and_then(|agent| agent.to_str().ok());
         let origin = self.origin.map(|origin| origin.0);
         let annotations = self.annotations.iter().map(|(k, v)| (&**k, v.clone()));
@@ -151,10 +141,7 @@ impl Record {
             source_ips: origin.as_slice(),
             user_agent: truncate(agent.unwrap_or("")),
             object_ref: Reference::of(&action, namespace),
-            response_status: ResponseStatus {
-                code,
-                message: self.remark.as_deref().map(truncate),
-            },
+            response_status: ResponseStatus { code, message: self.remark.as_deref().map(truncate) },
             annotations: annotations.chain(changed).collect(),
             request_object: body.map(Object::to_value),
         };
@@ -165,22 +152,14 @@ impl Record {
     /// the command.
     fn uri_of(&self, action: &Action<'_>) -> &str {
         let uri = self.uri.path_and_query().map_or("", |all| all.as_str());
-        if self.is_allowed && action.subresource == "exec" {
-            uri
-        } else {
-            truncate(uri)
-        }
+        if self.is_allowed && action.subresource == "exec" { uri } else { truncate(uri) }
     }
 
     /// Selects the main log or the log of rejected requests. A collection delete that was rejected partway goes to the
     /// main log, because it may have deleted objects.
     fn log(&self, code: u16) -> &std::sync::Arc<super::Log> {
         let is_refused = (400..CLIENT_LEFT).contains(&code) && self.changes.len() < 2;
-        if self.is_allowed && !is_refused {
-            &self.audit.allowed
-        } else {
-            &self.audit.refused
-        }
+        if self.is_allowed && !is_refused { &self.audit.allowed } else { &self.audit.refused }
     }
 }
 

@@ -70,9 +70,7 @@ impl Log {
         loop {
             tokio::time::sleep(if is_flushed { FLUSH_DELAY } else { RETRY }).await;
             let this = Arc::clone(&self);
-            is_flushed = tokio::task::spawn_blocking(move || this.flush())
-                .await
-                .unwrap_or(false);
+            is_flushed = tokio::task::spawn_blocking(move || this.flush()).await.unwrap_or(false);
             let mut waiting = lock(&self.waiting);
             if waiting.lines.is_empty() {
                 waiting.has_writer = false;
@@ -85,11 +83,7 @@ impl Log {
     pub(crate) fn flush(&self) -> bool {
         let _disk = lock(&self.disk);
         let lines = std::mem::take(&mut lock(&self.waiting).lines);
-        let written = if lines.is_empty() {
-            Ok(())
-        } else {
-            self.write(&lines)
-        };
+        let written = if lines.is_empty() { Ok(()) } else { self.write(&lines) };
         let mut waiting = lock(&self.waiting);
         let dropped = std::mem::take(&mut waiting.dropped);
         if written.is_err() {
@@ -110,26 +104,15 @@ impl Log {
         let size = match fs::metadata(&self.path) {
             Ok(found) if found.len() < self.file_bytes => found.len(),
             Ok(_) => self.rotate().map(|()| 0)?,
-            Err(_) => self
-                .path
-                .parent()
-                .map_or(Ok(()), private::make_dir)
-                .map(|()| 0)?,
+            Err(_) => self.path.parent().map_or(Ok(()), private::make_dir).map(|()| 0)?,
         };
-        let mut file = private::open_options()
-            .append(true)
-            .create(true)
-            .open(&self.path)?;
+        let mut file = private::open_options().append(true).create(true).open(&self.path)?;
         // After a failed write, truncate the file to its previous size: a partial line would corrupt the next line.
-        file.write_all(lines)
-            .inspect_err(|_| drop(file.set_len(size)))
+        file.write_all(lines).inspect_err(|_| drop(file.set_len(size)))
     }
 
     fn rotate(&self) -> io::Result<()> {
-        for age in (0..=self.backups)
-            .rev()
-            .filter(|age| self.name(*age).exists())
-        {
+        for age in (0..=self.backups).rev().filter(|age| self.name(*age).exists()) {
             match age == self.backups {
                 true => fs::remove_file(self.name(age))?,
                 false => fs::rename(self.name(age), self.name(age + 1))?,
@@ -140,21 +123,14 @@ impl Log {
 
     /// Path of the file that was rotated `age` times: `audit.log`, `audit.log.1` and so on.
     fn name(&self, age: u32) -> PathBuf {
-        if age == 0 {
-            self.path.clone()
-        } else {
-            self.path.with_extension(format!("log.{age}"))
-        }
+        if age == 0 { self.path.clone() } else { self.path.with_extension(format!("log.{age}")) }
     }
 
     /// Flushes the buffer and opens all log files, oldest first. Blocks.
     pub(crate) fn open(&self) -> Vec<File> {
         self.flush();
         let _disk = lock(&self.disk);
-        (0..=self.backups)
-            .rev()
-            .flat_map(|age| File::open(self.name(age)))
-            .collect()
+        (0..=self.backups).rev().flat_map(|age| File::open(self.name(age))).collect()
     }
 }
 
@@ -165,18 +141,9 @@ mod tests {
     #[test]
     fn lines_are_buffered_for_the_disk_and_the_oldest_are_dropped() {
         let dir = tempfile::tempdir().unwrap();
-        let config = AuditConfig {
-            file_bytes: 4,
-            backups: 2,
-            policy_file: None,
-        };
+        let config = AuditConfig { file_bytes: 4, backups: 2, policy_file: None };
         let log = Log::new(dir.path().join("audit/audit.log"), &config);
-        let all = || {
-            log.open()
-                .iter()
-                .flat_map(io::read_to_string)
-                .collect::<Vec<_>>()
-        };
+        let all = || log.open().iter().flat_map(io::read_to_string).collect::<Vec<_>>();
         fs::write(dir.path().join("audit"), "in the way").unwrap();
         log.append(&1);
         assert!(!log.flush());

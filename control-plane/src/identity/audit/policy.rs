@@ -82,18 +82,13 @@ impl Policy {
             || policy.kind != "Policy"
             || policy.rules.is_empty()
         {
-            return Err(wrong(
-                &"must be an audit.k8s.io/v1 Policy with at least one rule",
-            ));
+            return Err(wrong(&"must be an audit.k8s.io/v1 Policy with at least one rule"));
         }
         Ok(policy)
     }
 
     pub(super) fn level(&self, user: &Identity, namespace: &str, action: &Action<'_>) -> Level {
-        let rule = self
-            .rules
-            .iter()
-            .find(|rule| rule.matches(user, namespace, action));
+        let rule = self.rules.iter().find(|rule| rule.matches(user, namespace, action));
         rule.map_or(Level::None, |rule| rule.level)
     }
 }
@@ -105,8 +100,7 @@ impl Rule {
                 self.resources.is_empty()
                     && self.namespaces.is_empty()
                     && any(&self.urls, |url| {
-                        url.strip_suffix('*')
-                            .map_or(url == path, |start| path.starts_with(start))
+                        url.strip_suffix('*').map_or(url == path, |start| path.starts_with(start))
                     })
             }
             None => {
@@ -153,9 +147,5 @@ pub(super) fn default_level(user: &Identity, action: &Action<'_>, code: u16) -> 
         }
         _ => user.node().is_none() || action.subresource.is_empty(),
     };
-    if is_recorded {
-        Level::Metadata
-    } else {
-        Level::None
-    }
+    if is_recorded { Level::Metadata } else { Level::None }
 }

@@ -28,9 +28,7 @@ pub(super) fn is_served(namespace: &str, name: &str, state: &State) -> bool {
     let has_type = |wanted| secret.get("type").is_some_and(|of| of == wanted);
     // An Opaque Secret counts only if it has the `PASSWORDS` key, or nothing but password hashes. Otherwise an Ingress
     // could expose any Secret to gateways by referencing it.
-    let has_file = secret
-        .get("data")
-        .is_some_and(|data| data.get(PASSWORDS).is_some());
+    let has_file = secret.get("data").is_some_and(|data| data.get(PASSWORDS).is_some());
     let has_passwords = has_type(OPAQUE) && (has_file || password_map(&secret).is_some());
     let is_needed = |ingress: &Object| {
         let ingress = ingress.parse::<Ingress>();

@@ -95,19 +95,12 @@ pub(super) fn token_denial_reason(
     bound: Option<&Object>,
     audiences: &[&str],
 ) -> Option<String> {
-    let Some(pod) = bound
-        .filter(|pod| is_on(node, pod))
-        .map(Object::parse::<Pod>)
-    else {
+    let Some(pod) = bound.filter(|pod| is_on(node, pod)).map(Object::parse::<Pod>) else {
         return Some(format!(
             "node {node:?} can only request tokens that are bound to its own pods"
         ));
     };
-    let sources = pod
-        .spec()
-        .volumes()
-        .iter()
-        .flat_map(|volume| volume.projected().sources());
+    let sources = pod.spec().volumes().iter().flat_map(|volume| volume.projected().sources());
     let projected = sources.filter_map(|source| source.get("serviceAccountToken"));
     let usual = (pod.spec().automount_service_account_token_opt() != Some(false)).then_some("");
     let mut wanted = projected.map(|token| text(token, "/audience")).chain(usual);
@@ -123,9 +116,7 @@ fn pods_in<'a>(
     state: &'a State,
 ) -> impl Iterator<Item = &'a Object> {
     let namespace = what.namespace;
-    state
-        .pods_on(node)
-        .filter(move |pod| namespace == Some(&pod.key().namespace))
+    state.pods_on(node).filter(move |pod| namespace == Some(&pod.key().namespace))
 }
 
 /// Whether the requested pod is bound to the node or does not exist. A missing pod is allowed so that the agent gets a
@@ -140,8 +131,7 @@ fn key_of(what: &Attributes<'_>) -> Key {
 }
 
 fn is_on(node: &str, pod: &Object) -> bool {
-    pod.pod()
-        .is_some_and(|pod| pod.node.as_deref() == Some(node))
+    pod.pod().is_some_and(|pod| pod.node.as_deref() == Some(node))
 }
 
 /// Whether the node needs the ConfigMap or Secret: for a pod, for the network or for its gateway.
@@ -165,9 +155,8 @@ fn needs(node: &str, what: &Attributes<'_>, state: &State) -> bool {
 fn mounts(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     let asked = key_of(what);
     let is_bound_to_it = |claim: &Key| {
-        let bound = state
-            .get(claim)
-            .and_then(|claim| volume::bound_volume(state, &claim.to_value()));
+        let bound =
+            state.get(claim).and_then(|claim| volume::bound_volume(state, &claim.to_value()));
         bound.is_some_and(|bound| *bound.key() == asked)
     };
     let mut claims = state.pods_on(node).flat_map(volume::claims_of);

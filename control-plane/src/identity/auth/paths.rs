@@ -53,21 +53,9 @@ pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
     ("GET", "/apis", Authenticated),
     ("GET", "/apis/*", Authenticated),
     ("GET", "/openapi/*", Authenticated),
-    (
-        "POST",
-        "/apis/authentication.k8s.io/v1/selfsubjectreviews",
-        Authenticated,
-    ),
-    (
-        "POST",
-        "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
-        Authenticated,
-    ),
-    (
-        "POST",
-        "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews",
-        Authenticated,
-    ),
+    ("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", Authenticated),
+    ("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", Authenticated),
+    ("POST", "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews", Authenticated),
     ("GET", protocol::CA, Everybody),
     ("GET", protocol::JOIN, JoinToken(Usage::Agent)),
     ("POST", protocol::JOIN, JoinToken(Usage::Agent)),
@@ -172,10 +160,7 @@ pub(super) fn authorize(
     if !path.starts_with("/skiff/") && identity.may("", &Action::on_path(&verb, path), state) {
         return Ok(());
     }
-    let why = format!(
-        "forbidden: User {:?} cannot {verb} path {path:?}",
-        identity.user
-    );
+    let why = format!("forbidden: User {:?} cannot {verb} path {path:?}", identity.user);
     Err(Status::failure(Reason::Forbidden, why))
 }
 
@@ -217,9 +202,7 @@ impl AllowedCallers {
             Nodes => is_node,
             Users => !is_node,
             Members => who.is_server() || is_node,
-            Gateways => who
-                .node()
-                .is_some_and(|node| gateway::is_approved(node, state)),
+            Gateways => who.node().is_some_and(|node| gateway::is_approved(node, state)),
         };
         listed || who.may("", &Action::ANY, state)
     }

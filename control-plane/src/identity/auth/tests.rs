@@ -10,10 +10,7 @@ use super::*;
 use crate::identity::token::{TokenTerms, Usage};
 
 fn of(user: &str, group: &str) -> Identity {
-    Identity {
-        user: user.into(),
-        groups: vec![group.to_owned()].into(),
-    }
+    Identity { user: user.into(), groups: vec![group.to_owned()].into() }
 }
 
 /// A state with the nodes `n1` and `n3` (which has an approved gateway), one pod each on `n1` and `n2`, and an Ingress
@@ -33,11 +30,9 @@ pub(super) fn state() -> State {
             "metadata": {"name": name, "namespace": "d"}}))
     };
     let asking = |secret: &str| {
-        make(
-            json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+        make(json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
             "metadata": {"name": format!("for-{secret}"), "namespace": "d",
-                "annotations": {"nginx.ingress.kubernetes.io/auth-secret": secret}}}),
-        )
+                "annotations": {"nginx.ingress.kubernetes.io/auth-secret": secret}}}))
     };
     let node = |name: &str, labels: Value, annotations: Value| {
         make(json!({"apiVersion": "v1", "kind": "Node",
@@ -49,31 +44,19 @@ pub(super) fn state() -> State {
         pod("mine", "n1"),
         pod("other", "n2"),
         node("n1", json!({}), listens),
-        node(
-            "n3",
-            json!({"node-restriction.kubernetes.io/gateway": "true"}),
-            json!({}),
-        ),
+        node("n3", json!({"node-restriction.kubernetes.io/gateway": "true"}), json!({})),
         secret("tls", "kubernetes.io/tls"),
         secret("unused", "kubernetes.io/tls"),
         secret("opaque", "Opaque"),
-        make(
-            json!({"apiVersion": "v1", "kind": "Secret", "type": "Opaque",
-            "metadata": {"name": "people", "namespace": "d"}, "data": {"auth": ""}}),
-        ),
-        make(
-            json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
-            "metadata": {"name": "web", "namespace": "d"}, "spec": {"tls": tls}}),
-        ),
+        make(json!({"apiVersion": "v1", "kind": "Secret", "type": "Opaque",
+            "metadata": {"name": "people", "namespace": "d"}, "data": {"auth": ""}})),
+        make(json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+            "metadata": {"name": "web", "namespace": "d"}, "spec": {"tls": tls}})),
         asking("people"),
         asking("opaque"),
     ];
     let mut state = State::default();
-    state.apply(&Command {
-        term: 1,
-        at: Millis(0),
-        writes,
-    });
+    state.apply(&Command { term: 1, at: Millis(0), writes });
     state
 }
 
@@ -97,11 +80,7 @@ fn ask(who: &Identity, request: &str) -> Result<(), Status> {
         name,
         node_selector: None,
     };
-    authorize(
-        &Requester::known(who),
-        &AccessRequest::Objects(what),
-        &state(),
-    )
+    authorize(&Requester::known(who), &AccessRequest::Objects(what), &state())
 }
 
 #[test]
@@ -117,11 +96,7 @@ fn a_node_may_do_what_its_own_pods_need() {
         ("whether a pod is gone", "patch pods/status gone", true),
         ("its pod's config", "get configmaps mine", true),
         ("another's config", "get configmaps other", false),
-        (
-            "the network's settings",
-            "get configmaps kube-system:skiff-network",
-            true,
-        ),
+        ("the network's settings", "get configmaps kube-system:skiff-network", true),
         ("others there", "get configmaps kube-system:other", false),
         ("others of that name", "get configmaps skiff-network", false),
         ("its pod's secret", "get secrets mine", true),
@@ -137,11 +112,7 @@ fn a_node_may_do_what_its_own_pods_need() {
         ("who is behind them", "list endpointslices", true),
         ("a service", "create services", false),
         ("all ingresses", "list ingresses", true),
-        (
-            "a certificate, by its own word only",
-            "get secrets tls",
-            false,
-        ),
+        ("a certificate, by its own word only", "get secrets tls", false),
     ];
     for (name, request, expected) in cases {
         assert_eq!(ask(&node, request).is_ok(), expected, "{name}");
@@ -152,17 +123,9 @@ fn a_node_may_do_what_its_own_pods_need() {
 fn a_node_with_an_approved_gateway_may_do_what_that_needs() {
     let node = of("system:node:n3", NODES);
     let cases = [
-        (
-            "a certificate that an ingress names",
-            "get secrets tls",
-            true,
-        ),
+        ("a certificate that an ingress names", "get secrets tls", true),
         ("one that none names", "get secrets unused", false),
-        (
-            "passwords that an ingress asks for",
-            "get secrets people",
-            true,
-        ),
+        ("passwords that an ingress asks for", "get secrets people", true),
         ("what is neither", "get secrets opaque", false),
         ("all secrets", "list secrets", false),
         ("an ingress's status", "patch ingresses/status web", false),
@@ -187,10 +150,7 @@ fn refusals_are_worded_as_kubernetes_words_them() {
     let refused = authorize(&Requester::known(&node), &what, &state()).unwrap_err();
     assert_eq!(
         (refused.code, refused.message.as_str()),
-        (
-            403,
-            "forbidden: User \"system:node:n1\" cannot post path \"/skiff/v1/cluster/remove\""
-        )
+        (403, "forbidden: User \"system:node:n1\" cannot post path \"/skiff/v1/cluster/remove\"")
     );
 }
 
@@ -218,22 +178,10 @@ fn a_node_gets_the_tokens_that_its_pods_ask_for() {
     let cases: [(Value, &[&str], bool); 6] = [
         (json!({"nodeName": "n1"}), &[], true),
         (json!({"nodeName": "n2"}), &[], false),
-        (
-            json!({"nodeName": "n1", "automountServiceAccountToken": false}),
-            &[],
-            false,
-        ),
+        (json!({"nodeName": "n1", "automountServiceAccountToken": false}), &[], false),
         (json!({"nodeName": "n1"}), &["vault"], false),
-        (
-            json!({"nodeName": "n1", "volumes": vault}),
-            &["vault"],
-            true,
-        ),
-        (
-            json!({"nodeName": "n1", "volumes": vault}),
-            &["vault", "bank"],
-            false,
-        ),
+        (json!({"nodeName": "n1", "volumes": vault}), &["vault"], true),
+        (json!({"nodeName": "n1", "volumes": vault}), &["vault", "bank"], false),
     ];
     for (spec, audiences, expected) in cases {
         let pod = json!({"metadata": {"name": "p", "namespace": "d"}, "spec": spec});
@@ -251,32 +199,15 @@ fn a_node_gets_the_tokens_that_its_pods_ask_for() {
 fn a_join_token_is_valid_only_for_its_role() {
     let token = Token::generate("abc");
     let mut stamper = skiff_engine::Stamper::new(Millis(0), 1);
-    let terms = TokenTerms {
-        usage: Usage::Agent,
-        expires: Some(Millis(1000)),
-        description: String::new(),
-    };
+    let terms =
+        TokenTerms { usage: Usage::Agent, expires: Some(Millis(1000)), description: String::new() };
     let draft = token.draft(&terms, &mut stamper);
     let mut state = State::default();
-    state.apply(&Command {
-        term: 1,
-        at: Millis(0),
-        writes: vec![draft.create()],
-    });
+    state.apply(&Command { term: 1, at: Millis(0), writes: vec![draft.create()] });
     let cases = [
         ("an agent", "/skiff/v1/join", 0, None),
-        (
-            "an agent, too late",
-            "/skiff/v1/join",
-            1000,
-            Some("has expired"),
-        ),
-        (
-            "a server",
-            "/skiff/v1/servers/join",
-            0,
-            Some("not valid for a server"),
-        ),
+        ("an agent, too late", "/skiff/v1/join", 1000, Some("has expired")),
+        ("a server", "/skiff/v1/servers/join", 0, Some("not valid for a server")),
         ("anything else", "/skiff/v1/renew", 0, Some("Unauthorized")),
     ];
     for (name, path, now, expected) in cases {
@@ -286,10 +217,7 @@ fn a_join_token_is_valid_only_for_its_role() {
             token: Some(token.clone()),
             now: Millis(now),
         };
-        let what = AccessRequest::Path {
-            method: "POST",
-            path,
-        };
+        let what = AccessRequest::Path { method: "POST", path };
         let refused = authorize(&who, &what, &state).err();
         assert_eq!(refused.is_some(), expected.is_some(), "{name}");
         let words = refused.map(|refused| refused.message).unwrap_or_default();

@@ -19,13 +19,7 @@ pub(super) fn demand(
     if who.may(namespace, action, state) {
         return Ok(());
     }
-    let Action {
-        verb,
-        group,
-        resource,
-        name,
-        ..
-    } = *action;
+    let Action { verb, group, resource, name, .. } = *action;
     let dot = if group.is_empty() { "" } else { "." };
     let named = name.map(|name| format!(" {name:?}")).unwrap_or_default();
     let scope = match namespace {
@@ -33,9 +27,7 @@ pub(super) fn demand(
         _ => format!("in the namespace {namespace:?}"),
     };
     let missing = state.policy().missing_role(who.subject(), namespace);
-    let missing = missing
-        .map(|role| format!(": RBAC: {role}"))
-        .unwrap_or_default();
+    let missing = missing.map(|role| format!(": RBAC: {role}")).unwrap_or_default();
     let message = format!(
         "{resource}{dot}{group}{named} is forbidden: User {:?} cannot {verb} resource {:?} in API group \
          {group:?} {scope}{missing}",

@@ -29,9 +29,7 @@ pub(crate) struct Claims<'a> {
 impl Claims<'_> {
     /// Signs the token; `None` if the CA's key is not a P-256 key. `state` has the node of a bound pod.
     pub(crate) fn sign(&self, ca: &Ca, state: &State, now: Millis) -> Option<String> {
-        let Key {
-            namespace, name, ..
-        } = self.account.key();
+        let Key { namespace, name, .. } = self.account.key();
         let objects = self.bound.into_iter().chain([self.account]).map(|object| {
             let reference = json!({"name": object.key().name, "uid": object.meta().uid.as_str()});
             (object.kind().info().singular, reference)
@@ -51,9 +49,7 @@ impl Claims<'_> {
             ("jti", json!(stamper().uid().as_str())),
             ("kubernetes.io", private),
         ];
-        let claims = claims
-            .into_iter()
-            .chain(self.until.map(|until| ("exp", seconds(until))));
+        let claims = claims.into_iter().chain(self.until.map(|until| ("exp", seconds(until))));
         let header = json!({"alg": "ES256", "kid": ca.key_id()});
         jwt::sign(&header, &claims.collect(), |message| ca.sign_token(message))
     }
@@ -70,10 +66,7 @@ fn node_of(pod: &Object, state: &State) -> Option<Value> {
 
 /// The identity of a ServiceAccount.
 pub(super) fn identity(namespace: &str, name: &str) -> Identity {
-    let groups = [
-        "system:serviceaccounts",
-        &format!("system:serviceaccounts:{namespace}"),
-    ];
+    let groups = ["system:serviceaccounts", &format!("system:serviceaccounts:{namespace}")];
     Identity::authenticated(&skiff_engine::rbac::user(namespace, name), groups)
 }
 
@@ -82,9 +75,8 @@ pub(crate) fn verify(jwt: &Jwt<'_>, authorities: &Authorities) -> Result<Credent
     if jwt.text("iss") != Some(ISSUER) {
         return Err("unknown issuer".to_owned());
     }
-    let signer = authorities
-        .public_keys()
-        .find(|key| jwt.is_signed_by(&PublicKey::P256(key.clone())));
+    let signer =
+        authorities.public_keys().find(|key| jwt.is_signed_by(&PublicKey::P256(key.clone())));
     let signer = signer.ok_or("not signed by a CA of this cluster")?;
     let namespace = text(&jwt.claims, "/kubernetes.io/namespace");
     let claim = |kind: Kind, field: &str| {

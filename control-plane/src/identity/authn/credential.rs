@@ -71,9 +71,7 @@ impl Credential {
         let lives = |object: &Object, uid: &Uid| {
             let meta = object.meta();
             meta.uid == *uid
-                && meta
-                    .deletion
-                    .is_none_or(|deletion| now < deletion.due.after(DELETION_LEEWAY))
+                && meta.deletion.is_none_or(|deletion| now < deletion.due.after(DELETION_LEEWAY))
         };
         let gone = self
             .bound
@@ -89,10 +87,7 @@ impl Credential {
             Some(key) => format!("the credential was revoked: {key} was deleted"),
             None => return Ok(()),
         };
-        Err(unauthorized(&format!(
-            "User {:?}: {why}",
-            self.identity.user
-        )))
+        Err(unauthorized(&format!("User {:?}: {why}", self.identity.user)))
     }
 }
 
@@ -121,9 +116,7 @@ impl CredentialCache {
             *known = Default::default();
         }
         let credential = Arc::new(credential);
-        known
-            .0
-            .insert(key.into(), (version, Arc::clone(&credential)));
+        known.0.insert(key.into(), (version, Arc::clone(&credential)));
         known.1 += key.len();
         credential
     }

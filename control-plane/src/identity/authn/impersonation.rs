@@ -41,11 +41,9 @@ impl<'a> Impersonation<'a> {
                 ("user", _, Ok(user)) if wanted.user.is_empty() => wanted.user = user,
                 ("uid", _, Ok(uid)) if wanted.uid.is_none() => wanted.uid = Some(uid),
                 ("group", _, Ok(group)) => wanted.groups.push(group),
-                (_, Some(key), Ok(value)) => wanted
-                    .extra
-                    .entry(key.into())
-                    .or_default()
-                    .push(value.into()),
+                (_, Some(key), Ok(value)) => {
+                    wanted.extra.entry(key.into()).or_default().push(value.into())
+                }
                 _ => {
                     return Err(bad_request(format!(
                         "the header {name} is unknown, repeated or not UTF-8"

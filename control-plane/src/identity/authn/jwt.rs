@@ -33,14 +33,8 @@ impl PublicKey {
         let number = |at| decode(text(jwk, at).trim_end_matches('='));
         match (text(jwk, "/use"), text(jwk, "/kty"), text(jwk, "/crv")) {
             ("" | "sig", "RSA", _) => {
-                let n = number("/n")?
-                    .into_iter()
-                    .skip_while(|byte| *byte == 0)
-                    .collect();
-                Some(Self::Rsa(RsaPublicKeyComponents {
-                    n,
-                    e: number("/e")?,
-                }))
+                let n = number("/n")?.into_iter().skip_while(|byte| *byte == 0).collect();
+                Some(Self::Rsa(RsaPublicKeyComponents { n, e: number("/e")? }))
             }
             ("" | "sig", "EC", "P-256") => {
                 Some(Self::P256([vec![4], number("/x")?, number("/y")?].concat()))
@@ -72,13 +66,8 @@ pub(super) fn sign<S: AsRef<[u8]>>(
     claims: &Value,
     sign: impl FnOnce(&[u8]) -> Option<S>,
 ) -> Option<String> {
-    let signed = [header, claims]
-        .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
-        .join(".");
-    Some(format!(
-        "{signed}.{}",
-        URL_SAFE_NO_PAD.encode(sign(signed.as_bytes())?)
-    ))
+    let signed = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    Some(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(sign(signed.as_bytes())?)))
 }
 
 impl<'a> Jwt<'a> {
@@ -116,11 +105,7 @@ impl<'a> Jwt<'a> {
 
     /// Returns a claim that is a string or a list of strings.
     pub(super) fn texts(&self, claim: &str) -> Vec<&str> {
-        let listed = self
-            .claims
-            .get(claim)
-            .into_iter()
-            .flat_map(|list| texts(list, ""));
+        let listed = self.claims.get(claim).into_iter().flat_map(|list| texts(list, ""));
         listed.chain(self.text(claim)).collect()
     }
 

@@ -70,9 +70,7 @@ impl Oidc {
             return Err("--oidc-issuer-url must begin with https://".to_owned());
         }
         let own = config.ca_file.as_ref().map(std::fs::read_to_string);
-        let own = own
-            .transpose()
-            .map_err(|err| format!("cannot read --oidc-ca-file: {err}"))?;
+        let own = own.transpose().map_err(|err| format!("cannot read --oidc-ca-file: {err}"))?;
         let roots = client::roots(own.as_deref()).filter(|roots| !roots.is_empty());
         let roots = roots.ok_or(
             "no CA to verify the OIDC issuer with: pass a PEM file as --oidc-ca-file, or install \
@@ -120,7 +118,7 @@ impl Oidc {
             self.refresh().await;
             if !is_signed() {
                 return Err(
-                    "not signed with RS256 or ES256 by a known key of the OIDC issuer".to_owned(),
+                    "not signed with RS256 or ES256 by a known key of the OIDC issuer".to_owned()
                 );
             }
         }
@@ -155,9 +153,7 @@ impl Oidc {
         let about = self.get(&url).await?;
         let named = text(&about, "/issuer");
         if named != issuer {
-            return Err(format!(
-                "the discovery document names a different issuer: {named:?}"
-            ));
+            return Err(format!("the discovery document names a different issuer: {named:?}"));
         }
         let set = self.get(text(&about, "/jwks_uri")).await?;
         let keys = items(&set, "/keys").iter();
@@ -179,10 +175,7 @@ impl OidcConfig {
     /// (OpenID Connect Core, 5.6.2), which Skiff does not fetch, or with Entra ID's `hasgroups` claim.
     fn omits_groups(&self, jwt: &Jwt<'_>) -> bool {
         self.groups_claim.as_deref().is_some_and(|claim| {
-            let distributed = jwt
-                .claims
-                .get("_claim_names")
-                .and_then(|all| all.get(claim));
+            let distributed = jwt.claims.get("_claim_names").and_then(|all| all.get(claim));
             let flag = jwt.claims.get("hasgroups").filter(|_| claim == "groups");
             let is_flagged = flag.is_some_and(|flag| flag == true || flag == "true");
             jwt.texts(claim).is_empty() && (distributed.is_some() || is_flagged)
@@ -197,11 +190,7 @@ impl OidcConfig {
         let checks = [
             ("aud", jwt.texts("aud").contains(&&*self.client_id)),
             ("exp", jwt.time("exp").is_some()),
-            (
-                "nbf",
-                jwt.time("nbf")
-                    .is_none_or(|from| from <= now.after(SKEW_MAX)),
-            ),
+            ("nbf", jwt.time("nbf").is_none_or(|from| from <= now.after(SKEW_MAX))),
             (
                 "email_verified",
                 !is_email || jwt.claims.get("email_verified").is_none_or(|is| is == true),
@@ -222,13 +211,10 @@ impl OidcConfig {
         };
         users::check_name(&user)?;
         let groups = self.groups_claim.iter().flat_map(|claim| jwt.texts(claim));
-        let groups: Vec<String> = groups
-            .map(|group| format!("{}{group}", self.groups_prefix))
-            .collect();
-        let groups = groups
-            .iter()
-            .map(String::as_str)
-            .filter(|group| users::check_name(group).is_ok());
+        let groups: Vec<String> =
+            groups.map(|group| format!("{}{group}", self.groups_prefix)).collect();
+        let groups =
+            groups.iter().map(String::as_str).filter(|group| users::check_name(group).is_ok());
         Ok(Credential {
             until: jwt.time("exp"),
             warning: self.omits_groups(jwt).then_some(GROUPS_OMITTED),

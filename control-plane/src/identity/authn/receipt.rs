@@ -13,9 +13,7 @@ const ISSUER: &str = "skiff.io/log-receipt";
 /// Signs a receipt; `None` if the CA's key is not a P-256 key.
 pub(crate) fn sign(pod: &LoggedPod, ca: &Ca) -> Option<String> {
     let claims = json!({"iss": ISSUER, "pod": pod});
-    jwt::sign(&json!({"alg": "ES256"}), &claims, |message| {
-        ca.sign_token(message)
-    })
+    jwt::sign(&json!({"alg": "ES256"}), &claims, |message| ca.sign_token(message))
 }
 
 /// The content of a receipt, if `is_wanted` accepts it and a trusted CA signed it. The signature is checked last,

@@ -41,9 +41,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
         ));
     }
     if name.starts_with("system:") || [ADMIN, &Identity::server().user].contains(&name) {
-        return Err(format!(
-            "the name {name:?} is reserved for the cluster itself"
-        ));
+        return Err(format!("the name {name:?} is reserved for the cluster itself"));
     }
     Ok(())
 }
@@ -89,9 +87,7 @@ pub(crate) fn sweep(state: &State, trusted: &[String], now: Millis) -> Vec<Write
     let is_over = |record: &&Object| {
         let value = record.parse::<ConfigMap>();
         read(record).has_expired(now)
-            || !trusted
-                .iter()
-                .any(|hash| hash == value.data().text("certifiedBy"))
+            || !trusted.iter().any(|hash| hash == value.data().text("certifiedBy"))
     };
     records.filter(is_over).map(Write::remove).collect()
 }

@@ -84,12 +84,7 @@ impl RevocationCheck {
         hub: WatchHub,
         authorities: watch::Receiver<Arc<Authorities>>,
     ) -> Self {
-        Self {
-            store,
-            hub,
-            authorities,
-            logged: Arc::default(),
-        }
+        Self { store, hub, authorities, logged: Arc::default() }
     }
 
     fn is_of_this_ca(&self, token: &Token) -> bool {
@@ -127,12 +122,7 @@ impl RevocationCheck {
         if node_key_status(node, Some(key), &state) != NodeKeyStatus::Valid {
             return None;
         }
-        self.hub
-            .watch(
-                Interest::Object(Key::cluster(Kind::Node, node)),
-                state.revision(),
-            )
-            .ok()
+        self.hub.watch(Interest::Object(Key::cluster(Kind::Node, node)), state.revision()).ok()
     }
 
     /// Returns the reason for rejecting the node, if any.

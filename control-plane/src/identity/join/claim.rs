@@ -41,10 +41,7 @@ pub(super) async fn renewed(
     asked: &KeyHash,
     certified_by: Option<&str>,
 ) -> Result<(), Status> {
-    write(store, |state, _| {
-        renew(node, shown, asked, certified_by, state)
-    })
-    .await
+    write(store, |state, _| renew(node, shown, asked, certified_by, state)).await
 }
 
 async fn write(
@@ -60,9 +57,7 @@ async fn write(
             return Ok(());
         }
     }
-    Err(unavailable(
-        "the Node keeps being changed concurrently; try again",
-    ))
+    Err(unavailable("the Node keeps being changed concurrently; try again"))
 }
 
 fn join(
@@ -75,10 +70,7 @@ fn join(
     let text = key.to_string();
     let Some(found) = state.get(&Key::cluster(Kind::Node, node)) else {
         let draft = Draft::new(Kind::Node, "", node, stamper)
-            .with_meta(
-                "annotations",
-                json!({PUBLIC_KEY: text, CERTIFIED_BY: certified_by}),
-            )
+            .with_meta("annotations", json!({PUBLIC_KEY: text, CERTIFIED_BY: certified_by}))
             .with("spec", json!({}));
         return Ok(Some(draft.create()));
     };
@@ -141,11 +133,7 @@ mod tests {
     }
 
     fn applied(mut state: State, write: Write) -> State {
-        state.apply(&Command {
-            term: 1,
-            at: Millis(0),
-            writes: vec![write],
-        });
+        state.apply(&Command { term: 1, at: Millis(0), writes: vec![write] });
         state
     }
 
@@ -164,12 +152,7 @@ mod tests {
             ("its own key again", ours.clone(), &one, Ok(&one)),
             ("another key", ours, &two, Err("skiff node remove n1 --yes")),
             ("made by hand", json!({"team": "blue"}), &two, Ok(&two)),
-            (
-                "an agent's of before",
-                json!({AGENT_ID: "x"}),
-                &one,
-                Err("has a different key"),
-            ),
+            ("an agent's of before", json!({AGENT_ID: "x"}), &one, Err("has a different key")),
         ];
         let mut stamper = Stamper::new(Millis(0), 1);
         for (name, annotations, key, expected) in cases {
@@ -195,20 +178,12 @@ mod tests {
     fn a_renewal_transfers_the_name_from_the_presented_key() {
         let [old, new] = [b"1", b"2"].map(|key| KeyHash::of(key));
         let before = state(&json!({PUBLIC_KEY: old.to_string(), CERTIFIED_BY: "ca"}));
-        assert_eq!(
-            renew("n1", Some(&old), &old, Some("ca"), &before),
-            Ok(None),
-            "the same key"
-        );
+        assert_eq!(renew("n1", Some(&old), &old, Some("ca"), &before), Ok(None), "the same key");
         for shown in [Some(&old), None] {
-            let write = renew("n1", shown, &new, Some("ca"), &before)
-                .unwrap()
-                .unwrap();
+            let write = renew("n1", shown, &new, Some("ca"), &before).unwrap().unwrap();
             let after = applied(before.clone(), write);
             assert_eq!(keys(&after, "n1"), format!("{new},{old}"));
-            let write = renew("n1", Some(&new), &new, Some("ca"), &after)
-                .unwrap()
-                .unwrap();
+            let write = renew("n1", Some(&new), &new, Some("ca"), &after).unwrap().unwrap();
             assert_eq!(keys(&applied(after, write), "n1"), new.to_string());
         }
         let gone = renew("n9", Some(&old), &old, Some("ca"), &before).unwrap_err();

@@ -27,25 +27,16 @@ pub(super) async fn describe(
     let nodes = Vec::from_iter(nodes);
     let mut network = JoinNetwork::default();
     network.ranges = vec![settings.pods.to_string(), settings.services.to_string()];
-    network.is_encrypted = nodes
-        .iter()
-        .map(|(_, node)| routing::mode(node) == "wireguard")
-        .max();
+    network.is_encrypted = nodes.iter().map(|(_, node)| routing::mode(node) == "wireguard").max();
     network.meets_externally = !nodes.is_empty()
-        && nodes
-            .iter()
-            .all(|(address, node)| routing::external_address(node) == Some(*address));
-    network.servers = skiff_store::members::of(&state)
-        .into_values()
-        .map(|member| member.address)
-        .collect();
+        && nodes.iter().all(|(address, node)| routing::external_address(node) == Some(*address));
+    network.servers =
+        skiff_store::members::of(&state).into_values().map(|member| member.address).collect();
     network.client = origin.map(|Extension(Origin(address))| address.to_canonical());
     // Behind a NAT that several machines share, the address is not this one's own.
-    network.client.take_if(|client| {
-        nodes
-            .iter()
-            .any(|(address, node)| address == client && is_ready(node))
-    });
+    network
+        .client
+        .take_if(|client| nodes.iter().any(|(address, node)| address == client && is_ready(node)));
     ok(&network)
 }
 

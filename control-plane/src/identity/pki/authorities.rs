@@ -36,12 +36,7 @@ impl Authorities {
     pub(super) fn new(shown: Ca, kept: RotationState, dir: &Path) -> Result<Self, PkiError> {
         let next = kept.next.map(|pair| Ca::read(pair, dir)).transpose()?;
         let old = kept.old.map(|pem| RetiredCa::read(pem, dir)).transpose()?;
-        Ok(Self {
-            step: kept.step,
-            serving: Arc::new(shown),
-            next: next.map(Arc::new),
-            old,
-        })
+        Ok(Self { step: kept.step, serving: Arc::new(shown), next: next.map(Arc::new), old })
     }
 
     /// The CAs in their on-disk form.
@@ -104,8 +99,7 @@ impl Authorities {
 
     /// Public keys of the trusted CAs, for verifying tokens.
     pub(crate) fn public_keys(&self) -> impl Iterator<Item = Vec<u8>> {
-        self.trusted()
-            .filter_map(|(_, der)| certificate::public_key(der))
+        self.trusted().filter_map(|(_, der)| certificate::public_key(der))
     }
 
     /// Like [`Self::public_keys`], each after the id by which a token names it.
@@ -126,8 +120,7 @@ impl Authorities {
     /// Whether `issuer` is the name of a trusted CA. Comparing names is enough, because CA names are unique and the
     /// signature was verified earlier.
     pub(crate) fn trusts(&self, issuer: &[u8]) -> bool {
-        self.trusted()
-            .any(|(_, der)| certificate::subject(der).as_deref() == Some(issuer))
+        self.trusted().any(|(_, der)| certificate::subject(der).as_deref() == Some(issuer))
     }
 
     /// The CAs that result from applying a rotation step; `None` if this server has already reached that step.
@@ -149,12 +142,7 @@ impl Authorities {
             }
             Stage::Settled { ca } => (self.with_key(ca, dir)?, None, None),
         };
-        Ok(Some(Self {
-            step: to.step,
-            serving: shown,
-            next,
-            old,
-        }))
+        Ok(Some(Self { step: to.step, serving: shown, next, old }))
     }
 
     /// Finds the CA with this certificate among those whose key this server has.

@@ -51,9 +51,7 @@ impl Ca {
         let mut params = base_params(&name, CA_LIFETIME)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let cert = params
-            .self_signed(&key)
-            .map_err(certificate("sign the CA's certificate"))?;
+        let cert = params.self_signed(&key).map_err(certificate("sign the CA's certificate"))?;
         Ok((cert.pem(), key.serialize_pem()))
     }
 
@@ -65,12 +63,7 @@ impl Ca {
         }
         let key = KeyPair::from_pem(&key).map_err(certificate("read the CA's key"))?;
         let issuer = Issuer::from_ca_cert_pem(&pem, key).map_err(certificate("read the CA"))?;
-        let mut ca = Self {
-            issuer,
-            pem,
-            der,
-            front_proxy_pem: String::new(),
-        };
+        let mut ca = Self { issuer, pem, der, front_proxy_pem: String::new() };
         ca.front_proxy_pem = super::front_proxy::ca_pem(&ca)?;
         Ok(ca)
     }
@@ -139,9 +132,8 @@ impl Ca {
 
     fn issue(&self, params: CertificateParams) -> Result<Pair, PkiError> {
         let key = KeyPair::generate().map_err(certificate("generate a key"))?;
-        let cert = params
-            .signed_by(&key, &self.issuer)
-            .map_err(certificate("sign a certificate"))?;
+        let cert =
+            params.signed_by(&key, &self.issuer).map_err(certificate("sign a certificate"))?;
         Ok((cert.pem(), key.serialize_pem()))
     }
 
@@ -156,9 +148,7 @@ impl Ca {
         let mut request = read_request(csr_pem)?;
         request.params = client_params(user, group, life)?;
         let signed = request.signed_by(&self.issuer);
-        Ok(signed
-            .map_err(certificate("sign a client's certificate"))?
-            .pem())
+        Ok(signed.map_err(certificate("sign a client's certificate"))?.pem())
     }
 }
 
@@ -182,9 +172,7 @@ pub(super) fn base_params(
     let mut params = CertificateParams::new(Vec::<String>::new())
         .map_err(certificate("set a certificate's names"))?;
     params.distinguished_name = DistinguishedName::new();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, common_name);
+    params.distinguished_name.push(DnType::CommonName, common_name);
     // Backdate by a day, so that a machine with a slow clock can still join.
     let now = SystemTime::now();
     params.not_before = (now - DAY).into();
@@ -199,21 +187,15 @@ fn server_params(names: &ServerNames) -> Result<CertificateParams, PkiError> {
     let named = CertificateParams::new(texts.collect::<Vec<_>>())
         .map_err(certificate("set the server certificate's names"))?;
     params.subject_alt_names = named.subject_alt_names;
-    params.extended_key_usages = vec![
-        ExtendedKeyUsagePurpose::ServerAuth,
-        ExtendedKeyUsagePurpose::ClientAuth,
-    ];
-    params
-        .distinguished_name
-        .push(DnType::OrganizationName, "system:servers");
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    params.distinguished_name.push(DnType::OrganizationName, "system:servers");
     Ok(params)
 }
 
 fn client_params(user: &str, group: &str, life: Duration) -> Result<CertificateParams, PkiError> {
     let mut params = base_params(user, life)?;
-    params
-        .distinguished_name
-        .push(DnType::OrganizationName, group);
+    params.distinguished_name.push(DnType::OrganizationName, group);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     Ok(params)
 }

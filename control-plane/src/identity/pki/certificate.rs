@@ -15,9 +15,8 @@ use super::{PkiError, ServerNames};
 
 /// Parses the first certificate in `pem`. `path` is used in the error message.
 pub(super) fn first(pem: &str, path: &Path) -> Result<CertificateDer<'static>, PkiError> {
-    CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| PkiError::NoCertificate {
-        path: path.to_owned(),
-    })
+    CertificateDer::from_pem_slice(pem.as_bytes())
+        .map_err(|_| PkiError::NoCertificate { path: path.to_owned() })
 }
 
 /// The raw subject of a certificate, as it appears in the issuer field of the certificates that it signs.
@@ -35,16 +34,12 @@ pub(super) fn is_issued_by(pem: &str, ca: &Ca) -> bool {
 /// When a certificate expires.
 pub(crate) fn expires_at(der: &[u8]) -> Option<Millis> {
     let (_, cert) = x509_parser::parse_x509_certificate(der).ok()?;
-    Some(Millis(
-        cert.validity().not_after.timestamp().saturating_mul(1000),
-    ))
+    Some(Millis(cert.validity().not_after.timestamp().saturating_mul(1000)))
 }
 
 /// Whether a certificate is valid and has more than a third of its lifetime left.
 pub(super) fn is_fresh(pem: &str, now: SystemTime) -> bool {
-    let now = now
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .map_or(0, |since| since.as_secs());
+    let now = now.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let now = i64::try_from(now).unwrap_or(i64::MAX);
     satisfies(pem, |cert| {
         let validity = cert.validity();

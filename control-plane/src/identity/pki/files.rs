@@ -27,9 +27,7 @@ pub(super) fn load_or_create_ca(
     if signed.iter().any(|file| file.exists()) {
         let files = ["ca.crt", "ca.key"].map(|file| dir.join(file));
         let missing = files.into_iter().find(|file| !file.exists());
-        return Err(PkiError::NoCa {
-            missing: missing.unwrap_or_default(),
-        });
+        return Err(PkiError::NoCa { missing: missing.unwrap_or_default() });
     }
     let pair = create_pair(dir, "ca", make)?;
     // Make the CA durable before it signs anything, in case of a power failure.
@@ -79,7 +77,5 @@ pub(super) fn key_matches(cert: &str, key: &str) -> bool {
     let Ok(key) = KeyPair::from_pem(key) else {
         return false;
     };
-    satisfies(cert, |cert| {
-        cert.public_key().raw == key.subject_public_key_info()
-    })
+    satisfies(cert, |cert| cert.public_key().raw == key.subject_public_key_info())
 }

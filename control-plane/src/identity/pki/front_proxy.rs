@@ -41,9 +41,7 @@ fn derive(parent: &Ca) -> Result<(CertificateParams, KeyPair), PkiError> {
 pub(super) fn ca_pem(parent: &Ca) -> Result<String, PkiError> {
     let (params, key) = derive(parent)?;
     let signed = params.self_signed(&key);
-    Ok(signed
-        .map_err(certificate("sign the front-proxy CA"))?
-        .pem())
+    Ok(signed.map_err(certificate("sign the front-proxy CA"))?.pem())
 }
 
 /// Issues a client certificate with a new key.
@@ -57,10 +55,7 @@ pub(super) fn client(
     let key = KeyPair::generate().map_err(certificate("generate a key"))?;
     let signed = params.signed_by(&key, &Issuer::new(ca, ca_key));
     let signed = signed.map_err(certificate("sign the front-proxy certificate"))?;
-    Ok((
-        signed.der().clone(),
-        PrivateKeyDer::Pkcs8(key.serialize_der().into()),
-    ))
+    Ok((signed.der().clone(), PrivateKeyDer::Pkcs8(key.serialize_der().into())))
 }
 
 #[cfg(test)]
@@ -75,13 +70,9 @@ mod tests {
 
     fn is_trusted(certificate: &CertificateDer<'_>, ca: &str) -> bool {
         let mut roots = rustls::RootCertStore::empty();
-        roots
-            .add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap())
-            .unwrap();
+        roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
         let verifier = WebPkiClientVerifier::builder(roots.into()).build().unwrap();
-        verifier
-            .verify_client_cert(certificate, &[], UnixTime::now())
-            .is_ok()
+        verifier.verify_client_cert(certificate, &[], UnixTime::now()).is_ok()
     }
 
     #[test]
@@ -94,9 +85,7 @@ mod tests {
         assert!(is_trusted(&proxy, ca.front_proxy_pem()));
         assert!(!is_trusted(&proxy, other.front_proxy_pem()));
         assert!(!is_trusted(&proxy, ca.pem()));
-        let (user, _) = ca
-            .issue_client(FRONT_PROXY, "users", CLIENT_LIFETIME)
-            .unwrap();
+        let (user, _) = ca.issue_client(FRONT_PROXY, "users", CLIENT_LIFETIME).unwrap();
         let user = CertificateDer::from_pem_slice(user.as_bytes()).unwrap();
         assert!(!is_trusted(&user, ca.front_proxy_pem()));
     }

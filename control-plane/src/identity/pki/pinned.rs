@@ -52,11 +52,9 @@ pub(super) fn check(pki: &Path, authorities: &Authorities) -> Result<(), PkiErro
     };
     let found = authorities.serving().hash();
     match known.first() {
-        Some(expected) if !known.contains(&found) => Err(PkiError::ForeignCa {
-            path: pki.to_owned(),
-            found,
-            expected: expected.clone(),
-        }),
+        Some(expected) if !known.contains(&found) => {
+            Err(PkiError::ForeignCa { path: pki.to_owned(), found, expected: expected.clone() })
+        }
         Some(_) | None => Ok(()),
     }
 }
@@ -94,17 +92,11 @@ mod tests {
     /// or the kubeconfig is missing.
     fn assert_pinned(dir: &Path, foreign: &(String, String)) {
         let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
-        let (own, server) = (
-            (read("pki/ca.crt"), read("pki/ca.key")),
-            read("pki/server.crt"),
-        );
+        let (own, server) = ((read("pki/ca.crt"), read("pki/ca.key")), read("pki/server.crt"));
         for missing in [FILE, KUBECONFIG] {
             fs::remove_file(dir.join(missing)).unwrap();
             put_ca(dir, foreign);
-            assert!(
-                matches!(open(dir), Err(PkiError::ForeignCa { .. })),
-                "without {missing}"
-            );
+            assert!(matches!(open(dir), Err(PkiError::ForeignCa { .. })), "without {missing}");
             assert_eq!(read("pki/server.crt"), server);
             put_ca(dir, &own);
             open(dir).unwrap();
@@ -118,25 +110,15 @@ mod tests {
         let first = open(dir).unwrap();
         assert_pinned(dir, &foreign);
         let stages = [
-            Stage::Introduced {
-                ca: ca.clone(),
-                key,
-            },
-            Stage::InUse {
-                ca: ca.clone(),
-                old: first.ca_pem(),
-            },
+            Stage::Introduced { ca: ca.clone(), key },
+            Stage::InUse { ca: ca.clone(), old: first.ca_pem() },
             Stage::Settled { ca },
         ];
         for (step, stage) in (1..).zip(stages) {
             let pki = open(dir).unwrap();
             let before = [FILE, KUBECONFIG].map(|name| (name, fs::read(dir.join(name)).unwrap()));
             pki.apply_rotation(&CaRotation { step, stage }).unwrap();
-            assert_eq!(
-                of_kubeconfig(&dir.join("pki")),
-                pki.authorities().hashes(),
-                "at once"
-            );
+            assert_eq!(of_kubeconfig(&dir.join("pki")), pki.authorities().hashes(), "at once");
             assert_pinned(dir, &foreign);
             // Simulate a crash before the pin file and the kubeconfig were updated.
             for (name, content) in before {

@@ -15,10 +15,7 @@ fn file(dir: &tempfile::TempDir, name: &str) -> String {
 }
 
 fn names(dns: &str) -> ServerNames {
-    ServerNames {
-        dns: vec![dns.into()],
-        ips: vec!["127.0.0.1".parse().unwrap()],
-    }
+    ServerNames { dns: vec![dns.into()], ips: vec!["127.0.0.1".parse().unwrap()] }
 }
 
 #[test]
@@ -38,11 +35,7 @@ fn a_ca_whose_files_do_not_fit_signs_nothing() {
     let other = tempfile::tempdir().unwrap();
     Pki::open(other.path(), &names("one")).unwrap();
     let foreign = |name| (name, file(&other, name));
-    for (name, text) in [
-        foreign("ca.key"),
-        foreign("ca.crt"),
-        ("ca.key", String::new()),
-    ] {
+    for (name, text) in [foreign("ca.key"), foreign("ca.crt"), ("ca.key", String::new())] {
         let dir = tempfile::tempdir().unwrap();
         Pki::open(dir.path(), &names("one")).unwrap();
         let certificate = file(&dir, "server.crt");
@@ -57,8 +50,7 @@ fn a_ca_whose_files_do_not_fit_signs_nothing() {
 fn a_lost_directory_gives_no_new_ca() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::open(dir.path(), &names("one")).unwrap();
-    pki.write_admin_kubeconfig(dir.path(), "https://one", &[])
-        .unwrap();
+    pki.write_admin_kubeconfig(dir.path(), "https://one", &[]).unwrap();
     std::fs::remove_dir_all(dir.path().join("pki")).unwrap();
     let refused = Pki::open(dir.path(), &names("one")).err();
     assert!(matches!(refused, Some(PkiError::NoCa { .. })));
@@ -72,11 +64,7 @@ fn a_lost_ca_is_not_replaced_and_a_start_that_was_killed_is_repeated() {
         ("a restore without the key", ["ca.key"].as_slice(), false),
         ("without the certificate", &["ca.crt"], false),
         ("without both", &["ca.crt", "ca.key"], false),
-        (
-            "killed before the CA was there",
-            &["ca.crt", "server.crt", "server.key"],
-            true,
-        ),
+        ("killed before the CA was there", &["ca.crt", "server.crt", "server.key"], true),
         ("killed before the server's key", &["server.crt"], true),
     ];
     for (name, lost, starts) in cases {
@@ -112,12 +100,8 @@ fn a_node_gets_the_name_that_the_server_vouches_for_and_no_other() {
     let pki = Pki::open(dir.path(), &names("one")).unwrap();
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec!["evil".to_owned()]).unwrap();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, "skiff-admin");
-    params
-        .distinguished_name
-        .push(DnType::OrganizationName, "system:masters");
+    params.distinguished_name.push(DnType::CommonName, "skiff-admin");
+    params.distinguished_name.push(DnType::OrganizationName, "system:masters");
     let csr = params.serialize_request(&key).unwrap().pem().unwrap();
     let sign = |csr: &str| pki.sign_node(pki.authorities().signing(), csr, "n1");
     let pem = sign(&csr).unwrap();
@@ -170,9 +154,7 @@ fn the_kubeconfig_names_all_servers_in_an_extension() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::open(dir.path(), &names("one")).unwrap();
     let all = ["https://10.0.0.1:6443", "https://[fd00::2]:6443"].map(str::to_owned);
-    let path = pki
-        .write_admin_kubeconfig(dir.path(), "https://127.0.0.1:6443", &all)
-        .unwrap();
+    let path = pki.write_admin_kubeconfig(dir.path(), "https://127.0.0.1:6443", &all).unwrap();
     let text = std::fs::read_to_string(path).unwrap();
     let read: serde_yaml::Value = serde_yaml::from_str(&text).unwrap();
     let cluster = &read["clusters"][0]["cluster"];
@@ -189,14 +171,8 @@ fn secrets_are_readable_by_their_owner_only() {
     use std::os::unix::fs::PermissionsExt as _;
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::open(dir.path(), &names("one")).unwrap();
-    let path = pki
-        .write_admin_kubeconfig(dir.path(), "https://127.0.0.1:6443", &[])
-        .unwrap();
-    for path in [
-        path,
-        dir.path().join("pki/ca.key"),
-        dir.path().join("pki/server.key"),
-    ] {
+    let path = pki.write_admin_kubeconfig(dir.path(), "https://127.0.0.1:6443", &[]).unwrap();
+    for path in [path, dir.path().join("pki/ca.key"), dir.path().join("pki/server.key")] {
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{}", path.display());
     }
@@ -211,10 +187,7 @@ fn only_a_node_of_this_cluster_may_use_a_certificate_that_is_not_valid_yet() {
     roots.add(ours.der().clone()).unwrap();
     let verifier = rustls::server::WebPkiClientVerifier::builder(roots.into());
     let verifier = AllowExpired(verifier.build().unwrap());
-    let earlier = SystemTime::UNIX_EPOCH
-        .elapsed()
-        .unwrap()
-        .saturating_sub(SERVER_LIFETIME);
+    let earlier = SystemTime::UNIX_EPOCH.elapsed().unwrap().saturating_sub(SERVER_LIFETIME);
     let earlier = rustls::pki_types::UnixTime::since_unix_epoch(earlier);
     for (name, ca, user, group, expected) in [
         ("a node", &ours, "system:node:n1", "system:nodes", true),
@@ -223,10 +196,6 @@ fn only_a_node_of_this_cluster_may_use_a_certificate_that_is_not_valid_yet() {
     ] {
         let (pem, _) = ca.issue_client(user, group, NODE_LIFE).unwrap();
         let der = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-        assert_eq!(
-            verifier.verify_client_cert(&der, &[], earlier).is_ok(),
-            expected,
-            "{name}"
-        );
+        assert_eq!(verifier.verify_client_cert(&der, &[], earlier).is_ok(), expected, "{name}");
     }
 }

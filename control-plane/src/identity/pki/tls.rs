@@ -128,10 +128,7 @@ pub(crate) fn pod_tls() -> Result<ClientConfig, Error> {
 
 fn trusting(anchors: TrustAnchors) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let provider = Arc::new(ring::default_provider());
-    let trust = TrustVerifier {
-        anchors,
-        provider: provider.clone(),
-    };
+    let trust = TrustVerifier { anchors, provider: provider.clone() };
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()

@@ -32,10 +32,7 @@ pub(super) fn directory(state: &State) -> Option<String> {
 /// Opens the saved account if it belongs to the configured ACME server; otherwise registers a new one.
 pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Account, Failure> {
     let saved = saved(&store.state()).filter(|saved| saved.directory == settings.directory);
-    let Some(SavedAccount {
-        contact, url, key, ..
-    }) = saved
-    else {
+    let Some(SavedAccount { contact, url, key, .. }) = saved else {
         return create(store, settings).await;
     };
     let directory = settings.directory.clone();
@@ -45,9 +42,7 @@ pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Account, 
         return Ok(account);
     }
     // Prefer updating the account to creating one: an external account binding may be single-use.
-    let updated = account
-        .update_contacts(settings.contact.as_deref().as_slice())
-        .await;
+    let updated = account.update_contacts(settings.contact.as_deref().as_slice()).await;
     match updated.map_err(Failure::from) {
         Ok(()) => save(store, settings, account, &key).await,
         Err(Failure::Rejected(_)) => create(store, settings).await,

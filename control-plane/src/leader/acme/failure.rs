@@ -72,19 +72,13 @@ pub(super) fn describe(problem: &Problem) -> String {
 }
 
 impl From<Error> for Failure {
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "the enum belongs to another crate"
-    )]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the enum belongs to another crate")]
     fn from(error: Error) -> Self {
         match error {
             // The library has already retried with other nonces; a busy ACME server drops many of them.
             Error::Api(problem) if is(&problem, "badNonce") => Self::Transient(Transient {
                 url: String::new(),
-                why: format!(
-                    "the ACME server rejected the request: {}",
-                    describe(&problem)
-                ),
+                why: format!("the ACME server rejected the request: {}", describe(&problem)),
                 is_rate_limit: false,
                 retry_after: None,
             }),

@@ -43,9 +43,9 @@ impl Reach {
     pub(super) fn obstacle(&self) -> Option<String> {
         match self {
             Self::Nowhere(host) => Some(format!("{host} has no DNS record")),
-            Self::Elsewhere(host, address) => Some(format!(
-                "{host} leads to {address}, where another server answers"
-            )),
+            Self::Elsewhere(host, address) => {
+                Some(format!("{host} leads to {address}, where another server answers"))
+            }
             Self::Unknown | Self::Somewhere | Self::Here => None,
         }
     }
@@ -102,19 +102,12 @@ pub(super) async fn check(
 async fn probe(host: &str, address: IpAddr, gateways: &Gateways) -> Reach {
     let token = format!("skiff-{}", crate::util::stamper().uid());
     let answer = crate::util::stamper().uid().to_string();
-    let challenge = Challenge {
-        host: host.to_owned(),
-        token: token.clone(),
-        answer: answer.clone(),
-    };
+    let challenge =
+        Challenge { host: host.to_owned(), token: token.clone(), answer: answer.clone() };
     let _posted = gateways.post(vec![challenge]).await;
     let response = timeout(STEP_MAX, fetch(host, (address, 80).into(), &token)).await;
     let response = response.ok().and_then(Result::ok).unwrap_or_default();
-    judge(
-        &response,
-        &answer,
-        Reach::Elsewhere(host.to_owned(), address),
-    )
+    judge(&response, &answer, Reach::Elsewhere(host.to_owned(), address))
 }
 
 async fn fetch(host: &str, address: SocketAddr, token: &str) -> std::io::Result<String> {
@@ -124,10 +117,7 @@ async fn fetch(host: &str, address: SocketAddr, token: &str) -> std::io::Result<
     );
     stream.write_all(request.as_bytes()).await?;
     let mut response = Vec::new();
-    stream
-        .take(RESPONSE_BYTES_MAX)
-        .read_to_end(&mut response)
-        .await?;
+    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await?;
     Ok(String::from_utf8_lossy(&response).into_owned())
 }
 

@@ -63,11 +63,7 @@ pub(super) fn pause(earlier: u32, why: &Failure, remaining: Duration) -> Duratio
     let Failure::Transient(failed) = why else {
         return backoff.min(longest);
     };
-    let least = if failed.is_rate_limit {
-        HOUR
-    } else {
-        PAUSE_FIRST
-    };
+    let least = if failed.is_rate_limit { HOUR } else { PAUSE_FIRST };
     match failed.retry_after {
         Some(demanded) => backoff.min(longest).max(demanded),
         None => backoff.max(least).min(longest),

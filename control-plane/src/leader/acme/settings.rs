@@ -90,10 +90,7 @@ impl Settings {
         let both = field("keyID").zip(field("hmacKey"));
         let (id, hmac) = both.ok_or_else(|| wrong("needs the keys keyID and hmacKey"))?;
         // CAs issue the key in either base64 alphabet, with or without padding.
-        let hmac = hmac
-            .trim_end_matches('=')
-            .replace('+', "-")
-            .replace('/', "_");
+        let hmac = hmac.trim_end_matches('=').replace('+', "-").replace('/', "_");
         let hmac = URL_SAFE_NO_PAD.decode(hmac);
         let hmac = hmac.map_err(|_| wrong("has an hmacKey that is not base64url"))?;
         Ok(Some(ExternalAccountKey::new(id, &hmac)))

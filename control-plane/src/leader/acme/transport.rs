@@ -77,12 +77,7 @@ fn check(
         let why = format!("{url} returned {status}{}", detail.unwrap_or_default());
         let is_rate_limit = status == StatusCode::TOO_MANY_REQUESTS;
         if is_rate_limit || status.is_server_error() {
-            return Err(Error::Other(Box::new(Transient {
-                url,
-                why,
-                is_rate_limit,
-                retry_after,
-            })));
+            return Err(Error::Other(Box::new(Transient { url, why, is_rate_limit, retry_after })));
         }
         if problem.is_none() || method != Method::POST || !status.is_client_error() {
             return Err(Error::Other(why.into()));
@@ -91,9 +86,7 @@ fn check(
     let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
     let new_nonce = body.get("newNonce").and_then(Value::as_str);
     if new_nonce.is_some_and(|new_nonce| new_nonce.parse::<Uri>().is_err()) {
-        return Err(Error::Other(
-            format!("{url} has an invalid newNonce URL").into(),
-        ));
+        return Err(Error::Other(format!("{url} has an invalid newNonce URL").into()));
     }
     // The library rejects renewal information that has no `Retry-After` header.
     if let Some(delay) = retry_after.or((method == Method::GET).then_some(CHECK_DEFAULT)) {

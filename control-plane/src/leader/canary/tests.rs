@@ -39,37 +39,26 @@ impl Leader {
         let store = open.await.unwrap().unwrap();
         let create = |value: Value| Write::create(Object::from_value(value).unwrap());
         let writes = vec![
-            create(
-                json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1",
-                "labels": {"node-restriction.kubernetes.io/gateway": "true"}}}),
-            ),
+            create(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1",
+                "labels": {"node-restriction.kubernetes.io/gateway": "true"}}})),
             create(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n2"}})),
-            create(
-                json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+            create(json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
                 "metadata": {"name": "web-2-a", "namespace": "d",
                     "labels": {"kubernetes.io/service-name": "web-2"}},
-                "endpoints": [{"addresses": ["10.42.0.9"]}]}),
-            ),
-            create(
-                json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+                "endpoints": [{"addresses": ["10.42.0.9"]}]})),
+            create(json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
                 "metadata": {"name": "web", "namespace": "d", "uid": "u", "annotations": {
                     "gateway.skiff.io/canary-auto": "true",
                     "gateway.skiff.io/canary-service": "web-2",
                     "gateway.skiff.io/canary-auto-step": "50",
-                    "gateway.skiff.io/canary-auto-interval": "1s"}}}),
-            ),
+                    "gateway.skiff.io/canary-auto-interval": "1s"}}})),
         ];
         store.propose(writes).await.unwrap();
         let canaries = Canaries::default();
         let gateways = Gateways::default();
         let router = gateways::router(store.clone(), gateways, canaries.clone());
         let router = guard(router, store.clone());
-        Self {
-            store,
-            canaries,
-            router,
-            now: Instant::now(),
-        }
+        Self { store, canaries, router, now: Instant::now() }
     }
 
     async fn post(&self, who: Option<(&str, &str)>, body: String) -> u16 {
@@ -89,18 +78,12 @@ impl Leader {
 
     /// Sends a report from the gateway of `n1` with its cumulative counts at the given canary weight.
     async fn report(&self, weight_percent: u8, errors: u64, requests: u64) {
-        let counts = |errors, requests| Counts {
-            errors,
-            latency: [(40, requests)].into(),
-        };
+        let counts = |errors, requests| Counts { errors, latency: [(40, requests)].into() };
         let observed = Observed {
             namespace: "d".to_owned(),
             name: "web".to_owned(),
             uid: "u".to_owned(),
-            step: Step {
-                service: "web-2".to_owned(),
-                weight_percent,
-            },
+            step: Step { service: "web-2".to_owned(), weight_percent },
             stable: counts(0, requests),
             canary: counts(errors, requests),
         };
@@ -145,38 +128,13 @@ async fn reports_are_accepted_from_gateways_only() {
     let leader = Leader::new().await;
     let report = || serde_json::to_string(&empty("n1")).unwrap();
     let cases = [
-        (
-            "an administrator",
-            Some(("admin", "system:masters")),
-            report(),
-            200,
-        ),
-        (
-            "a node with a gateway",
-            Some(("system:node:n1", "system:nodes")),
-            report(),
-            200,
-        ),
-        (
-            "a node without",
-            Some(("system:node:n2", "system:nodes")),
-            report(),
-            403,
-        ),
-        (
-            "an unknown node",
-            Some(("system:node:n3", "system:nodes")),
-            report(),
-            403,
-        ),
+        ("an administrator", Some(("admin", "system:masters")), report(), 200),
+        ("a node with a gateway", Some(("system:node:n1", "system:nodes")), report(), 200),
+        ("a node without", Some(("system:node:n2", "system:nodes")), report(), 403),
+        ("an unknown node", Some(("system:node:n3", "system:nodes")), report(), 403),
         ("a stranger", Some(("eve", "")), report(), 403),
         ("nobody", None, report(), 401),
-        (
-            "garbage",
-            Some(("admin", "system:masters")),
-            "{".to_owned(),
-            400,
-        ),
+        ("garbage", Some(("admin", "system:masters")), "{".to_owned(), 400),
     ];
     for (name, who, body, expected) in cases {
         assert_eq!(leader.post(who, body).await, expected, "{name}");
@@ -199,16 +157,8 @@ async fn a_healthy_canary_is_promoted_step_by_step() {
         leader.pass().await;
         assert_eq!(leader.annotation("canary-weight"), next);
     }
-    assert!(
-        leader
-            .annotation("canary-status")
-            .starts_with("promoted: web-2 at ")
-    );
-    let expected = [
-        "Normal CanaryStarted",
-        "Normal CanaryAdvanced",
-        "Normal CanaryPromoted",
-    ];
+    assert!(leader.annotation("canary-status").starts_with("promoted: web-2 at "));
+    let expected = ["Normal CanaryStarted", "Normal CanaryAdvanced", "Normal CanaryPromoted"];
     assert_eq!(leader.events(), expected);
     // Reports after the promotion have no effect.
     leader.report(100, 900, 1000).await;
@@ -228,10 +178,7 @@ async fn a_failing_canary_gets_no_more_traffic() {
     assert_eq!(leader.annotation("canary-weight"), "0");
     let status = leader.annotation("canary-status");
     let why = ": 30.0 % of its 100 requests failed, 0.0 % of the stable version's 100";
-    assert!(
-        status.starts_with("rolled back: web-2 at ") && status.ends_with(why),
-        "{status}"
-    );
+    assert!(status.starts_with("rolled back: web-2 at ") && status.ends_with(why), "{status}");
     let expected = ["Normal CanaryStarted", "Warning CanaryRolledBack"];
     assert_eq!(leader.events(), expected);
 }

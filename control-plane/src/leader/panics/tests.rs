@@ -20,12 +20,7 @@ use crate::leader::{Inputs, LiveReports, Loops, scheduling};
 const CONTROLLER: Controller = Controller {
     name: "test",
     wakes: |_, change| vec![change.key().clone()],
-    resync: |state| {
-        state
-            .list(Kind::Pod, None)
-            .map(|pod| pod.key().clone())
-            .collect()
-    },
+    resync: |state| state.list(Kind::Pod, None).map(|pod| pod.key().clone()).collect(),
     reconcile: |state, key, _| Reconciliation {
         writes: Vec::from_iter(state.get(key).map(Write::remove)),
         requeue_at: None,
@@ -55,19 +50,11 @@ impl Loops {
             checkpoints: Box::new(MemoryCheckpoints::default()),
             ..StoreConfig::new(Path::new("/store"), 1, StorageKey::simulated(1))
         };
-        let open = move || {
-            Store::open(
-                config,
-                Box::new(move |state, news| publisher.take(state, news)),
-            )
-        };
+        let open =
+            move || Store::open(config, Box::new(move |state, news| publisher.take(state, news)));
         let store = tokio::task::spawn_blocking(open).await.unwrap().unwrap();
         Self {
-            inputs: Inputs {
-                store,
-                hub,
-                reports: LiveReports::default(),
-            },
+            inputs: Inputs { store, hub, reports: LiveReports::default() },
             stop: CancellationToken::new(),
             tasks: tokio::task::JoinSet::new(),
         }
@@ -98,12 +85,7 @@ impl Loops {
                 expected.contains(&Some(pod.key().clone())) || pod.to_value()["status"].is_object()
             };
             if panics.iter().map(|one| &one.key).eq(expected)
-                && self
-                    .inputs
-                    .store
-                    .state()
-                    .list(Kind::Pod, None)
-                    .all(is_handled)
+                && self.inputs.store.state().list(Kind::Pod, None).all(is_handled)
             {
                 return assert!(panics.iter().all(|one| one.message == "planted"));
             }
@@ -113,8 +95,7 @@ impl Loops {
     }
 
     async fn assert_isolation(&self) {
-        self.put(&[("a", "good"), ("b", "bad"), ("c", "good"), ("d", "bad")])
-            .await;
+        self.put(&[("a", "good"), ("b", "bad"), ("c", "good"), ("d", "bad")]).await;
         self.until_stopped(&[Some(key("b")), Some(key("d"))]).await;
         self.put(&[("b", "good"), ("e", "good")]).await;
         self.until_stopped(&[Some(key("d"))]).await;
@@ -175,25 +156,14 @@ async fn a_loop_restarts_alone_and_with_back_off_until_it_works() {
     let panics = Panics::default();
     for (starts, failures) in STARTS.iter().zip([0, 5]) {
         let start = move || async move {
-            assert!(
-                starts.fetch_add(1, Ordering::Relaxed) >= failures,
-                "planted"
-            );
+            assert!(starts.fetch_add(1, Ordering::Relaxed) >= failures, "planted");
             std::future::pending().await
         };
         tokio::spawn(panics.supervise("test", &CancellationToken::new(), start));
     }
     for (seconds, counts) in [(1, vec![3]), (9, vec![5]), (60, vec![])] {
         sleep(Duration::from_secs(seconds)).await;
-        assert_eq!(
-            Vec::from_iter(panics.list().iter().map(|one| one.count)),
-            counts
-        );
+        assert_eq!(Vec::from_iter(panics.list().iter().map(|one| one.count)), counts);
     }
-    assert_eq!(
-        STARTS
-            .each_ref()
-            .map(|starts| starts.load(Ordering::Relaxed)),
-        [1, 6]
-    );
+    assert_eq!(STARTS.each_ref().map(|starts| starts.load(Ordering::Relaxed)), [1, 6]);
 }

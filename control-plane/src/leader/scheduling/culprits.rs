@@ -21,10 +21,7 @@ pub(super) fn find(state: &State, schedule: Schedule) -> BTreeMap<Key, Panic> {
     let mut workloads = BTreeMap::<_, Vec<Key>>::new();
     for pod in state.list(Kind::Pod, None) {
         if pod.pod().is_some_and(|view| view.node.is_none()) {
-            let owner = pod
-                .meta()
-                .controller()
-                .map_or(&pod.meta().uid, |owner| &owner.uid);
+            let owner = pod.meta().controller().map_or(&pod.meta().uid, |owner| &owner.uid);
             workloads.entry(owner).or_default().push(pod.key().clone());
         }
     }

@@ -53,9 +53,7 @@ pub(super) async fn send(
     if !response.status().is_success() {
         return Err(refusal(response).await);
     }
-    to_bytes(response.into_body(), RESPONSE_BYTES_MAX)
-        .await
-        .map_err(unavailable)
+    to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await.map_err(unavailable)
 }
 
 /// Like [`send`], for an agent's route `/images/VERB` with JSON in both directions.
@@ -94,10 +92,7 @@ async fn sources(
     for (node, answer) in asked.into_iter().zip(answers) {
         let present = answer.unwrap_or_default();
         for blob in record.blobs().filter(|blob| present.contains(&blob.digest)) {
-            sources
-                .entry(blob.digest.clone())
-                .or_default()
-                .insert(node.to_owned());
+            sources.entry(blob.digest.clone()).or_default().insert(node.to_owned());
         }
     }
     Ok(ok(&sources))
@@ -117,10 +112,7 @@ async fn blob(
     let query = Query::parse(query.as_deref())?;
     let path = format!("/images/blobs/{}", digest(&query)?);
     let node = query.get("node").unwrap_or_default();
-    let response = cluster
-        .nodes
-        .get(node, Caller::Client(&who.user), &path)
-        .await;
+    let response = cluster.nodes.get(node, Caller::Client(&who.user), &path).await;
     // Clients retry a 503, but this one should ask another node.
     let missing = |status: Status| Status::failure(Reason::NotFound, status.message);
     let response = response.map_err(missing)?;
@@ -137,9 +129,8 @@ pub(crate) async fn capture(
     name: &str,
 ) -> Result<Option<Record>, Status> {
     let question = json!(name);
-    let asked = holders
-        .iter()
-        .map(|node| ask::<Record>(nodes, node, "capture", &question, WORK_TIMEOUT));
+    let asked =
+        holders.iter().map(|node| ask::<Record>(nodes, node, "capture", &question, WORK_TIMEOUT));
     let mut answers = join_all(asked).await;
     // Half of the nodes suffice, so that one full disk does not leave the image without a record.
     if answers.iter().flatten().count() * 2 >= holders.len() {
@@ -148,10 +139,7 @@ pub(crate) async fn capture(
     let mut records = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
     records.dedup();
     let only = records.pop().filter(|_| records.is_empty());
-    Ok(only.map(|record| Record {
-        name: name.to_owned(),
-        ..record
-    }))
+    Ok(only.map(|record| Record { name: name.to_owned(), ..record }))
 }
 
 /// Removes an image whose record is gone. A node that misses this deletes its copy later.

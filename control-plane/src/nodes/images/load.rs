@@ -55,11 +55,7 @@ pub(crate) fn router(cluster: Transfer, leader: Handler) -> Router {
         .route(protocol::IMAGES, post(reply))
         .route(protocol::IMAGE_BLOBS, post(reply))
         .route(protocol::IMAGE_INSTALL, post(reply))
-        .with_state(Arc::new(ImageLoader {
-            cluster,
-            leader,
-            slots,
-        }))
+        .with_state(Arc::new(ImageLoader { cluster, leader, slots }))
 }
 
 async fn reply(
@@ -111,10 +107,7 @@ impl Milestones {
     async fn overdue(&self) {
         self.sent.cancelled().await;
         let began = Instant::now();
-        if timeout(copies::WORK_TIMEOUT, self.first_success.cancelled())
-            .await
-            .is_ok()
-        {
+        if timeout(copies::WORK_TIMEOUT, self.first_success.cancelled()).await.is_ok() {
             sleep(STALL + began.elapsed() * SLOWDOWN_MAX).await;
         }
     }
@@ -162,10 +155,7 @@ impl ImageLoader {
         if outcome.is_ok() {
             milestones.first_success.cancel();
         }
-        Delivery {
-            node,
-            outcome: outcome.unwrap_or_else(Outcome::Error),
-        }
+        Delivery { node, outcome: outcome.unwrap_or_else(Outcome::Error) }
     }
 
     /// Records the images of an archive that only Docker has read, and returns warnings. Fails if pods would keep using an earlier image.
@@ -194,10 +184,7 @@ impl ImageLoader {
             let Err(status) = self.record(who, request, name, &nodes).await else {
                 continue;
             };
-            if super::named(&self.cluster.store.state(), name)
-                .next()
-                .is_some()
-            {
+            if super::named(&self.cluster.store.state(), name).next().is_some() {
                 let message = format!(
                     "pods keep using the cluster's earlier image {name}: {}",
                     status.message
@@ -227,10 +214,7 @@ impl ImageLoader {
         parts.uri = http::Uri::from_static(protocol::IMAGE_RECORDS);
         parts.headers.remove(http::header::CONTENT_LENGTH);
         let body = serde_json::json!(record).to_string();
-        let response = self
-            .leader
-            .handle(Request::from_parts(parts, body.into()))
-            .await;
+        let response = self.leader.handle(Request::from_parts(parts, body.into())).await;
         if !response.status().is_success() {
             return Err(refusal(response).await);
         }
@@ -252,9 +236,7 @@ fn targets(state: &State, query: &Query) -> Result<(Vec<String>, Vec<String>), R
     let mut skipped = Vec::new();
     if targets.is_empty() {
         let fits = |node: &&skiff_api::Object| {
-            platform(node)
-                .zip(query.get("platform"))
-                .is_none_or(|(own, wanted)| own == wanted)
+            platform(node).zip(query.get("platform")).is_none_or(|(own, wanted)| own == wanted)
         };
         for node in state.list(Kind::Node, None).filter(fits) {
             let is_ready = node.node().is_some_and(|view| view.ready);
@@ -263,10 +245,7 @@ fn targets(state: &State, query: &Query) -> Result<(Vec<String>, Vec<String>), R
         }
     }
     if targets.is_empty() {
-        return Err(refuse(
-            Reason::ServiceUnavailable,
-            "cannot load the image: no node is ready",
-        ));
+        return Err(refuse(Reason::ServiceUnavailable, "cannot load the image: no node is ready"));
     }
     Ok((targets, skipped))
 }
@@ -315,9 +294,7 @@ async fn relay<E: std::fmt::Display>(
 
 /// Sends a chunk to all nodes, and drops those that do not accept it in time.
 async fn broadcast(pipes: &mut Vec<mpsc::Sender<Piece>>, piece: &Piece) {
-    let handed = pipes
-        .iter()
-        .map(|pipe| timeout(STALL, pipe.send(piece.clone())));
+    let handed = pipes.iter().map(|pipe| timeout(STALL, pipe.send(piece.clone())));
     let mut taken = join_all(handed).await.into_iter();
     pipes.retain(|_| matches!(taken.next(), Some(Ok(Ok(())))));
 }

@@ -76,10 +76,8 @@ fn a_node_supplies_logs_only_of_pods_that_were_its_own() {
             owner: Some("Deployment/web"),
             selector: None,
         };
-        let runs = ["main", "x&y"].map(|container| KeptRun {
-            container: container.into(),
-            restart_count: 0,
-        });
+        let runs = ["main", "x&y"]
+            .map(|container| KeptRun { container: container.into(), restart_count: 0 });
         let (receipt, runs) = (receipt.to_owned(), runs.to_vec());
         let found = search.verified(node, vec![KeptPod { receipt, runs }]);
         assert_eq!(found.len(), expected, "{case}");

@@ -84,21 +84,13 @@ impl Wanted {
             let message = format!("timeoutMillis must be at most {}", WAIT_MAX.as_millis());
             return Err(bad_request(message));
         }
-        Ok(Self {
-            revision: Revision(revision),
-            timeout,
-        })
+        Ok(Self { revision: Revision(revision), timeout })
     }
 }
 
 impl Applied {
     pub(crate) fn new(store: Store, nodes: Nodes, peers: Peers) -> Self {
-        Self(Arc::new(Inner {
-            store,
-            nodes,
-            peers,
-            gateway: watch::Sender::new(Revision(0)),
-        }))
+        Self(Arc::new(Inner { store, nodes, peers, gateway: watch::Sender::new(Revision(0)) }))
     }
 
     /// The channel on which the gateway in this process reports the endpoint revision that it has applied.
@@ -185,10 +177,7 @@ impl Applied {
 
 fn gateway_request(revision: Revision, until: Instant) -> Option<Request<Bytes>> {
     let left = until.saturating_duration_since(Instant::now()).as_millis();
-    let uri = format!(
-        "{}?revision={revision}&timeoutMillis={left}",
-        protocol::NETWORK_GATEWAY
-    );
+    let uri = format!("{}?revision={revision}&timeoutMillis={left}", protocol::NETWORK_GATEWAY);
     let me = Identity::server();
     let mut request = Request::new(Bytes::new());
     *request.uri_mut() = uri.parse().ok()?;
@@ -197,10 +186,7 @@ fn gateway_request(revision: Revision, until: Instant) -> Option<Request<Bytes>>
 }
 
 fn response(revision: Revision, waiting_for: Vec<String>) -> Response {
-    let answer = AppliedResponse {
-        revision: revision.0,
-        waiting_for,
-    };
+    let answer = AppliedResponse { revision: revision.0, waiting_for };
     response::ok(&answer)
 }
 

@@ -106,9 +106,7 @@ impl Drop for PublishedDuties {
 
 /// The router for the `gateways` endpoint. Each request carries its [`Identity`] as an extension.
 pub(crate) fn router(store: Store, gateways: Gateways, canaries: Canaries) -> Router {
-    Router::new()
-        .route(PATH, get(list).post(report))
-        .with_state((store, gateways, canaries))
+    Router::new().route(PATH, get(list).post(report)).with_state((store, gateways, canaries))
 }
 
 type Parts = (Store, Gateways, Canaries);
@@ -121,9 +119,7 @@ async fn report(
     let take = || {
         let (state, now) = (store.state(), Instant::now());
         let report: Report = serde_json::from_slice(&body).map_err(|err| {
-            bad_request(format!(
-                "the request body is not a valid gateway report: {err}"
-            ))
+            bad_request(format!("the request body is not a valid gateway report: {err}"))
         })?;
         // A node can only report for its own gateway, so ignore the name in its report.
         let mut gateway = report.gateway;
@@ -166,9 +162,7 @@ impl Details {
             Some((Some(service.key().clone()), counted))
         });
         Self {
-            failures: failures
-                .filter_map(|record| serde_json::from_value(record).ok())
-                .collect(),
+            failures: failures.filter_map(|record| serde_json::from_value(record).ok()).collect(),
             services: existing.collect(),
         }
     }
@@ -205,9 +199,8 @@ impl Gateways {
             let registry = self.lock();
             let last = registry.latest.get(&(known.host, name.clone()));
             for mut record in last.into_iter().flat_map(|last| last.failures.clone()) {
-                record.last_millis_ago = record
-                    .last_millis_ago
-                    .saturating_add(known.heard_millis_ago);
+                record.last_millis_ago =
+                    record.last_millis_ago.saturating_add(known.heard_millis_ago);
                 found.push((name.clone(), record));
             }
         }
@@ -237,10 +230,8 @@ impl Gateways {
         now: Instant,
     ) -> Told {
         let mut registry = self.lock();
-        let latency = traffic
-            .0
-            .get(skiff_api::usage::ALL_TRAFFIC)
-            .map_or(0, |all| all.latency_micros);
+        let latency =
+            traffic.0.get(skiff_api::usage::ALL_TRAFFIC).map_or(0, |all| all.latency_micros);
         let mut totals = details.services;
         let all = Responses {
             requests: gateway.requests,
@@ -250,9 +241,7 @@ impl Gateways {
         totals.insert(None, all);
         registry.count(&named, &totals);
         let duties = registry.duties.as_ref();
-        traffic
-            .0
-            .retain(|service, _| duties.is_some_and(|all| all.contains_key(service)));
+        traffic.0.retain(|service, _| duties.is_some_and(|all| all.contains_key(service)));
         if traffic.0.values().any(|traffic| traffic.is_held) {
             registry.held.notify_one();
         }
@@ -266,11 +255,7 @@ impl Gateways {
             totals,
         };
         registry.latest.insert(named, last);
-        Told {
-            judged: 0,
-            challenges: registry.challenges.clone(),
-            duties: registry.duties.clone(),
-        }
+        Told { judged: 0, challenges: registry.challenges.clone(), duties: registry.duties.clone() }
     }
 
     /// Returns the guard through which the autoscaling loop publishes its duties.
@@ -281,10 +266,7 @@ impl Gateways {
     /// The sum of the traffic that all active gateways reported.
     pub(crate) fn traffic(&self) -> Traffics {
         let (registry, mut sum) = (self.lock(), Traffics::default());
-        let latest = registry
-            .latest
-            .values()
-            .filter(|last| last.at.elapsed() < REPORT_EXPIRY);
+        let latest = registry.latest.values().filter(|last| last.at.elapsed() < REPORT_EXPIRY);
         for (service, traffic) in latest.flat_map(|last| &last.traffic.0) {
             sum.add(service.clone(), *traffic);
         }
@@ -302,8 +284,7 @@ impl Gateways {
     pub(crate) async fn post(&self, challenges: Vec<Challenge>) -> PublishedChallenges {
         let count = |registry: &GatewayRegistry| -> BTreeMap<_, _> {
             let all = registry.latest.iter();
-            all.map(|(named, last)| (named.clone(), last.reports))
-                .collect()
+            all.map(|(named, last)| (named.clone(), last.reports)).collect()
         };
         let posted = PublishedChallenges(self.clone());
         let before = {
@@ -444,11 +425,7 @@ mod tests {
                 Instant::now(),
             );
             let totals = gateways.take_totals();
-            assert_eq!(
-                (totals.len(), totals[&key].requests),
-                (2, expected),
-                "{name}"
-            );
+            assert_eq!((totals.len(), totals[&key].requests), (2, expected), "{name}");
         }
     }
 }

@@ -41,11 +41,7 @@ pub(super) async fn handle(store: &Store, hub: &WatchHub) -> Result<Response, Re
     }
     let watch = hub.watch(Interest::Kind(Kind::Pod), state.revision());
     let watch = watch.map_err(unavailable)?;
-    let pods = Pods {
-        after: Some(None),
-        state,
-        watch,
-    };
+    let pods = Pods { after: Some(None), state, watch };
     let chunks = stream::unfold(pods, |mut pods| async move {
         let chunk = pods.next().await?;
         Some((Ok::<_, Infallible>(chunk), pods))
@@ -187,11 +183,7 @@ mod tests {
         let hub = WatchHub::new(Revision(0), 1 << 20);
         let mut state = State::default();
         let mut apply = |write| {
-            let command = Command {
-                term: 1,
-                at: Millis(0),
-                writes: vec![write],
-            };
+            let command = Command { term: 1, at: Millis(0), writes: vec![write] };
             let applied = state.apply(&command);
             hub.publish(&applied.changes);
             state.clone()
@@ -203,35 +195,23 @@ mod tests {
         let seen = apply(Write::create(pod("b", "")));
         let mut pods = Pods {
             after: Some(None),
-            watch: hub
-                .watch(Interest::Kind(Kind::Pod), seen.revision())
-                .unwrap(),
+            watch: hub.watch(Interest::Kind(Kind::Pod), seen.revision()).unwrap(),
             state: seen.clone(),
         };
         let first = pods.next().await.unwrap();
-        assert_eq!(
-            lines(&first),
-            ["PUT a 10.42.0.2 1", "PUT b - 3", "SYNCED - - 3"]
-        );
+        assert_eq!(lines(&first), ["PUT a 10.42.0.2 1", "PUT b - 3", "SYNCED - - 3"]);
         let change = |state: &State, name: &str, change: &dyn Fn(&mut Value)| {
             let key = skiff_api::Key::new(Kind::Pod, "d", name);
             let mut draft = Draft::of(state.get(&key).unwrap());
             change(&mut draft.value);
             draft.write().unwrap()
         };
-        let state = apply(change(&seen, "b", &|pod| {
-            pod["status"]["podIP"] = "10.42.0.3".into()
-        }));
+        let state = apply(change(&seen, "b", &|pod| pod["status"]["podIP"] = "10.42.0.3".into()));
         let state = apply(change(&state, "b", &|pod| pod["spec"]["x"] = 1.into()));
-        let state = apply(change(&state, "a", &|pod| {
-            pod["status"]["phase"] = "Failed".into()
-        }));
+        let state = apply(change(&state, "a", &|pod| pod["status"]["phase"] = "Failed".into()));
         apply(Write::remove(state.get(pod("b", "").key()).unwrap()));
         let rest = pods.next().await.unwrap();
-        assert_eq!(
-            lines(&rest),
-            ["PUT b 10.42.0.3 4", "DELETE a - 6", "DELETE b - 7"]
-        );
+        assert_eq!(lines(&rest), ["PUT b 10.42.0.3 4", "DELETE a - 6", "DELETE b - 7"]);
         hub.take(&state, skiff_store::StateUpdate::Restored);
         assert_eq!(pods.next().await, None, "the client starts over");
     }

@@ -21,9 +21,7 @@ use crate::identity::auth::{Identity, demand};
 
 /// The route that supplies the cluster-wide inputs of a namespace's routes.
 pub(crate) fn router(store: Store) -> Router {
-    Router::new()
-        .route(protocol::NETWORK_ROUTES, get(inputs))
-        .with_state(store)
+    Router::new().route(protocol::NETWORK_ROUTES, get(inputs)).with_state(store)
 }
 
 async fn inputs(
@@ -38,9 +36,7 @@ async fn inputs(
         ..Action::new("list", "networking.k8s.io", "ingresses", None)
     };
     demand(&store, &who, namespace, action).await?;
-    let state = Box::pin(store.read())
-        .await
-        .map_err(response::unavailable)?;
+    let state = Box::pin(store.read()).await.map_err(response::unavailable)?;
     let classes = state.list(Kind::IngressClass, None).map(Object::to_value);
     Ok(response::ok(&json!({
         "ingressClasses": classes.collect::<Vec<Value>>(),
@@ -53,10 +49,7 @@ async fn inputs(
 /// What `skiff deploy` must know of the ACME settings, which only administrators can read.
 fn acme(state: &State) -> Value {
     let key = skiff_api::Key::new(Kind::ConfigMap, "kube-system", "skiff-acme");
-    let settings = state
-        .get(&key)
-        .map(Object::parse::<ConfigMap>)
-        .unwrap_or_default();
+    let settings = state.get(&key).map(Object::parse::<ConfigMap>).unwrap_or_default();
     json!({
         "agreed": settings.data().text("termsOfServiceAgreed").trim() == "true",
         "ownDirectory": !settings.data().text("directory").is_empty(),

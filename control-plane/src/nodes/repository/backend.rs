@@ -114,20 +114,14 @@ impl Backend {
         };
         // For callers, `PermissionDenied` means a wrong password.
         let kind = Some(error.kind()).filter(|kind| *kind != io::ErrorKind::PermissionDenied);
-        Err(io::Error::new(
-            kind.unwrap_or(io::ErrorKind::Other),
-            format!("node {node}: {error}"),
-        ))
+        Err(io::Error::new(kind.unwrap_or(io::ErrorKind::Other), format!("node {node}: {error}")))
     }
 }
 
 async fn in_bucket(folder: &mut Folder, access: Access, body: Bytes) -> io::Result<Vec<u8>> {
     match access {
         Access::Get(name, part) => folder.get(&name.to_string(), part, FILE_MAX).await,
-        Access::Put(name) => folder
-            .put(&name.to_string(), body)
-            .await
-            .map(|()| Vec::new()),
+        Access::Put(name) => folder.put(&name.to_string(), body).await.map(|()| Vec::new()),
         Access::Remove(name) => folder.remove(&name.to_string()).await.map(|()| Vec::new()),
         Access::List(kind) => {
             let mut files = Vec::new();
@@ -135,8 +129,7 @@ async fn in_bucket(folder: &mut Folder, access: Access, body: Bytes) -> io::Resu
                 let id = key.rsplit('/').next().and_then(|id| id.parse::<Id>().ok());
                 // Another repository may have a prefix such as `data/` inside this one.
                 files.extend(
-                    id.filter(|id| Name::File(kind, *id).to_string() == key)
-                        .map(|id| (id, size)),
+                    id.filter(|id| Name::File(kind, *id).to_string() == key).map(|id| (id, size)),
                 );
             };
             folder.list(kind.directory(), found).await?;

@@ -78,10 +78,7 @@ impl Workers {
         progress: &Progress,
     ) -> io::Result<Vec<u8>> {
         let busy = |_| {
-            io::Error::new(
-                io::ErrorKind::ResourceBusy,
-                "too many backup operations are running",
-            )
+            io::Error::new(io::ErrorKind::ResourceBusy, "too many backup operations are running")
         };
         let slot = timeout(SLOT_TIMEOUT, SLOTS.acquire()).await.map_err(busy)?;
         let (this, progress, (mut sender, result)) =
@@ -124,11 +121,7 @@ fn start() -> io::Result<(Child, UnixStream, UnixStream)> {
     let ((control, stdin), (stream, stdout)) = (pair()?, pair()?);
     let mut command = Command::new("/proc/self/exe");
     command.arg0("skiff").arg("backup-worker").env_clear();
-    let child = command
-        .stdin(stdin)
-        .stdout(stdout)
-        .kill_on_drop(true)
-        .spawn();
+    let child = command.stdin(stdin).stdout(stdout).kill_on_drop(true).spawn();
     let child = child
         .map_err(|error| io::Error::other(format!("cannot start the backup worker: {error}")))?;
     Ok((child, control, stream))

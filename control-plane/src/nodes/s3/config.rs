@@ -22,21 +22,16 @@ impl Settings {
 
     /// Whether the endpoint has a path, as some providers show it with the bucket appended.
     pub(super) fn has_endpoint_path(&self) -> bool {
-        let url = self
-            .endpoint()
-            .and_then(|url| url.parse::<http::Uri>().ok());
+        let url = self.endpoint().and_then(|url| url.parse::<http::Uri>().ok());
         url.is_some_and(|url| url.path() != "/")
     }
 
     pub(super) fn region(&self) -> &str {
-        self.get("AWS_REGION")
-            .or_else(|| self.get("AWS_DEFAULT_REGION"))
-            .unwrap_or("us-east-1")
+        self.get("AWS_REGION").or_else(|| self.get("AWS_DEFAULT_REGION")).unwrap_or("us-east-1")
     }
 
     fn endpoint(&self) -> Option<&str> {
-        self.get("AWS_ENDPOINT_URL")
-            .or_else(|| self.get("AWS_ENDPOINT_URL_S3"))
+        self.get("AWS_ENDPOINT_URL").or_else(|| self.get("AWS_ENDPOINT_URL_S3"))
     }
 
     pub(super) fn signer(&self) -> Result<Signer<'_>, String> {
@@ -92,9 +87,7 @@ impl Settings {
                 // cover the host name.
                 Ok(is_label(bucket) && (is_aws || VIRTUAL_ONLY.into_iter().any(is_host)))
             }
-            other => Err(format!(
-                "{ADDRESSING} is {other:?}; use auto, path or virtual"
-            )),
+            other => Err(format!("{ADDRESSING} is {other:?}; use auto, path or virtual")),
         }
     }
 }
@@ -122,11 +115,8 @@ mod tests {
         ];
         for (endpoint, style, place, expected) in cases {
             let entries = [("AWS_ENDPOINT_URL", endpoint), (ADDRESSING, style)];
-            let settings = Settings(
-                entries
-                    .map(|(name, value)| (name.into(), value.into()))
-                    .into(),
-            );
+            let settings =
+                Settings(entries.map(|(name, value)| (name.into(), value.into())).into());
             match settings.url(place) {
                 Ok(url) => assert_eq!(url, expected),
                 Err(error) => assert!(error.starts_with(expected), "{error}"),

@@ -37,17 +37,11 @@ pub(super) struct Failure {
 
 impl Failure {
     pub(super) fn permanent(message: impl Display) -> Self {
-        Self {
-            message: message.to_string(),
-            ..Self::default()
-        }
+        Self { message: message.to_string(), ..Self::default() }
     }
 
     pub(super) fn transient(message: impl Display) -> Self {
-        Self {
-            is_transient: true,
-            ..Self::permanent(message)
-        }
+        Self { is_transient: true, ..Self::permanent(message) }
     }
 
     /// Whether the keys are valid, but a policy forbids the request.
@@ -186,15 +180,8 @@ mod tests {
              set AWS_REGION=eu-west-1"
         );
         let body = "<Code>AuthorizationHeaderMalformed</Code><Region>auto</Region>";
-        assert!(
-            failure(400, ("a", "b"), body)
-                .message
-                .contains("set AWS_REGION=auto")
-        );
+        assert!(failure(400, ("a", "b"), body).message.contains("set AWS_REGION=auto"));
         let body = "<Code>NoSuchKey</Code><Message>a\nb</Message>";
-        assert_eq!(
-            failure(404, region, body).message,
-            "404 Not Found NoSuchKey: a b"
-        );
+        assert_eq!(failure(404, region, body).message, "404 Not Found NoSuchKey: a b");
     }
 }

@@ -78,10 +78,7 @@ impl Folder {
         self.select(name);
         let mut get = call(Method::GET, "");
         let range = |(offset, length): (u64, u64)| {
-            format!(
-                "bytes={offset}-{}",
-                offset.saturating_add(length.saturating_sub(1))
-            )
+            format!("bytes={offset}-{}", offset.saturating_add(length.saturating_sub(1)))
         };
         get.headers.extend(part.map(|part| ("range", range(part))));
         self.fetch(&get, bytes_max).await
@@ -99,11 +96,7 @@ impl Folder {
         let mut put = call(Method::PUT, "");
         put.headers.push(("content-md5", md5));
         (put.body, put.position) = (body, Some(0));
-        self.object
-            .exchange(&put)
-            .await
-            .map(drop)
-            .map_err(|failure| self.error(failure))
+        self.object.exchange(&put).await.map(drop).map_err(|failure| self.error(failure))
     }
 
     /// Removes an object if it exists. Fails with `ReadOnlyFilesystem` if the bucket is append-only.
@@ -126,10 +119,8 @@ impl Folder {
         mut found: impl FnMut(&str, u64),
     ) -> io::Result<()> {
         self.object.url.clone_from(&self.bucket_url);
-        let query = format!(
-            "list-type=2&prefix={}",
-            encode(&format!("{}{directory}/", self.prefix))
-        );
+        let query =
+            format!("list-type=2&prefix={}", encode(&format!("{}{directory}/", self.prefix)));
         let mut get = call(Method::GET, &query);
         get.expects = "</ListBucketResult>";
         for _ in 0..PAGES_MAX {
@@ -187,11 +178,7 @@ mod tests {
             let next = parse_page(&format!("{object}{rest}"), "a&b/", &mut |name, size| {
                 names.push(format!("{name} {size}"))
             });
-            assert_eq!(
-                (next, names),
-                (expected, vec!["keys/1 7".to_owned()]),
-                "{rest}"
-            );
+            assert_eq!((next, names), (expected, vec!["keys/1 7".to_owned()]), "{rest}");
         }
     }
 }

@@ -62,10 +62,7 @@ mod tests {
     fn waits_double_with_jitter_and_end_after_five_minutes() {
         let failure = Failure::transient("reset");
         let longest = waits(&failure, true, 1.0);
-        assert_eq!(
-            longest[..9],
-            [250, 500, 1000, 2000, 4000, 8000, 16000, 20000, 20000]
-        );
+        assert_eq!(longest[..9], [250, 500, 1000, 2000, 4000, 8000, 16000, 20000, 20000]);
         assert!((280_000..=300_000).contains(&longest.iter().sum::<u128>()));
         assert_eq!(waits(&failure, false, 0.0), [125, 250, 500, 1000]);
         assert!(waits(&Failure::permanent("denied"), true, 1.0).is_empty());

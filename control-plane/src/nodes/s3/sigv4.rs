@@ -67,10 +67,8 @@ impl Signer<'_> {
         headers.extend(self.token.map(|token| ("x-amz-security-token", token)));
         headers.extend(call.headers.iter().map(|(name, value)| (*name, &**value)));
         headers.sort_unstable();
-        let (names, lines): (Vec<_>, String) = headers
-            .iter()
-            .map(|(name, value)| (*name, format!("{name}:{value}\n")))
-            .unzip();
+        let (names, lines): (Vec<_>, String) =
+            headers.iter().map(|(name, value)| (*name, format!("{name}:{value}\n"))).unzip();
         let (names, path) = (names.join(";"), uri.path());
         let canonical = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{hash}");
         let (scope, signature) = self.sign(&time, &canonical);
@@ -91,34 +89,21 @@ impl Signer<'_> {
 
     /// The scope and the signature of a canonical request.
     fn sign(&self, time: &str, canonical: &str) -> (String, String) {
-        let scope = format!(
-            "{}/{}/s3/aws4_request",
-            time.get(..8).unwrap_or(""),
-            self.region
-        );
-        let text = format!(
-            "AWS4-HMAC-SHA256\n{time}\n{scope}\n{}",
-            sha256_hex(canonical.as_bytes())
-        );
+        let scope = format!("{}/{}/s3/aws4_request", time.get(..8).unwrap_or(""), self.region);
+        let text =
+            format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", sha256_hex(canonical.as_bytes()));
         let sign = |key: Vec<u8>, part: &str| {
-            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
-                .as_ref()
-                .to_vec()
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
         };
-        let key = scope
-            .split('/')
-            .fold(format!("AWS4{}", self.secret).into_bytes(), sign);
+        let key = scope.split('/').fold(format!("AWS4{}", self.secret).into_bytes(), sign);
         (scope, hex::encode(sign(key, &text)))
     }
 }
 
 /// Percent-encodes all but the unreserved characters.
 pub(super) fn encode(text: &str) -> String {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
-        .remove(b'-')
-        .remove(b'.')
-        .remove(b'_')
-        .remove(b'~');
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, RESERVED).collect()
 }
 
@@ -157,8 +142,7 @@ mod tests {
         for (key, query, range, signature) in cases {
             let url = format!("https://examplebucket.s3.amazonaws.com/{key}");
             let mut call = crate::nodes::s3::call(Method::GET, query);
-            call.headers
-                .extend(range.map(|range| ("range", range.to_owned())));
+            call.headers.extend(range.map(|range| ("range", range.to_owned())));
             let now = Millis::parse("2013-05-24T00:00:00Z").unwrap();
             let request = signer.request(&url, &call, now).unwrap();
             let proof = request.headers()["authorization"].to_str().unwrap();

@@ -85,9 +85,7 @@ impl S3Object {
     ) -> io::Result<()> {
         let part_size = part_size(expected).ok_or_else(|| {
             let limit = (PART_MAX * PARTS_MAX) >> 30;
-            self.error(format!(
-                "the data is larger than {limit} GiB, the limit of one object"
-            ))
+            self.error(format!("the data is larger than {limit} GiB, the limit of one object"))
         })?;
         let mut upload = Upload::create(self).await?;
         let done = upload.send(content, part_size).await;
@@ -126,10 +124,7 @@ impl Upload {
         let failed = |failure| self.object.error(failure);
         for number in 1.. {
             let mut part = Vec::with_capacity(part_size.try_into().unwrap_or_default());
-            (&mut content)
-                .take(part_size)
-                .read_to_end(&mut part)
-                .await?;
+            (&mut content).take(part_size).read_to_end(&mut part).await?;
             let is_last = (part.len() as u64) < part_size;
             // An upload needs at least one part, even if it is empty.
             if part.is_empty() && number > 1 {
@@ -226,11 +221,7 @@ mod tests {
             (Some(u64::MAX), None),
         ];
         for (expected, mib) in cases {
-            assert_eq!(
-                part_size(expected),
-                mib.map(|mib| mib * MIB),
-                "{expected:?}"
-            );
+            assert_eq!(part_size(expected), mib.map(|mib| mib * MIB), "{expected:?}");
         }
     }
 }

@@ -48,9 +48,7 @@ impl Dialect {
         }
         rest.extend_from_slice(&data);
         let complete = rest.len() / 4 * 4;
-        let data = STANDARD
-            .decode(rest.drain(..complete))
-            .map_err(io::Error::other)?;
+        let data = STANDARD.decode(rest.drain(..complete)).map_err(io::Error::other)?;
         Ok((channel.wrapping_sub(b'0'), data.into()))
     }
 }
@@ -61,10 +59,7 @@ mod tests {
 
     #[test]
     fn base64_is_decoded_across_pieces() {
-        let dialect = Dialect {
-            is_base64: true,
-            has_status: false,
-        };
+        let dialect = Dialect { is_base64: true, has_status: false };
         let mut rest = Vec::new();
         let mut read = |piece: &'static str| dialect.read((b'0', piece.into()), &mut rest).ok();
         assert_eq!(read("YWhve"), Some((0, "aho".into())));

@@ -31,9 +31,9 @@ pub(crate) async fn process(
     let reading = async move {
         while let Some(event) = reader.event().await? {
             let message = match event {
-                Event::Data(id, data) => streams
-                    .get(&id)
-                    .and_then(|channel| Input::decode((*channel, data))),
+                Event::Data(id, data) => {
+                    streams.get(&id).and_then(|channel| Input::decode((*channel, data)))
+                }
                 Event::Fin(id) | Event::Reset(id) => {
                     (streams.get(&id) == Some(&channel::STDIN)).then_some(Input::Eof)
                 }
@@ -48,9 +48,7 @@ pub(crate) async fn process(
         Some(spdy::data(*id, &data))
     };
     let end = run_with_reader(reading, session.run(inputs, &client.to, frame)).await;
-    let mut last = end
-        .and_then(|end| frame(Output::End(end).encode()))
-        .unwrap_or_default();
+    let mut last = end.and_then(|end| frame(Output::End(end).encode())).unwrap_or_default();
     last.extend(streams.keys().copied().flat_map(spdy::fin));
     client.close(last).await
 }
@@ -69,9 +67,8 @@ async fn channels(reader: &mut Reader<'_>, stdio: Stdio) -> io::Result<BTreeMap<
     while !missing.is_empty() {
         match reader.event().await? {
             Some(Event::Open(id, headers)) => {
-                let found = headers
-                    .get("streamtype")
-                    .and_then(|name| missing.remove(name.as_str()));
+                let found =
+                    headers.get("streamtype").and_then(|name| missing.remove(name.as_str()));
                 streams.insert(id, found.ok_or_else(unexpected)?.0);
             }
             Some(Event::Fin(id)) if streams.get(&id) != Some(&channel::STDIN) => {}
@@ -85,15 +82,9 @@ async fn channels(reader: &mut Reader<'_>, stdio: Stdio) -> io::Result<BTreeMap<
 
 /// Serves port-forward. For each connection, the client opens an error stream and then a data stream.
 pub(crate) async fn ports(mut client: Connection, pod: PodLink) -> io::Result<()> {
-    let mut forwards = Forwards {
-        pod,
-        errors: BTreeMap::new(),
-        inputs: BTreeMap::new(),
-        tasks: JoinSet::new(),
-    };
-    let read = forwards
-        .serve(Reader::new(&mut client.from, &client.to), &client.to)
-        .await;
+    let mut forwards =
+        Forwards { pod, errors: BTreeMap::new(), inputs: BTreeMap::new(), tasks: JoinSet::new() };
+    let read = forwards.serve(Reader::new(&mut client.from, &client.to), &client.to).await;
     forwards.inputs.clear();
     drop(timeout(DRAIN_TIMEOUT, forwards.tasks.join_all()).await);
     read
@@ -141,9 +132,7 @@ impl Forwards {
         self.inputs.insert(id, input);
         let (pod, client) = (self.pod.clone(), client.clone());
         self.tasks.spawn(async move {
-            let failure = pod
-                .forward(port, inputs, &client, |piece| spdy::data(id, &piece))
-                .await;
+            let failure = pod.forward(port, inputs, &client, |piece| spdy::data(id, &piece)).await;
             let failure = failure.map(|why| spdy::data(error, why.as_bytes()));
             client
                 .send([failure.unwrap_or_default(), spdy::fin(id), spdy::fin(error)].concat())
@@ -154,8 +143,5 @@ impl Forwards {
 }
 
 fn unexpected() -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        "the client's SPDY streams do not match its request",
-    )
+    io::Error::new(io::ErrorKind::InvalidData, "the client's SPDY streams do not match its request")
 }

@@ -21,10 +21,7 @@ pub(crate) async fn process(
     stdio: Stdio,
     dialect: Dialect,
 ) -> io::Result<()> {
-    let wanted = [
-        (channel::STDOUT, stdio.stdout),
-        (channel::STDERR, stdio.stderr),
-    ];
+    let wanted = [(channel::STDOUT, stdio.stdout), (channel::STDERR, stdio.stderr)];
     // Clients treat an empty message on their first channel as the signal that the session is open.
     let first = wanted.iter().find(|(_, is_wanted)| *is_wanted);
     let first = first.map_or(channel::STATUS, |(channel, _)| *channel);
@@ -39,16 +36,11 @@ pub(crate) async fn process(
         }
         Ok(())
     };
-    let frame = |(channel, data)| {
-        wanted
-            .contains(&(channel, true))
-            .then(|| dialect.frame((channel, data)))
-    };
+    let frame =
+        |(channel, data)| wanted.contains(&(channel, true)).then(|| dialect.frame((channel, data)));
     let end = run_with_reader(reading, session.run(inputs, &client.to, frame)).await;
     let status = end.and_then(|end| dialect.end(end));
-    client
-        .close([status.unwrap_or_default(), Server.close()].concat())
-        .await
+    client.close([status.unwrap_or_default(), Server.close()].concat()).await
 }
 
 /// Serves port-forward with one connection per port. Each port has an even channel for data and the next channel for
@@ -58,16 +50,12 @@ pub(crate) async fn ports(mut client: Connection, pod: PodLink, ports: Vec<u16>)
     let (mut senders, mut sessions) = (Vec::new(), Vec::new());
     for (data, port) in (0..channel::CLOSE).step_by(2).zip(ports) {
         for channel in [data, data + 1] {
-            to.send(Server.on_channel((channel, port.to_le_bytes().to_vec().into())))
-                .await?;
+            to.send(Server.on_channel((channel, port.to_le_bytes().to_vec().into()))).await?;
         }
         let (input, inputs) = mpsc::channel(QUEUE);
         senders.extend([Some(input), None]);
         sessions.push(async move {
-            match pod
-                .forward(port, inputs, to, |piece| Server.on_channel((data, piece)))
-                .await
-            {
+            match pod.forward(port, inputs, to, |piece| Server.on_channel((data, piece))).await {
                 Some(why) => to.send(Server.on_channel((data + 1, why.into()))).await,
                 None => Ok(()),
             }

@@ -128,17 +128,10 @@ mod tests {
 
     #[test]
     fn a_binary_must_be_recent_and_support_the_written_format() {
-        let binary = Description {
-            version: "0.3.0".into(),
-            oldest_format: 7,
-            newest_format: 9,
-        };
+        let binary = Description { version: "0.3.0".into(), oldest_format: 7, newest_format: 9 };
         let accepted = [6, 7, 9, 10].map(|written| check_binary(&binary, written).is_ok());
         assert_eq!(accepted, [false, true, true, false]);
-        let too_old = Description {
-            version: "0.2.0".into(),
-            ..binary
-        };
+        let too_old = Description { version: "0.2.0".into(), ..binary };
         assert!(check_binary(&too_old, 8).is_err());
     }
 }

@@ -25,32 +25,20 @@ pub(super) async fn operate(
     body: Bytes,
 ) -> Result<Response, Failure> {
     match read(&body)? {
-        ExchangeStep::Stage {
-            namespace,
-            claim,
-            node,
-        } => {
+        ExchangeStep::Stage { namespace, claim, node } => {
             let claim = Key::new(Kind::PersistentVolumeClaim, &namespace, &claim);
-            Ok(ok(&stage(&store, &claim, node.as_deref())
-                .await
-                .map_err(bad)?))
+            Ok(ok(&stage(&store, &claim, node.as_deref()).await.map_err(bad)?))
         }
-        ExchangeStep::Switch(exchange) => Ok(ok(&switch(&store, &exchange, |_| Ok(None))
-            .await
-            .map_err(bad)?)),
+        ExchangeStep::Switch(exchange) => {
+            Ok(ok(&switch(&store, &exchange, |_| Ok(None)).await.map_err(bad)?))
+        }
     }
 }
 
 /// Reserves a copy for a claim.
 pub(crate) async fn stage(store: &Store, claim: &Key, node: Option<&str>) -> io::Result<Held> {
-    let key = perform(store, |state| {
-        exchange::stage(state, claim, node, &mut stamper())
-    })
-    .await?;
-    let copy = store
-        .state()
-        .get(&key)
-        .map(|copy| Held::of(&copy.to_value()));
+    let key = perform(store, |state| exchange::stage(state, claim, node, &mut stamper())).await?;
+    let copy = store.state().get(&key).map(|copy| Held::of(&copy.to_value()));
     copy.ok_or_else(|| io::Error::other("the reserved volume has been deleted"))
 }
 
@@ -70,7 +58,5 @@ pub(crate) async fn switch(
             return Ok(exchange.replaced(&state));
         }
     }
-    Err(io::Error::other(
-        "the claims or their pods keep changing; try again",
-    ))
+    Err(io::Error::other("the claims or their pods keep changing; try again"))
 }

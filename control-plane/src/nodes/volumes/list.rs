@@ -40,9 +40,7 @@ const SHOWN: [&str; 11] = [
 
 /// The route that lists a namespace's volumes.
 pub(crate) fn router(store: Store) -> Router {
-    Router::new()
-        .route(protocol::VOLUMES, get(list))
-        .with_state(store)
+    Router::new().route(protocol::VOLUMES, get(list)).with_state(store)
 }
 
 async fn list(
@@ -57,9 +55,7 @@ async fn list(
         ..Action::new("list", "", "persistentvolumeclaims", None)
     };
     demand(&store, &who, namespace, action).await?;
-    let state = Box::pin(store.read())
-        .await
-        .map_err(response::unavailable)?;
+    let state = Box::pin(store.read()).await.map_err(response::unavailable)?;
     let begins = who.viewer(state.clone()).right_begins(namespace, &action);
     // An older volume without a claim is left from a former namespace of the same name.
     let volumes = state.list(Kind::PersistentVolume, None).filter(|volume| {
@@ -69,9 +65,7 @@ async fn list(
     let items = Vec::from_iter(items);
     let mut points = points::in_namespace(&state, namespace);
     points.retain(|point| begins == Millis(0) || Millis::parse(&point.taken) > Some(begins));
-    Ok(response::ok(
-        &json!({"items": items, "restorePoints": points}),
-    ))
+    Ok(response::ok(&json!({"items": items, "restorePoints": points})))
 }
 
 /// The fields of a volume that the users of `namespace` may see; `None` if it is not theirs. Its source is left out
@@ -86,12 +80,8 @@ fn summary(volume: &PersistentVolume, namespace: &str) -> Option<Value> {
     }
     let annotations = SHOWN.map(|key| (key, annotation(volume, key))).into_iter();
     let annotations: Value = annotations.filter(|(_, text)| !text.is_empty()).collect();
-    let source = ["csi", "local"]
-        .into_iter()
-        .filter(|_| data_name(volume).is_some());
-    let spec = ["capacity", "claimRef", "nodeAffinity"]
-        .into_iter()
-        .chain(source);
+    let source = ["csi", "local"].into_iter().filter(|_| data_name(volume).is_some());
+    let spec = ["capacity", "claimRef", "nodeAffinity"].into_iter().chain(source);
     let spec = spec.map(|field| (field, at(volume, &format!("/spec/{field}")).clone()));
     Some(json!({
         "metadata": {"name": name(volume), "annotations": annotations, "deletionTimestamp": volume.metadata().deletion_timestamp_json()},

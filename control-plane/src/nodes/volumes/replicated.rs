@@ -33,9 +33,8 @@ pub(super) async fn operate(
 ) -> Result<Response, Failure> {
     let claim = claim_in(query.as_deref())?;
     let operation = read(&body)?;
-    let written = perform(&store, |state| {
-        operations::decide(state, &claim, &operation, &mut stamper())
-    });
+    let written =
+        perform(&store, |state| operations::decide(state, &claim, &operation, &mut stamper()));
     let volume = written.await.map_err(bad)?;
     Ok(response::ok(&json!({"copy": volume.name})))
 }
@@ -43,10 +42,8 @@ pub(super) async fn operate(
 impl Transfer {
     /// A PersistentVolume, or null. Waits until a replicated one has a primary that can serve it.
     pub(super) async fn available(&self, name: &str) -> io::Result<Value> {
-        let (key, deadline) = (
-            Key::cluster(Kind::PersistentVolume, name),
-            Instant::now() + WAIT_MAX,
-        );
+        let (key, deadline) =
+            (Key::cluster(Kind::PersistentVolume, name), Instant::now() + WAIT_MAX);
         loop {
             // Read the latest state, because the leader may have only just created the volume.
             let state = self.store.read().await.map_err(io::Error::other)?;
@@ -60,9 +57,7 @@ impl Transfer {
             };
             if Instant::now() > deadline {
                 let problem = record.problem.unwrap_or_default();
-                return Err(io::Error::other(format!(
-                    "pv/{name} is unavailable. {problem}"
-                )));
+                return Err(io::Error::other(format!("pv/{name} is unavailable. {problem}")));
             }
             sleep(CHECK_EVERY).await;
         }

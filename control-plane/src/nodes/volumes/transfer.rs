@@ -112,11 +112,8 @@ impl Transfer {
         let DataLocation { node, path } = data;
         let export = format!("{path}/export/{}", pause_max.as_millis());
         // The node responds when it has made a temporary copy of the volume.
-        let answer = timeout(
-            STAGE_TIMEOUT,
-            self.nodes.post(node, &export, stream::empty()),
-        )
-        .await?;
+        let answer =
+            timeout(STAGE_TIMEOUT, self.nodes.post(node, &export, stream::empty())).await?;
         Ok(archive(accepted(node, answer).await?))
     }
 
@@ -125,11 +122,7 @@ impl Transfer {
         let state = self.store.state();
         let read = |key: Key| Some(state.get(&key)?.to_value());
         let volume = read(Key::cluster(Kind::PersistentVolume, name));
-        let claim = volume
-            .as_ref()
-            .and_then(claim_ref)
-            .and_then(read)
-            .unwrap_or_default();
+        let claim = volume.as_ref().and_then(claim_ref).and_then(read).unwrap_or_default();
         settings::BACKUP_MAX_PAUSE.of(&claim)
     }
 
@@ -174,11 +167,7 @@ impl Transfer {
         let warning = lock(&trailer).warning();
         let taken = taken.map(Millis::rfc3339);
         let paused_millis = lock(&trailer).paused_millis();
-        Ok(Written {
-            taken,
-            warning,
-            paused_millis,
-        })
+        Ok(Written { taken, warning, paused_millis })
     }
 
     /// Has a node unpack the archive into the named PersistentVolume, which must be an unused, newly reserved copy.
@@ -193,9 +182,7 @@ impl Transfer {
         let counter = progress.clone();
         let archive = archive.inspect_ok(move |piece| counter.add(piece.len()));
         let importing = self.call_agent(&data, "import", archive.boxed());
-        let reply = progress
-            .unless_idle(IMPORT_IDLE_TIMEOUT, importing)
-            .await??;
+        let reply = progress.unless_idle(IMPORT_IDLE_TIMEOUT, importing).await??;
         Ok(Millis::parse(text(&reply, "/taken")))
     }
 
@@ -226,9 +213,7 @@ impl Transfer {
         let call = self.call_agent(data, verb, stream::empty().boxed());
         timeout(WALK_TIMEOUT, call)
             .await
-            .map_err(|_| VolumeRequestError::TimedOut {
-                node: data.node.to_string(),
-            })?
+            .map_err(|_| VolumeRequestError::TimedOut { node: data.node.to_string() })?
     }
 
     /// Sends an operation on a volume's data to its node. The caller must apply a timeout.
@@ -251,9 +236,7 @@ impl Transfer {
     pub(crate) async fn volume(&self, name: &str) -> io::Result<(Value, DataLocation)> {
         let volume = self.available(name).await?;
         let data = DataLocation::of(&volume).ok_or_else(|| {
-            io::Error::other(format!(
-                "pv/{name} is not a directory volume created by Skiff"
-            ))
+            io::Error::other(format!("pv/{name} is not a directory volume created by Skiff"))
         })?;
         Ok((volume, data))
     }
@@ -280,10 +263,7 @@ async fn protect_previous(object: Arc<S3Object>, new: Arc<Mutex<Trailer>>) -> io
 
 pub(crate) fn bucket_settings(store: &Store) -> Settings {
     let key = Key::new(Kind::Secret, "kube-system", SECRET);
-    let secret = store
-        .state()
-        .get(&key)
-        .map(skiff_api::Object::parse::<Secret>);
+    let secret = store.state().get(&key).map(skiff_api::Object::parse::<Secret>);
     let secret = secret.unwrap_or_default();
     let entries = secret.data().entries().filter_map(|(name, value)| {
         let value = STANDARD.decode(value.as_str()?).ok()?;

@@ -94,11 +94,7 @@ impl Joiner {
 
     /// Returns the summary of all records, or an error if the last one is incomplete.
     pub(super) fn end(self) -> Result<Summary, CheckpointError> {
-        if self.bytes.is_empty() {
-            Ok(self.summary)
-        } else {
-            Err(DAMAGED)
-        }
+        if self.bytes.is_empty() { Ok(self.summary) } else { Err(DAMAGED) }
     }
 }
 
@@ -146,13 +142,7 @@ mod tests {
         for lens in cases {
             let records = records(lens);
             let (chunks, summary) = cut_all(&records);
-            assert!(
-                chunks
-                    .iter()
-                    .rev()
-                    .skip(1)
-                    .all(|chunk| chunk.len() == CHUNK_BYTES)
-            );
+            assert!(chunks.iter().rev().skip(1).all(|chunk| chunk.len() == CHUNK_BYTES));
             assert_eq!(join_all(&chunks).unwrap(), (records, summary), "{lens:?}");
         }
     }

@@ -25,9 +25,7 @@ pub(super) struct Generations {
 
 impl Generations {
     pub(super) fn new(dir: &Path) -> Self {
-        Self {
-            dir: dir.to_owned(),
-        }
+        Self { dir: dir.to_owned() }
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -121,10 +119,7 @@ impl Generations {
 
 fn number(name: &str) -> Option<u64> {
     let digits = name.strip_prefix(PREFIX);
-    digits
-        .or_else(|| name.strip_prefix(PLAIN_PREFIX))?
-        .parse()
-        .ok()
+    digits.or_else(|| name.strip_prefix(PLAIN_PREFIX))?.parse().ok()
 }
 
 /// Syncs all files and directories under `dir`, because sled's own flush does not survive a power loss.
@@ -150,9 +145,5 @@ pub(super) fn step<T>(
     path: &Path,
     done: io::Result<T>,
 ) -> Result<T, CheckpointError> {
-    done.map_err(|source| CheckpointError::Files {
-        step,
-        path: path.to_owned(),
-        source,
-    })
+    done.map_err(|source| CheckpointError::Files { step, path: path.to_owned(), source })
 }

@@ -28,22 +28,11 @@ impl Summary {
 
 pub(crate) fn encode(mark: &Mark, summary: Summary) -> Vec<u8> {
     let mut bytes = vec![MARK_VERSION, u8::from(mark.conf_state.auto_leave)];
-    let numbers = [
-        mark.index,
-        mark.term,
-        mark.revision,
-        summary.count,
-        summary.bytes,
-    ];
+    let numbers = [mark.index, mark.term, mark.revision, summary.count, summary.bytes];
     bytes.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
     bytes.extend_from_slice(&summary.sum.to_le_bytes());
     let conf = &mark.conf_state;
-    for ids in [
-        &conf.voters,
-        &conf.learners,
-        &conf.voters_outgoing,
-        &conf.learners_next,
-    ] {
+    for ids in [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next] {
         bytes.extend_from_slice(&u32::try_from(ids.len()).unwrap_or(u32::MAX).to_le_bytes());
         bytes.extend(ids.iter().flat_map(|id| id.to_le_bytes()));
     }
@@ -64,11 +53,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<(Mark, Summary)> {
     let mut fields = Fields(rest);
     let mut mark = Mark::default();
     (mark.index, mark.term, mark.revision) = (fields.u64()?, fields.u64()?, fields.u64()?);
-    let summary = Summary {
-        count: fields.u64()?,
-        bytes: fields.u64()?,
-        sum: fields.u32()?,
-    };
+    let summary = Summary { count: fields.u64()?, bytes: fields.u64()?, sum: fields.u32()? };
     mark.conf_state.auto_leave = *auto_leave != 0;
     mark.conf_state.voters = fields.ids()?;
     mark.conf_state.learners = fields.ids()?;

@@ -43,10 +43,7 @@ impl SledCheckpoints {
     /// Stores checkpoints under `dir`, which need not exist yet, encrypted with `key`.
     #[must_use]
     pub fn new(dir: &Path, key: StorageKey) -> Self {
-        Self {
-            generations: Generations::new(dir),
-            key,
-        }
+        Self { generations: Generations::new(dir), key }
     }
 
     fn check_space(&self, bytes: u64) -> Result<(), CheckpointError> {
@@ -57,10 +54,7 @@ impl SledCheckpoints {
         // While it is being filled, sled uses up to three times the size of its data.
         let needed_bytes = bytes.saturating_mul(3).saturating_add(SPACE_MIN_BYTES);
         if free_bytes < needed_bytes {
-            return Err(CheckpointError::NoSpace {
-                needed_bytes,
-                free_bytes,
-            });
+            return Err(CheckpointError::NoSpace { needed_bytes, free_bytes });
         }
         Ok(())
     }
@@ -129,10 +123,9 @@ fn is_damage(err: &CheckpointError) -> bool {
     };
     match err {
         CheckpointError::Files { source, .. }
-        | CheckpointError::Database {
-            source: sled::Error::Io(source),
-            ..
-        } => is_of_content(source),
+        | CheckpointError::Database { source: sled::Error::Io(source), .. } => {
+            is_of_content(source)
+        }
         CheckpointError::Database { .. }
         | CheckpointError::Panicked(_)
         | CheckpointError::Damaged(_) => true,
@@ -154,9 +147,7 @@ fn write_to(
     let (reading, key) = (path.to_owned(), key.clone());
     let found = on_own_thread(move || read(&reading, &key, &mut |_| ()))?;
     if found != (mark.clone(), summary) {
-        return Err(CheckpointError::Damaged(
-            "the data read back differs from what was written",
-        ));
+        return Err(CheckpointError::Damaged("the data read back differs from what was written"));
     }
     Ok(())
 }
@@ -164,9 +155,7 @@ fn write_to(
 fn on_own_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, CheckpointError> + Send + 'static,
 ) -> Result<T, CheckpointError> {
-    let thread = thread::Builder::new()
-        .name("checkpoint-db".into())
-        .spawn(work);
+    let thread = thread::Builder::new().name("checkpoint-db".into()).spawn(work);
     join(thread.map_err(CheckpointError::Thread)?)
 }
 
@@ -188,23 +177,21 @@ fn fill(
     let (sender, receiver) = std::sync::mpsc::sync_channel::<Vec<u8>>(CHUNKS_QUEUED_MAX);
     let (closing, closes) = std::sync::mpsc::channel::<Vec<u8>>();
     let path = path.to_owned();
-    let thread = thread::Builder::new()
-        .name("checkpoint-db".into())
-        .spawn(move || {
-            let database = open(&path)?;
-            let fail = |step| move |source| CheckpointError::Database { step, source };
-            for (index, chunk) in (0_u64..).zip(receiver) {
-                let inserted = database.insert(index.to_be_bytes(), cipher.seal(index, chunk));
-                inserted.map_err(fail("write to"))?;
-            }
-            // If no closing record arrives, the producer aborted and the database stays incomplete.
-            if let Ok(mark) = closes.recv() {
-                let closed = database.insert(MARK_KEY, cipher.mark(mark));
-                closed.map_err(fail("write to"))?;
-            }
-            database.flush().map_err(fail("flush"))?;
-            Ok(())
-        });
+    let thread = thread::Builder::new().name("checkpoint-db".into()).spawn(move || {
+        let database = open(&path)?;
+        let fail = |step| move |source| CheckpointError::Database { step, source };
+        for (index, chunk) in (0_u64..).zip(receiver) {
+            let inserted = database.insert(index.to_be_bytes(), cipher.seal(index, chunk));
+            inserted.map_err(fail("write to"))?;
+        }
+        // If no closing record arrives, the producer aborted and the database stays incomplete.
+        if let Ok(mark) = closes.recv() {
+            let closed = database.insert(MARK_KEY, cipher.mark(mark));
+            closed.map_err(fail("write to"))?;
+        }
+        database.flush().map_err(fail("flush"))?;
+        Ok(())
+    });
     let thread = thread.map_err(CheckpointError::Thread)?;
     let summary = chunk::cut(records, |chunk| sender.send(chunk).is_ok());
     drop(sender);
@@ -214,15 +201,9 @@ fn fill(
     Ok(summary)
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "there is no way to wait for a forked child's exec"
-)]
+#[expect(clippy::disallowed_methods, reason = "there is no way to wait for a forked child's exec")]
 fn open(path: &Path) -> Result<sled::Db, CheckpointError> {
-    let config = sled::Config::new()
-        .path(path)
-        .flush_every_ms(None)
-        .cache_capacity(CACHE_BYTES);
+    let config = sled::Config::new().path(path).flush_every_ms(None).cache_capacity(CACHE_BYTES);
     let mut left = LOCK_TRIES;
     loop {
         match config.open() {
@@ -231,10 +212,7 @@ fn open(path: &Path) -> Result<sled::Db, CheckpointError> {
                 thread::sleep(LOCK_WAIT);
             }
             opened => {
-                return opened.map_err(|source| CheckpointError::Database {
-                    step: "open",
-                    source,
-                });
+                return opened.map_err(|source| CheckpointError::Database { step: "open", source });
             }
         }
     }
@@ -257,34 +235,25 @@ fn read(
 ) -> Result<(Mark, Summary), CheckpointError> {
     let cipher = CheckpointCipher::read(path, key)?;
     let database = open(path)?;
-    let fail = |source| CheckpointError::Database {
-        step: "read",
-        source,
-    };
+    let fail = |source| CheckpointError::Database { step: "read", source };
     let closing = database.get(MARK_KEY).map_err(fail)?;
-    let closing = closing.ok_or(CheckpointError::Damaged(
-        "the checkpoint was never completed",
-    ))?;
+    let closing = closing.ok_or(CheckpointError::Damaged("the checkpoint was never completed"))?;
     let closing = cipher.open_mark(&closing);
     let closing = closing.and_then(|closing| mark::decode(&closing));
-    let (mark, expected) = closing.ok_or(CheckpointError::Damaged(
-        "the checkpoint's metadata is unreadable",
-    ))?;
+    let (mark, expected) =
+        closing.ok_or(CheckpointError::Damaged("the checkpoint's metadata is unreadable"))?;
     let mut joiner = Joiner::default();
     for pair in database.iter() {
         let (key, chunk) = pair.map_err(fail)?;
         if key != MARK_KEY {
             let chunk = cipher.open_chunk(&key, &chunk);
-            let chunk = chunk.ok_or(CheckpointError::Damaged(
-                "a chunk was modified or corrupted",
-            ))?;
+            let chunk =
+                chunk.ok_or(CheckpointError::Damaged("a chunk was modified or corrupted"))?;
             joiner.add(&chunk, visit)?;
         }
     }
     if joiner.end()? != expected {
-        return Err(CheckpointError::Damaged(
-            "objects in the checkpoint are missing or changed",
-        ));
+        return Err(CheckpointError::Damaged("objects in the checkpoint are missing or changed"));
     }
     Ok((mark, expected))
 }
@@ -294,20 +263,11 @@ fn read(
 pub(crate) fn unseal(dir: &Path, key: &StorageKey) {
     for number in Generations::new(dir).complete().unwrap() {
         let name = format!("{number:08}");
-        let (sealed, plain) = (
-            dir.join(format!("sealed-{name}")),
-            dir.join(format!("gen-{name}")),
-        );
+        let (sealed, plain) = (dir.join(format!("sealed-{name}")), dir.join(format!("gen-{name}")));
         let mut records = Vec::new();
         let (mark, _) = read(&sealed, key, &mut |record| records.push(record)).unwrap();
         std::fs::remove_dir_all(sealed).unwrap();
-        fill(
-            &plain,
-            CheckpointCipher::none(),
-            &mark,
-            &mut records.into_iter(),
-        )
-        .unwrap();
+        fill(&plain, CheckpointCipher::none(), &mark, &mut records.into_iter()).unwrap();
     }
 }
 

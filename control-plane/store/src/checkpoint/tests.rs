@@ -15,17 +15,8 @@ fn sled(dir: &Path) -> SledCheckpoints {
 
 fn mark(index: u64) -> Mark {
     let (voters, learners) = (vec![1, 4], vec![7]);
-    let conf_state = ConfState {
-        voters,
-        learners,
-        ..ConfState::default()
-    };
-    Mark {
-        index,
-        term: 3,
-        conf_state,
-        revision: index * 2,
-    }
+    let conf_state = ConfState { voters, learners, ..ConfState::default() };
+    Mark { index, term: 3, conf_state, revision: index * 2 }
 }
 
 fn records(count: u64, len: usize) -> Vec<Record> {
@@ -33,19 +24,12 @@ fn records(count: u64, len: usize) -> Vec<Record> {
         let byte = u8::try_from(n % 251).unwrap();
         Bytes::from(vec![byte; len + usize::from(byte) % 7])
     };
-    (0..count)
-        .map(|n| Record {
-            revision: n + 1,
-            body: body(n),
-        })
-        .collect()
+    (0..count).map(|n| Record { revision: n + 1, body: body(n) }).collect()
 }
 
 fn write(checkpoints: &mut SledCheckpoints, index: u64, records: &[Record]) {
     let bytes = records.iter().map(|record| record.body.len() as u64).sum();
-    checkpoints
-        .write(&mark(index), bytes, &mut records.iter().cloned())
-        .unwrap();
+    checkpoints.write(&mark(index), bytes, &mut records.iter().cloned()).unwrap();
 }
 
 #[test]
@@ -55,23 +39,13 @@ fn checkpoints_round_trip() {
         ("empty bodies", records(3, 0)),
         ("many small objects", records(2000, 300)),
         ("bodies of exactly a chunk and around", records(14, 3980)),
-        (
-            "bodies far larger than sled bears in one value",
-            records(3, 700_000),
-        ),
+        ("bodies far larger than sled bears in one value", records(3, 700_000)),
     ];
     for (name, records) in cases {
         let dir = tempfile::tempdir().unwrap();
         write(&mut sled(dir.path()), 9, &records);
         let found = sled(dir.path()).load().unwrap();
-        assert!(
-            found
-                == Some(Checkpoint {
-                    mark: mark(9),
-                    records
-                }),
-            "{name}"
-        );
+        assert!(found == Some(Checkpoint { mark: mark(9), records }), "{name}");
     }
 }
 
@@ -89,10 +63,8 @@ fn the_newest_two_generations_stay() {
     for index in 1..=4 {
         write(&mut checkpoints, index, &records(index, 10));
     }
-    let mut names: Vec<_> = fs::read_dir(dir.path())
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name())
-        .collect();
+    let mut names: Vec<_> =
+        fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     names.sort();
     assert_eq!(names, ["sealed-00000003", "sealed-00000004"]);
     assert_eq!(checkpoints.load().unwrap().unwrap().mark.index, 4);
@@ -113,10 +85,7 @@ fn a_damaged_checkpoint_is_set_aside_and_the_one_before_is_used() {
 
     let found = sled(dir.path()).load().unwrap().unwrap();
     assert_eq!(found.mark, mark(1));
-    assert!(
-        dir.path().join("sealed-00000002.damaged").exists(),
-        "kept for whoever wants to look"
-    );
+    assert!(dir.path().join("sealed-00000002.damaged").exists(), "kept for whoever wants to look");
 }
 
 #[test]
@@ -155,10 +124,7 @@ fn legacy_checkpoints_are_read_and_replaced() {
     let found = checkpoints.load().unwrap().unwrap();
     assert!(found.mark == mark(2) && found.records == records(9, 700));
     write(&mut checkpoints, 3, &records(2, 10));
-    assert!(
-        checkpoints.holds_plain().unwrap(),
-        "one of them is still needed"
-    );
+    assert!(checkpoints.holds_plain().unwrap(), "one of them is still needed");
     write(&mut checkpoints, 3, &records(2, 10));
     assert!(!checkpoints.holds_plain().unwrap());
     assert_eq!(checkpoints.load().unwrap().unwrap().mark, mark(3));
@@ -181,9 +147,7 @@ fn reordered_chunks_are_detected_as_damage() {
     let database = ::sled::open(dir.path().join("sealed-00000001")).unwrap();
     let [first, second] = [0_u64, 1].map(|place| database.get(place.to_be_bytes()).unwrap());
     for (place, chunk) in [(0_u64, second), (1, first)] {
-        database
-            .insert(place.to_be_bytes(), chunk.unwrap())
-            .unwrap();
+        database.insert(place.to_be_bytes(), chunk.unwrap()).unwrap();
     }
     drop(database);
     assert_eq!(sled(dir.path()).load().unwrap(), None);

@@ -64,17 +64,8 @@ impl MemoryDisk {
     /// An empty disk with no faults and unlimited space. `seed` determines what crashes lose.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        let inner = Inner {
-            random: seed,
-            capacity_bytes: u64::MAX,
-            ..Inner::default()
-        };
-        Self {
-            shared: Arc::new(Shared {
-                inner: Mutex::new(inner),
-                released: Condvar::new(),
-            }),
-        }
+        let inner = Inner { random: seed, capacity_bytes: u64::MAX, ..Inner::default() };
+        Self { shared: Arc::new(Shared { inner: Mutex::new(inner), released: Condvar::new() }) }
     }
 
     /// A separate disk with what a power loss would leave of this one now.
@@ -158,10 +149,7 @@ impl MemoryDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.shared
-            .inner
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.shared.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn change_name(&self, change: NameChange) -> io::Result<()> {
@@ -173,11 +161,7 @@ impl MemoryDisk {
     }
 
     fn handle(&self, file: usize) -> Arc<dyn DiskFile> {
-        Arc::new(MemoryFile {
-            disk: self.clone(),
-            file,
-            epoch: self.lock().epoch,
-        })
+        Arc::new(MemoryFile { disk: self.clone(), file, epoch: self.lock().epoch })
     }
 }
 
@@ -220,24 +204,16 @@ impl Inner {
     }
 
     fn find(&self, path: &Path) -> io::Result<usize> {
-        self.names
-            .get(path)
-            .copied()
-            .ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.names.get(path).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn contents(&mut self, file: usize) -> io::Result<&mut Contents> {
-        self.files
-            .get_mut(file)
-            .ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.files.get_mut(file).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn used_bytes(&self) -> u64 {
         let live: BTreeSet<usize> = self.names.values().copied().collect();
-        live.iter()
-            .filter_map(|file| self.files.get(*file))
-            .map(|f| f.current.len() as u64)
-            .sum()
+        live.iter().filter_map(|file| self.files.get(*file)).map(|f| f.current.len() as u64).sum()
     }
 
     fn lose_unsynced(&mut self, file: usize) {
@@ -279,8 +255,7 @@ impl Contents {
         if let Some(to) = self.current.get_mut(offset..end) {
             to.copy_from_slice(bytes);
         }
-        self.dirty_sectors
-            .extend(offset / SECTOR..end.div_ceil(SECTOR));
+        self.dirty_sectors.extend(offset / SECTOR..end.div_ceil(SECTOR));
     }
 
     fn sync(&mut self) {
@@ -301,17 +276,11 @@ impl Disk for MemoryDisk {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let zeros = vec![0; usize::try_from(len).unwrap_or(usize::MAX)];
-        let contents = Contents {
-            current: zeros.clone(),
-            durable: zeros,
-            ..Contents::default()
-        };
+        let contents = Contents { current: zeros.clone(), durable: zeros, ..Contents::default() };
         inner.files.push(contents);
         let file = inner.files.len() - 1;
         inner.names.insert(path.to_owned(), file);
-        inner
-            .unsynced_names
-            .push(NameChange::Add(path.to_owned(), file));
+        inner.unsynced_names.push(NameChange::Add(path.to_owned(), file));
         drop(inner);
         Ok(self.handle(file))
     }
@@ -334,9 +303,7 @@ impl Disk for MemoryDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let inner = self.lock();
         let inside = inner.names.keys().filter(|path| path.parent() == Some(dir));
-        Ok(inside
-            .filter_map(|path| Some(path.file_name()?.to_string_lossy().into()))
-            .collect())
+        Ok(inside.filter_map(|path| Some(path.file_name()?.to_string_lossy().into())).collect())
     }
 
     fn create_dir(&self, _dir: &Path) -> io::Result<()> {
@@ -396,10 +363,7 @@ impl DiskFile for MemoryFile {
         let mut inner = self.lock()?;
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
         let contents = &inner.contents(self.file)?.current;
-        let from = contents
-            .get(offset..)
-            .unwrap_or_default()
-            .get(..buffer.len());
+        let from = contents.get(offset..).unwrap_or_default().get(..buffer.len());
         buffer.copy_from_slice(from.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
@@ -408,14 +372,8 @@ impl DiskFile for MemoryFile {
         let mut inner = self.lock()?;
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
         let outcome = inner.operate();
-        let written = if outcome.is_ok() {
-            bytes.len()
-        } else {
-            bytes.len() / 2
-        };
-        inner
-            .contents(self.file)?
-            .write(offset, bytes.get(..written).unwrap_or_default());
+        let written = if outcome.is_ok() { bytes.len() } else { bytes.len() / 2 };
+        inner.contents(self.file)?.write(offset, bytes.get(..written).unwrap_or_default());
         outcome
     }
 

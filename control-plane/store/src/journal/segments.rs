@@ -37,11 +37,7 @@ pub(super) struct Frame {
 
 impl Frame {
     pub(super) const fn empty_at(point: Horizon) -> Self {
-        Self {
-            start: point,
-            end: point,
-            entries: Vec::new(),
-        }
+        Self { start: point, end: point, entries: Vec::new() }
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
@@ -56,11 +52,7 @@ impl Frame {
     fn sealed(&self, sealer: &Sealer, number: u64) -> io::Result<Vec<u8>> {
         let length = self.entries.len() + 32 + TAG_BYTES;
         let mut bytes = Vec::with_capacity(4 + length);
-        bytes.extend(
-            u32::try_from(length)
-                .map_err(io::Error::other)?
-                .to_le_bytes(),
-        );
+        bytes.extend(u32::try_from(length).map_err(io::Error::other)?.to_le_bytes());
         self.encode(&mut bytes);
         sealer.seal(number, &mut bytes, 4);
         Ok(bytes)
@@ -74,11 +66,7 @@ impl Frame {
                 since: Millis(i64::from_le_bytes(*bytes.last_chunk()?)),
             })
         };
-        Some(Self {
-            end: pop()?,
-            start: pop()?,
-            entries,
-        })
+        Some(Self { end: pop()?, start: pop()?, entries })
     }
 }
 
@@ -130,22 +118,14 @@ fn number(path: &Path) -> Option<u64> {
 
 impl Segments {
     pub(super) const fn new(dir: PathBuf, limits: JournalLimits) -> Self {
-        Self {
-            dir,
-            limits,
-            active: None,
-            is_failing: false,
-        }
+        Self { dir, limits, active: None, is_failing: false }
     }
 
     /// Oldest first.
     pub(super) fn paths(&self) -> Vec<PathBuf> {
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
-        let mut paths = Vec::from_iter(
-            entries
-                .map(|entry| entry.path())
-                .filter(|path| number(path).is_some()),
-        );
+        let mut paths =
+            Vec::from_iter(entries.map(|entry| entry.path()).filter(|path| number(path).is_some()));
         paths.sort();
         paths
     }
@@ -154,9 +134,7 @@ impl Segments {
     pub(super) fn prune(&mut self) {
         drop(fs::remove_file(self.dir.join(TEMPORARY)));
         let files = Vec::from_iter(
-            self.paths()
-                .into_iter()
-                .filter_map(|path| Some((fs::metadata(&path).ok()?, path))),
+            self.paths().into_iter().filter_map(|path| Some((fs::metadata(&path).ok()?, path))),
         );
         let mut total: u64 = files.iter().map(|(file, _)| file.len()).sum();
         let free = Space::of(&self.dir).map_or(u64::MAX, |disk| disk.free_bytes);
@@ -197,11 +175,8 @@ impl Segments {
             bytes.extend(frame.sealed(&sealer, number)?);
         }
         let temporary = self.dir.join(TEMPORARY);
-        let mut file = private::open_options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(&temporary)?;
+        let mut file =
+            private::open_options().write(true).create(true).truncate(true).open(&temporary)?;
         file.write_all(&bytes)?;
         file.set_modified(fs::metadata(path)?.modified()?)?;
         file.sync_all()?;
@@ -218,10 +193,8 @@ impl Segments {
     fn close_if_due(&mut self) {
         let (bytes_max, age_max) = (self.segment_bytes(), self.limits.age / SEGMENTS_MIN);
         self.active.take_if(|one| {
-            let is_intact = one
-                .file
-                .metadata()
-                .is_ok_and(|file| file.nlink() > 0 && file.len() == one.bytes);
+            let is_intact =
+                one.file.metadata().is_ok_and(|file| file.nlink() > 0 && file.len() == one.bytes);
             !is_intact || one.bytes >= bytes_max || one.created.elapsed() >= age_max
         });
     }
@@ -243,10 +216,7 @@ impl Segments {
             None => self.create(key)?,
         };
         let bytes = frame.sealed(&active.sealer, active.frames)?;
-        active
-            .file
-            .write_all(&bytes)
-            .inspect_err(|_| drop(active.file.set_len(active.bytes)))?;
+        active.file.write_all(&bytes).inspect_err(|_| drop(active.file.set_len(active.bytes)))?;
         active.frames += 1;
         active.bytes += bytes.len() as u64;
         self.active = Some(active);
@@ -261,23 +231,12 @@ impl Segments {
         // Reuse a segment without frames, so that retries on a full disk do not pile up files.
         let has_frames =
             |path: &Path| fs::metadata(path).is_ok_and(|file| file.len() > header.len() as u64);
-        let next = self
-            .paths()
-            .last()
-            .and_then(|last| number(last)?.checked_add(has_frames(last).into()));
+        let next =
+            self.paths().last().and_then(|last| number(last)?.checked_add(has_frames(last).into()));
         let path = self.dir.join(format!("{:016x}", next.unwrap_or(1)));
-        let mut file = private::open_options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(path)?;
+        let mut file =
+            private::open_options().write(true).create(true).truncate(true).open(path)?;
         file.write_all(&header)?;
-        Ok(Active {
-            file,
-            sealer,
-            frames: 0,
-            bytes: header.len() as u64,
-            created: Instant::now(),
-        })
+        Ok(Active { file, sealer, frames: 0, bytes: header.len() as u64, created: Instant::now() })
     }
 }

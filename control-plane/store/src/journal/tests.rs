@@ -10,10 +10,7 @@ fn open(dir: &Path, bytes: u64) -> Journal {
     Journal::open(
         dir,
         StorageKey::simulated(1),
-        JournalLimits {
-            bytes,
-            ..JournalLimits::default()
-        },
+        JournalLimits { bytes, ..JournalLimits::default() },
     )
 }
 
@@ -25,11 +22,7 @@ fn write(journal: &Journal, revisions: RangeInclusive<u64>) {
         journal.record(
             Millis(1),
             None,
-            &[Change {
-                revision,
-                was: object.clone(),
-                now: object.clone(),
-            }],
+            &[Change { revision, was: object.clone(), now: object.clone() }],
         );
         journal.flush();
     }
@@ -101,16 +94,10 @@ fn size_and_age_are_bounded() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path(), 100_000);
     write(&journal, 1..=500);
-    let size: u64 = files(dir.path())
-        .iter()
-        .map(|path| fs::metadata(path).unwrap().len())
-        .sum();
+    let size: u64 = files(dir.path()).iter().map(|path| fs::metadata(path).unwrap().len()).sum();
     assert!((60_000..102_000).contains(&size), "{size}");
     let before = reach(&journal, 500);
-    fs::File::open(&files(dir.path())[1])
-        .unwrap()
-        .set_modified(SystemTime::UNIX_EPOCH)
-        .unwrap();
+    fs::File::open(&files(dir.path())[1]).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
     journal.flush();
     assert!((before + 15..490).contains(&reach(&journal, 500)));
     assert!(!open(dir.path(), 0).is_enabled() && files(dir.path()).is_empty());
@@ -134,12 +121,7 @@ async fn an_erased_version_leaves_the_files_and_nothing_else_does() {
             frames.filter(|frame| String::from_utf8_lossy(&frame.entries).contains("hunter2"));
         Vec::from_iter(frames.map(|frame| frame.end.revision.0))
     };
-    let age = || {
-        fs::metadata(&files(dir.path())[0])
-            .unwrap()
-            .modified()
-            .unwrap()
-    };
+    let age = || fs::metadata(&files(dir.path())[0]).unwrap().modified().unwrap();
     let before = age();
     let temporary = dir.path().join("journal/rewritten");
     fs::create_dir(&temporary).unwrap();

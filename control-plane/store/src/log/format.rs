@@ -69,9 +69,7 @@ pub(super) fn open(
 fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Format>, LogError> {
     let path = dir.join(FILE);
     let mut bytes = [0; BYTES];
-    let read = disk
-        .open(&path)
-        .and_then(|file| file.read_at(0, &mut bytes));
+    let read = disk.open(&path).and_then(|file| file.read_at(0, &mut bytes));
     read.map_err(|source| LogError::read(&path, source))?;
     Ok(parse(&bytes))
 }

@@ -107,12 +107,7 @@ impl FrameBuilder {
         self.bytes.extend_from_slice(&base.term.to_le_bytes());
         let conf = &base.conf_state;
         self.bytes.push(u8::from(conf.auto_leave));
-        let lists = [
-            &conf.voters,
-            &conf.learners,
-            &conf.voters_outgoing,
-            &conf.learners_next,
-        ];
+        let lists = [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next];
         for ids in lists {
             let packed: Vec<u8> = ids.iter().flat_map(|id| id.to_le_bytes()).collect();
             push_sized(&mut self.bytes, &packed);
@@ -159,11 +154,7 @@ impl FrameBuilder {
             *to = from;
         }
         let header_sum = checksum(salt, header.get(..HEADER - 4).unwrap_or_default());
-        for (to, from) in header
-            .iter_mut()
-            .skip(HEADER - 4)
-            .zip(header_sum.to_le_bytes())
-        {
+        for (to, from) in header.iter_mut().skip(HEADER - 4).zip(header_sum.to_le_bytes()) {
             *to = from;
         }
         for (to, from) in self.bytes.iter_mut().zip(header) {
@@ -220,11 +211,7 @@ pub(super) fn parse(bytes: &[u8], salt: u32) -> Option<Frame<'_>> {
         return None;
     }
     let payload = bytes.get(HEADER..HEADER + usize::try_from(len).ok()?)?;
-    (checksum(salt, payload) == payload_sum).then_some(Frame {
-        number,
-        payload,
-        sealed,
-    })
+    (checksum(salt, payload) == payload_sum).then_some(Frame { number, payload, sealed })
 }
 
 /// One record in a frame's payload.
@@ -279,10 +266,7 @@ impl<'a> Reader<'a> {
 
     fn ids(&mut self) -> Option<Vec<u64>> {
         let packed = self.sized()?;
-        packed
-            .chunks(8)
-            .map(|id| Some(u64::from_le_bytes(id.try_into().ok()?)))
-            .collect()
+        packed.chunks(8).map(|id| Some(u64::from_le_bytes(id.try_into().ok()?))).collect()
     }
 
     fn entry(&mut self) -> Option<Entry> {
@@ -302,12 +286,7 @@ impl<'a> Reader<'a> {
 
     fn hard_state(&mut self) -> Option<HardState> {
         let (term, vote, commit) = (self.u64()?, self.u64()?, self.u64()?);
-        Some(HardState {
-            term,
-            vote,
-            commit,
-            ..HardState::default()
-        })
+        Some(HardState { term, vote, commit, ..HardState::default() })
     }
 
     fn base(&mut self) -> Option<Base> {
@@ -320,11 +299,7 @@ impl<'a> Reader<'a> {
             learners_next: self.ids()?,
             ..ConfState::default()
         };
-        Some(Base {
-            index,
-            term,
-            conf_state,
-        })
+        Some(Base { index, term, conf_state })
     }
 }
 
@@ -342,41 +317,21 @@ mod tests {
 
     fn entry(index: u64, data: &[u8]) -> Entry {
         let data = bytes::Bytes::copy_from_slice(data);
-        Entry {
-            index,
-            term: 3,
-            data,
-            ..Entry::default()
-        }
+        Entry { index, term: 3, data, ..Entry::default() }
     }
 
     fn sample(data: &[u8]) -> (FrameBuilder, Vec<Item>) {
-        let hard_state = HardState {
-            term: 3,
-            vote: 1,
-            ..HardState::default()
-        };
+        let hard_state = HardState { term: 3, vote: 1, ..HardState::default() };
         let (voters, learners_next) = (vec![1, 2], vec![9]);
-        let conf_state = ConfState {
-            voters,
-            learners_next,
-            ..ConfState::default()
-        };
-        let base = Base {
-            index: 7,
-            term: 2,
-            conf_state,
-        };
+        let conf_state = ConfState { voters, learners_next, ..ConfState::default() };
+        let base = Base { index: 7, term: 2, conf_state };
         let mut builder = FrameBuilder::default();
         builder.start();
         builder.push_hard_state(&hard_state);
         builder.push_base(&base);
         builder.push_entry(&entry(8, data));
-        let items = vec![
-            Item::HardState(hard_state),
-            Item::Base(base),
-            Item::Entry(entry(8, data)),
-        ];
+        let items =
+            vec![Item::HardState(hard_state), Item::Base(base), Item::Entry(entry(8, data))];
         (builder, items)
     }
 
@@ -389,10 +344,7 @@ mod tests {
             let frame = builder.finish(number, &codec).unwrap();
             (frame[HEADER..BODY].to_vec(), number)
         });
-        assert_eq!(
-            salts[0].0, salts[1].0,
-            "one key as long as the numbers grow"
-        );
+        assert_eq!(salts[0].0, salts[1].0, "one key as long as the numbers grow");
         salts.sort();
         assert!(salts.windows(2).all(|two| two[0] != two[1]));
     }
@@ -424,10 +376,7 @@ mod tests {
     #[test]
     fn a_damaged_payload_is_rejected_or_encodes_to_the_same_bytes() {
         let (builder, _) = sample(b"data");
-        let cases = Cases {
-            count: 1500,
-            deep_percent: 8,
-        };
+        let cases = Cases { count: 1500, deep_percent: 8 };
         cases.bytes(&builder.bytes[BODY..], |damaged| {
             let Some(items) = items(damaged) else {
                 return false;

@@ -28,13 +28,8 @@ impl Preparer {
     pub fn start(view: &LogView, changed: impl Fn() + Send + 'static) -> io::Result<Self> {
         let work = view.clone();
         let body = move || run(&work, &changed);
-        let thread = std::thread::Builder::new()
-            .name("log-prepare".into())
-            .spawn(body)?;
-        Ok(Self {
-            view: view.clone(),
-            thread,
-        })
+        let thread = std::thread::Builder::new().name("log-prepare".into()).spawn(body)?;
+        Ok(Self { view: view.clone(), thread })
     }
 
     /// Stops the thread and waits for it to exit.

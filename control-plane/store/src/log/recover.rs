@@ -33,11 +33,8 @@ pub(super) fn recover(
     dir: &Path,
     key: StorageKey,
 ) -> Result<Recovered, LogError> {
-    disk.create_dir(dir)
-        .map_err(|source| LogError::create(dir, source))?;
-    let names = disk
-        .list(dir)
-        .map_err(|source| LogError::read(dir, source))?;
+    disk.create_dir(dir).map_err(|source| LogError::create(dir, source))?;
+    let names = disk.list(dir).map_err(|source| LogError::read(dir, source))?;
     let mut sequences: Vec<u64> = names.iter().filter_map(|name| sequence_of(name)).collect();
     sequences.sort_unstable();
     let codec = format::open(disk.as_ref(), dir, &names, sequences.len(), key)?;
@@ -65,14 +62,12 @@ fn drop_useless_spares(disk: &dyn Disk, dir: &Path, found: &mut Recovered) -> Re
         spares.into_iter().partition(|spare| spare.is_spare());
     found.spares = good;
     for spare in &useless {
-        disk.remove(&spare.path)
-            .map_err(|source| LogError::create(&spare.path, source))?;
+        disk.remove(&spare.path).map_err(|source| LogError::create(&spare.path, source))?;
     }
     if useless.is_empty() {
         return Ok(());
     }
-    disk.sync_dir(dir)
-        .map_err(|source| LogError::create(dir, source))
+    disk.sync_dir(dir).map_err(|source| LogError::create(dir, source))
 }
 
 struct Scan {
@@ -157,15 +152,9 @@ impl Scan {
     ) -> Result<(), LogError> {
         let path = || segment.path.clone();
         let payload = self.codec.open(&found);
-        let payload = payload.ok_or_else(|| LogError::Changed {
-            path: path(),
-            offset,
-        })?;
+        let payload = payload.ok_or_else(|| LogError::Changed { path: path(), offset })?;
         let items = frame::items(&payload);
-        let items = items.ok_or_else(|| LogError::Version {
-            path: path(),
-            offset,
-        })?;
+        let items = items.ok_or_else(|| LogError::Version { path: path(), offset })?;
         if let Some((left, _)) = self.active.take()
             && !Arc::ptr_eq(&left, segment)
         {
@@ -185,12 +174,7 @@ impl Scan {
         if let (Some((first, _)), Some((last, term))) = (entries.first(), entries.last()) {
             let narrow = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
             let (offset, len) = (narrow(offset), narrow(len as u64));
-            let location = FrameLocation {
-                first: *first,
-                segment: segment.clone(),
-                offset,
-                len,
-            };
+            let location = FrameLocation { first: *first, segment: segment.clone(), offset, len };
             self.tail.record_location(location, *last, *term);
             self.active_last = self.active_last.max(*last);
         }
@@ -208,10 +192,7 @@ impl Scan {
         buffer: &[u8],
         offset: usize,
     ) -> Result<(), LogError> {
-        let end = self
-            .end
-            .get_or_insert_with(|| (segment.clone(), offset as u64))
-            .clone();
+        let end = self.end.get_or_insert_with(|| (segment.clone(), offset as u64)).clone();
         let rest = buffer.get(offset..).unwrap_or_default();
         for at in (0..rest.len()).step_by(SECTOR) {
             let bytes = rest.get(at..).unwrap_or_default();
@@ -221,12 +202,7 @@ impl Scan {
             let missing = self.next_number.unwrap_or(FIRST_NUMBER);
             if found.number > missing || self.next_number.is_none() {
                 let (path, offset) = (end.0.path.clone(), end.1);
-                return Err(LogError::Damaged {
-                    path,
-                    offset,
-                    missing,
-                    later: found.number,
-                });
+                return Err(LogError::Damaged { path, offset, missing, later: found.number });
             }
         }
         Ok(())

@@ -43,13 +43,7 @@ impl Segment {
         if len >= begin.len() as u64 {
             file.read_at(0, &mut begin)?;
         }
-        Ok(Self {
-            sequence,
-            path,
-            file,
-            len,
-            plain: frame::begins_plain(begin),
-        })
+        Ok(Self { sequence, path, file, len, plain: frame::begins_plain(begin) })
     }
 
     /// Whether the segment can be recycled once its entries are no longer needed.
@@ -98,17 +92,8 @@ impl Pool {
         spares: VecDeque<Arc<Segment>>,
         next_sequence: u64,
     ) -> Self {
-        let state = PoolState {
-            spares,
-            next_sequence,
-            ..PoolState::default()
-        };
-        Self {
-            disk,
-            dir: dir.to_owned(),
-            state: Mutex::new(state),
-            changed: Condvar::new(),
-        }
+        let state = PoolState { spares, next_sequence, ..PoolState::default() };
+        Self { disk, dir: dir.to_owned(), state: Mutex::new(state), changed: Condvar::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, PoolState> {
@@ -203,13 +188,7 @@ impl Pool {
         let sequence = self.next_sequence();
         let path = path(&self.dir, sequence);
         let file = self.disk.create(&path, len)?;
-        Ok(Segment {
-            sequence,
-            path,
-            file,
-            len,
-            plain: false,
-        })
+        Ok(Segment { sequence, path, file, len, plain: false })
     }
 
     fn next_sequence(&self) -> u64 {
@@ -239,9 +218,7 @@ impl Pool {
     /// Sleeps for `limit` or until the pool is closed. Returns false if it is closed.
     pub(super) fn pause(&self, limit: Duration) -> bool {
         let state = self.lock();
-        let waited = self
-            .changed
-            .wait_timeout_while(state, limit, |state| !state.closed);
+        let waited = self.changed.wait_timeout_while(state, limit, |state| !state.closed);
         !waited.unwrap_or_else(PoisonError::into_inner).0.closed
     }
 

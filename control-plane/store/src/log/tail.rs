@@ -104,11 +104,7 @@ impl Tail {
         if first > self.last {
             self.terms.clear();
         }
-        while self
-            .locations
-            .get(1)
-            .is_some_and(|next| next.first <= first)
-        {
+        while self.locations.get(1).is_some_and(|next| next.first <= first) {
             self.locations.pop_front();
         }
         while self.cache.front().is_some_and(|entry| entry.index < first) {
@@ -121,11 +117,7 @@ impl Tail {
         while self.terms.back().is_some_and(|(first, _)| *first >= index) {
             self.terms.pop_back();
         }
-        while self
-            .locations
-            .back()
-            .is_some_and(|location| location.first >= index)
-        {
+        while self.locations.back().is_some_and(|location| location.first >= index) {
             self.locations.pop_back();
         }
         while self.cache.back().is_some_and(|entry| entry.index >= index) {
@@ -159,11 +151,7 @@ impl Tail {
 
     /// Records the disk location of entries that have become durable.
     pub(super) fn record_location(&mut self, location: FrameLocation, last: u64, last_term: u64) {
-        while self
-            .locations
-            .back()
-            .is_some_and(|old| old.first >= location.first)
-        {
+        while self.locations.back().is_some_and(|old| old.first >= location.first) {
             self.locations.pop_back();
         }
         self.locations.push_back(location);
@@ -183,10 +171,7 @@ impl Tail {
     fn evict(&mut self) {
         let needless = self.durable.min(self.applied);
         while self.cache_bytes > CACHE_BYTES_MAX
-            && self
-                .cache
-                .front()
-                .is_some_and(|entry| entry.index <= needless)
+            && self.cache.front().is_some_and(|entry| entry.index <= needless)
         {
             self.evict_front();
         }
@@ -206,41 +191,28 @@ impl Tail {
         if high > self.last + 1 {
             return Err(Absent::Unavailable);
         }
-        let cached_from = self
-            .cache
-            .front()
-            .map_or(self.last + 1, |entry| entry.index);
+        let cached_from = self.cache.front().map_or(self.last + 1, |entry| entry.index);
         if low >= cached_from {
             let skip = usize::try_from(low - cached_from).unwrap_or(usize::MAX);
             let count = usize::try_from(high - low).unwrap_or(usize::MAX);
             let mut bytes = 0;
-            let run = self
-                .cache
-                .iter()
-                .skip(skip)
-                .take(count)
-                .take_while(|entry| {
-                    let first = bytes == 0;
-                    bytes += frame::entry_len(entry) as u64;
-                    first || bytes <= bytes_max
-                });
+            let run = self.cache.iter().skip(skip).take(count).take_while(|entry| {
+                let first = bytes == 0;
+                bytes += frame::entry_len(entry) as u64;
+                first || bytes <= bytes_max
+            });
             return Ok(Found::Cached(run.cloned().collect()));
         }
         let high = high.min(cached_from);
-        let start = self
-            .locations
-            .partition_point(|location| location.first <= low)
-            .saturating_sub(1);
+        let start =
+            self.locations.partition_point(|location| location.first <= low).saturating_sub(1);
         let mut bytes = 0;
         let mut found = Vec::new();
         for (at, location) in self.locations.iter().enumerate().skip(start) {
             if location.first >= high || bytes > bytes_max {
                 break;
             }
-            let end = self
-                .locations
-                .get(at + 1)
-                .map_or(self.last + 1, |next| next.first);
+            let end = self.locations.get(at + 1).map_or(self.last + 1, |next| next.first);
             found.push((location.clone(), end.min(high)));
             bytes += u64::from(location.len);
         }

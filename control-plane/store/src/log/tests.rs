@@ -14,12 +14,7 @@ const DIR: &str = "/log";
 
 fn entry(index: u64, term: u64, len: usize) -> Entry {
     let byte = u8::try_from((index + term) % 251).unwrap();
-    Entry {
-        index,
-        term,
-        data: vec![byte; len].into(),
-        ..Entry::default()
-    }
+    Entry { index, term, data: vec![byte; len].into(), ..Entry::default() }
 }
 
 fn entries(indexes: std::ops::RangeInclusive<u64>, term: u64, len: usize) -> Vec<Entry> {
@@ -27,15 +22,8 @@ fn entries(indexes: std::ops::RangeInclusive<u64>, term: u64, len: usize) -> Vec
 }
 
 fn base(index: u64, term: u64) -> Base {
-    let conf_state = ConfState {
-        voters: vec![1],
-        ..ConfState::default()
-    };
-    Base {
-        index,
-        term,
-        conf_state,
-    }
+    let conf_state = ConfState { voters: vec![1], ..ConfState::default() };
+    Base { index, term, conf_state }
 }
 
 fn open(disk: &MemoryDisk) -> Result<Log, LogError> {
@@ -50,16 +38,9 @@ fn open_with(disk: &MemoryDisk, key: u8) -> Result<Log, LogError> {
 /// Appends entries to the in-memory view and to disk, as the Raft thread and the writer thread do.
 fn append(log: &mut Log, entries: Vec<Entry>) -> Result<(), LogError> {
     let term = entries.last().unwrap().term;
-    let hard_state = HardState {
-        term,
-        vote: 1,
-        ..HardState::default()
-    };
+    let hard_state = HardState { term, vote: 1, ..HardState::default() };
     log.view().append(&entries);
-    log.append(&mut Batch {
-        hard_state: Some(hard_state),
-        entries,
-    })
+    log.append(&mut Batch { hard_state: Some(hard_state), entries })
 }
 
 /// Reads all log entries as Raft would, from disk if they are not cached.
@@ -68,19 +49,12 @@ fn all(log: &Log) -> Vec<Entry> {
     let (mut low, end) = (view.first_index().unwrap(), view.last() + 1);
     let mut all = Vec::new();
     while low < end {
-        let some = view
-            .entries(low, end, 5000, GetEntriesContext::empty(false))
-            .unwrap();
+        let some = view.entries(low, end, 5000, GetEntriesContext::empty(false)).unwrap();
         low += some.len() as u64;
         all.extend(some);
     }
     for entry in &all {
-        assert_eq!(
-            view.term(entry.index).unwrap(),
-            entry.term,
-            "term of {}",
-            entry.index
-        );
+        assert_eq!(view.term(entry.index).unwrap(), entry.term, "term of {}", entry.index);
     }
     all
 }
@@ -121,18 +95,9 @@ fn entries_of_a_newer_term_replace_those_from_their_index_on() {
 
 #[test]
 fn a_batch_merges_what_came_later_over_what_it_holds() {
-    let mut batch = Batch {
-        hard_state: None,
-        entries: entries(1..=5, 1, 1),
-    };
-    batch.merge(Batch {
-        hard_state: None,
-        entries: entries(4..=4, 2, 1),
-    });
-    assert_eq!(
-        batch.entries,
-        [entries(1..=3, 1, 1), entries(4..=4, 2, 1)].concat()
-    );
+    let mut batch = Batch { hard_state: None, entries: entries(1..=5, 1, 1) };
+    batch.merge(Batch { hard_state: None, entries: entries(4..=4, 2, 1) });
+    assert_eq!(batch.entries, [entries(1..=3, 1, 1), entries(4..=4, 2, 1)].concat());
 }
 
 #[test]
@@ -147,17 +112,11 @@ fn compaction_recycles_segments_and_the_log_goes_on_for_ever() {
             log.rebase(base(first - 3, 1)).unwrap();
             prepare_all(&log);
             let last = log.view().last();
-            assert!(
-                all(&log) == entries(first - 2..=last, 1, 900_000),
-                "round {round}"
-            );
+            assert!(all(&log) == entries(first - 2..=last, 1, 900_000), "round {round}");
             log = open(&disk).unwrap();
             assert_eq!(log.view().base(), base(first - 3, 1));
             let found = all(&log);
-            assert!(
-                found == entries(first - 2..=last, 1, 900_000),
-                "reopened in {round}"
-            );
+            assert!(found == entries(first - 2..=last, 1, 900_000), "reopened in {round}");
         }
     }
     let files = disk.list(Path::new(DIR)).unwrap().len();
@@ -191,18 +150,7 @@ fn damage_in_the_middle_is_refused_with_a_remedy() {
     // sectors.
     disk.damage(&segment, 512 * 3 + 60).unwrap();
     let err = open(&disk).unwrap_err();
-    assert!(
-        matches!(
-            err,
-            LogError::Damaged {
-                offset: 1536,
-                missing: 4,
-                later: 5,
-                ..
-            }
-        ),
-        "{err:?}"
-    );
+    assert!(matches!(err, LogError::Damaged { offset: 1536, missing: 4, later: 5, .. }), "{err:?}");
     let text = err.to_string();
     assert!(text.contains("Acknowledged writes may be lost"), "{text}");
     assert!(text.contains("skiff cluster recover"), "{text}");
@@ -221,13 +169,9 @@ fn a_damaged_log_is_refused_or_is_a_prefix_of_the_original() {
     let mut frames = vec![0; usize::try_from(log.offset).unwrap() - SECTOR];
     file.read_at(SECTOR as u64, &mut frames).unwrap();
     drop(log);
-    let cases = Cases {
-        count: 80,
-        deep_percent: 25,
-    };
+    let cases = Cases { count: 80, deep_percent: 25 };
     cases.blocks(&frames, SECTOR, |damaged| {
-        file.write_at(SECTOR as u64, &vec![0; 128 * SECTOR])
-            .unwrap();
+        file.write_at(SECTOR as u64, &vec![0; 128 * SECTOR]).unwrap();
         file.write_at(SECTOR as u64, damaged).unwrap();
         match open(&disk) {
             Ok(log) => {
@@ -254,10 +198,7 @@ fn damage_in_an_earlier_segment_is_refused() {
     append(&mut log, entries(1..=1, 1, 400_000)).unwrap();
     let segment = log.active.path.clone();
     append(&mut log, entries(2..=2, 1, 900_000)).unwrap();
-    assert_ne!(
-        log.active.path, segment,
-        "the second entry went to the next segment"
-    );
+    assert_ne!(log.active.path, segment, "the second entry went to the next segment");
     drop(log);
     disk.damage(&segment, 700).unwrap();
     assert!(matches!(open(&disk).unwrap_err(), LogError::Damaged { .. }));
@@ -280,11 +221,7 @@ fn a_new_segment_begins_with_the_base_that_is_durable() {
     // Raft has installed a snapshot, but the new log base is still queued behind older entries and not yet on disk.
     log.view().rebase(base(100, 2));
     let left = log.active.path.clone();
-    log.append(&mut Batch {
-        hard_state: None,
-        entries: entries(4..=5, 1, 900_000),
-    })
-    .unwrap();
+    log.append(&mut Batch { hard_state: None, entries: entries(4..=5, 1, 900_000) }).unwrap();
     assert_ne!(log.active.path, left);
     disk.crash();
     let log = open(&disk).unwrap();
@@ -327,11 +264,7 @@ fn a_full_disk_refuses_appends_and_recovers() {
 
     disk.set_capacity_bytes(u64::MAX);
     prepare_all(&log);
-    log.append(&mut Batch {
-        hard_state: None,
-        entries: entries(4..=4, 1, 300_000),
-    })
-    .unwrap();
+    log.append(&mut Batch { hard_state: None, entries: entries(4..=4, 1, 300_000) }).unwrap();
     drop(log);
     assert!(all(&open(&disk).unwrap()) == entries(1..=4, 1, 300_000));
 }
@@ -343,19 +276,13 @@ fn a_batch_larger_than_all_spares_goes_on_where_it_found_no_space() {
     prepare_all(&log);
     let expected = entries(1..=40, 1, 1 << 20);
     log.view().append(&expected);
-    let mut batch = Batch {
-        hard_state: None,
-        entries: expected.clone(),
-    };
+    let mut batch = Batch { hard_state: None, entries: expected.clone() };
     let mut prepared = 0;
     while let Err(err) = log.append(&mut batch) {
         assert!(matches!(err, LogError::NoSpace), "{err}");
         prepare(&log).unwrap();
         prepared += 1;
-        assert!(
-            prepared <= 6,
-            "a spare takes seven of these: two were ready, four are missing"
-        );
+        assert!(prepared <= 6, "a spare takes seven of these: two were ready, four are missing");
     }
     assert!(batch.is_empty());
     drop(log);
@@ -372,11 +299,7 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let append = (
-        0..3_u64,
-        1..4_u64,
-        prop_oneof![4 => 0..3000_usize, 1 => 100_000..800_000_usize],
-    );
+    let append = (0..3_u64, 1..4_u64, prop_oneof![4 => 0..3000_usize, 1 => 100_000..800_000_usize]);
     let append = append.prop_map(|(back, count, len)| Step::Append { back, count, len });
     let step = prop_oneof![
         6 => append,
@@ -402,19 +325,10 @@ impl Model {
     fn allows(&self, base: u64, found: &[Entry]) -> bool {
         let base_fits = base == self.base || Some(base) == self.base_open;
         let kept = |entries: &[Entry]| -> Vec<Entry> {
-            entries
-                .iter()
-                .filter(|entry| entry.index > base)
-                .cloned()
-                .collect()
+            entries.iter().filter(|entry| entry.index > base).cloned().collect()
         };
         let from = self.open.first().map_or(u64::MAX, |first| first.index);
-        let before: Vec<_> = self
-            .entries
-            .iter()
-            .filter(|e| e.index < from)
-            .cloned()
-            .collect();
+        let before: Vec<_> = self.entries.iter().filter(|e| e.index < from).cloned().collect();
         let torn = |count| kept(&[before.clone(), self.open[..count].to_vec()].concat());
         let torn_fits = (1..=self.open.len()).any(|count| torn(count) == found);
         base_fits && (kept(&self.entries) == found || torn_fits)
@@ -437,10 +351,7 @@ impl Model {
                 let first = last.saturating_sub(*back).max(self.base) + 1;
                 self.open = entries(first..=first + count - 1, self.term, *len);
                 log.view().append(&self.open);
-                let mut batch = Batch {
-                    hard_state: None,
-                    entries: self.open.clone(),
-                };
+                let mut batch = Batch { hard_state: None, entries: self.open.clone() };
                 while let Err(err) = log.append(&mut batch) {
                     let LogError::NoSpace = err else {
                         return Err(err);
@@ -499,7 +410,5 @@ proptest! {
 
 fn prepare(log: &Log) -> Result<(), LogError> {
     let prepared = log.view().pool().prepare();
-    prepared
-        .map(|_| ())
-        .map_err(|source| LogError::create(Path::new(DIR), source))
+    prepared.map(|_| ()).map_err(|source| LogError::create(Path::new(DIR), source))
 }

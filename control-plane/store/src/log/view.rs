@@ -87,10 +87,7 @@ impl LogView {
     #[must_use]
     pub fn space(&self) -> LogSpace {
         let bytes = self.shared.active_space.load(Ordering::Acquire) + self.pool().spare_bytes();
-        LogSpace {
-            bytes,
-            no_space: self.pool().no_space(),
-        }
+        LogSpace { bytes, no_space: self.pool().no_space() }
     }
 
     /// Whether the disk is full and the next append may have to wait.
@@ -144,10 +141,7 @@ impl LogView {
 
     /// Reads a prefix of the entries `low..high`: about `bytes_max` bytes of them, but at least one entry.
     fn read(&self, low: u64, high: u64, bytes_max: u64) -> Result<Vec<Entry>, StorageError> {
-        let found = self
-            .tail()
-            .find(low, high, bytes_max)
-            .map_err(storage_error)?;
+        let found = self.tail().find(low, high, bytes_max).map_err(storage_error)?;
         let locations = match found {
             Found::Cached(entries) => return Ok(entries),
             Found::OnDisk(locations) => locations,

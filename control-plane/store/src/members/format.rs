@@ -23,10 +23,7 @@ pub struct Formats {
 /// The range that this version supports.
 impl Default for Formats {
     fn default() -> Self {
-        Self {
-            oldest: FORMAT_OLDEST,
-            newest: FORMAT,
-        }
+        Self { oldest: FORMAT_OLDEST, newest: FORMAT }
     }
 }
 
@@ -35,9 +32,7 @@ impl Default for Formats {
 #[must_use]
 pub fn write_format(members: &Members) -> u16 {
     // An earlier format is only a stored entry, which its server replaces when it starts.
-    let newest = members
-        .values()
-        .map(|member| member.format.max(FORMAT_OLDEST));
+    let newest = members.values().map(|member| member.format.max(FORMAT_OLDEST));
     newest.min().unwrap_or(FORMAT)
 }
 
@@ -76,12 +71,8 @@ mod tests {
     fn cluster(formats: &[u16]) -> Members {
         let ids = 1_u64..;
         let members = ids.zip(formats).map(|(id, format)| {
-            let member = Member {
-                id,
-                name: format!("s{id}"),
-                address: format!("s{id}:1"),
-                format: *format,
-            };
+            let member =
+                Member { id, name: format!("s{id}"), address: format!("s{id}:1"), format: *format };
             (id, member)
         });
         members.collect()
@@ -104,35 +95,15 @@ mod tests {
 
     /// Columns: case name, formats of the current servers, (oldest, newest) format of the joining server, expected
     /// error text.
-    type Case = (
-        &'static str,
-        &'static [u16],
-        (u16, u16),
-        Option<&'static str>,
-    );
+    type Case = (&'static str, &'static [u16], (u16, u16), Option<&'static str>);
 
     #[test]
     fn a_server_joins_if_it_understands_what_is_written() {
         let cases: [Case; 6] = [
             ("the same version", &[12, 12], (12, 12), None),
-            (
-                "a newer one that still writes the old",
-                &[12, 12],
-                (12, 13),
-                None,
-            ),
-            (
-                "an old one while an old one is in",
-                &[13, 12],
-                (12, 12),
-                None,
-            ),
-            (
-                "an old one among new ones",
-                &[13, 13],
-                (12, 12),
-                Some("upgrade it"),
-            ),
+            ("a newer one that still writes the old", &[12, 12], (12, 13), None),
+            ("an old one while an old one is in", &[13, 12], (12, 12), None),
+            ("an old one among new ones", &[13, 13], (12, 12), Some("upgrade it")),
             (
                 "a new one that forgot the old",
                 &[12],

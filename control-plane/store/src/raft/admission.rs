@@ -34,10 +34,7 @@ impl Admission {
     pub(crate) fn admit(&self, bytes: usize) -> Option<Permit> {
         let commands = self.used.commands.fetch_add(1, Ordering::Relaxed);
         let before = self.used.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let permit = Permit {
-            used: self.used.clone(),
-            bytes,
-        };
+        let permit = Permit { used: self.used.clone(), bytes };
         (commands < COMMANDS_MAX && before.saturating_add(bytes) <= BYTES_MAX).then_some(permit)
     }
 }

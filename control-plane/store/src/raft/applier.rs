@@ -47,11 +47,7 @@ pub(crate) struct Applier {
     pub(crate) journal: crate::journal::Journal,
 }
 
-type PendingReply = (
-    oneshot::Sender<Result<Vec<Outcome>, ProposeError>>,
-    Vec<Outcome>,
-    Permit,
-);
+type PendingReply = (oneshot::Sender<Result<Vec<Outcome>, ProposeError>>, Vec<Outcome>, Permit);
 
 impl Applier {
     /// Starts the thread. It exits once the channel of committed entries is closed and drained.
@@ -115,8 +111,7 @@ impl Applier {
         if !changes.is_empty() {
             (self.on_applied)(&self.at.state, StateUpdate::Changes(&changes));
         }
-        self.shared
-            .set_applied(self.at.mark.index, self.at.mark.term);
+        self.shared.set_applied(self.at.mark.index, self.at.mark.term);
         for (reply, outcomes, permit) in replies {
             drop(permit);
             // The proposer may no longer be waiting.
@@ -146,16 +141,12 @@ impl Applier {
 
     /// Replaces the applied state with a snapshot, which is already durable.
     fn restore(&mut self, snapshot: StateAt) {
-        tracing::info!(
-            index = snapshot.mark.index,
-            "restored the state from a snapshot"
-        );
+        tracing::info!(index = snapshot.mark.index, "restored the state from a snapshot");
         self.at = snapshot;
         self.bytes = 0;
         self.shared.publish(self.at.clone());
         (self.on_applied)(&self.at.state, StateUpdate::Restored);
-        self.shared
-            .set_applied(self.at.mark.index, self.at.mark.term);
+        self.shared.set_applied(self.at.mark.index, self.at.mark.term);
         self.inbox.nudge();
     }
 
@@ -198,8 +189,7 @@ impl Applier {
             let (command, author) =
                 Command::decode_with_author(command).map_err(|err| unreadable(&err.to_string()))?;
             let applied = self.at.state.apply(&command);
-            self.journal
-                .record(command.at, author.as_ref(), &applied.changes);
+            self.journal.record(command.at, author.as_ref(), &applied.changes);
             changes.extend(applied.changes);
         }
         Ok(())
@@ -208,8 +198,7 @@ impl Applier {
     /// Bytes of entries to apply between two checkpoints.
     fn checkpoint_interval(&self) -> u64 {
         let size = self.checkpoint_status.bytes();
-        size.saturating_mul(BYTES_PER_BYTE)
-            .max(self.checkpoint_bytes)
+        size.saturating_mul(BYTES_PER_BYTE).max(self.checkpoint_bytes)
     }
 
     fn try_again_soon(&mut self) {

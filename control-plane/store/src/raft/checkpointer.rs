@@ -63,10 +63,7 @@ impl CheckpointStatus {
     /// The initial status, assuming a checkpoint of about the size of `state`.
     pub(crate) fn of(state: &State) -> Self {
         let bytes = state.objects().map(|object| object.body().len() as u64);
-        Self {
-            bytes: AtomicU64::new(bytes.sum()),
-            failed: false.into(),
-        }
+        Self { bytes: AtomicU64::new(bytes.sum()), failed: false.into() }
     }
 
     /// Total size of the objects in the newest checkpoint.
@@ -94,14 +91,12 @@ impl Checkpointer {
     /// # Errors
     /// The thread could not be spawned.
     pub(crate) fn start(mut self) -> io::Result<JoinHandle<()>> {
-        std::thread::Builder::new()
-            .name("checkpoint".into())
-            .spawn(move || {
-                lower_priority();
-                while let Ok(task) = self.tasks.recv() {
-                    self.work(task);
-                }
-            })
+        std::thread::Builder::new().name("checkpoint".into()).spawn(move || {
+            lower_priority();
+            while let Ok(task) = self.tasks.recv() {
+                self.work(task);
+            }
+        })
     }
 
     /// Runs one queued task, if any. Returns whether there was one.
@@ -151,10 +146,7 @@ impl Checkpointer {
             tracing::warn!(%err, "cannot encrypt the data that an older version wrote");
             return;
         }
-        tracing::info!(
-            index = mark.index,
-            "encrypted the data that an older version wrote"
-        );
+        tracing::info!(index = mark.index, "encrypted the data that an older version wrote");
         self.newest = Some(mark.clone());
         // The writer may have exited during shutdown.
         drop(self.writer.send(Job::Truncate(Base::at(mark))));
@@ -179,15 +171,12 @@ impl Checkpointer {
 
     fn write(&mut self, state: &StateAt) -> Result<(), CheckpointError> {
         let bytes = state.bytes();
-        self.checkpoints
-            .write(&state.mark, bytes, &mut state.records())?;
+        self.checkpoints.write(&state.mark, bytes, &mut state.records())?;
         self.status.bytes.store(bytes, Ordering::Relaxed);
         Ok(())
     }
 
     fn is_newer(&self, mark: &Mark) -> bool {
-        self.newest
-            .as_ref()
-            .is_none_or(|newest| newest.index < mark.index)
+        self.newest.as_ref().is_none_or(|newest| newest.index < mark.index)
     }
 }

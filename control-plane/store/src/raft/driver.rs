@@ -144,9 +144,7 @@ impl Running {
         let leaderless_for = now.saturating_duration_since(self.led_at);
         // A member applies only what it has written. No server is ahead of the leader, though.
         let falls_behind = self.disk.is_stuck(now) && self.driver.node.leads().is_none();
-        self.driver
-            .shared
-            .set_cut_off(leaderless_for >= CUT_OFF || falls_behind);
+        self.driver.shared.set_cut_off(leaderless_for >= CUT_OFF || falls_behind);
     }
 
     fn wants_proposals(&self) -> bool {

@@ -175,11 +175,7 @@ impl Node {
         match report {
             Report::Unreachable(member) => self.raw.report_unreachable(member),
             Report::Snapshot { member, arrived } => {
-                let status = if arrived {
-                    SnapshotStatus::Finish
-                } else {
-                    SnapshotStatus::Failure
-                };
+                let status = if arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
                 self.raw.report_snapshot(member, status);
             }
         }
@@ -204,11 +200,7 @@ impl Node {
 
     /// Records that write `number` and all earlier ones are durable.
     pub(super) fn durable(&mut self, number: u64) {
-        while self
-            .writes
-            .front()
-            .is_some_and(|(first, _)| *first <= number)
-        {
+        while self.writes.front().is_some_and(|(first, _)| *first <= number) {
             self.writes.pop_front();
         }
         if self.voting.is_some_and(|voting| voting <= number) {
@@ -297,12 +289,7 @@ impl Node {
         self.proposed_bytes += len;
         let raft = &self.raw.raft;
         let (index, term) = (raft.raft_log.last_index(), raft.term);
-        self.pending.push_back(Pending {
-            index,
-            term,
-            proposals,
-            deposed_ticks: 0,
-        });
+        self.pending.push_back(Pending { index, term, proposals, deposed_ticks: 0 });
     }
 
     /// The error to return if Raft drops a proposal now.
@@ -330,14 +317,12 @@ impl Node {
             return;
         }
         let others = raft.prs().iter().filter(|(id, _)| **id != raft.id);
-        status
-            .followers
-            .extend(others.map(|(id, progress)| FollowerStatus {
-                member: *id,
-                matched: progress.matched,
-                active: self.is_active(*id, progress),
-                in_snapshot: progress.state == raft::ProgressState::Snapshot,
-            }));
+        status.followers.extend(others.map(|(id, progress)| FollowerStatus {
+            member: *id,
+            matched: progress.matched,
+            active: self.is_active(*id, progress),
+            in_snapshot: progress.state == raft::ProgressState::Snapshot,
+        }));
         status.followers.sort_unstable_by_key(|one| one.member);
     }
 

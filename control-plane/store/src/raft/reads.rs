@@ -40,12 +40,7 @@ struct Round {
 impl Reads {
     /// Creates the read queue of `member`. `incarnation` must differ after each restart.
     pub(super) const fn new(member: u64, incarnation: u64) -> Self {
-        Self {
-            origin: [member, incarnation],
-            last_context: 0,
-            in_flight: None,
-            next: Vec::new(),
-        }
+        Self { origin: [member, incarnation], last_context: 0, in_flight: None, next: Vec::new() }
     }
 
     /// Queues requests for the next round. The store limits their number.
@@ -68,11 +63,7 @@ impl Reads {
             None if self.next.is_empty() => return None,
             None => {
                 let requests = std::mem::take(&mut self.next);
-                self.in_flight.insert(Round {
-                    contexts: Vec::new(),
-                    sent_at: now,
-                    requests,
-                })
+                self.in_flight.insert(Round { contexts: Vec::new(), sent_at: now, requests })
             }
         };
         if round.requests.is_empty() {
@@ -91,9 +82,8 @@ impl Reads {
     /// Completes the current round if one of Raft's read `states` matches it.
     pub(super) fn complete(&mut self, states: Vec<ReadState>) {
         for state in states {
-            let completed = self
-                .in_flight
-                .take_if(|round| round.contexts.contains(&state.request_ctx));
+            let completed =
+                self.in_flight.take_if(|round| round.contexts.contains(&state.request_ctx));
             for (request, _) in completed.into_iter().flat_map(|round| round.requests) {
                 // The reader may no longer be waiting.
                 let _gone = request.send(state.index);
@@ -107,10 +97,7 @@ mod tests {
     use super::*;
 
     fn complete(context: Vec<u8>, index: u64) -> Vec<ReadState> {
-        vec![ReadState {
-            index,
-            request_ctx: context,
-        }]
+        vec![ReadState { index, request_ctx: context }]
     }
 
     #[test]

@@ -114,8 +114,7 @@ impl Shared {
     }
 
     pub(super) fn set_cut_off(&self, cut_off: bool) {
-        self.cut_off
-            .send_if_modified(|known| std::mem::replace(known, cut_off) != cut_off);
+        self.cut_off.send_if_modified(|known| std::mem::replace(known, cut_off) != cut_off);
     }
 
     pub(crate) fn is_leading(&self) -> bool {
@@ -176,9 +175,7 @@ impl Shared {
     /// Waits until this member is a ready leader. Returns false if that does not happen within `limit`.
     pub(crate) fn wait_until_leading(&self, limit: Duration) -> bool {
         let undecided = |elected: &mut Elected| !elected.ready && !elected.ended;
-        let waited = self
-            .decided
-            .wait_timeout_while(self.elected(), limit, undecided);
+        let waited = self.decided.wait_timeout_while(self.elected(), limit, undecided);
         waited.unwrap_or_else(PoisonError::into_inner).0.ready
     }
 
@@ -188,8 +185,7 @@ impl Shared {
 
     fn lead(&self, elected: &mut Elected, leads: bool) {
         elected.ready = leads;
-        self.leading
-            .send_if_modified(|leading| std::mem::replace(leading, leads) != leads);
+        self.leading.send_if_modified(|leading| std::mem::replace(leading, leads) != leads);
         self.decided.notify_all();
     }
 }

@@ -23,11 +23,9 @@ pub(crate) fn spawn_vital(
     body: impl FnOnce() + Send + 'static,
 ) -> io::Result<JoinHandle<()>> {
     let fatal = fatal.clone();
-    std::thread::Builder::new()
-        .name(name.into())
-        .spawn(move || {
-            if catch_unwind(AssertUnwindSafe(body)).is_err() {
-                fatal(&format!("the store's {name} thread panicked"));
-            }
-        })
+    std::thread::Builder::new().name(name.into()).spawn(move || {
+        if catch_unwind(AssertUnwindSafe(body)).is_err() {
+            fatal(&format!("the store's {name} thread panicked"));
+        }
+    })
 }

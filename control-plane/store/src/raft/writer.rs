@@ -174,17 +174,14 @@ impl Writer {
                 false
             }
         });
-        truncations
-            .into_iter()
-            .try_for_each(|base| self.truncate(base))
+        truncations.into_iter().try_for_each(|base| self.truncate(base))
     }
 
     /// Writes a group and removes the durable parts from it, so that a retry writes only the rest. A group may be
     /// larger than all preallocated segments together.
     fn write(&mut self, group: &mut Group) -> Result<(), LogError> {
         if let Some(base) = &group.base {
-            self.log
-                .replace(base.clone(), group.batch.hard_state.as_ref())?;
+            self.log.replace(base.clone(), group.batch.hard_state.as_ref())?;
             group.base = None;
         }
         self.log.append(&mut group.batch)

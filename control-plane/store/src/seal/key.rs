@@ -98,12 +98,7 @@ impl StorageKey {
     #[must_use]
     pub fn new(secret: &[u8; SECRET_BYTES], file: &Path) -> Self {
         let secret = Secret::new(secret);
-        Self {
-            id: secret.id(),
-            secret,
-            file: file.into(),
-            salts: Salts::System,
-        }
+        Self { id: secret.id(), secret, file: file.into(), salts: Salts::System }
     }
 
     /// A key for simulations and tests: the same seed gives the same key and the same salts.
@@ -166,10 +161,7 @@ impl StorageKey {
         if id == self.id {
             return Ok(());
         }
-        Err(WrongKey {
-            file: self.file.to_path_buf(),
-            sealed: sealed.to_owned(),
-        })
+        Err(WrongKey { file: self.file.to_path_buf(), sealed: sealed.to_owned() })
     }
 
     /// Generates a new salt and derives its key.

@@ -11,25 +11,14 @@ fn sample(count: usize, len: usize) -> StateAt {
             "data": {"k": "x".repeat(len)}});
         Write::create(Object::from_value(value).unwrap())
     });
-    state.apply(&Command {
-        term: 1,
-        at: skiff_api::Millis(0),
-        writes: writes.collect(),
-    });
-    let mark = Mark {
-        index: 7,
-        term: 2,
-        revision: state.revision().0,
-        ..Mark::default()
-    };
+    state.apply(&Command { term: 1, at: skiff_api::Millis(0), writes: writes.collect() });
+    let mark = Mark { index: 7, term: 2, revision: state.revision().0, ..Mark::default() };
     StateAt { mark, state }
 }
 
 fn bodies(at: &StateAt) -> Vec<(u64, Vec<u8>)> {
     let objects = at.state.objects();
-    objects
-        .map(|object| (object.revision().0, object.body().to_vec()))
-        .collect()
+    objects.map(|object| (object.revision().0, object.body().to_vec())).collect()
 }
 
 #[test]
@@ -85,9 +74,7 @@ fn a_missing_frame_or_a_flipped_bit_is_noticed() {
         bytes[at] ^= 0x10;
         let mut assembly = Assembly::default();
         assembly.push(&frames[0]).unwrap();
-        let pushed = assembly
-            .push(&bytes)
-            .and_then(|()| assembly.push(&frames[2]));
+        let pushed = assembly.push(&bytes).and_then(|()| assembly.push(&frames[2]));
         assert!(pushed.is_err(), "byte {at}");
     }
 }

@@ -49,11 +49,7 @@ impl Store {
         let stopped = || "the server is stopping".to_owned();
         let tasks = self.inner.threads().tasks.clone().ok_or_else(stopped)?;
         let (reply, stored) = oneshot::channel();
-        let install = CheckpointTask::Install(Install {
-            message,
-            snapshot,
-            reply,
-        });
+        let install = CheckpointTask::Install(Install { message, snapshot, reply });
         // Sending may block for seconds: the queue is short and a checkpoint may be in progress.
         let sent = tokio::task::spawn_blocking(move || tasks.send(install).is_ok());
         if !sent.await.unwrap_or(false) {
@@ -70,9 +66,7 @@ impl Store {
     /// Reports whether a snapshot transfer to a member succeeded. Must be called for every snapshot, or Raft never
     /// replicates to that member again.
     pub fn report_snapshot(&self, member: u64, arrived: bool) {
-        self.inner
-            .inbox
-            .report(Report::Snapshot { member, arrived });
+        self.inner.inbox.report(Report::Snapshot { member, arrived });
     }
 
     /// Changes the membership and returns when the change has taken effect.

@@ -160,10 +160,7 @@ impl Member {
             return Err(ProposeError::NotLeader { leader });
         }
         let left = propose(&self.shared, &self.inbox, writes, at, None, None)?;
-        Ok(WriteTicket {
-            left: left.into(),
-            outcomes: Vec::new(),
-        })
+        Ok(WriteTicket { left: left.into(), outcomes: Vec::new() })
     }
 
     /// Requests the index that must be applied before a linearizable read can be served.
@@ -193,11 +190,7 @@ impl Member {
         snapshot: StateAt,
     ) -> Option<Ticket<Result<(), String>>> {
         let (reply, stored) = oneshot::channel();
-        let install = Install {
-            message,
-            snapshot,
-            reply,
-        };
+        let install = Install { message, snapshot, reply };
         let sent = self.tasks.try_send(CheckpointTask::Install(install));
         sent.is_ok().then_some(Ticket(stored))
     }

@@ -75,14 +75,7 @@ pub fn read(config: &mut StoreConfig) -> Result<Stopped, OpenError> {
     let plain_until = log.plain_until().or(plain.then(|| log.view().last()));
     let mark = newest.clone();
     let mark = mark.unwrap_or_else(|| beginning(&log.view().base()));
-    Ok(Stopped {
-        log,
-        at: StateAt { mark, state },
-        newest,
-        plain_until,
-        alone,
-        lock,
-    })
+    Ok(Stopped { log, at: StateAt { mark, state }, newest, plain_until, alone, lock })
 }
 
 fn lock(config: &StoreConfig) -> Result<Box<dyn Send + Sync>, OpenError> {
@@ -122,21 +115,14 @@ fn restore(checkpoint: Option<Checkpoint>) -> Result<(State, Option<Mark>), Open
 fn open_log(config: &StoreConfig, mark: Option<&Mark>) -> Result<Log, OpenError> {
     let mut conf_state = ConfState::default();
     conf_state.voters.clone_from(&config.founders);
-    let fresh = Base {
-        conf_state,
-        ..Base::default()
-    };
+    let fresh = Base { conf_state, ..Base::default() };
     let dir = log::dir_below(&config.dir);
     let log = Log::open(config.disk.clone(), &dir, &fresh, config.key.clone());
     let mut log = log.map_err(OpenError::Log)?;
     let view = log.view();
     let (base, last) = (view.base().index, view.last());
     let Some(mark) = mark else {
-        return if base == 0 {
-            Ok(log)
-        } else {
-            Err(OpenError::CheckpointMissing { base })
-        };
+        return if base == 0 { Ok(log) } else { Err(OpenError::CheckpointMissing { base }) };
     };
     if last == 0 && view.hard_state().term == 0 {
         return Err(OpenError::LogMissing { index: mark.index });
@@ -159,8 +145,7 @@ fn open_log(config: &StoreConfig, mark: Option<&Mark>) -> Result<Log, OpenError>
             (hard_state.term, hard_state.vote) = (mark.term, 0);
         }
         hard_state.commit = mark.index;
-        log.replace(Base::at(mark), Some(&hard_state))
-            .map_err(OpenError::Log)?;
+        log.replace(Base::at(mark), Some(&hard_state)).map_err(OpenError::Log)?;
     }
     Ok(log)
 }
@@ -189,10 +174,7 @@ fn changes_members(view: &LogView, mut from: u64) -> raft::Result<bool> {
         let Some(last) = entries.last() else {
             break;
         };
-        if entries
-            .iter()
-            .any(|entry| entry.entry_type != EntryType::EntryNormal)
-        {
+        if entries.iter().any(|entry| entry.entry_type != EntryType::EntryNormal) {
             return Ok(true);
         }
         from = last.index + 1;
@@ -316,10 +298,5 @@ pub(crate) fn connect(
 /// The log position of the initial state when there is no checkpoint.
 fn beginning(base: &Base) -> Mark {
     let (index, term, conf_state) = (base.index, base.term, base.conf_state.clone());
-    Mark {
-        index,
-        term,
-        conf_state,
-        revision: 0,
-    }
+    Mark { index, term, conf_state, revision: 0 }
 }

@@ -43,10 +43,7 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        Self {
-            disk: MemoryDisk::new(seed),
-            checkpoints: MemoryCheckpoints::default(),
-        }
+        Self { disk: MemoryDisk::new(seed), checkpoints: MemoryCheckpoints::default() }
     }
 
     fn config(&self) -> StoreConfig {
@@ -67,48 +64,30 @@ impl World {
 fn run<T>(work: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = { runtime }.worker_threads(2).enable_all().build().unwrap();
-    runtime.block_on(async {
-        tokio::time::timeout(Duration::from_secs(60), work)
-            .await
-            .unwrap()
-    })
+    runtime.block_on(async { tokio::time::timeout(Duration::from_secs(60), work).await.unwrap() })
 }
 
 #[test]
 fn a_restart_finds_everything_on_a_real_disk() {
     run(async {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(
-            StoreConfig::new(dir.path(), 7, StorageKey::simulated(1)),
-            ignore(),
-        )
-        .unwrap();
+        let store =
+            Store::open(StoreConfig::new(dir.path(), 7, StorageKey::simulated(1)), ignore())
+                .unwrap();
         assert!(store.is_leader());
         let outcomes = store.propose(create("a", 10)).await.unwrap();
-        let [Outcome::Done(object)] = &outcomes[..] else {
-            panic!("{outcomes:?}")
-        };
+        let [Outcome::Done(object)] = &outcomes[..] else { panic!("{outcomes:?}") };
         let conflict = store.propose(create("a", 10)).await.unwrap();
-        assert!(matches!(
-            conflict[..],
-            [Outcome::Conflict { found: Some(_) }]
-        ));
-        let again = Store::open(
-            StoreConfig::new(dir.path(), 7, StorageKey::simulated(1)),
-            ignore(),
-        );
+        assert!(matches!(conflict[..], [Outcome::Conflict { found: Some(_) }]));
+        let again =
+            Store::open(StoreConfig::new(dir.path(), 7, StorageKey::simulated(1)), ignore());
         assert!(matches!(again.err(), Some(OpenError::InUse { .. })));
         store.shutdown().await;
-        assert_eq!(
-            store.propose(create("b", 1)).await,
-            Err(ProposeError::Stopped)
-        );
+        assert_eq!(store.propose(create("b", 1)).await, Err(ProposeError::Stopped));
 
-        let store = Store::open(
-            StoreConfig::new(dir.path(), 7, StorageKey::simulated(1)),
-            ignore(),
-        )
-        .unwrap();
+        let store =
+            Store::open(StoreConfig::new(dir.path(), 7, StorageKey::simulated(1)), ignore())
+                .unwrap();
         let state = store.read().await.unwrap();
         assert_eq!(state.get(&key("a")).unwrap().revision(), object.revision());
         assert_eq!(state.revision(), object.revision());
@@ -125,11 +104,7 @@ fn watchers_are_notified_before_proposers_and_after_the_state_changed() {
             let StateUpdate::Changes(changes) = news else {
                 return;
             };
-            assert!(
-                changes
-                    .iter()
-                    .all(|change| change.revision <= state.revision())
-            );
+            assert!(changes.iter().all(|change| change.revision <= state.revision()));
             told.fetch_add(changes.len(), Ordering::SeqCst);
         });
         let store = Store::open(World::new(1).config(), on_applied).unwrap();
@@ -161,10 +136,7 @@ fn a_large_batch_goes_in_parts_and_comes_back_whole() {
         let outcomes = store.propose((0..17).map(write).collect()).await.unwrap();
         assert_eq!(outcomes.len(), 17);
         let huge = store.propose(create("huge", 6 << 20)).await;
-        assert!(
-            matches!(huge, Err(ProposeError::TooLarge { .. })),
-            "{huge:?}"
-        );
+        assert!(matches!(huge, Err(ProposeError::TooLarge { .. })), "{huge:?}");
     });
 }
 
@@ -184,11 +156,7 @@ fn a_stuck_disk_holds_writes_back_and_neither_reads_nor_leadership() {
         // Wait longer than the election timeout. If the stalled disk blocked Raft's ticks, the leader would step down.
         let mut leads = store.leadership();
         let lost = leads.wait_for(|leads| !leads);
-        assert!(
-            tokio::time::timeout(Duration::from_millis(1200), lost)
-                .await
-                .is_err()
-        );
+        assert!(tokio::time::timeout(Duration::from_millis(1200), lost).await.is_err());
         assert_eq!(store.read().await.unwrap().len(), 1);
         world.disk.release_syncs();
         let (mut done, mut refused) = (0, 0);
@@ -219,10 +187,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
             }
         };
         assert_eq!(refused, ProposeError::DiskFull);
-        assert!(
-            done > 20,
-            "what was written in advance was used: {done} writes"
-        );
+        assert!(done > 20, "what was written in advance was used: {done} writes");
         assert_eq!(store.read().await.unwrap().len(), done);
         world.disk.set_capacity_bytes(u64::MAX);
         while let Err(err) = store.propose(create("after", 100_000)).await {
@@ -266,11 +231,7 @@ fn nothing_is_written_that_an_older_server_could_not_read() {
         store.propose(servers(&store, &[2, 1, 2])).await.unwrap();
         store.propose(create("old", 1)).await.unwrap();
         let refused = store.propose(service("a")).await.unwrap_err();
-        let expected = ProposeError::TooNew {
-            kind: "Service",
-            needed: 2,
-            written: 1,
-        };
+        let expected = ProposeError::TooNew { kind: "Service", needed: 2, written: 1 };
         assert_eq!(refused, expected);
         assert!(store.state().get(&key("a")).is_none(), "not even in part");
         store.propose(servers(&store, &[2, 2, 2])).await.unwrap();
@@ -285,27 +246,17 @@ fn a_large_state_is_written_less_often() {
         let world = World::new(1);
         // A shutdown waits for the thread that writes checkpoints, so its speed does not matter.
         let checkpoints_after = async |numbers: std::ops::Range<u32>, length| {
-            let config = StoreConfig {
-                checkpoint_bytes: 1000,
-                ..world.config()
-            };
+            let config = StoreConfig { checkpoint_bytes: 1000, ..world.config() };
             let store = Store::open(config, ignore()).unwrap();
             for number in numbers {
-                store
-                    .propose(create(&format!("c{number}"), length))
-                    .await
-                    .unwrap();
+                store.propose(create(&format!("c{number}"), length)).await.unwrap();
             }
             store.shutdown().await;
             world.checkpoints.indexes()
         };
         let first = checkpoints_after(0..1, 100_000).await;
         assert_eq!(first.len(), 1);
-        assert_eq!(
-            checkpoints_after(1..30, 5000).await,
-            first,
-            "less than twice its size"
-        );
+        assert_eq!(checkpoints_after(1..30, 5000).await, first, "less than twice its size");
         assert_eq!(checkpoints_after(30..150, 5000).await.len(), 2);
     });
 }
@@ -314,19 +265,13 @@ fn a_large_state_is_written_less_often() {
 fn checkpoints_cut_the_log_and_the_one_before_is_as_good() {
     run(async {
         let world = World::new(1);
-        let config = || StoreConfig {
-            checkpoint_bytes: 1 << 20,
-            ..world.config()
-        };
+        let config = || StoreConfig { checkpoint_bytes: 1 << 20, ..world.config() };
         let store = Store::open(config(), ignore()).unwrap();
         let mut written = BTreeMap::new();
         while world.checkpoints.indexes().len() < 2 || written.len() < 400 {
             let name = format!("c{}", written.len());
             store.propose(create(&name, 30_000)).await.unwrap();
-            written.insert(
-                name.clone(),
-                store.state().get(&key(&name)).unwrap().revision(),
-            );
+            written.insert(name.clone(), store.state().get(&key(&name)).unwrap().revision());
         }
         store.shutdown().await;
         let files = world.disk.list(Path::new("/store/log")).unwrap().len();
@@ -337,11 +282,7 @@ fn checkpoints_cut_the_log_and_the_one_before_is_as_good() {
             let state = store.state();
             assert_eq!(state.len(), written.len(), "with {turn}");
             for (name, revision) in &written {
-                assert_eq!(
-                    state.get(&key(name)).unwrap().revision(),
-                    *revision,
-                    "with {turn}"
-                );
+                assert_eq!(state.get(&key(name)).unwrap().revision(), *revision, "with {turn}");
             }
             drop(store);
             world.checkpoints.corrupt_newest();

@@ -30,11 +30,7 @@ struct Queue {
 
 impl Queue {
     fn remove_while(&mut self, is_obsolete: impl Fn(&Change, usize) -> bool) {
-        while self
-            .changes
-            .front()
-            .is_some_and(|(change, readers)| is_obsolete(change, *readers))
-        {
+        while self.changes.front().is_some_and(|(change, readers)| is_obsolete(change, *readers)) {
             self.changes.pop_front();
             self.first += 1;
         }
@@ -60,8 +56,7 @@ impl Feed {
 
     /// Removes the changes up to `revision`. Readers that have not read them end.
     pub(super) fn discard_until(&self, revision: Revision) {
-        self.lock()
-            .remove_while(|change, _| change.revision <= revision);
+        self.lock().remove_while(|change, _| change.revision <= revision);
     }
 
     /// Ends each reader once it has read the queued changes.
@@ -167,16 +162,8 @@ mod tests {
     use super::*;
 
     fn changes(count: usize) -> Vec<Change> {
-        let writes = (0..count)
-            .map(|index| Write::create(pod(&format!("p{index}"), "")))
-            .collect();
-        State::default()
-            .apply(&Command {
-                term: 1,
-                at: Millis(0),
-                writes,
-            })
-            .changes
+        let writes = (0..count).map(|index| Write::create(pod(&format!("p{index}"), ""))).collect();
+        State::default().apply(&Command { term: 1, at: Millis(0), writes }).changes
     }
 
     #[test]
@@ -214,9 +201,7 @@ mod tests {
             let waker = Waker::from(Arc::clone(&woken));
             let (mut next, mut context) = (pin!(reader.next()), Context::from_waker(&waker));
             assert!(next.as_mut().poll(&mut context).is_pending());
-            change
-                .as_ref()
-                .map_or_else(|| feed.close(), |change| feed.send(change));
+            change.as_ref().map_or_else(|| feed.close(), |change| feed.send(change));
             assert!(woken.0.load(Ordering::Relaxed));
             assert_eq!(
                 next.poll(&mut context).map(|next| next.is_some()),

@@ -89,9 +89,7 @@ fn basis_points(value: &str) -> Result<u32, String> {
     if !is_number(units) || !is_number(decimals) || decimals.len() > 2 {
         return Err(wrong());
     }
-    let points: u32 = format!("{units}{decimals:0<2}")
-        .parse()
-        .map_err(|_| wrong())?;
+    let points: u32 = format!("{units}{decimals:0<2}").parse().map_err(|_| wrong())?;
     (points <= 10_000).then_some(points).ok_or_else(wrong)
 }
 
@@ -124,11 +122,7 @@ mod tests {
         for (name, value, expected) in cases {
             let said = Settings::default().set(name, value).err();
             let said = said.unwrap_or_default();
-            assert_eq!(
-                said.is_empty(),
-                expected.is_empty(),
-                "{name} {value}: {said}"
-            );
+            assert_eq!(said.is_empty(), expected.is_empty(), "{name} {value}: {said}");
             assert!(said.contains(expected), "{name} {value}: {said}");
         }
     }

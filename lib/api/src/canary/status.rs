@@ -44,15 +44,9 @@ impl Status {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (words, rest) = text.trim().split_once(": ")?;
-        let phase = Phase::ALL
-            .into_iter()
-            .find(|phase| phase.words() == words)?;
+        let phase = Phase::ALL.into_iter().find(|phase| phase.words() == words)?;
         let (service, detail) = rest.split_once(' ').unwrap_or((rest, ""));
-        Some(Self {
-            phase,
-            service: service.to_owned(),
-            detail: detail.to_owned(),
-        })
+        Some(Self { phase, service: service.to_owned(), detail: detail.to_owned() })
     }
 }
 

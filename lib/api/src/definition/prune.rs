@@ -47,11 +47,7 @@ fn is_set(schema: &Value, mark: &str) -> bool {
 /// The schema of the field `name`, from `properties` or else `additionalProperties`.
 fn field_schema<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
     let own = schema.get("properties").and_then(|all| all.get(name));
-    own.or_else(|| {
-        schema
-            .get("additionalProperties")
-            .filter(|one| one.is_object())
-    })
+    own.or_else(|| schema.get("additionalProperties").filter(|one| one.is_object()))
 }
 
 fn prune(
@@ -110,9 +106,7 @@ fn complete(schema: &Value, value: &mut Value, is_resource: bool, added: &mut us
         Value::Object(fields) => {
             let known = schema.get("properties").and_then(Value::as_object);
             for (name, schema) in known.into_iter().flatten() {
-                let is_open = fields
-                    .get(name)
-                    .is_none_or(|value| is_forbidden_null(schema, value));
+                let is_open = fields.get(name).is_none_or(|value| is_forbidden_null(schema, value));
                 if is_open && let Some(default) = default(schema, name, added) {
                     fields.insert(name.clone(), default.clone());
                 }
@@ -202,22 +196,11 @@ mod tests {
                 "hosts": [{"port": 1, "odd": 1}], "template": {"kind": "Pod", "spec": {"x": 1}}},
             "odd": {}});
         let unknown = structure().prune(&mut value).unwrap();
-        let expected = [
-            "metadata.odd",
-            "odd",
-            "spec.free.known.odd",
-            "spec.hosts[0].odd",
-            "spec.odd",
-        ];
+        let expected =
+            ["metadata.odd", "odd", "spec.free.known.odd", "spec.hosts[0].odd", "spec.odd"];
         assert_eq!(unknown, expected);
-        assert_eq!(
-            value["spec"]["free"],
-            json!({"any": [1], "known": {"a": "b"}})
-        );
-        assert_eq!(
-            value["spec"]["template"],
-            json!({"kind": "Pod", "spec": {"x": 1}})
-        );
+        assert_eq!(value["spec"]["free"], json!({"any": [1], "known": {"a": "b"}}));
+        assert_eq!(value["spec"]["template"], json!({"kind": "Pod", "spec": {"x": 1}}));
         assert_eq!(structure().prune(&mut value), Ok(vec![]));
         let wrong = structure().prune(&mut json!({"metadata": {"labels": 3}}));
         assert!(wrong.is_err(), "{wrong:?}");

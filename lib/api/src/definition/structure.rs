@@ -26,11 +26,7 @@ impl Structure {
     pub fn new(schema: Value) -> Self {
         let mut patterns = HashMap::new();
         collect(&schema, &mut patterns);
-        Self {
-            types: of_openapi(&schema),
-            patterns,
-            schema,
-        }
+        Self { types: of_openapi(&schema), patterns, schema }
     }
 
     /// The root type of the schema.
@@ -53,9 +49,7 @@ impl Structure {
 /// # Errors
 /// If it is not a valid regular expression, or is too large.
 pub fn pattern(text: &str) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(&pattern_from_go(text))
-        .size_limit(PATTERN_BYTES_MAX)
-        .build()
+    RegexBuilder::new(&pattern_from_go(text)).size_limit(PATTERN_BYTES_MAX).build()
 }
 
 /// Translates a pattern from Go's `regexp` syntax to that of the `regex` crate. Go differs in four ways: `\Q…\E`
@@ -73,18 +67,14 @@ pub fn pattern_from_go(pattern: &str) -> String {
         }
         let up_to = |end: &str| rest.find(end).map(|index| index + end.len());
         let len = match first {
-            '\\' if rest
-                .get(1..3)
-                .is_some_and(|next| ["p{", "P{", "x{"].contains(&next)) =>
-            {
+            '\\' if rest.get(1..3).is_some_and(|next| ["p{", "P{", "x{"].contains(&next)) => {
                 up_to("}")
             }
             '\\' => Some(rest.chars().take(2).map(char::len_utf8).sum()),
             '[' if in_class && rest.starts_with("[:") => up_to(":]"),
-            '[' if !in_class => ["[]", "[^]"]
-                .into_iter()
-                .find(|start| rest.starts_with(start))
-                .map(str::len),
+            '[' if !in_class => {
+                ["[]", "[^]"].into_iter().find(|start| rest.starts_with(start)).map(str::len)
+            }
             _ => None,
         };
         let token;

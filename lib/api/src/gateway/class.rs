@@ -58,10 +58,7 @@ impl fmt::Display for Elsewhere<'_> {
                 f.write_str("it names no class, and no IngressClass is the default")?
             }
         }
-        write!(
-            f,
-            "; Skiff serves Ingresses with spec.ingressClassName {CLASS:?}"
-        )
+        write!(f, "; Skiff serves Ingresses with spec.ingressClassName {CLASS:?}")
     }
 }
 
@@ -99,12 +96,7 @@ mod tests {
     use super::*;
 
     fn class<'a>(name: &'a str, controller: &'a str, created: &'a str) -> Class<'a> {
-        Class {
-            name,
-            controller,
-            is_default: !created.is_empty(),
-            created,
-        }
+        Class { name, controller, is_default: !created.is_empty(), created }
     }
 
     #[test]
@@ -146,12 +138,7 @@ mod tests {
                 "it names no class, and no IngressClass is the default",
             ),
             ("none, and ours is the default", None, vec![&default], ""),
-            (
-                "ours is the newest default",
-                None,
-                vec![&older, &default],
-                "",
-            ),
+            ("ours is the newest default", None, vec![&older, &default], ""),
             (
                 "another's is",
                 None,

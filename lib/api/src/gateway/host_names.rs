@@ -28,10 +28,7 @@ impl Ownership {
     /// A name without guests.
     #[must_use]
     pub fn of(owner: &str) -> Self {
-        Self {
-            owner: owner.to_owned(),
-            guests: BTreeSet::new(),
-        }
+        Self { owner: owner.to_owned(), guests: BTreeSet::new() }
     }
 }
 
@@ -48,9 +45,7 @@ pub fn record(namespace: &ObjectMeta) -> Record {
 /// The value of [`HOST_NAMES`]; `None` for an empty record.
 #[must_use]
 pub fn encode(record: &Record) -> Option<String> {
-    serde_json::to_string(record)
-        .ok()
-        .filter(|_| !record.is_empty())
+    serde_json::to_string(record).ok().filter(|_| !record.is_empty())
 }
 
 /// The host names of an Ingress's rules and aliases.
@@ -179,8 +174,7 @@ impl Owners {
         for rule in rules.flatten() {
             let shared = host(rule).filter(|host| !self.is_owner(host, &namespace));
             if let Some((host, http)) = shared.zip(rule.http.as_mut()) {
-                http.paths
-                    .retain(|path| !owned.contains(&Route::of(&host, path)));
+                http.paths.retain(|path| !owned.contains(&Route::of(&host, path)));
             }
         }
     }
@@ -211,11 +205,7 @@ struct Route {
 impl Route {
     /// The route that takes all requests.
     fn root(host: &str) -> Self {
-        Self {
-            host: host.to_owned(),
-            path: String::new(),
-            is_exact: false,
-        }
+        Self { host: host.to_owned(), path: String::new(), is_exact: false }
     }
 
     fn of(host: &str, rule: &HTTPIngressPath) -> Self {
@@ -224,11 +214,7 @@ impl Route {
         if !is_exact {
             path = path.trim_end_matches('/');
         }
-        Self {
-            host: host.to_owned(),
-            path: path.to_owned(),
-            is_exact,
-        }
+        Self { host: host.to_owned(), path: path.to_owned(), is_exact }
     }
 }
 
@@ -310,12 +296,7 @@ mod tests {
     fn the_older_namespace_decides_and_an_owner_must_exist() {
         let owner = |name| json!({"a": {"owner": name}});
         let cases = [
-            (
-                "a restored namespace",
-                owner("old"),
-                owner("new"),
-                Some("old"),
-            ),
+            ("a restored namespace", owner("old"), owner("new"), Some("old")),
             ("a transfer", owner("new"), json!({}), Some("new")),
             ("a copy of a deleted one", json!({}), owner("gone"), None),
             ("a damaged record", json!([1]), owner("new"), Some("new")),
@@ -364,16 +345,8 @@ mod tests {
         let cases: [(&str, &[&str], &[&str]); 4] = [
             ("a stranger alone", &["other a/"], &[]),
             ("its other name", &["other a/ b/"], &["other b"]),
-            (
-                "a guest",
-                &["blog a/blog", "shop a/"],
-                &["blog a/blog", "shop a"],
-            ),
-            (
-                "an older guest",
-                &["blog a/ a/blog", "shop a/"],
-                &["blog a/blog", "shop a"],
-            ),
+            ("a guest", &["blog a/blog", "shop a/"], &["blog a/blog", "shop a"]),
+            ("an older guest", &["blog a/ a/blog", "shop a/"], &["blog a/blog", "shop a"]),
         ];
         for (name, all, expected) in cases {
             let all = all.iter().map(|text| ingress(text)).collect();

@@ -6,10 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 /// The annotations that name the Secret: Skiff's own and that of ingress-nginx.
-const SECRET_ANNOTATIONS: [&str; 2] = [
-    "gateway.skiff.io/auth-secret",
-    "nginx.ingress.kubernetes.io/auth-secret",
-];
+const SECRET_ANNOTATIONS: [&str; 2] =
+    ["gateway.skiff.io/auth-secret", "nginx.ingress.kubernetes.io/auth-secret"];
 
 /// The key of the Secret that holds the `htpasswd` file.
 pub const PASSWORDS: &str = "auth";
@@ -39,9 +37,7 @@ pub fn password_map(secret: &Value) -> Option<String> {
         let is_hash = SCHEMES.split(' ').any(|scheme| hash.starts_with(scheme));
         (is_hash && !hash.contains('\n')).then(|| format!("{user}:{hash}\n"))
     });
-    lines
-        .collect::<Option<String>>()
-        .filter(|file| !file.is_empty())
+    lines.collect::<Option<String>>().filter(|file| !file.is_empty())
 }
 
 #[cfg(test)]
@@ -74,8 +70,7 @@ mod tests {
         for (annotations, expected) in cases {
             let lookup = |name: &str| {
                 let mut all = annotations.iter();
-                all.find(|(known, _)| *known == name)
-                    .map(|(_, value)| *value)
+                all.find(|(known, _)| *known == name).map(|(_, value)| *value)
             };
             assert_eq!(login_secret("shop", lookup), expected, "{annotations:?}");
         }

@@ -49,9 +49,7 @@ impl TryFrom<String> for Digest {
 
     fn try_from(text: String) -> Result<Self, Invalid> {
         let digits = text.strip_prefix(ALGORITHM).unwrap_or_default();
-        let is_hex = digits
-            .bytes()
-            .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+        let is_hex = digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
         let is_valid = is_hex && digits.len() == 64;
         is_valid.then_some(Self(text)).ok_or(Invalid::Digest)
     }
@@ -106,9 +104,7 @@ impl Record {
     /// The uncompressed size.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        self.blobs()
-            .map(|blob| blob.size)
-            .fold(0, u64::saturating_add)
+        self.blobs().map(|blob| blob.size).fold(0, u64::saturating_add)
     }
 
     /// Its normalized name.
@@ -216,18 +212,8 @@ mod tests {
         let good = Digest::from([0xab; 32]);
         assert_eq!(Digest::try_from(good.to_string()).as_ref(), Ok(&good));
         let path = format!("sha256:../{}", "a".repeat(61));
-        for bad in [
-            "",
-            "sha256:ab",
-            good.hex(),
-            &good.to_string().replace('b', "B"),
-            &path,
-        ] {
-            assert_eq!(
-                Digest::try_from(bad.to_owned()),
-                Err(Invalid::Digest),
-                "{bad}"
-            );
+        for bad in ["", "sha256:ab", good.hex(), &good.to_string().replace('b', "B"), &path] {
+            assert_eq!(Digest::try_from(bad.to_owned()), Err(Invalid::Digest), "{bad}");
         }
     }
 }

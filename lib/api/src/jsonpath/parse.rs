@@ -8,10 +8,7 @@ use super::{Part, Path, PathError, Step};
 const DEPTH_MAX: usize = 32;
 
 pub(super) fn template(text: &str) -> Result<Vec<Part>, PathError> {
-    parts(text).map_err(|why| PathError {
-        text: text.to_owned(),
-        why,
-    })
+    parts(text).map_err(|why| PathError { text: text.to_owned(), why })
 }
 
 fn parts(text: &str) -> Result<Vec<Part>, String> {
@@ -126,9 +123,7 @@ fn path(text: &str) -> Result<Path, String> {
             rest = after.get(end + 1..).unwrap_or_default();
             continue;
         }
-        let after = rest
-            .strip_prefix('.')
-            .ok_or_else(|| format!("unexpected {rest:?}"))?;
+        let after = rest.strip_prefix('.').ok_or_else(|| format!("unexpected {rest:?}"))?;
         let (name, next) = field(after);
         match name.as_str() {
             "" if next.is_empty() && steps.is_empty() => {}
@@ -189,17 +184,12 @@ fn bracketed(inner: &str) -> Result<Step, String> {
         "" => Ok(absent),
         _ => text.parse(),
     };
-    if let Some((from, to)) = inner
-        .split_once(':')
-        .or(inner.is_empty().then_some(("0", "1")))
+    if let Some((from, to)) = inner.split_once(':').or(inner.is_empty().then_some(("0", "1")))
         && let (Ok(from), Ok(to)) = (bound(from, 0), bound(to, isize::MAX))
     {
         return Ok(Step::Slice(from, to));
     }
-    if let Some(condition) = inner
-        .strip_prefix("?(")
-        .and_then(|rest| rest.strip_suffix(')'))
-    {
+    if let Some(condition) = inner.strip_prefix("?(").and_then(|rest| rest.strip_suffix(')')) {
         return filter(condition.trim());
     }
     let quoted = inner.len() > 1 && inner.starts_with(['"', '\'']) && !inner.contains(',');
@@ -227,9 +217,5 @@ fn filter(condition: &str) -> Result<Step, String> {
         serde_json::from_str(right).map_err(|_| format!("invalid value {right:?} in filter"))?
     };
     let path = path(left)?;
-    Ok(Step::Where {
-        path,
-        equal,
-        wanted,
-    })
+    Ok(Step::Where { path, equal, wanted })
 }

@@ -127,23 +127,16 @@ impl Kind {
         let scopes = [Scope::Cluster, Scope::Namespaced];
         let scope = scopes.into_iter().find(|known| known.word() == scope)?;
         let is_whole = words.next().is_none() && !plural.is_empty() && !kind.is_empty();
-        is_whole
-            .then(|| Self::custom(&CustomKind::new(group, plural, kind, scope)))
-            .flatten()
+        is_whole.then(|| Self::custom(&CustomKind::new(group, plural, kind, scope))).flatten()
     }
 }
 
 /// The metadata of a custom kind.
-#[expect(
-    clippy::expect_used,
-    reason = "a custom kind gets its index only when it is registered"
-)]
+#[expect(clippy::expect_used, reason = "a custom kind gets its index only when it is registered")]
 pub(super) fn info(kind: Kind) -> &'static KindInfo {
     let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
     let index = usize::from(kind.0).checked_sub(TABLE.len());
-    index
-        .and_then(|index| kinds.get(index).copied())
-        .expect("every custom kind is registered")
+    index.and_then(|index| kinds.get(index).copied()).expect("every custom kind is registered")
 }
 
 /// The custom kinds in a category, as registered through API discovery. A kind with several versions is listed once, in
@@ -177,10 +170,7 @@ mod tests {
         for kind in [gear, Kind::Pod] {
             assert_eq!(Kind::by_stored_name(&kind.stored_name()), Some(kind));
         }
-        let wide = CustomKind {
-            scope: Scope::Cluster,
-            ..words
-        };
+        let wide = CustomKind { scope: Scope::Cluster, ..words };
         assert_ne!(Kind::custom(&wide), Some(gear));
         assert_eq!(gear.info().qualified(), "gears.kind.test");
         for wrong in ["Gear", "a/b/C", "a/b/C/Everywhere", "a/b/C/Cluster/d"] {
@@ -193,12 +183,7 @@ mod tests {
         let words = CustomKind::new("found.test", "cogs", "Cog", Scope::Namespaced);
         let known = Kind::custom(&words).unwrap();
         assert_eq!(Kind::by_alias("cogs"), None);
-        let found = CustomKind {
-            version: "v1",
-            singular: "cog",
-            short_names: &["cg"],
-            ..words
-        };
+        let found = CustomKind { version: "v1", singular: "cog", short_names: &["cg"], ..words };
         let found = Kind::custom(&found).unwrap();
         assert_ne!(known, found);
         for alias in ["cogs", "Cog", "cg", "cogs.found.test", "cogs.v1.found.test"] {

@@ -110,21 +110,12 @@ mod tests {
     #[test]
     fn aliases_may_repeat_little() {
         let long = "x".repeat(100_000);
-        for anchored in [
-            long.clone(),
-            format!("[{long}]"),
-            format!("{{? {long} : 1}}"),
-        ] {
+        for anchored in [long.clone(), format!("[{long}]"), format!("{{? {long} : 1}}")] {
             let check = |times| {
                 check_aliases(format!("a: &a {anchored}\nb: [{}]", "*a, ".repeat(times)).as_bytes())
             };
             check(10).unwrap();
-            assert!(
-                check(100)
-                    .unwrap_err()
-                    .to_string()
-                    .contains("excessive aliasing")
-            );
+            assert!(check(100).unwrap_err().to_string().contains("excessive aliasing"));
         }
     }
 }

@@ -16,10 +16,9 @@ pub fn with_unique_anchors(text: &str) -> Option<String> {
     let (mut unique, mut copied) = (String::new(), 0);
     for token in super::nesting::tokens(text.as_bytes()) {
         let count = match token.text {
-            [b'&', name @ ..] => *redefinitions
-                .entry(name)
-                .and_modify(|count| *count += 1)
-                .or_default(),
+            [b'&', name @ ..] => {
+                *redefinitions.entry(name).and_modify(|count| *count += 1).or_default()
+            }
             [b'*', name @ ..] => redefinitions.get(name).copied().unwrap_or(0),
             _ => 0,
         };
@@ -42,10 +41,7 @@ mod tests {
     #[test]
     fn an_alias_refers_to_the_latest_anchor_of_its_name() {
         let rows = [
-            (
-                "[&x one, *x, &x two, &z three, *x]",
-                json!(["one", "one", "two", "three", "two"]),
-            ),
+            ("[&x one, *x, &x two, &z three, *x]", json!(["one", "one", "two", "three", "two"])),
             (
                 "\n- &x {a: 1}\n- &x\n  a: 2\n- &z é\n- <<: *x",
                 json!([{"a": 1}, {"a": 2}, "é", {"a": 2}]),
@@ -58,10 +54,7 @@ mod tests {
         for (spec, expected) in rows {
             let text = format!("apiVersion: v1\nkind: A\nspec: {spec}");
             assert_eq!(parse("a.yaml", &text).unwrap()[0].value["spec"], expected);
-            assert_eq!(
-                RequestBody::from_yaml(text.as_bytes()).unwrap().value["spec"],
-                expected
-            );
+            assert_eq!(RequestBody::from_yaml(text.as_bytes()).unwrap().value["spec"], expected);
         }
     }
 }

@@ -22,10 +22,7 @@ pub struct RequestBody {
 
 impl From<Value> for RequestBody {
     fn from(value: Value) -> Self {
-        Self {
-            value,
-            ..Self::default()
-        }
+        Self { value, ..Self::default() }
     }
 }
 
@@ -40,11 +37,7 @@ impl RequestBody {
         let value = Reader::json(Some(&mut duplicates)).deserialize(&mut parser);
         let value = value.map_err(|error| error.to_string())?;
         parser.end().map_err(|error| error.to_string())?;
-        Ok(Self {
-            value,
-            duplicates,
-            first_duplicate: None,
-        })
+        Ok(Self { value, duplicates, first_duplicate: None })
     }
 
     /// Parses YAML: an unquoted `on` is true, `0400` is octal, `2.0` is an integer and `<<` merges maps.
@@ -62,11 +55,7 @@ impl RequestBody {
                 false => yaml::first_duplicate(bytes, Version::Yaml11),
             };
             value
-                .map(|value| Self {
-                    value,
-                    duplicates,
-                    first_duplicate,
-                })
+                .map(|value| Self { value, duplicates, first_duplicate })
                 .map_err(|error| error.to_string())
         })?;
         scalars::whole_floats_to_integers(&mut body.value);
@@ -84,24 +73,12 @@ mod tests {
     fn yaml_bodies_follow_yaml_1_1() {
         let rows = [
             ("on # comment", json!(true)),
-            (
-                "[No, 'no', \"no\", no way]",
-                json!([false, "no", "no", "no way"]),
-            ),
+            ("[No, 'no', \"no\", no way]", json!([false, "no", "no", "no way"])),
             ("yes\n  please", json!("yes please")),
             ("|\n  yes\n", json!("yes\n")),
-            (
-                "[!!str yes, !!str &x yes, &z yes]",
-                json!(["yes", "yes", true]),
-            ),
-            (
-                "[0400, '0400', 1_000, _12, 0.5, 2.0]",
-                json!([256, "0400", 1000, "_12", 0.5, 2]),
-            ),
-            (
-                "{<<: {b: 1, c: 1}, c: 2, 80: x}",
-                json!({"b": 1, "c": 2, "80": "x"}),
-            ),
+            ("[!!str yes, !!str &x yes, &z yes]", json!(["yes", "yes", true])),
+            ("[0400, '0400', 1_000, _12, 0.5, 2.0]", json!([256, "0400", 1000, "_12", 0.5, 2])),
+            ("{<<: {b: 1, c: 1}, c: 2, 80: x}", json!({"b": 1, "c": 2, "80": "x"})),
         ];
         for (text, expected) in rows {
             let body = RequestBody::from_yaml(format!("a: {text}").as_bytes()).unwrap();

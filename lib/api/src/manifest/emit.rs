@@ -115,10 +115,7 @@ fn is_block(text: &str) -> bool {
 
 /// Characters that some YAML parsers treat as line breaks or byte order marks, or reject.
 fn is_odd_space(c: char) -> bool {
-    matches!(
-        c,
-        '\u{85}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}'
-    )
+    matches!(c, '\u{85}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
 fn write_block(text: &str, indent: usize, out: &mut String) {
@@ -180,9 +177,7 @@ fn is_plain(text: &str) -> bool {
         && text
             .chars()
             .all(|c| c == ' ' || !(c.is_control() || c.is_whitespace() || is_odd_space(c)))
-        && !RESERVED_WORDS
-            .iter()
-            .any(|word| word.eq_ignore_ascii_case(text))
+        && !RESERVED_WORDS.iter().any(|word| word.eq_ignore_ascii_case(text))
         && text != "~"
         && !is_number_like(text)
 }
@@ -196,13 +191,9 @@ fn is_number_like(text: &str) -> bool {
         return false;
     }
     let word = digits.trim_start_matches('.').to_ascii_lowercase();
-    let based = ["0x", "0o", "0b"]
-        .iter()
-        .any(|prefix| word.starts_with(prefix));
-    let sexagesimal = digits.contains(':')
-        && digits
-            .chars()
-            .all(|c| c.is_ascii_digit() || ":.".contains(c));
+    let based = ["0x", "0o", "0b"].iter().any(|prefix| word.starts_with(prefix));
+    let sexagesimal =
+        digits.contains(':') && digits.chars().all(|c| c.is_ascii_digit() || ":.".contains(c));
     let date = digits.split('-').next().is_some_and(|year| {
         year.len() == 4
             && year.bytes().all(|b| b.is_ascii_digit())

@@ -62,19 +62,9 @@ pub(super) fn tokens(text: &[u8]) -> impl Iterator<Item = Token<'_>> {
     let mut scanner = Scanner::new(text);
     std::iter::from_fn(move || {
         scanner.skip_space();
-        let Scanner {
-            at: start,
-            line,
-            column,
-            ..
-        } = scanner;
+        let Scanner { at: start, line, column, .. } = scanner;
         scanner.token().then_some(())?;
-        Some(Token {
-            text: text.get(start..scanner.at)?.trim_ascii_end(),
-            start,
-            line,
-            column,
-        })
+        Some(Token { text: text.get(start..scanner.at)?.trim_ascii_end(), start, line, column })
     })
 }
 
@@ -110,12 +100,7 @@ struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     fn new(text: &'a [u8]) -> Self {
-        Self {
-            text,
-            line: 1,
-            key_may_begin: true,
-            ..Self::default()
-        }
+        Self { text, line: 1, key_may_begin: true, ..Self::default() }
     }
 
     /// Consumes one token. Returns false at the end of the text.
@@ -292,11 +277,7 @@ impl<'a> Scanner<'a> {
 
     fn save_key(&mut self) {
         if self.depth == 0 && self.key_may_begin {
-            self.key = Some(Key {
-                line: self.line,
-                column: self.column,
-                index: self.index,
-            });
+            self.key = Some(Key { line: self.line, column: self.column, index: self.index });
         }
     }
 

@@ -53,12 +53,7 @@ pub(super) fn parse(text: &[u8], piece_bytes: usize) -> Option<Value> {
     if text.len() <= piece_bytes {
         return None;
     }
-    let mut cutter = Cutter {
-        piece_bytes,
-        rest: Vec::new(),
-        open: Vec::new(),
-        pieces: Vec::new(),
-    };
+    let mut cutter = Cutter { piece_bytes, rest: Vec::new(), open: Vec::new(), pieces: Vec::new() };
     let mut copied = 0;
     for token in tokens(text).filter(|token| !token.text.is_empty()) {
         // The anchor may be in another piece.
@@ -95,11 +90,7 @@ impl Cutter {
         let block = Style::Block(token.column);
         let at = self.rest.len();
         let mut begin = |style, start| {
-            self.open.push(Open {
-                style,
-                start,
-                items: 0,
-            });
+            self.open.push(Open { style, start, items: 0 });
         };
         match token.text {
             b"[" => begin(Style::FlowList, at + 1),
@@ -125,8 +116,7 @@ impl Cutter {
         let placeholder = format!("{MARK}{}", self.pieces.len());
         let text = if let Style::Block(column) = open.style {
             let indent = " ".repeat(column);
-            self.rest
-                .extend(format!("- {placeholder}\n{indent}").bytes());
+            self.rest.extend(format!("- {placeholder}\n{indent}").bytes());
             open.start = self.rest.len();
             let run = run.strip_suffix(indent.as_bytes()).unwrap_or(&run);
             [indent.as_bytes(), run].concat()
@@ -164,10 +154,7 @@ fn expand(value: &mut Value, pieces: &mut [Option<Piece>], depth: usize) -> Opti
             };
             let piece = pieces.get_mut(at)?.take()?;
             let mut list = parse_whole(&piece.text)?;
-            all.append(
-                list.as_array_mut()
-                    .filter(|list| list.len() == piece.items)?,
-            );
+            all.append(list.as_array_mut().filter(|list| list.len() == piece.items)?);
         }
         *items = all;
     }
@@ -214,10 +201,7 @@ mod tests {
         for text in texts {
             let found = parse(text.as_bytes(), 1);
             assert!(found.is_none() || text.contains(MARK), "{text}");
-            assert!(
-                found.is_none() || found == parse_whole(text.as_bytes()),
-                "{text}"
-            );
+            assert!(found.is_none() || found == parse_whole(text.as_bytes()), "{text}");
         }
     }
 

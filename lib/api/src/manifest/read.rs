@@ -148,9 +148,7 @@ fn shift_lines(message: &str, skipped: usize) -> String {
     let mut pieces = message.split(WORD);
     let mut shifted = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
-        let end = piece
-            .find(|c: char| !c.is_ascii_digit())
-            .unwrap_or(piece.len());
+        let end = piece.find(|c: char| !c.is_ascii_digit()).unwrap_or(piece.len());
         let (number, rest) = piece.split_at(end);
         shifted.push_str(WORD);
         match number.parse::<usize>() {
@@ -198,17 +196,12 @@ fn split_documents(text: &str) -> impl Iterator<Item = Part> {
 
 /// If the line starts with a document marker (`---` or `...`), returns the rest of the line.
 fn marker(line: &str) -> Option<&str> {
-    let rest = line
-        .strip_prefix("---")
-        .or_else(|| line.strip_prefix("..."))?;
+    let rest = line.strip_prefix("---").or_else(|| line.strip_prefix("..."))?;
     (rest.is_empty() || rest.starts_with([' ', '\t'])).then_some(rest)
 }
 
 fn flatten(place: &Place, mut value: Value, out: &mut Vec<Document>) -> Result<(), ManifestError> {
-    let no_object = |what| ManifestError::NoObject {
-        place: place.clone(),
-        what,
-    };
+    let no_object = |what| ManifestError::NoObject { place: place.clone(), what };
     if !value.is_object() {
         return Err(no_object("this document is not a mapping"));
     }
@@ -233,15 +226,8 @@ fn flatten(place: &Place, mut value: Value, out: &mut Vec<Document>) -> Result<(
     if kind.ends_with("List")
         && let Some(Value::Array(items)) = value.get_mut("items")
     {
-        return items
-            .drain(..)
-            .try_for_each(|item| flatten(place, item, out));
+        return items.drain(..).try_for_each(|item| flatten(place, item, out));
     }
-    out.push(Document {
-        place: place.clone(),
-        api_version,
-        kind,
-        value,
-    });
+    out.push(Document { place: place.clone(), api_version, kind, value });
     Ok(())
 }

@@ -136,10 +136,7 @@ fn keep_strings_of(of: Type<'_>, value: &mut Value, written: Option<&Value>) -> 
 pub(super) fn whole_floats_to_integers(value: &mut Value) {
     match value {
         Value::Number(number) if number.is_f64() => {
-            if let Some(Ok(whole)) = number
-                .as_f64()
-                .map(|float| float.to_string().parse::<i64>())
-            {
+            if let Some(Ok(whole)) = number.as_f64().map(|float| float.to_string().parse::<i64>()) {
                 *number = whole.into();
             }
         }
@@ -198,10 +195,7 @@ mod tests {
             ("defaultMode: '0400'", json!({"defaultMode": "0400"})),
             ("secretName: 400", json!({"secretName": 400})),
             ("secretName: 0400", json!({"secretName": "0400"})),
-            (
-                "secretName: yes, optional: yes",
-                json!({"secretName": "yes", "optional": true}),
-            ),
+            ("secretName: yes, optional: yes", json!({"secretName": "yes", "optional": true})),
         ];
         for (text, expected) in cases {
             let pod = format!(

@@ -54,8 +54,7 @@ pub(super) fn cause_of_error(text: &str, failed: usize) -> Option<Slip> {
     } else if content.starts_with('\t') {
         Some((failed, TAB_REMEDY))
     } else {
-        code.contains(NO_BREAK_SPACE)
-            .then_some((failed, SPACE_REMEDY))
+        code.contains(NO_BREAK_SPACE).then_some((failed, SPACE_REMEDY))
     }
 }
 
@@ -95,10 +94,7 @@ mod tests {
             ("a:\n-\tb: 1", "4: replace the tab"),
             ("a: {{ .Values.a }}", "3: this is a template"),
             ("a: 1\n```", "4: remove the Markdown fence"),
-            (
-                "---\nTry this\n```yaml\na: 1",
-                "5: remove the Markdown fence",
-            ),
+            ("---\nTry this\n```yaml\na: 1", "5: remove the Markdown fence"),
             ("a:\n\u{a0}\u{a0}b: 1", "4: replace the no-break space"),
             ("a:\n  b:\u{a0}1", "4: replace the no-break space"),
             ("a:\n  -\u{a0}b", "4: replace the no-break space"),

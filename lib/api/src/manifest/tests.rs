@@ -41,12 +41,7 @@ fn documents_are_found_with_their_positions() {
             TWO,
             "a.yaml:3 Namespace shop, a.yaml:9 ConfigMap a, a.yaml:9 Deployment b",
         ),
-        (
-            "nothing but comments",
-            "a.yaml",
-            "# nothing\n---\n# here\n",
-            "",
-        ),
+        ("nothing but comments", "a.yaml", "# nothing\n---\n# here\n", ""),
         (
             "content behind the marker",
             "a.yaml",
@@ -71,12 +66,7 @@ fn documents_are_found_with_their_positions() {
             "\u{feff}apiVersion: v1\nkind: Pod",
             "a.yaml:1 Pod -",
         ),
-        (
-            "JSON with tabs, several",
-            "a.json",
-            json,
-            "a.json:1 Pod -, a.json:4 Node -",
-        ),
+        ("JSON with tabs, several", "a.json", json, "a.json:1 Pod -, a.json:4 Node -"),
         ("JSON by another name", "-", json, "-:1 Pod -, -:4 Node -"),
         (
             "a dash line in a text is no marker",
@@ -134,20 +124,13 @@ fn errors_include_their_position() {
             deep.as_str(),
             "a.yaml:1: lists and maps are nested more than 128 deep",
         ),
-        (
-            "a number that JSON lacks",
-            "a: .nan",
-            "a.yaml:1:4: a: NaN is not a JSON number",
-        ),
+        ("a number that JSON lacks", "a: .nan", "a.yaml:1:4: a: NaN is not a JSON number"),
     ];
     for (name, text, expected) in cases {
         assert_eq!(shown("a.yaml", text), expected, "{name}");
     }
     let twice = "{\"apiVersion\": \"v1\",\n \"kind\": \"Pod\", \"kind\": \"Pod\"}";
-    assert_eq!(
-        shown("a.json", twice),
-        "a.json:2:22: duplicate key \"kind\" in mapping"
-    );
+    assert_eq!(shown("a.json", twice), "a.json:2:22: duplicate key \"kind\" in mapping");
 }
 
 #[test]
@@ -218,15 +201,11 @@ pub(super) fn any_value() -> impl Strategy<Value = Value> {
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
         any::<i64>().prop_map(Value::from),
-        any::<f64>()
-            .prop_filter("JSON has no infinity", |f| f.is_finite())
-            .prop_map(Value::from),
+        any::<f64>().prop_filter("JSON has no infinity", |f| f.is_finite()).prop_map(Value::from),
         text.clone().prop_map(Value::from),
     ];
     leaf.prop_recursive(4, 32, 4, move |inner| {
-        let key = text
-            .clone()
-            .prop_filter("YAML merges it", |key| key != "<<");
+        let key = text.clone().prop_filter("YAML merges it", |key| key != "<<");
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
             prop::collection::btree_map(key, inner, 0..4)

@@ -38,19 +38,11 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) const fn json(duplicates: Option<&'a mut Vec<String>>) -> Self {
-        Self {
-            path: ValuePath::Root,
-            duplicates,
-            merges: false,
-        }
+        Self { path: ValuePath::Root, duplicates, merges: false }
     }
 
     pub(super) const fn yaml(duplicates: Option<&'a mut Vec<String>>) -> Self {
-        Self {
-            path: ValuePath::Root,
-            duplicates,
-            merges: true,
-        }
+        Self { path: ValuePath::Root, duplicates, merges: true }
     }
 }
 
@@ -165,16 +157,10 @@ fn merge<E: Error>(
     value: Value,
     merged: &mut BTreeSet<String>,
 ) -> Result<(), E> {
-    let sources = if let Value::Array(sources) = value {
-        sources
-    } else {
-        vec![value]
-    };
+    let sources = if let Value::Array(sources) = value { sources } else { vec![value] };
     for source in sources.into_iter().rev() {
         let Value::Object(source) = source else {
-            return Err(E::custom(
-                "the value of << must be a mapping or a list of mappings",
-            ));
+            return Err(E::custom("the value of << must be a mapping or a list of mappings"));
         };
         for (key, value) in source {
             if map.insert(key.clone(), value).is_none() {

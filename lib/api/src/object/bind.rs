@@ -67,11 +67,7 @@ impl BindingEdit {
         if pod.meta().generation != self.generation {
             return None;
         }
-        let view = PodView {
-            node: Some(node.clone()),
-            nominated: None,
-            ..pod.pod()?.clone()
-        };
+        let view = PodView { node: Some(node.clone()), nominated: None, ..pod.pod()?.clone() };
         let [before, after] = &self.bound;
         let name = serde_json::to_vec(&**node).ok()?;
         let data = Data {
@@ -85,10 +81,7 @@ impl BindingEdit {
             json: pod.data.json,
             splice: pod.data.splice,
         };
-        Some(Object {
-            revision: Revision(0),
-            data: Arc::new(data),
-        })
+        Some(Object { revision: Revision(0), data: Arc::new(data) })
     }
 }
 

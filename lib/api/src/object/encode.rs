@@ -91,9 +91,9 @@ fn write_value(value: &Value, out: &mut Vec<u8>) -> Result<(), serde_json::Error
 
 fn write_text(text: &str, out: &mut Vec<u8>) -> Result<(), serde_json::Error> {
     // Without branches or an early exit, the compiler vectorises this loop.
-    let needs_escapes = text.bytes().fold(false, |found, byte| {
-        found | (byte < b' ') | (byte == b'"') | (byte == b'\\')
-    });
+    let needs_escapes = text
+        .bytes()
+        .fold(false, |found, byte| found | (byte < b' ') | (byte == b'"') | (byte == b'\\'));
     if needs_escapes {
         return serde_json::to_writer(out, text);
     }

@@ -43,11 +43,7 @@ impl Model {
             let start = offset_in(pod.body(), text);
             start..start + text.len()
         });
-        Some(Self {
-            object: pod.clone(),
-            name,
-            uid,
-        })
+        Some(Self { object: pod.clone(), name, uid })
     }
 
     /// A new object that differs from the model only in its name and uid.
@@ -63,14 +59,8 @@ impl Model {
         ]
         .concat();
         let data = Data {
-            key: Key {
-                name: name.into(),
-                ..model.key.clone()
-            },
-            meta: Meta {
-                uid,
-                ..model.meta.clone()
-            },
+            key: Key { name: name.into(), ..model.key.clone() },
+            meta: Meta { uid, ..model.meta.clone() },
             view: model.view.clone(),
             extra: model.extra,
             cache: super::cache::Slot::default(),
@@ -78,9 +68,6 @@ impl Model {
             json: model.json,
             splice: model.splice,
         };
-        Some(Object {
-            revision: Revision(0),
-            data: Arc::new(data),
-        })
+        Some(Object { revision: Revision(0), data: Arc::new(data) })
     }
 }

@@ -12,18 +12,11 @@ fn config_map() -> Value {
 #[test]
 fn the_revision_is_spliced_into_the_stored_bytes() {
     let object = Object::from_value(config_map()).unwrap();
-    assert!(
-        object.to_value()["metadata"]
-            .get("resourceVersion")
-            .is_none()
-    );
+    assert!(object.to_value()["metadata"].get("resourceVersion").is_none());
     let object = object.with_revision(Revision(41));
     assert_eq!(object.to_value()["metadata"]["resourceVersion"], "41");
     assert_eq!(object.to_value()["data"], config_map()["data"]);
-    assert_eq!(
-        Object::from_body(object.body()).unwrap().body(),
-        object.body()
-    );
+    assert_eq!(Object::from_body(object.body()).unwrap().body(), object.body());
 }
 
 #[test]
@@ -35,10 +28,7 @@ fn owners_are_written_where_they_belong() {
         let owners = owners.to_string();
         let apart = Object::new(Kind::ConfigMap, whole.clone(), Some(&owners)).unwrap();
         whole["metadata"]["managedFields"] = serde_json::from_str(&owners).unwrap();
-        assert!(
-            apart.same_content(&Object::from_value(whole).unwrap()),
-            "{name}"
-        );
+        assert!(apart.same_content(&Object::from_value(whole).unwrap()), "{name}");
     }
 }
 
@@ -56,21 +46,12 @@ fn stored_bytes_are_taken_as_they_are() {
     let pod = Object::from_value(pod).unwrap();
     let again = Object::from_body(pod.body()).unwrap();
     assert_eq!((again.pod(), again.meta()), (pod.pod(), pod.meta()));
-    for wrong in [
-        "",
-        "[]",
-        "{}",
-        r#"{"apiVersion":"v1","kind":"Pod","metadata":{}}"#,
-    ] {
+    for wrong in ["", "[]", "{}", r#"{"apiVersion":"v1","kind":"Pod","metadata":{}}"#] {
         assert!(Object::from_body(wrong.as_bytes()).is_err(), "{wrong}");
     }
     let versioned = serde_json::to_vec(&config_map()).unwrap();
     let object = Object::from_body(&versioned).unwrap();
-    assert!(
-        object.to_value()["metadata"]
-            .get("resourceVersion")
-            .is_none()
-    );
+    assert!(object.to_value()["metadata"].get("resourceVersion").is_none());
 }
 
 #[test]
@@ -109,19 +90,10 @@ fn the_status_is_the_top_level_field() {
 #[test]
 fn non_objects_are_refused() {
     let cases = [
-        (
-            "no name",
-            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}}),
-        ),
-        (
-            "unknown kind",
-            json!({"apiVersion": "v1", "kind": "Widget", "metadata": {"name": "a"}}),
-        ),
+        ("no name", json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}})),
+        ("unknown kind", json!({"apiVersion": "v1", "kind": "Widget", "metadata": {"name": "a"}})),
         ("no map", json!(["apiVersion"])),
-        (
-            "metadata is text",
-            json!({"apiVersion": "v1", "kind": "Pod", "metadata": "x"}),
-        ),
+        ("metadata is text", json!({"apiVersion": "v1", "kind": "Pod", "metadata": "x"})),
     ];
     for (name, value) in cases {
         assert!(Object::from_value(value).is_err(), "{name}");
@@ -146,17 +118,10 @@ fn a_pod_is_summarised() {
     .unwrap();
     let view = pod.pod().unwrap();
     assert_eq!(view.node.as_deref(), Some("n1"));
-    assert_eq!(
-        view.requests.cpu_millicores, 2300,
-        "sidecars add, init containers peak"
-    );
+    assert_eq!(view.requests.cpu_millicores, 2300, "sidecars add, init containers peak");
     assert_eq!(view.requests.memory_bytes, 64 << 20);
     assert_eq!(view.requests.others, [("example.com/gpu".into(), 2)]);
-    let port = crate::HostPort {
-        number: 8080,
-        protocol: "TCP".into(),
-        ip: None,
-    };
+    let port = crate::HostPort { number: 8080, protocol: "TCP".into(), ip: None };
     assert_eq!(view.host_ports, [port]);
     assert!(view.ready && view.phase == Phase::Running);
 }
@@ -189,9 +154,7 @@ use crate::view::Phase;
 fn pod(name: &str, uid: &str, rest: Value) -> Object {
     let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "d", "uid": uid,
         "annotations": {"name": "a", "spec": "", "uid": "1"}, "ownerReferences": [{"name": "a", "uid": "1"}]}});
-    let Value::Object(rest) = rest else {
-        panic!("not a map")
-    };
+    let Value::Object(rest) = rest else { panic!("not a map") };
     pod.as_object_mut().unwrap().extend(rest);
     Object::from_value(pod).unwrap()
 }

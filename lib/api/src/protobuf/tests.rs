@@ -95,20 +95,12 @@ fn each_type_has_its_form() {
     let cases = [
         (
             "times have whole seconds, and one that isn't set is absent",
-            (
-                "v1",
-                "Pod",
-                parts(1, &[&time(8, 1_795_398_409), &parts(9, &[])]),
-            ),
+            ("v1", "Pod", parts(1, &[&time(8, 1_795_398_409), &parts(9, &[])])),
             json!({"metadata": {"creationTimestamp": "2026-11-23T01:46:49Z"}}),
         ),
         (
             "the times of leases have microseconds",
-            (
-                "coordination.k8s.io/v1",
-                "Lease",
-                parts(2, &[&time(4, 1_795_398_409)]),
-            ),
+            ("coordination.k8s.io/v1", "Lease", parts(2, &[&time(4, 1_795_398_409)])),
             json!({"spec": {"renewTime": "2026-11-23T01:46:49.123456Z"}}),
         ),
         (
@@ -116,11 +108,7 @@ fn each_type_has_its_form() {
             (
                 "v1",
                 "Secret",
-                [
-                    parts(2, &[&text(1, "a"), &text(2, "b\0")]),
-                    parts(2, &[&text(1, "c")]),
-                ]
-                .concat(),
+                [parts(2, &[&text(1, "a"), &text(2, "b\0")]), parts(2, &[&text(1, "c")])].concat(),
             ),
             json!({"data": {"a": "YgA=", "c": ""}}),
         ),
@@ -136,13 +124,7 @@ fn each_type_has_its_form() {
                     2,
                     &[
                         &text(4, ""),
-                        &parts(
-                            8,
-                            &[&parts(
-                                1,
-                                &[&text(1, "cpu"), &parts(2, &[&text(1, "100m")])],
-                            )],
-                        ),
+                        &parts(8, &[&parts(1, &[&text(1, "cpu"), &parts(2, &[&text(1, "100m")])])]),
                     ],
                 ),
                 number(4, 0),
@@ -158,10 +140,7 @@ fn each_type_has_its_form() {
             (
                 "v1",
                 "Service",
-                parts(
-                    2,
-                    &[&parts(1, &[&parts(4, &[&number(1, 1), &text(3, "web")])])],
-                ),
+                parts(2, &[&parts(1, &[&parts(4, &[&number(1, 1), &text(3, "web")])])]),
             ),
             json!({"spec": {"ports": [{"targetPort": "web"}]}}),
         ),
@@ -170,34 +149,18 @@ fn each_type_has_its_form() {
             (
                 "v1",
                 "Pod",
-                [
-                    parts(1, &[&text(1, "a"), &text(3, "d")]),
-                    text(99, "?"),
-                    named("b"),
-                ]
-                .concat(),
+                [parts(1, &[&text(1, "a"), &text(3, "d")]), text(99, "?"), named("b")].concat(),
             ),
             json!({"metadata": {"name": "b", "namespace": "d"}}),
         ),
         (
             "managed fields are JSON",
-            (
-                "v1",
-                "Pod",
-                parts(
-                    1,
-                    &[&parts(17, &[&parts(7, &[&text(1, r#"{"f:a": {}}"#)])])],
-                ),
-            ),
+            ("v1", "Pod", parts(1, &[&parts(17, &[&parts(7, &[&text(1, r#"{"f:a": {}}"#)])])])),
             json!({"metadata": {"managedFields": [{"fieldsV1": {"f:a": {}}}]}}),
         ),
         (
             "every group has options for deletions",
-            (
-                "apps/v1",
-                "DeleteOptions",
-                [number(1, 0), text(4, "Foreground")].concat(),
-            ),
+            ("apps/v1", "DeleteOptions", [number(1, 0), text(4, "Foreground")].concat()),
             json!({"gracePeriodSeconds": 0, "propagationPolicy": "Foreground"}),
         ),
     ];
@@ -215,37 +178,19 @@ fn damaged_bodies_are_refused_with_a_message() {
     let claims_much = [varint(1 << 3 | 2), varint(u64::MAX)].concat();
     let cases = [
         (b"{}".to_vec(), "the body does not begin with \"k8s\\0\""),
-        (
-            MAGIC.to_vec(),
-            "no kind \"\" is registered for version \"\"",
-        ),
-        (
-            body("v1", "Poem", &[]),
-            "no kind \"Poem\" is registered for version \"v1\"",
-        ),
+        (MAGIC.to_vec(), "no kind \"\" is registered for version \"\""),
+        (body("v1", "Poem", &[]), "no kind \"Poem\" is registered for version \"v1\""),
         (
             [pod(&[]), text(3, "gzip")].concat(),
             "unsupported content type or encoding \"gzip\" in the envelope",
         ),
         (pod(&claims_much), "unexpected end of the protobuf data"),
-        (
-            pod(&parts(1, &[&[0x0a, 5, b'a']])),
-            "metadata: unexpected end of the protobuf data",
-        ),
-        (
-            pod(&[0xff; 11]),
-            "a protobuf varint is longer than 10 bytes",
-        ),
+        (pod(&parts(1, &[&[0x0a, 5, b'a']])), "metadata: unexpected end of the protobuf data"),
+        (pod(&[0xff; 11]), "a protobuf varint is longer than 10 bytes"),
         (pod(&[0x02, 0]), "invalid protobuf field number 0"),
         (pod(&[0x0b]), "wrong protobuf wire type 3"),
-        (
-            pod(&parts(1, &[&number(1, 7)])),
-            "metadata.name: wrong protobuf wire type 0",
-        ),
-        (
-            pod(&parts(1, &[&parts(1, &[&[0xff]])])),
-            "metadata.name: string is not valid UTF-8",
-        ),
+        (pod(&parts(1, &[&number(1, 7)])), "metadata.name: wrong protobuf wire type 0"),
+        (pod(&parts(1, &[&parts(1, &[&[0xff]])])), "metadata.name: string is not valid UTF-8"),
         (
             pod(&parts(1, &[&parts(8, &[&number(1, i64::MAX)])])),
             "metadata.creationTimestamp: the time is out of range",
@@ -268,18 +213,11 @@ fn recursive_types_have_a_depth_limit() {
         is_pointer: false,
         retains_keys: false,
     };
-    let object = Object {
-        name: "Doll".into(),
-        fields: vec![field].into(),
-        is_atomic: false,
-    };
+    let object = Object { name: "Doll".into(), fields: vec![field].into(), is_atomic: false };
     let schema = Schema::new(vec![Node::Object(object)]);
     let read = |levels: usize| {
         let dolls = (0..levels).fold(Vec::new(), |inner, _| parts(1, &[&inner]));
-        let mut room = DecodeLimits {
-            levels: DEPTH_MAX,
-            names: NAMES_MAX,
-        };
+        let mut room = DecodeLimits { levels: DEPTH_MAX, names: NAMES_MAX };
         message(&dolls, schema.at(Id(0)), 0, &mut room, &mut Map::new())
     };
     assert_eq!(read(DEPTH_MAX - 1), Ok(()));
@@ -290,11 +228,7 @@ fn recursive_types_have_a_depth_limit() {
 fn a_short_body_does_not_fill_the_memory() {
     let resources = parts(2, &[&parts(8, &[])]);
     let pod = |containers: usize| {
-        decode(&body(
-            "v1",
-            "Pod",
-            &[&parts(2, &[&resources.repeat(containers)])],
-        ))
+        decode(&body("v1", "Pod", &[&parts(2, &[&resources.repeat(containers)])]))
     };
     assert!(pod(10_000).is_ok());
     let said = pod(250_000).unwrap_err().to_string();
@@ -312,9 +246,7 @@ fn size(value: &Value) -> usize {
 
 /// The content of the first field with this number.
 fn child(message: &[u8], field: u16) -> &[u8] {
-    let found = Fields(message)
-        .flatten()
-        .find(|(number, _)| *number == field);
+    let found = Fields(message).flatten().find(|(number, _)| *number == field);
     found.unwrap().1.bytes().unwrap()
 }
 
@@ -327,20 +259,11 @@ fn a_damaged_message_is_rejected_or_ends_on_a_field_boundary() {
         (SERVICE, &[2]),
         (INGRESS, &[2, 3, 2, 1, 1]),
     ];
-    let cases = Cases {
-        count: 400,
-        deep_percent: 5,
-    };
+    let cases = Cases { count: 400, deep_percent: 5 };
     for (recording, path) in messages {
         let recording = recorded(recording);
-        let Envelope {
-            version,
-            kind,
-            object,
-        } = Envelope::read(&recording).unwrap();
-        let valid = path
-            .iter()
-            .fold(object, |outer, field| child(outer, *field));
+        let Envelope { version, kind, object } = Envelope::read(&recording).unwrap();
+        let valid = path.iter().fold(object, |outer, field| child(outer, *field));
         cases.bytes(valid, |damaged| {
             // Wrap the damaged bytes in enclosing messages with correct lengths. Otherwise almost every input would
             // fail the length check.
@@ -354,10 +277,7 @@ fn a_damaged_message_is_rejected_or_ends_on_a_field_boundary() {
             // Concatenated messages are merged, so an appended field changes only that field.
             let generation = parts(1, &[&number(7, 9)]);
             value["metadata"]["generation"] = 9.into();
-            assert_eq!(
-                decode(&body(version, kind, &[&object, &generation])),
-                Ok(value)
-            );
+            assert_eq!(decode(&body(version, kind, &[&object, &generation])), Ok(value));
             true
         });
     }
@@ -388,25 +308,12 @@ proptest! {
 #[test]
 fn two_levels_of_messages_are_inlined() {
     let resources = parts(2, &[&text(1, "apps"), &text(3, "deployments")]);
-    let rule = parts(
-        3,
-        &[
-            &text(1, "web"),
-            &parts(2, &[&text(1, "CREATE"), &resources]),
-        ],
-    );
+    let rule = parts(3, &[&text(1, "web"), &parts(2, &[&text(1, "CREATE"), &resources])]);
     let spec = parts(2, &[&parts(2, &[&rule])]);
-    let policy = body(
-        "admissionregistration.k8s.io/v1",
-        "ValidatingAdmissionPolicy",
-        &[&spec],
-    );
+    let policy = body("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", &[&spec]);
     let expected = json!([{"resourceNames": ["web"], "operations": ["CREATE"], "apiGroups": ["apps"],
         "resources": ["deployments"]}]);
-    assert_eq!(
-        decode(&policy).unwrap()["spec"]["matchConstraints"]["resourceRules"],
-        expected
-    );
+    assert_eq!(decode(&policy).unwrap()["spec"]["matchConstraints"]["resourceRules"], expected);
 }
 
 #[test]

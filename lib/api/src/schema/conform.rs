@@ -51,10 +51,7 @@ impl Type<'_> {
     /// # Errors
     /// Same as [`Type::conform`].
     pub fn conform_part(self, value: &mut Value) -> Result<Vec<String>, WrongType> {
-        let found = ConformPass {
-            is_part: true,
-            ..ConformPass::default()
-        };
+        let found = ConformPass { is_part: true, ..ConformPass::default() };
         found.within(self, value)
     }
 
@@ -130,9 +127,8 @@ impl ConformPass {
 
     fn visit(&mut self, of: Type<'_>, value: &mut Value, place: ValuePath<'_>) {
         if matches!(of.node, Node::Any) && !is_within(DEPTH_MAX, value) {
-            return self.refuse(place, || {
-                format!("{place}: nested deeper than {DEPTH_MAX} levels")
-            });
+            return self
+                .refuse(place, || format!("{place}: nested deeper than {DEPTH_MAX} levels"));
         }
         if of.accepts_as_is(value) {
             return;
@@ -196,10 +192,7 @@ impl ConformPass {
     }
 
     fn refuse(&mut self, place: ValuePath<'_>, message: impl Fn() -> String) {
-        self.wrong.get_or_insert_with(|| WrongType {
-            path: place.to_string(),
-            message: message(),
-        });
+        self.wrong.get_or_insert_with(|| WrongType { path: place.to_string(), message: message() });
     }
 }
 
@@ -341,11 +334,7 @@ mod tests {
         ];
         for (spec, expected) in cases {
             let found = wrong(Kind::Pod, json!({"metadata": {"name": "p"}, "spec": spec}));
-            assert_eq!(
-                found.message,
-                format!("json: cannot unmarshal {expected}"),
-                "{spec}"
-            );
+            assert_eq!(found.message, format!("json: cannot unmarshal {expected}"), "{spec}");
             assert!(expected.contains(&format!(".{} of", found.path)), "{spec}");
         }
         assert_eq!(
@@ -380,11 +369,8 @@ mod tests {
     fn an_unknown_field_is_dropped_whatever_its_name() {
         let good = json!({"metadata": {"name": "p", "labels": {"0": "a", "a.b/c": "d"}},
             "spec": {"containers": [{"name": "a"}, {"name": "b"}]}, "status": {}});
-        let places = [
-            ("", ""),
-            ("/metadata", "metadata."),
-            ("/spec/containers/1", "spec.containers[1]."),
-        ];
+        let places =
+            [("", ""), ("/metadata", "metadata."), ("/spec/containers/1", "spec.containers[1].")];
         for name in ["x", "0", "", "a.b", "[0]", "containers[0]"] {
             for (pointer, path) in places {
                 for odd in [json!({"secret": 1}), Value::Null] {

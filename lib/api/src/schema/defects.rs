@@ -103,14 +103,12 @@ impl Type<'_> {
             }
             (Node::Map { value: each, .. }, Value::Object(entries)) => {
                 for (key, value) in entries {
-                    self.at(*each)
-                        .leaves(value, ValuePath::Key(&place, key), visit);
+                    self.at(*each).leaves(value, ValuePath::Key(&place, key), visit);
                 }
             }
             (Node::List(each, _), Value::Array(items)) => {
                 for (index, item) in items.iter().enumerate() {
-                    self.at(*each)
-                        .leaves(item, ValuePath::Item(&place, index), visit);
+                    self.at(*each).leaves(item, ValuePath::Item(&place, index), visit);
                 }
             }
             _ => visit(self, value, place),
@@ -131,10 +129,7 @@ fn malformed(text: &str, place: ValuePath<'_>) -> String {
 /// A warning if `name` is a size in bytes and its value looks like a mistake.
 fn size_warning(name: &str, text: &str) -> Option<String> {
     let resource = name.rsplit('.').next()?;
-    if !matches!(
-        resource,
-        "memory" | "storage" | "ephemeral-storage" | "sizeLimit"
-    ) {
+    if !matches!(resource, "memory" | "storage" | "ephemeral-storage" | "sizeLimit") {
         return None;
     }
     let thousandths = quantity::millicores(text).ok()?;
@@ -142,9 +137,9 @@ fn size_warning(name: &str, text: &str) -> Option<String> {
     // Kubernetes' own warning.
     let fractional = format!("fractional byte value {text:?} is invalid, must be an integer");
     match (thousandths % 1000 != 0, thousandths) {
-        (true, 1..1_000_000) => Some(format!(
-            "{fractional} ({hint} {thousandths}Mi or {thousandths}M)"
-        )),
+        (true, 1..1_000_000) => {
+            Some(format!("{fractional} ({hint} {thousandths}Mi or {thousandths}M)"))
+        }
         (true, _) => Some(fractional),
         // `2000m` has already been normalized to `2`, so warn about very small values too.
         (false, 1..100_000) if resource == "memory" => {
@@ -215,11 +210,7 @@ mod tests {
     fn a_size_in_thousandths_gets_a_warning() {
         let cases = [
             ("requests.memory", "512m", Some("write 512Mi or 512M")),
-            (
-                "requests.storage",
-                "1181116006400m",
-                Some("must be an integer"),
-            ),
+            ("requests.storage", "1181116006400m", Some("must be an integer")),
             ("memory", "2", Some("only 2 bytes")),
             ("memory", "512", Some("add a unit, as in 512Mi")),
             ("requests.storage", "10", Some("or 10Gi")),

@@ -40,9 +40,8 @@ impl Type<'_> {
             (Node::Object(_), Value::String(_))
                 if self.field("name").is_some() && self.field("value").is_some() =>
             {
-                found.push(format!(
-                    "{place} must be a map: write {{name: NAME, value: \"VALUE\"}}"
-                ));
+                found
+                    .push(format!("{place} must be a map: write {{name: NAME, value: \"VALUE\"}}"));
             }
             (node, value) => {
                 found.extend(remedy(node, value).map(|hint| format!("{place} {hint}")))

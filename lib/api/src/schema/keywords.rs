@@ -71,10 +71,7 @@ pub(crate) const KEYWORDS: &[Keyword] = &[
     ("dependencies", Map(&SchemaOrNames)),
     ("additionalItems", SchemaOrBoolean),
     ("definitions", Map(&Schema)),
-    (
-        "externalDocs",
-        Details(&[("description", Text), ("url", Text)]),
-    ),
+    ("externalDocs", Details(&[("description", Text), ("url", Text)])),
     ("example", Any),
     ("nullable", Boolean),
     ("x-kubernetes-preserve-unknown-fields", Pointer(&Boolean)),
@@ -176,14 +173,8 @@ mod tests {
             (json!({"maxItems": "3"}), Some("maxItems of type int64")),
             (json!({"minLength": 1.5}), Some("minLength of type int64")),
             (json!({"required": true}), Some("required of type []string")),
-            (
-                json!({"items": {"nullable": "yes"}}),
-                Some("items.nullable of type bool"),
-            ),
-            (
-                json!({"anyOf": [{"maximum": "1"}]}),
-                Some("anyOf[0].maximum of type float64"),
-            ),
+            (json!({"items": {"nullable": "yes"}}), Some("items.nullable of type bool")),
+            (json!({"anyOf": [{"maximum": "1"}]}), Some("anyOf[0].maximum of type float64")),
             (
                 json!({"x-kubernetes-validations": [{"rule": true}]}),
                 Some("[0].rule of type string"),
@@ -206,12 +197,7 @@ mod tests {
             let definition = json!({"spec": {"versions": [{"schema": schema}]}});
             let found = Kind::CustomResourceDefinition.schema().defects(&definition);
             assert_eq!(found.len(), expected.iter().count(), "{found:?}");
-            assert!(
-                found
-                    .iter()
-                    .all(|one| one.message.ends_with(expected.unwrap())),
-                "{found:?}"
-            );
+            assert!(found.iter().all(|one| one.message.ends_with(expected.unwrap())), "{found:?}");
         }
     }
 }

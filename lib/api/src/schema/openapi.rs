@@ -80,10 +80,7 @@ impl Types {
                     let value = self.id(each);
                     Node::Map { value, is_atomic }
                 }
-                _ if is_atomic => Node::Map {
-                    value: self.id(&Value::Null),
-                    is_atomic,
-                },
+                _ if is_atomic => Node::Map { value: self.id(&Value::Null), is_atomic },
                 _ => Node::Any,
             };
         }
@@ -108,11 +105,7 @@ impl Types {
                 .extend(found.map(|(_, id)| field("metadata".into(), Id(id.0 | BUILT_IN_OFFSET))));
             fields.sort_by(|one, other| one.name.cmp(&other.name));
         }
-        Node::Object(Object {
-            name: "".into(),
-            fields: List::Owned(fields),
-            is_atomic,
-        })
+        Node::Object(Object { name: "".into(), fields: List::Owned(fields), is_atomic })
     }
 }
 
@@ -164,10 +157,7 @@ mod tests {
         assert!(metadata.field("ownerReferences").is_some());
         let (_, spec) = root.field("spec").unwrap();
         let of = |name: &str| spec.field(name).unwrap();
-        assert_eq!(
-            (of("size").0.is_required, of("size").1.node()),
-            (true, &Node::Int32)
-        );
+        assert_eq!((of("size").0.is_required, of("size").1.node()), (true, &Node::Int32));
         assert_eq!(of("port").1.node(), &Node::IntOrString);
         assert_eq!(of("labels").1.below("any").1.node(), &Node::Text);
         assert_eq!(of("free").1.node(), &Node::Any);
@@ -176,10 +166,7 @@ mod tests {
             panic!("{hosts:?}");
         };
         assert_eq!(keys.join(","), "name");
-        assert_eq!(
-            hosts.item().field("name").unwrap().0.default.as_deref(),
-            Some("a")
-        );
+        assert_eq!(hosts.item().field("name").unwrap().0.default.as_deref(), Some("a"));
         assert!(of("template").1.field("metadata").is_some());
     }
 }

@@ -18,11 +18,7 @@ static TYPES: LazyLock<BTreeMap<&str, Vec<Step>>> = LazyLock::new(|| {
                 let mut words = field.split(' ');
                 fields.push((words.next().unwrap(), words.next().unwrap()));
             }
-            None => {
-                fields = types
-                    .entry(line.split(' ').next().unwrap())
-                    .or_insert_with(Vec::new)
-            }
+            None => fields = types.entry(line.split(' ').next().unwrap()).or_insert_with(Vec::new),
         }
     }
     types
@@ -51,9 +47,8 @@ fn every_field_has_a_verdict_and_every_verdict_a_field() {
     let mut silent = Vec::new();
     let mut look = |steps: &[Step]| {
         let steps = names(steps);
-        let has_parts = rows
-            .keys()
-            .any(|other| other.len() > steps.len() && other.starts_with(&steps));
+        let has_parts =
+            rows.keys().any(|other| other.len() > steps.len() && other.starts_with(&steps));
         match rows.remove(&steps).map(|row| row.verdict) {
             None if !has_parts => silent.push(steps.join(".")),
             None | Some(SupportLevel::Honoured | SupportLevel::Limited | SupportLevel::As(_)) => {
@@ -71,10 +66,7 @@ fn every_field_has_a_verdict_and_every_verdict_a_field() {
     // Skip the rows for specific map keys, which the Kubernetes schema does not list.
     rows.retain(|steps, _| !steps.last().unwrap().starts_with('['));
     let lost: Vec<String> = rows.into_keys().map(|steps| steps.join(".")).collect();
-    assert_eq!(
-        lost, [""; 0],
-        "rows of lib/api/src/support/pod.txt without a field of Kubernetes"
-    );
+    assert_eq!(lost, [""; 0], "rows of lib/api/src/support/pod.txt without a field of Kubernetes");
 }
 
 #[test]
@@ -82,21 +74,9 @@ fn unsupported_pod_fields_cause_warnings() {
     let cases = [
         // Columns: case name, pod spec, unsupported fields that are reported.
         ("nothing", json!({}), ""),
-        (
-            "what asks for nothing",
-            json!({"ephemeralContainers": [], "preemptionPolicy": ""}),
-            "",
-        ),
-        (
-            "a word that changes nothing",
-            json!({"os": {"name": "linux"}}),
-            "",
-        ),
-        (
-            "another word",
-            json!({"os": {"name": "windows"}}),
-            "spec.os.name!",
-        ),
+        ("what asks for nothing", json!({"ephemeralContainers": [], "preemptionPolicy": ""}), ""),
+        ("a word that changes nothing", json!({"os": {"name": "linux"}}), ""),
+        ("another word", json!({"os": {"name": "windows"}}), "spec.os.name!"),
         (
             "a field of one of several",
             json!({"containers": [{}, {"restartPolicy": "Always"}]}),
@@ -124,9 +104,7 @@ fn unsupported_pod_fields_cause_warnings() {
 #[test]
 fn the_pod_fields_page_matches_the_table() {
     let mut page = HEAD.to_owned();
-    let rows = TABLE
-        .lines()
-        .filter(|line| !line.starts_with('#') && !line.is_empty());
+    let rows = TABLE.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     for text in rows {
         if let Some(heading) = text.strip_prefix("== ") {
             page += &format!("\n## {heading}\n\n| Field | Support | Notes |\n|---|---|---|\n");
@@ -143,10 +121,7 @@ fn the_pod_fields_page_matches_the_table() {
             SupportLevel::Refused(harmless) => ("refused", with_exceptions(says, &harmless)),
             SupportLevel::As(model) => ("yes", format!("{says}; subfields as in `{model}`")),
         };
-        page += &format!(
-            "| `{path}`{colon}{} | {support} | {says} |\n",
-            fields.join(", ")
-        );
+        page += &format!("| `{path}`{colon}{} | {support} | {says} |\n", fields.join(", "));
     }
     snapbox::assert_data_eq!(page, snapbox::file!["../../../../docs/pods.md"].raw());
 }

@@ -39,13 +39,9 @@ fn last_exit(pod: &Value) -> Option<Millis> {
 
 fn has_stop_notice(node: &Value) -> bool {
     let annotations = field(node, "metadata", "annotations");
-    [
-        super::BACK_WITHIN,
-        crate::grace::STOPPING,
-        crate::grace::PROBES,
-    ]
-    .iter()
-    .any(|name| annotations.get(name).is_some())
+    [super::BACK_WITHIN, crate::grace::STOPPING, crate::grace::PROBES]
+        .iter()
+        .any(|name| annotations.get(name).is_some())
 }
 
 fn is_reported_unreachable(node: &Value) -> bool {

@@ -37,9 +37,7 @@ impl Requests {
 
     /// The largest total that a pod's containers need at any one time. `of` returns the amount for one container.
     pub fn peak(spec: &Value, of: impl Fn(&Value) -> i64) -> i64 {
-        let mains = items(&spec["containers"])
-            .map(&of)
-            .fold(0, i64::saturating_add);
+        let mains = items(&spec["containers"]).map(&of).fold(0, i64::saturating_add);
         let (mut sidecars, mut peak) = (0_i64, 0);
         for init in items(&spec["initContainers"]) {
             // An init container runs alongside the sidecars that are listed before it.
@@ -60,9 +58,7 @@ fn other_names(spec: &Value) -> BTreeSet<&str> {
     let requests =
         lists.filter_map(|container| container.get("resources")?.get("requests")?.as_object());
     let names = requests.flat_map(|requests| requests.keys().map(String::as_str));
-    names
-        .filter(|name| !matches!(*name, "cpu" | "memory" | "ephemeral-storage"))
-        .collect()
+    names.filter(|name| !matches!(*name, "cpu" | "memory" | "ephemeral-storage")).collect()
 }
 
 /// A pod's effective request for one resource, plus `spec.overhead`. This is the pod-level request if there is one, and
@@ -70,11 +66,7 @@ fn other_names(spec: &Value) -> BTreeSet<&str> {
 fn effective(spec: &Value, name: &str) -> i64 {
     let read = |amounts: &Value| {
         let text = amounts.get(name).map(amount)?;
-        let parse = if name == "cpu" {
-            quantity::millicores
-        } else {
-            quantity::units
-        };
+        let parse = if name == "cpu" { quantity::millicores } else { quantity::units };
         parse(&text).ok()
     };
     let overhead = read(&spec["overhead"]).unwrap_or(0);

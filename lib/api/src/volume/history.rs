@@ -85,12 +85,7 @@ mod tests {
             ("a snapshot", "aaaa", "aa", [true, false]),
             ("a snapshot of a new copy", "aa", "", [true, false]),
             ("one step of each writer", "aabc", "aa", [true, false]),
-            (
-                "a snapshot that has served",
-                "aaaa",
-                "aabbbbb",
-                [true, true],
-            ),
+            ("a snapshot that has served", "aaaa", "aabbbbb", [true, true]),
             ("a writer that returns", "aabbaa", "aabb", [true, false]),
             ("a copy older than the list", "aaa", long, [false, true]),
         ];

@@ -65,10 +65,7 @@ impl Role {
     /// The role of a PersistentVolume.
     #[must_use]
     pub fn of(volume: &Value) -> Self {
-        match (
-            annotation(volume, super::COPY_OF),
-            annotation(volume, PURPOSE),
-        ) {
+        match (annotation(volume, super::COPY_OF), annotation(volume, PURPOSE)) {
             _ if text(volume, "/status/phase") == "Bound" => Self::Live,
             ("", _) => Self::Retained,
             (_, "Backup") => Self::Backup,

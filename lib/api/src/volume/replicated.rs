@@ -214,8 +214,7 @@ impl Record {
 
     /// The nodes whose copies are in sync and working, the primary first.
     pub fn healthy(&self) -> impl Iterator<Item = &str> {
-        self.nodes()
-            .filter(|node| self.state(node) == CopyState::InSync)
+        self.nodes().filter(|node| self.state(node) == CopyState::InSync)
     }
 
     /// The nodes whose copies keep no checksums.

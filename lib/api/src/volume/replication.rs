@@ -86,10 +86,7 @@ pub struct Instruction {
 
 impl From<Assignment> for Instruction {
     fn from(assignment: Assignment) -> Self {
-        Self {
-            assignment,
-            scrub: None,
-        }
+        Self { assignment, scrub: None }
     }
 }
 
@@ -282,19 +279,14 @@ impl Placement {
     #[must_use]
     pub fn grow(&self, size_bytes: u64, reserved_bytes: impl Fn(&str) -> u64) -> Option<Self> {
         // A new volume has no in-sync copy yet, and an older report could make a smaller image the first.
-        let has_room = !self.is_new()
-            && self
-                .in_sync()
-                .all(|node| reserved_bytes(node) >= size_bytes);
+        let has_room =
+            !self.is_new() && self.in_sync().all(|node| reserved_bytes(node) >= size_bytes);
         let next = self.next()?;
         (has_room && size_bytes > self.size_bytes).then_some(Self { size_bytes, ..next })
     }
 
     fn next(&self) -> Option<Self> {
-        Some(Self {
-            version: self.version.checked_add(1)?,
-            ..self.clone()
-        })
+        Some(Self { version: self.version.checked_add(1)?, ..self.clone() })
     }
 
     /// Starts an epoch in which only the copy on `node` is in sync.

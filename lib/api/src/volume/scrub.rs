@@ -89,10 +89,7 @@ impl ScrubStatus {
         // With the time, an id is not used again after the cluster's state was restored.
         let id = self.last_id.saturating_add(1);
         self.last_id = id.max(now_millis.unsigned_abs());
-        self.request = Some(ScrubRequest {
-            id: self.last_id,
-            keep,
-        });
+        self.request = Some(ScrubRequest { id: self.last_id, keep });
         self.percent = 0;
         self.repaired_bytes.clear();
     }

@@ -45,10 +45,7 @@ impl Trailer {
     /// For how long containers were paused; `None` unless the archive is known to be from one point in time.
     #[must_use]
     pub fn paused_millis(&self) -> Option<u64> {
-        let rest = self
-            .0
-            .get(BLOCK + USER_NAME_AT..)?
-            .strip_prefix(PAUSED.as_bytes())?;
+        let rest = self.0.get(BLOCK + USER_NAME_AT..)?.strip_prefix(PAUSED.as_bytes())?;
         let digits = rest.split(|byte| *byte == 0).next()?;
         std::str::from_utf8(digits).ok()?.parse().ok()
     }

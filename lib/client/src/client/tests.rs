@@ -25,11 +25,7 @@ fn status(reason: Reason) -> (u16, String) {
 async fn each_protocol_carries_requests_over_one_connection() {
     let cases = [
         ("plain", Protocols::Plain, http::Version::HTTP_11),
-        (
-            "TLS with HTTP/1.1",
-            Protocols::Tls(&[b"http/1.1"]),
-            http::Version::HTTP_11,
-        ),
+        ("TLS with HTTP/1.1", Protocols::Tls(&[b"http/1.1"]), http::Version::HTTP_11),
         ("TLS with HTTP/2", H2, http::Version::HTTP_2),
     ];
     for (name, speak, version) in cases {
@@ -42,10 +38,7 @@ async fn each_protocol_carries_requests_over_one_connection() {
             assert_eq!(found, json!({"kind": "Pod"}), "{name}");
         }
         for asked in fake.asked() {
-            assert_eq!(
-                asked.line, "GET /api/v1/namespaces/shop/pods/front",
-                "{name}"
-            );
+            assert_eq!(asked.line, "GET /api/v1/namespaces/shop/pods/front", "{name}");
             assert_eq!(asked.version, version, "{name}");
             assert_eq!(asked.token.as_deref(), Some("Bearer secret"), "{name}");
         }
@@ -84,18 +77,9 @@ async fn errors_say_what_happened() {
     assert_eq!(client.get_opt::<Value>(&pod()).await.unwrap(), None);
     let error = client.get::<Value>(&pod()).await.unwrap_err();
     assert_eq!(error.to_string(), "said the fake");
-    let error = client
-        .get::<Value>(&Key::cluster(Kind::Node, "n1"))
-        .await
-        .unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "the server responded with 502 Bad Gateway: bad gateway"
-    );
-    let error = client
-        .get::<Value>(&Key::cluster(Kind::Node, "n2"))
-        .await
-        .unwrap_err();
+    let error = client.get::<Value>(&Key::cluster(Kind::Node, "n1")).await.unwrap_err();
+    assert_eq!(error.to_string(), "the server responded with 502 Bad Gateway: bad gateway");
+    let error = client.get::<Value>(&Key::cluster(Kind::Node, "n2")).await.unwrap_err();
     assert!(matches!(error, ClientError::Decode(_)), "{error:?}");
 }
 
@@ -104,24 +88,14 @@ async fn a_server_with_a_foreign_certificate_is_not_trusted() {
     let fake = Fake::start(H2, |_| ok("{}")).await;
     let other = Fake::start(H2, |_| ok("{}")).await;
     let config = ClientConfig::new(vec![fake.server.clone()], other.trust.clone());
-    let error = Client::new(config)
-        .unwrap()
-        .get::<Value>(&pod())
-        .await
-        .unwrap_err();
+    let error = Client::new(config).unwrap().get::<Value>(&pod()).await.unwrap_err();
     assert!(matches!(error, ClientError::Handshake { .. }), "{error:?}");
     assert_eq!(fake.lines(), Vec::<String>::new(), "nothing was sent");
 
     let config = ClientConfig::new(vec![fake.server.clone()], Trust::Anything);
-    Client::new(config)
-        .unwrap()
-        .get::<Value>(&pod())
-        .await
-        .unwrap();
+    Client::new(config).unwrap().get::<Value>(&pod()).await.unwrap();
     let chain = tls::fetch_peer_chain(&fake.server).await.unwrap();
-    let Trust::Roots(roots) = &fake.trust else {
-        panic!("the fake has a certificate")
-    };
+    let Trust::Roots(roots) = &fake.trust else { panic!("the fake has a certificate") };
     assert_eq!(&chain, roots);
 }
 
@@ -134,20 +108,15 @@ async fn a_dead_server_is_passed_over() {
     dead.stop().await;
     for _ in 0..2 {
         let options = WriteOptions::default();
-        let made: Value = client
-            .create(Kind::Pod, Some("shop"), &json!({}), &options)
-            .await
-            .unwrap();
+        let made: Value =
+            client.create(Kind::Pod, Some("shop"), &json!({}), &options).await.unwrap();
         assert_eq!(made, json!({}));
     }
     assert_eq!(live.lines(), ["POST /api/v1/namespaces/shop/pods"; 2]);
 
     live.stop().await;
     let error = client.get::<Value>(&pod()).await.unwrap_err();
-    assert!(
-        matches!(error, ClientError::Unreachable { .. }),
-        "{error:?}"
-    );
+    assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
 }
 
 #[tokio::test]
@@ -157,9 +126,7 @@ async fn a_lost_write_is_not_repeated_and_a_lost_read_is() {
     let servers = vec![first.server.clone(), second.server.clone()];
     let client = Client::new(ClientConfig::new(servers, Trust::Anything)).unwrap();
     let patch = Patch::Merge(json!({}));
-    let write = client
-        .patch::<Value>(&pod(), None, &patch, &WriteOptions::by("me"))
-        .await;
+    let write = client.patch::<Value>(&pod(), None, &patch, &WriteOptions::by("me")).await;
     assert!(matches!(write, Err(ClientError::Lost { .. })), "{write:?}");
     assert_eq!(first.lines().len() + second.lines().len(), 1, "sent once");
 
@@ -172,23 +139,14 @@ async fn a_refused_write_is_sent_again() {
     for reason in [Reason::TooManyRequests, Reason::ServiceUnavailable] {
         let count = AtomicUsize::new(0);
         let fake = Fake::start(H2, move |_| {
-            if count.fetch_add(1, Ordering::Relaxed) < 2 {
-                status(reason)
-            } else {
-                ok("{}")
-            }
+            if count.fetch_add(1, Ordering::Relaxed) < 2 { status(reason) } else { ok("{}") }
         })
         .await;
         let client = Client::new(fake.config()).unwrap();
-        let options = DeleteOptions {
-            propagation: Some(Propagation::Orphan),
-            ..DeleteOptions::default()
-        };
+        let options =
+            DeleteOptions { propagation: Some(Propagation::Orphan), ..DeleteOptions::default() };
         client.delete(&pod(), &options).await.unwrap();
-        assert_eq!(
-            fake.lines(),
-            ["DELETE /api/v1/namespaces/shop/pods/front"; 3]
-        );
+        assert_eq!(fake.lines(), ["DELETE /api/v1/namespaces/shop/pods/front"; 3]);
         assert!(fake.asked()[2].body.contains("Orphan"));
     }
 }
@@ -197,10 +155,7 @@ async fn a_refused_write_is_sent_again() {
 async fn a_503_from_an_intermediary_is_final_for_a_write() {
     let fake = Fake::start(H2, |_| (503, "<html>".into())).await;
     let client = Client::new(fake.config()).unwrap();
-    client
-        .delete(&pod(), &DeleteOptions::default())
-        .await
-        .unwrap_err();
+    client.delete(&pod(), &DeleteOptions::default()).await.unwrap_err();
     assert_eq!(fake.lines().len(), 1);
 }
 
@@ -215,10 +170,7 @@ async fn a_list_is_all_its_pages() {
     })
     .await;
     let client = Client::new(fake.config()).unwrap();
-    let options = ListOptions {
-        limit: Some(1),
-        ..ListOptions::default()
-    };
+    let options = ListOptions { limit: Some(1), ..ListOptions::default() };
     let list: List = client.list(Kind::Pod, None, &options).await.unwrap();
     assert_eq!(list.items, [json!({"n": 1}), json!({"n": 2})]);
     assert_eq!(list.revision, "7");

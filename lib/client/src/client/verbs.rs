@@ -104,10 +104,7 @@ impl Client {
             let page: Page<T> = self.json(options.select(request)).await?;
             items.extend(page.items);
             if page.metadata.next.is_empty() {
-                return Ok(List {
-                    items,
-                    revision: page.metadata.resource_version,
-                });
+                return Ok(List { items, revision: page.metadata.resource_version });
             }
             next = page.metadata.next;
         }
@@ -125,8 +122,7 @@ impl Client {
         options: &WriteOptions,
     ) -> Result<T, ClientError> {
         let request = Request::new(Method::POST, collection_path(kind, namespace));
-        self.json(options.options(request).json("application/json", object)?)
-            .await
+        self.json(options.options(request).json("application/json", object)?).await
     }
 
     /// Posts to a subresource, such as a pod's eviction or binding.
@@ -141,8 +137,7 @@ impl Client {
         options: &WriteOptions,
     ) -> Result<T, ClientError> {
         let request = Request::new(Method::POST, object_path(key, Some(subresource)));
-        self.json(options.options(request).json("application/json", body)?)
-            .await
+        self.json(options.options(request).json("application/json", body)?).await
     }
 
     /// Replaces an object or its status. Its `metadata.resourceVersion` is the precondition.
@@ -157,8 +152,7 @@ impl Client {
         options: &WriteOptions,
     ) -> Result<T, ClientError> {
         let request = Request::new(Method::PUT, object_path(key, subresource));
-        self.json(options.options(request).json("application/json", object)?)
-            .await
+        self.json(options.options(request).json("application/json", object)?).await
     }
 
     /// Patches an object, or its status or scale.
@@ -173,8 +167,7 @@ impl Client {
         options: &WriteOptions,
     ) -> Result<T, ClientError> {
         let request = options.options(Request::new(Method::PATCH, object_path(key, subresource)));
-        self.json(request.json(patch.content_type(), patch.body())?)
-            .await
+        self.json(request.json(patch.content_type(), patch.body())?).await
     }
 
     /// Deletes an object. Returns the object if it is still terminating, otherwise a `Status`.
@@ -183,7 +176,6 @@ impl Client {
     /// `NotFound` if it does not exist, `Conflict` if its UID differs from the precondition.
     pub async fn delete(&self, key: &Key, options: &DeleteOptions) -> Result<Value, ClientError> {
         let request = Request::new(Method::DELETE, object_path(key, None));
-        self.json(request.json("application/json", &options.to_json())?)
-            .await
+        self.json(request.json("application/json", &options.to_json())?).await
     }
 }

@@ -126,10 +126,7 @@ impl Kubeconfig {
             record_source_file("contexts", &mut parsed.contexts, path)?;
             Ok(parsed)
         });
-        parsed.map_err(|source| ConfigError::Parse {
-            path: path.to_owned(),
-            source,
-        })
+        parsed.map_err(|source| ConfigError::Parse { path: path.to_owned(), source })
     }
 
     fn merge(&mut self, later: Self) {
@@ -172,10 +169,7 @@ impl Named<ClusterEntry> {
         let ours = |extension: &&Extension| extension.name == SERVERS_EXTENSION;
         for extension in self.entry.extensions.iter().filter(ours) {
             let further: AdditionalServers = serde_yaml::from_value(extension.extension.clone())
-                .map_err(|source| ConfigError::Extension {
-                    cluster: self.name.clone(),
-                    source,
-                })?;
+                .map_err(|source| ConfigError::Extension { cluster: self.name.clone(), source })?;
             addresses.extend(further.servers);
         }
         let proxy = self.proxy()?;
@@ -226,10 +220,7 @@ impl Named<UserEntry> {
             (user.username.is_some(), "a user name and password"),
         ];
         if let Some((_, what)) = ways.into_iter().find(|(used, _)| *used) {
-            return Err(ConfigError::Unsupported {
-                name: self.name.clone(),
-                what,
-            });
+            return Err(ConfigError::Unsupported { name: self.name.clone(), what });
         }
         let chain = self.pem(
             "client-certificate-data",
@@ -277,11 +268,7 @@ impl<T> Named<T> {
         if let Some(data) = inline {
             let decoded = STANDARD
                 .decode(data.split_whitespace().collect::<String>())
-                .map_err(|source| ConfigError::Base64 {
-                    field,
-                    name: self.name.clone(),
-                    source,
-                })?;
+                .map_err(|source| ConfigError::Base64 { field, name: self.name.clone(), source })?;
             return Ok(Some(decoded));
         }
         let Some(file) = file else {
@@ -296,10 +283,7 @@ impl<T> Named<T> {
 fn read_text(path: &Path) -> Result<String, ConfigError> {
     let not_text = || io::Error::new(io::ErrorKind::InvalidData, "it is neither UTF-8 nor UTF-16");
     let text = std::fs::read(path).and_then(|bytes| to_text(bytes).ok_or_else(not_text));
-    text.map_err(|source| ConfigError::Read {
-        path: path.to_owned(),
-        source,
-    })
+    text.map_err(|source| ConfigError::Read { path: path.to_owned(), source })
 }
 
 /// Records the source file of each entry. Like kubectl, rejects duplicate names in a list because they are ambiguous.
@@ -332,14 +316,11 @@ fn find<'a, T>(
     entries: &'a [Named<T>],
     name: &str,
 ) -> Result<&'a Named<T>, ConfigError> {
-    entries
-        .iter()
-        .find(|entry| entry.name == name)
-        .ok_or_else(|| ConfigError::Missing {
-            what,
-            name: name.to_owned(),
-            found: entries.iter().map(|entry| entry.name.clone()).collect(),
-        })
+    entries.iter().find(|entry| entry.name == name).ok_or_else(|| ConfigError::Missing {
+        what,
+        name: name.to_owned(),
+        found: entries.iter().map(|entry| entry.name.clone()).collect(),
+    })
 }
 
 #[cfg(test)]

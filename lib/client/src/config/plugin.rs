@@ -43,11 +43,7 @@ impl Plugin {
         .args(self.args.iter().flatten())
         .envs(self.env.iter().flatten().map(|one| (&one.name, &one.value)))
         .env("KUBERNETES_EXEC_INFO", about.to_string())
-        .stdin(if interactive {
-            Stdio::inherit()
-        } else {
-            Stdio::null()
-        })
+        .stdin(if interactive { Stdio::inherit() } else { Stdio::null() })
         .stderr(Stdio::inherit())
         .output()
         .map_err(|err| format!("{program:?} cannot be run: {err}"))?;

@@ -106,16 +106,9 @@ impl FromStr for Server {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        let bad = |why| ConfigError::Server {
-            text: text.to_owned(),
-            why,
-        };
+        let bad = |why| ConfigError::Server { text: text.to_owned(), why };
         let text = text.trim();
-        let full = if text.contains("://") {
-            text.to_owned()
-        } else {
-            format!("https://{text}")
-        };
+        let full = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
         let uri: Uri = full.parse().map_err(|_| bad("it is not a URL"))?;
         let (tls, default_port) = match uri.scheme_str() {
             Some("https") => (true, 443),
@@ -126,10 +119,7 @@ impl FromStr for Server {
         if authority.as_str().contains('@') {
             return Err(bad("it must not contain a user name or password"));
         }
-        let host = authority
-            .host()
-            .trim_start_matches('[')
-            .trim_end_matches(']');
+        let host = authority.host().trim_start_matches('[').trim_end_matches(']');
         if host.is_empty() {
             return Err(bad("it has no host"));
         }
@@ -154,10 +144,7 @@ mod tests {
             ("127.0.0.1:6443", Some("https://127.0.0.1:6443")),
             ("https://[::1]:6443", Some("https://[::1]:6443")),
             ("http://localhost", Some("http://localhost:80")),
-            (
-                "https://proxy/clusters/a/",
-                Some("https://proxy:443/clusters/a"),
-            ),
+            ("https://proxy/clusters/a/", Some("https://proxy:443/clusters/a")),
             ("ftp://a", None),
             ("https://me:pw@a", None),
             ("https://", None),

@@ -110,10 +110,7 @@ async fn the_proxy_gets_the_host_name_and_the_decoded_credentials() {
     let socks: [(&[u8], &[u8]); 3] = [
         (b"\x05\x01\x02", b"\x05\x02"),
         (b"\x01\x02me\x03a@b", b"\x01\0"),
-        (
-            b"\x05\x01\0\x03\x06a.test\x01\xbb",
-            b"\x05\0\0\x01\0\0\0\0\0\0",
-        ),
+        (b"\x05\x01\0\x03\x06a.test\x01\xbb", b"\x05\0\0\x01\0\0\0\0\0\0"),
     ];
     handshake("socks5://me:a%40b@", &socks).await.unwrap();
 }

@@ -25,9 +25,8 @@ fn line(kind: &str, revision: &str) -> String {
 /// received, and the starting revision of each request (`list` for a list request).
 async fn play(script: Vec<FakeResponse>, events: usize) -> (Vec<String>, Vec<String>) {
     let mut script = VecDeque::from(script);
-    let fake = Fake::start(Protocols::Plain, move |_| {
-        script.pop_front().unwrap_or((0, String::new()))
-    });
+    let fake =
+        Fake::start(Protocols::Plain, move |_| script.pop_front().unwrap_or((0, String::new())));
     let fake = fake.await;
     let client = Client::new(fake.config()).unwrap();
     let options = ListOptions::field("spec.nodeName=n1");
@@ -48,18 +47,13 @@ async fn play(script: Vec<FakeResponse>, events: usize) -> (Vec<String>, Vec<Str
     let asked = fake.lines().into_iter().map(|line| {
         assert!(line.contains("fieldSelector=spec.nodeName%3Dn1"), "{line}");
         let revision = line.split("resourceVersion=").nth(1);
-        revision.map_or("list".to_owned(), |rest| {
-            rest.split('&').next().unwrap().to_owned()
-        })
+        revision.map_or("list".to_owned(), |rest| rest.split('&').next().unwrap().to_owned())
     });
     (told, asked.collect())
 }
 
 #[tokio::test]
-#[expect(
-    clippy::too_many_lines,
-    reason = "one table of what servers do to watches"
-)]
+#[expect(clippy::too_many_lines, reason = "one table of what servers do to watches")]
 async fn a_watch_survives() {
     type Row = (&'static str, Vec<FakeResponse>, &'static str, &'static str);
     let cases: Vec<Row> = vec![
@@ -80,11 +74,7 @@ async fn a_watch_survives() {
         ),
         (
             "a bookmark moves the revision on",
-            vec![
-                ok(LIST),
-                ok(&line("BOOKMARK", "90")),
-                ok(&line("ADDED", "91")),
-            ],
+            vec![ok(LIST), ok(&line("BOOKMARK", "90")), ok(&line("ADDED", "91"))],
             "restarted with 1, applied \"91\"",
             "list, 10, 90",
         ),
@@ -96,22 +86,13 @@ async fn a_watch_survives() {
         ),
         (
             "410 as an event begins afresh",
-            vec![
-                ok(LIST),
-                ok(&format!("{{\"type\":\"ERROR\",\"object\":{GONE}}}\n")),
-                ok(LIST),
-            ],
+            vec![ok(LIST), ok(&format!("{{\"type\":\"ERROR\",\"object\":{GONE}}}\n")), ok(LIST)],
             "restarted with 1, restarted with 1",
             "list, 10, list",
         ),
         (
             "a server that is behind is waited for",
-            vec![
-                ok(LIST),
-                (504, BEHIND.into()),
-                (504, BEHIND.into()),
-                ok(&line("ADDED", "11")),
-            ],
+            vec![ok(LIST), (504, BEHIND.into()), (504, BEHIND.into()), ok(&line("ADDED", "11"))],
             "restarted with 1, applied \"11\"",
             "list, 10, 10, 10",
         ),
@@ -119,10 +100,7 @@ async fn a_watch_survives() {
             "also if it says so as an event",
             vec![
                 ok(LIST),
-                ok(&format!(
-                    "{{\"type\":\"ERROR\",\"object\":{}}}\n",
-                    BEHIND.replace('\n', "")
-                )),
+                ok(&format!("{{\"type\":\"ERROR\",\"object\":{}}}\n", BEHIND.replace('\n', ""))),
                 ok(&line("ADDED", "11")),
             ],
             "restarted with 1, error: Too large resource version: 10; current: 9, applied \"11\"",
@@ -151,11 +129,7 @@ async fn a_watch_survives() {
     for (name, script, told, asked) in cases {
         let events = told.split(", ").count();
         let found = play(script, events).await;
-        assert_eq!(
-            (found.0.join(", "), found.1.join(", ")),
-            (told.into(), asked.into()),
-            "{name}"
-        );
+        assert_eq!((found.0.join(", "), found.1.join(", ")), (told.into(), asked.into()), "{name}");
     }
 }
 

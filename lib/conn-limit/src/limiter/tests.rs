@@ -11,10 +11,7 @@ fn client_key(last: u8) -> ClientKey {
 }
 
 fn limiter(strangers: usize, known: usize) -> ConnectionLimiter {
-    ConnectionLimiter::new(Limits {
-        unauthenticated: strangers,
-        authenticated: known,
-    })
+    ConnectionLimiter::new(Limits { unauthenticated: strangers, authenticated: known })
 }
 
 fn evicted(slots: &[ConnectionSlot]) -> Vec<usize> {
@@ -34,20 +31,12 @@ async fn a_new_connection_evicts_the_longest_idle_one() {
     assert_eq!(evicted(&slots), []);
     let request = slots[0].begin();
     slots.push(limiter.register(client_key(2)));
-    assert_eq!(
-        evicted(&slots),
-        [1],
-        "the first one has a request under way"
-    );
+    assert_eq!(evicted(&slots), [1], "the first one has a request under way");
     drop(request);
     tokio::time::advance(SECOND).await;
     slots[2].touch();
     slots.push(limiter.register(client_key(1)));
-    assert_eq!(
-        evicted(&slots),
-        [0, 1],
-        "the third one said something later"
-    );
+    assert_eq!(evicted(&slots), [0, 1], "the third one said something later");
     assert_eq!(limiter.connections(), 5, "until they are closed");
     drop(slots);
     assert_eq!(limiter.connections(), 0);
@@ -66,11 +55,7 @@ async fn anonymous_clients_cannot_evict_an_authenticated_one() {
     }
     assert_eq!(evicted(&known), [0], "another known client takes its place");
     strangers[0].mark_authenticated();
-    assert_eq!(
-        evicted(&strangers).len(),
-        48,
-        "one that has to go stays a stranger"
-    );
+    assert_eq!(evicted(&strangers).len(), 48, "one that has to go stays a stranger");
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,9 +92,7 @@ async fn idle_connections_are_evicted_and_busy_ones_stay() {
 #[tokio::test(start_paused = true)]
 async fn new_connections_wait_while_too_many_are_closing() {
     let limiter = limiter(1, 1);
-    let mut slots: Vec<_> = (0..=CLOSING_MAX)
-        .map(|_| limiter.register(client_key(1)))
-        .collect();
+    let mut slots: Vec<_> = (0..=CLOSING_MAX).map(|_| limiter.register(client_key(1))).collect();
     assert!(limiter.wait_for_capacity().now_or_never().is_some());
     slots.push(limiter.register(client_key(1)));
     let mut waiting = Box::pin(limiter.wait_for_capacity());

@@ -66,11 +66,7 @@ impl Saved {
                 continue;
             };
             let name = first.name.clone();
-            for variant in document(entries.blob(image))
-                .manifests
-                .iter()
-                .take(PLATFORMS_MAX)
-            {
+            for variant in document(entries.blob(image)).manifests.iter().take(PLATFORMS_MAX) {
                 self.add_variant(&name, variant, entries, known)?;
             }
         }
@@ -89,11 +85,7 @@ impl Saved {
             return Ok(());
         };
         let platform = format!("{}/{}", platform.os, platform.architecture);
-        if self
-            .records
-            .iter()
-            .any(|one| one.name == name && one.platform == platform)
-        {
+        if self.records.iter().any(|one| one.name == name && one.platform == platform) {
             return Ok(());
         }
         let manifest = document(entries.blob(variant));

@@ -90,9 +90,7 @@ impl Form for Either {
     type Value = usize;
 
     fn parse(&self, text: &str) -> Option<usize> {
-        text.parse()
-            .ok()
-            .filter(|count| [self.0, self.1].contains(count))
+        text.parse().ok().filter(|count| [self.0, self.1].contains(count))
     }
 
     fn describe(&self) -> String {

@@ -23,13 +23,7 @@ const fn row<F: Form>(
     default: &'static str,
     effect: &'static str,
 ) -> Setting<F> {
-    Setting {
-        key,
-        kinds,
-        form,
-        default,
-        effect,
-    }
+    Setting { key, kinds, form, default, effect }
 }
 
 table! {

@@ -14,11 +14,7 @@ pub(crate) const NONCE: usize = 16;
 /// What encryption adds: a nonce before the data, and a MAC after it.
 pub(crate) const OVERHEAD: u32 = 32;
 /// scrypt's N, r and p for a new key. It takes 32 MiB.
-const COST: (u32, u32, u32) = if cfg!(test) {
-    (16, 8, 1)
-} else {
-    (1 << 15, 8, 3)
-};
+const COST: (u32, u32, u32) = if cfg!(test) { (16, 8, 1) } else { (1 << 15, 8, 3) };
 /// Limits on scrypt's memory and on its repetitions. A key file is not authenticated before they are spent.
 const COST_MAX: (u64, u32) = (256 << 20, 64);
 
@@ -40,21 +36,14 @@ impl MasterKey {
         // Poly1305 requires these bits of `r` to be zero.
         let r = u128::from_le_bytes(random()?) & 0x0fff_fffc_0fff_fffc_0fff_fffc_0fff_ffff;
         Ok(Self {
-            mac: MacKey {
-                k: Base64(random::<16>()?.into()),
-                r: Base64(r.to_le_bytes().into()),
-            },
+            mac: MacKey { k: Base64(random::<16>()?.into()), r: Base64(r.to_le_bytes().into()) },
             encrypt: Base64(random::<32>()?.into()),
         })
     }
 
     pub(crate) fn cipher(&self) -> io::Result<Cipher> {
-        let bytes = [&*self.encrypt.0, &self.mac.k.0, &self.mac.r.0]
-            .concat()
-            .try_into();
-        bytes
-            .map(Cipher::new)
-            .map_err(|_| invalid("the master key has the wrong length"))
+        let bytes = [&*self.encrypt.0, &self.mac.k.0, &self.mac.r.0].concat().try_into();
+        bytes.map(Cipher::new).map_err(|_| invalid("the master key has the wrong length"))
     }
 }
 
@@ -75,16 +64,12 @@ impl Cipher {
     /// Encrypts the end of a buffer, which has room for the nonce at `start`.
     pub(crate) fn seal_from(&self, buffer: &mut Vec<u8>, start: usize) -> io::Result<()> {
         let failed = || io::Error::other("cannot encrypt");
-        let parts = buffer
-            .get_mut(start..)
-            .and_then(<[u8]>::split_first_chunk_mut::<NONCE>);
+        let parts = buffer.get_mut(start..).and_then(<[u8]>::split_first_chunk_mut::<NONCE>);
         let (nonce, data) = parts.ok_or_else(failed)?;
         *nonce = random()?;
         // The cipher crate counts in the low 64 bits and restic in all 128. They agree as long as there is no carry.
         nonce[8] &= 0x7f;
-        let mac = self
-            .0
-            .encrypt_in_place_detached(&(*nonce).into(), &[], data);
+        let mac = self.0.encrypt_in_place_detached(&(*nonce).into(), &[], data);
         buffer.extend_from_slice(&mac.map_err(|_| failed())?);
         Ok(())
     }
@@ -94,9 +79,7 @@ impl Cipher {
         let failed = || invalid("authentication failed");
         let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE>().ok_or_else(failed)?;
         let (data, mac) = rest.split_last_chunk_mut::<16>().ok_or_else(failed)?;
-        let opened = self
-            .0
-            .decrypt_in_place_detached(&(*nonce).into(), &[], data, &(*mac).into());
+        let opened = self.0.decrypt_in_place_detached(&(*nonce).into(), &[], data, &(*mac).into());
         opened.map_err(|_| failed())?;
         Ok(data)
     }
@@ -138,9 +121,7 @@ impl KeyFile {
     /// The master key, or `None` if the password is wrong.
     pub(crate) fn open(mut self, password: &str) -> io::Result<Option<MasterKey>> {
         let json = self.derive(password)?.open(&mut self.data.0).ok();
-        json.map(serde_json::from_slice)
-            .transpose()
-            .map_err(|_| invalid("the key is malformed"))
+        json.map(serde_json::from_slice).transpose().map_err(|_| invalid("the key is malformed"))
     }
 
     fn derive(&self, password: &str) -> io::Result<Cipher> {

@@ -57,11 +57,7 @@ pub(crate) struct Node {
     pub(crate) extended_attributes: Vec<Attribute>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) subtree: Option<Id>,
-    #[serde(
-        default,
-        rename = "skiff_sparse",
-        skip_serializing_if = "std::ops::Not::not"
-    )]
+    #[serde(default, rename = "skiff_sparse", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_sparse: bool,
 }
 
@@ -104,9 +100,7 @@ impl Node {
     }
 
     pub(crate) fn target(&self) -> &[u8] {
-        self.linktarget_raw
-            .as_ref()
-            .map_or(self.linktarget.as_bytes(), |raw| &raw.0)
+        self.linktarget_raw.as_ref().map_or(self.linktarget.as_bytes(), |raw| &raw.0)
     }
 
     pub(crate) fn set_target(&mut self, target: &[u8]) {
@@ -131,23 +125,16 @@ pub(crate) struct Attribute {
 
 impl Attribute {
     pub(crate) fn is_kept(name: &[u8]) -> bool {
-        KEPT.iter()
-            .any(|prefix| name.starts_with(prefix.as_bytes()))
+        KEPT.iter().any(|prefix| name.starts_with(prefix.as_bytes()))
     }
 
     pub(crate) fn new(name: &[u8], value: &[u8]) -> Self {
         let (name, skiff_name_raw) = text_and_raw(name);
-        Self {
-            name,
-            skiff_name_raw,
-            value: Some(Base64(value.into())),
-        }
+        Self { name, skiff_name_raw, value: Some(Base64(value.into())) }
     }
 
     pub(crate) fn name(&self) -> &[u8] {
-        self.skiff_name_raw
-            .as_ref()
-            .map_or(self.name.as_bytes(), |raw| &raw.0)
+        self.skiff_name_raw.as_ref().map_or(self.name.as_bytes(), |raw| &raw.0)
     }
 
     pub(crate) fn value(&self) -> &[u8] {
@@ -163,10 +150,7 @@ impl FileName {
     pub(crate) fn new(name: impl Into<Vec<u8>>) -> io::Result<Self> {
         let name = name.into();
         if matches!(&*name, b"" | b"." | b"..") || name.contains(&b'/') || name.contains(&0) {
-            return Err(invalid(format!(
-                "\"{}\" is not a file name",
-                name.escape_ascii()
-            )));
+            return Err(invalid(format!("\"{}\" is not a file name", name.escape_ascii())));
         }
         Ok(Self(name))
     }
@@ -184,9 +168,7 @@ impl fmt::Display for FileName {
                 _ if one.is_ascii_control() => write!(f, "\\x{:02x}", u32::from(one)),
                 _ => f.write_char(one),
             })?;
-            part.invalid()
-                .iter()
-                .try_for_each(|byte| write!(f, "\\x{byte:02x}"))?;
+            part.invalid().iter().try_for_each(|byte| write!(f, "\\x{byte:02x}"))?;
         }
         Ok(())
     }
@@ -210,11 +192,8 @@ fn unescape(mut text: &str) -> Option<Vec<u8>> {
         match letter {
             "\\" | "\"" => name.extend(letter.bytes()),
             "x" => name.push(u8::from_str_radix(digits, 16).ok()?),
-            "u" | "U" => name.extend(
-                char::from_u32(u32::from_str_radix(digits, 16).ok()?)?
-                    .to_string()
-                    .bytes(),
-            ),
+            "u" | "U" => name
+                .extend(char::from_u32(u32::from_str_radix(digits, 16).ok()?)?.to_string().bytes()),
             // The control characters 7 to 13.
             _ => name.push(7 + u8::try_from("abtnvfr".find(letter)?).ok()?),
         }

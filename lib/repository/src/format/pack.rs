@@ -33,8 +33,7 @@ pub(crate) struct Blob {
 
 impl Blob {
     pub(crate) fn plain_length(&self) -> u32 {
-        self.uncompressed_length
-            .unwrap_or(self.length.saturating_sub(OVERHEAD))
+        self.uncompressed_length.unwrap_or(self.length.saturating_sub(OVERHEAD))
     }
 
     /// What the blob adds to a pack's size, with its entry in the header.
@@ -49,8 +48,7 @@ impl Blob {
     /// The blob's encrypted bytes in its whole pack.
     pub(crate) fn within<'a>(&self, pack: &'a mut [u8]) -> io::Result<&'a mut [u8]> {
         let start = self.offset as usize;
-        pack.get_mut(start..start + self.length as usize)
-            .ok_or_else(truncated)
+        pack.get_mut(start..start + self.length as usize).ok_or_else(truncated)
     }
 }
 
@@ -83,11 +81,7 @@ pub(crate) fn append_header(pack: &mut Vec<u8>, blobs: &[Blob], cipher: &Cipher)
             u8::from(blob.kind == BlobType::Tree) | blob.uncompressed_length.map_or(0, |_| 2),
         );
         header.extend(blob.length.to_le_bytes());
-        header.extend(
-            blob.uncompressed_length
-                .into_iter()
-                .flat_map(u32::to_le_bytes),
-        );
+        header.extend(blob.uncompressed_length.into_iter().flat_map(u32::to_le_bytes));
         header.extend(blob.id.0);
     }
     let sealed = cipher.seal(&header)?;
@@ -109,10 +103,8 @@ pub(crate) fn read_header(end: &[u8], cipher: &Cipher) -> io::Result<Vec<Blob>> 
         Ok(*first)
     }
     let start = end.len().checked_sub(header_bytes(end)?);
-    let mut sealed = start
-        .and_then(|start| end.get(start..end.len() - 4))
-        .ok_or_else(truncated)?
-        .to_vec();
+    let mut sealed =
+        start.and_then(|start| end.get(start..end.len() - 4)).ok_or_else(truncated)?.to_vec();
     let (mut rest, mut blobs, mut offset) = (cipher.open(&mut sealed)?, Vec::new(), 0_u32);
     while let Ok([flags]) = take(&mut rest) {
         let kind = match flags {
@@ -123,13 +115,7 @@ pub(crate) fn read_header(end: &[u8], cipher: &Cipher) -> io::Result<Vec<Blob>> 
         let mut number = || take(&mut rest).map(u32::from_le_bytes);
         let (length, uncompressed_length) = (number()?, (flags > 1).then(number).transpose()?);
         let id = Id(take(&mut rest)?);
-        blobs.push(Blob {
-            id,
-            kind,
-            offset,
-            length,
-            uncompressed_length,
-        });
+        blobs.push(Blob { id, kind, offset, length, uncompressed_length });
         offset = offset.checked_add(length).ok_or_else(truncated)?;
     }
     Ok(blobs)

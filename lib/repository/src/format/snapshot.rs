@@ -90,9 +90,9 @@ impl NewSnapshot {
     pub(crate) fn tags(&self) -> io::Result<Vec<String>> {
         let tags = self.labels.iter().map(|(key, value)| {
             match key.contains(['=', ',']) || value.contains(',') {
-                true => Err(invalid(format!(
-                    "the label {key}={value} cannot be a tag of a snapshot"
-                ))),
+                true => {
+                    Err(invalid(format!("the label {key}={value} cannot be a tag of a snapshot")))
+                }
                 false => Ok(format!("{key}={value}")),
             }
         });
@@ -100,10 +100,7 @@ impl NewSnapshot {
     }
 
     pub(crate) fn stored_time(&self) -> Time {
-        Time::new(
-            self.time.0.div_euclid(1000),
-            self.time.0.rem_euclid(1000) * 1_000_000,
-        )
+        Time::new(self.time.0.div_euclid(1000), self.time.0.rem_euclid(1000) * 1_000_000)
     }
 }
 
@@ -131,9 +128,7 @@ impl SnapshotFile {
             id: id.to_string(),
             time: Millis(self.time.0.as_millisecond()),
             path: self.path().unwrap_or_default().into(),
-            labels: labels
-                .map(|(key, value)| (key.into(), value.into()))
-                .collect(),
+            labels: labels.map(|(key, value)| (key.into(), value.into())).collect(),
             finished: Millis(self.time.max(self.summary.finished).0.as_millisecond()),
             bytes: self.summary.bytes,
             files: self.summary.files,

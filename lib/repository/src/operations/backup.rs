@@ -72,18 +72,9 @@ pub(crate) fn volume(
             (Message::Begin(node), 1..) => builder.begin(*node)?,
             (Message::Ids, 1..) => builder.append(&body)?,
             (Message::End, 1..) => builder.end()?,
-            (
-                Message::Sent {
-                    chunk_bytes,
-                    paused_millis,
-                    warning,
-                },
-                0,
-            ) if root_name.is_none() => {
+            (Message::Sent { chunk_bytes, paused_millis, warning }, 0) if root_name.is_none() => {
                 let summary = &mut builder.summary;
-                summary
-                    .warnings
-                    .extend(warning.as_deref().map(wire::printable));
+                summary.warnings.extend(warning.as_deref().map(wire::printable));
                 (summary.chunk_bytes, summary.paused_millis) = (chunk_bytes, paused_millis);
                 return builder.finish();
             }
@@ -113,11 +104,7 @@ pub(crate) fn file(
 
 impl Listing {
     fn new(repository: &Repository<'_>) -> io::Result<Self> {
-        let mut listing = Self {
-            json: scratch::buffer(repository.scratch),
-            last: None,
-            bytes: 0,
-        };
+        let mut listing = Self { json: scratch::buffer(repository.scratch), last: None, bytes: 0 };
         listing.write(r#"{"nodes":["#).map(|()| listing)
     }
 
@@ -178,9 +165,7 @@ impl<'a> Builder<'a> {
             let warning = |error| {
                 format!("the previous snapshot was damaged: {error}; run `skiff backup verify`")
             };
-            self.summary
-                .warnings
-                .extend(damage(marked)?.err().map(warning));
+            self.summary.warnings.extend(damage(marked)?.err().map(warning));
         }
         wire::write(to, &Message::Ids, ids.as_flattened())?;
         wire::write(to, &Message::Start { chunk_bytes }, &[])?;
@@ -205,15 +190,11 @@ impl<'a> Builder<'a> {
         if !node.is_valid() || self.leaf.is_some() || last >= self.listing.last {
             return Err(unexpected());
         }
-        self.listing
-            .write(if last.is_some() { ",{" } else { "{" })?;
+        self.listing.write(if last.is_some() { ",{" } else { "{" })?;
         (node.size, node.subtree) = (0, None);
         if node.kind == Type::Dir {
             self.listing.write_fields(&node)?;
-            self.above.push(std::mem::replace(
-                &mut self.listing,
-                Listing::new(self.repository)?,
-            ));
+            self.above.push(std::mem::replace(&mut self.listing, Listing::new(self.repository)?));
             return Ok(());
         }
         if node.kind == Type::File {
@@ -227,16 +208,10 @@ impl<'a> Builder<'a> {
     /// Adds chunks to the open file.
     fn append(&mut self, ids: &[u8]) -> io::Result<()> {
         scratch::check_space(self.repository.scratch, 0)?;
-        let file = self
-            .leaf
-            .as_mut()
-            .filter(|node| node.kind == Type::File)
-            .ok_or_else(unexpected)?;
+        let file =
+            self.leaf.as_mut().filter(|node| node.kind == Type::File).ok_or_else(unexpected)?;
         for id in volume::ids(ids)? {
-            let chunk = self
-                .index
-                .get(BlobType::Data, id)?
-                .filter(|chunk| chunk.is_used);
+            let chunk = self.index.get(BlobType::Data, id)?.filter(|chunk| chunk.is_used);
             let chunk = chunk
                 .ok_or_else(|| io::Error::other("the node refers to data that it has not sent"))?;
             let separator = if file.size == 0 { "" } else { "," };
@@ -270,10 +245,7 @@ impl<'a> Builder<'a> {
         let (id, bytes) = copy_hashed(&mut json, &mut io::sink())?;
         if self.index.get(BlobType::Tree, id)?.is_none() {
             json.rewind()?;
-            self.index.set(Located::new(
-                self.packer.add_tree(id, &mut json, bytes)?,
-                NEW_PACK,
-            ))?;
+            self.index.set(Located::new(self.packer.add_tree(id, &mut json, bytes)?, NEW_PACK))?;
         }
         Ok(id)
     }
@@ -291,9 +263,7 @@ impl<'a> Builder<'a> {
         repository.confirm_lock()?;
         let id = repository.save(Kind::Snapshot, &file)?;
         // If the write took so long that the lock expired, the snapshot's data may have been pruned.
-        repository
-            .confirm_lock()
-            .inspect_err(|_| drop(repository.remove(Kind::Snapshot, id)))?;
+        repository.confirm_lock().inspect_err(|_| drop(repository.remove(Kind::Snapshot, id)))?;
         Ok(file.describe(id))
     }
 }

@@ -48,17 +48,13 @@ pub(crate) fn run(repository: &Repository<'_>) -> io::Result<Pruned> {
     let snapshots = repository.list(Kind::Snapshot)?;
     if snapshots.is_empty() {
         // Retention always keeps one. If their files were lost, `restic recover` can still find the data.
-        return Err(invalid(
-            "nothing was pruned, because the repository has no snapshots",
-        ));
+        return Err(invalid("nothing was pruned, because the repository has no snapshots"));
     }
     let mut index = Index::load(repository)?;
     index.add_unlisted(repository)?;
     let usages = mark(repository, &mut index, &snapshots)?;
     let packs = || index.packs.iter().zip(&usages);
-    let merges = packs()
-        .filter(|(pack, usage)| usage.bytes > 0 && pack.size < SMALL_BYTES)
-        .count()
+    let merges = packs().filter(|(pack, usage)| usage.bytes > 0 && pack.size < SMALL_BYTES).count()
         > SMALL_MAX;
     let (mut removed, mut rewritten) = (BTreeSet::new(), Vec::new());
     for (pack, usage) in packs() {
@@ -88,10 +84,7 @@ pub(crate) fn run(repository: &Repository<'_>) -> io::Result<Pruned> {
         repository.remove(Kind::Pack, *id)?;
     }
     let size = |is_removed| {
-        let packs = index
-            .packs
-            .iter()
-            .filter(|pack| removed.contains(&pack.id) == is_removed);
+        let packs = index.packs.iter().filter(|pack| removed.contains(&pack.id) == is_removed);
         packs.fold(0_u64, |sum, pack| sum.saturating_add(pack.size))
     };
     Ok(Pruned {
@@ -118,14 +111,10 @@ fn mark(
     index: &mut Index,
     snapshots: &[Fetch],
 ) -> io::Result<Vec<Usage>> {
-    let (mut usages, mut trees) = (
-        vec![Usage::default(); index.packs.len()],
-        Trees::new(repository)?,
-    );
+    let (mut usages, mut trees) =
+        (vec![Usage::default(); index.packs.len()], Trees::new(repository)?);
     let mut found = |located: Located| {
-        let usage = usages
-            .get_mut(located.pack as usize)
-            .ok_or(io::ErrorKind::InvalidInput)?;
+        let usage = usages.get_mut(located.pack as usize).ok_or(io::ErrorKind::InvalidInput)?;
         usage.bytes += located.blob.stored_bytes();
         usage.has_duplicates |= located.is_duplicated;
         Ok(())
@@ -141,9 +130,7 @@ fn mark(
 /// Copies the used blobs of packs into new, indexed packs, and returns the size of those.
 fn rewrite(repository: &Repository<'_>, index: &Index, packs: &[&Stored]) -> io::Result<u64> {
     let (mut packer, mut unpacker) = (Packer::new(repository)?, Unpacker::new(repository));
-    repository
-        .progress
-        .set((0, Some(packs.iter().map(|pack| pack.size).sum())));
+    repository.progress.set((0, Some(packs.iter().map(|pack| pack.size).sum())));
     let fetches: Vec<_> = packs.iter().map(|pack| pack.whole()).collect();
     repository.read_each(&fetches, |Fetch { id, length, .. }, bytes| {
         let mut bytes = bytes?;
@@ -170,14 +157,10 @@ fn write_index(
 ) -> io::Result<BTreeSet<Id>> {
     let is_small = |source: &&index::Source| source.blobs < BLOBS_MAX / 8;
     let merges = index.sources.iter().filter(is_small).count() > SMALL_MAX;
-    let outdated = index
-        .sources
-        .iter()
-        .filter(|source| !source.is_exact || (merges && is_small(source)));
-    let (gone, kept): (Vec<_>, Vec<_>) = index
-        .packs
-        .iter()
-        .partition(|pack| removed.contains(&pack.id));
+    let outdated =
+        index.sources.iter().filter(|source| !source.is_exact || (merges && is_small(source)));
+    let (gone, kept): (Vec<_>, Vec<_>) =
+        index.packs.iter().partition(|pack| removed.contains(&pack.id));
     let outdated: BTreeSet<_> = outdated
         .map(|source| source.id)
         .chain(gone.iter().filter_map(|pack| pack.listed_in))
@@ -187,10 +170,7 @@ fn write_index(
         let own = kept.iter().filter(|pack| pack.listed_in == Some(*source));
         let mut own: BTreeSet<_> = own.map(|pack| (pack.id, pack.size)).collect();
         if !own.is_empty() {
-            let packs = repository
-                .load::<IndexFile>(Kind::Index, *source)?
-                .packs
-                .into_iter();
+            let packs = repository.load::<IndexFile>(Kind::Index, *source)?.packs.into_iter();
             packs
                 .filter(|pack| own.remove(&(pack.id, pack.size())))
                 .try_for_each(|pack| packer.list(pack))?;

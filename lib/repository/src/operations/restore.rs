@@ -57,8 +57,7 @@ pub(crate) fn volume(
     let sent = send(repository, snapshot, None, &mut |head, body| {
         to.write_all(head).and_then(|()| to.write_all(body))
     });
-    sent.and_then(|()| to.flush())
-        .map_err(|error| volume::explain(error, from))?;
+    sent.and_then(|()| to.flush()).map_err(|error| volume::explain(error, from))?;
     match volume::receive(from)? {
         (Message::Restored, _) => Ok(()),
         _ => Err(volume::unexpected()),
@@ -68,12 +67,7 @@ pub(crate) fn volume(
 /// Reads one file.
 pub(crate) fn file(repository: &Repository<'_>, snapshot: Id, name: &str) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
-    send(
-        repository,
-        snapshot,
-        Some(FileName::new(name)?),
-        &mut |_, body| content.write_all(body),
-    )?;
+    send(repository, snapshot, Some(FileName::new(name)?), &mut |_, body| content.write_all(body))?;
     Ok(content)
 }
 
@@ -90,9 +84,7 @@ fn send<'a>(
     let path = snapshot
         .path()
         .ok_or_else(|| invalid(format!("snapshot {id:.8} was not made by Skiff")))?;
-    repository
-        .progress
-        .set((0, Some(snapshot.summary.bytes).filter(|bytes| *bytes > 0)));
+    repository.progress.set((0, Some(snapshot.summary.bytes).filter(|bytes| *bytes > 0)));
     let (mut index, mut trees) = (Index::load(repository)?, Trees::new(repository)?);
     index.add_unlisted(repository)?;
     let (mut found, mut next) = (None, Some(snapshot.tree));
@@ -200,8 +192,7 @@ impl Restorer<'_> {
             for chunk in run {
                 let mut blob = chunk.blob;
                 blob.offset -= start;
-                self.downloaded
-                    .write_all_at(blob.within(&mut part)?, offset)?;
+                self.downloaded.write_all_at(blob.within(&mut part)?, offset)?;
                 offsets.insert(blob.id, offset);
                 offset += u64::from(blob.length);
             }

@@ -57,19 +57,14 @@ pub(crate) fn run(repository: &Repository<'_>, reads_data: bool) -> io::Result<V
             let checked =
                 bytes.and_then(|bytes| check_pack(repository, &mut index, pack.id, bytes));
             let read = damage(checked)?;
-            verified
-                .problems
-                .extend(read.err().map(|error| format!("{error}; {REMEDY}")));
+            verified.problems.extend(read.err().map(|error| format!("{error}; {REMEDY}")));
             repository.advance(pack.length)
         })?;
     }
     let mut trees = Trees::new(repository)?;
     let mut found = |blob: Located| match blob.is_verified || !reads_data {
         true => Ok(()),
-        false => Err(invalid(format!(
-            "blob {:.8} is in a damaged pack",
-            blob.blob.id
-        ))),
+        false => Err(invalid(format!("blob {:.8} is in a damaged pack", blob.blob.id))),
     };
     repository.load_each::<SnapshotFile>(&snapshots, |Fetch { id, .. }, file| {
         let Some(file) = if_exists(file).transpose() else {
@@ -104,10 +99,7 @@ fn check_pack(
     for blob in blobs.map_err(|error| damaged(Name::File(Kind::Pack, id), &error))? {
         let opened = unpacker.open(id, blob, blob.within(&mut bytes)?, &mut io::sink());
         if let (Ok(()), Some(located)) = (&opened, index.at(id, blob)?) {
-            index.set(Located {
-                is_verified: true,
-                ..located
-            })?;
+            index.set(Located { is_verified: true, ..located })?;
         }
         result = result.and(opened);
     }

@@ -13,11 +13,7 @@ fn an_hour_ago() -> Time {
 }
 
 fn add_stale_lock(fixture: &Fixture, exclusive: bool) {
-    let lock = LockFile {
-        time: an_hour_ago(),
-        exclusive,
-        hostname: "gone".into(),
-    };
+    let lock = LockFile { time: an_hour_ago(), exclusive, hostname: "gone".into() };
     fixture.open().save(Kind::Lock, &lock).unwrap();
 }
 
@@ -63,15 +59,10 @@ fn a_restore_with_a_cold_cache_reads_in_batches() {
     }
     fixture.sh("rm -r cache");
     fixture.batches.borrow_mut().clear();
-    for kinds in [
-        &[Kind::Snapshot, Kind::Index, Kind::Pack][..],
-        &[Kind::Pack][..],
-    ] {
+    for kinds in [&[Kind::Snapshot, Kind::Index, Kind::Pack][..], &[Kind::Pack][..]] {
         fixture.ask::<Vec<Snapshot>>(Operation::List).unwrap();
         fixture.assert_current(&snapshots[19]);
-        let expected = kinds
-            .iter()
-            .flat_map(|kind| [(*kind, 16_usize), (*kind, 4)]);
+        let expected = kinds.iter().flat_map(|kind| [(*kind, 16_usize), (*kind, 4)]);
         assert_eq!(fixture.batches.take(), Vec::from_iter(expected));
     }
 }

@@ -55,10 +55,7 @@ fn a_backup_may_stop_after_any_step() {
     let steps = (0..50).position(|step| {
         fixture.sh(RESET);
         let result = dying(&fixture, step).back_up();
-        assert_eq!(
-            fixture.files(Kind::Snapshot).len(),
-            1 + usize::from(result.is_ok())
-        );
+        assert_eq!(fixture.files(Kind::Snapshot).len(), 1 + usize::from(result.is_ok()));
         fixture.assert_intact();
         let next = fixture.back_up().unwrap();
         fixture.sh("rm -f repository/locks/*");
@@ -99,10 +96,7 @@ fn a_backup_that_outlives_its_lock_never_leaves_a_broken_snapshot() {
             if let Some(other) = new_leader
                 .take_if(|_| matches!(access, Access::Put(Name::File(put, _)) if put == kind))
             {
-                assert_eq!(
-                    assert_fails(other.prune(), "locked"),
-                    ErrorKind::ResourceBusy
-                );
+                assert_eq!(assert_fails(other.prune(), "locked"), ErrorKind::ResourceBusy);
                 other.sh("rm repository/locks/*");
                 other.prune().unwrap();
             }
@@ -110,10 +104,7 @@ fn a_backup_that_outlives_its_lock_never_leaves_a_broken_snapshot() {
         });
         assert_fails(old_leader.back_up(), "has expired");
         assert_eq!(
-            (
-                fixture.verify().snapshots,
-                fixture.verify().damaged_snapshots
-            ),
+            (fixture.verify().snapshots, fixture.verify().damaged_snapshots),
             (1, Vec::new())
         );
         fixture.assert_current(&fixture.back_up().unwrap());
@@ -147,54 +138,32 @@ fn pruning_that_outlives_its_lock_never_breaks_a_new_snapshot() {
 #[test]
 fn locks_are_shared_with_restic_are_refreshed_and_expire() {
     let (fixture, _) = with_garbage();
-    let (repository, ago) = (fixture.open(), |minutes: i64| {
-        Time::new(Time::now().0.as_second() - 60 * minutes, 0)
-    });
+    let (repository, ago) =
+        (fixture.open(), |minutes: i64| Time::new(Time::now().0.as_second() - 60 * minutes, 0));
     repository.lock(Mode::Shared).unwrap();
     let (before, mut held) = (fixture.files(Kind::Lock), repository.held.get().unwrap());
     held.time = ago(5);
     repository.held.set(Some(held));
     repository.refresh_lock().unwrap();
     assert!(matches!(&*fixture.files(Kind::Lock), [new] if *new != before[0]));
-    assert!(
-        fixture
-            .sh("restic unlock; ! restic prune")
-            .contains("already locked")
-    );
+    assert!(fixture.sh("restic unlock; ! restic prune").contains("already locked"));
     drop(repository);
 
     let mut command = Command::new("restic");
-    command
-        .args(["backup", "--stdin", "--no-cache", "-q", "-r"])
-        .arg(fixture.path("repository"));
-    let mut restic = command
-        .env("RESTIC_PASSWORD", PASSWORD)
-        .stdin(Stdio::piped())
-        .spawn()
-        .unwrap();
+    command.args(["backup", "--stdin", "--no-cache", "-q", "-r"]).arg(fixture.path("repository"));
+    let mut restic =
+        command.env("RESTIC_PASSWORD", PASSWORD).stdin(Stdio::piped()).spawn().unwrap();
     // More than a pipe holds, so restic has its lock when this returns.
-    restic
-        .stdin
-        .as_mut()
-        .unwrap()
-        .write_all(&noise(5, 2 << 20))
-        .unwrap();
+    restic.stdin.as_mut().unwrap().write_all(&noise(5, 2 << 20)).unwrap();
     assert_fails(fixture.prune(), "locked");
     fixture.back_up().unwrap();
     assert!(restic.wait().unwrap().success());
 
     for (minutes, is_stale) in [(31, true), (20, false)] {
-        let lock = LockFile {
-            time: ago(minutes),
-            exclusive: true,
-            hostname: "gone".into(),
-        };
+        let lock = LockFile { time: ago(minutes), exclusive: true, hostname: "gone".into() };
         fixture.open().save(Kind::Lock, &lock).unwrap();
         assert_eq!(
-            (
-                fixture.back_up().is_ok(),
-                fixture.files(Kind::Lock).is_empty()
-            ),
+            (fixture.back_up().is_ok(), fixture.files(Kind::Lock).is_empty()),
             (is_stale, is_stale)
         );
     }
@@ -225,9 +194,7 @@ fn a_damaged_pack_is_named_and_the_next_backup_replaces_it_once_it_is_gone() {
 fn a_damaged_index_loses_nothing_and_a_damaged_snapshot_stops_pruning() {
     let (fixture, snapshot) = with_garbage();
     for damage in ["rm", "truncate -s 50"] {
-        fixture.sh(&format!(
-            "{RESET}; rm -r cache; {damage} repository/index/*"
-        ));
+        fixture.sh(&format!("{RESET}; rm -r cache; {damage} repository/index/*"));
         assert!(!fixture.verify().problems.is_empty());
         fixture.assert_current(&snapshot);
         fixture.prune().unwrap();
@@ -244,12 +211,10 @@ fn a_damaged_index_loses_nothing_and_a_damaged_snapshot_stops_pruning() {
 fn a_full_repository_can_be_pruned_and_a_read_only_one_restored() {
     let (fixture, snapshot) = with_garbage();
     let full =
-        fixture.with(
-            |access| match matches!(access, Access::Put(Name::File(Kind::Pack, _))) {
-                true => Err(ErrorKind::StorageFull.into()),
-                false => Ok(()),
-            },
-        );
+        fixture.with(|access| match matches!(access, Access::Put(Name::File(Kind::Pack, _))) {
+            true => Err(ErrorKind::StorageFull.into()),
+            false => Ok(()),
+        });
     assert_eq!(full.back_up().unwrap_err().kind(), ErrorKind::StorageFull);
     assert!(full.prune().unwrap().removed_bytes > 200_000);
     fixture.assert_restic_accepts();

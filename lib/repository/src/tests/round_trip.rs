@@ -36,28 +36,16 @@ fn skiff_and_restic_restore_content_and_metadata() {
         ("a", "system.posix_acl_default", ACL),
     ];
     for (path, name, value) in attributes {
-        rustix::fs::setxattr(
-            fixture.path("volume").join(path),
-            name,
-            value,
-            XattrFlags::empty(),
-        )
-        .unwrap();
+        rustix::fs::setxattr(fixture.path("volume").join(path), name, value, XattrFlags::empty())
+            .unwrap();
     }
     let snapshot = fixture.back_up_with(|_| ()).unwrap();
     assert_eq!(
-        (
-            snapshot.files,
-            snapshot.paused_millis,
-            &*snapshot.labels["claim"]
-        ),
+        (snapshot.files, snapshot.paused_millis, &*snapshot.labels["claim"]),
         (9, Some(7), "a=b")
     );
     fixture.restore(&snapshot).unwrap();
-    assert_eq!(
-        fixture.ask::<Vec<Snapshot>>(Operation::List).unwrap(),
-        [snapshot]
-    );
+    assert_eq!(fixture.ask::<Vec<Snapshot>>(Operation::List).unwrap(), [snapshot]);
     fixture.assert_restic_accepts();
     fixture.sh("restic restore latest --tag claim=a=b --target by-restic");
     let list = |dir| {
@@ -73,10 +61,7 @@ fn skiff_and_restic_restore_content_and_metadata() {
             );
         }
     }
-    assert_eq!(
-        attribute(fixture.path("restored/a/none"), b"system.posix_acl_access"),
-        None
-    );
+    assert_eq!(attribute(fixture.path("restored/a/none"), b"system.posix_acl_access"), None);
     let allocated = |name| fs::metadata(fixture.path(name)).unwrap().blocks() * 512;
     assert!(allocated("restored/sparse") <= 16 << 10 && allocated("restored/zeros") >= 1 << 20);
 }
@@ -85,18 +70,10 @@ fn skiff_and_restic_restore_content_and_metadata() {
 fn raw_link_targets_attribute_names_and_the_deepest_directories_are_kept() {
     let fixture = Fixture::new();
     fixture.sh(r"cd volume; ln -s $'\xff//x' link; mkdir -p $(printf 'd/%.0s' $(seq 200))");
-    rustix::fs::setxattr(
-        fixture.path("volume"),
-        &b"user.\xff"[..],
-        b"",
-        XattrFlags::empty(),
-    )
-    .unwrap();
+    rustix::fs::setxattr(fixture.path("volume"), &b"user.\xff"[..], b"", XattrFlags::empty())
+        .unwrap();
     fixture.assert_current(&fixture.back_up().unwrap());
-    assert_eq!(
-        attribute(fixture.path("restored"), b"user.\xff"),
-        Some(Vec::new())
-    );
+    assert_eq!(attribute(fixture.path("restored"), b"user.\xff"), Some(Vec::new()));
     fixture.assert_intact();
     fixture.sh("mkdir -p volume/$(printf 'd/%.0s' $(seq 201))");
     assert_fails(fixture.back_up(), "nested deeper");
@@ -109,10 +86,7 @@ fn scattered_pages_and_inserted_bytes_upload_little() {
     fixture.write("table", &table);
     fixture.write("dump", &dump);
     fixture.back_up().unwrap();
-    table
-        .iter_mut()
-        .step_by(100 * 8192)
-        .for_each(|byte| *byte ^= 1);
+    table.iter_mut().step_by(100 * 8192).for_each(|byte| *byte ^= 1);
     fixture.write("table", &table);
     assert!(fixture.back_up().unwrap().added_bytes < size as u64 / 20);
     dump.splice(1000..1000, noise(3, size / 100));
@@ -126,30 +100,15 @@ fn scattered_pages_and_inserted_bytes_upload_little() {
 #[test]
 fn the_second_pass_finds_every_change_even_through_a_dirty_mapping() {
     let fixture = Fixture::new();
-    for (seed, name) in (0..).zip([
-        "mapped",
-        "same",
-        "backdated",
-        "renamed",
-        "removed",
-        "shrunk",
-    ]) {
+    for (seed, name) in (0..).zip(["mapped", "same", "backdated", "renamed", "removed", "shrunk"]) {
         fixture.write(name, &noise(seed, 1 << 17));
     }
     let script = "import mmap, os, time\nm = mmap.mmap(os.open('mapped', os.O_RDWR), 0)\n\
         m[0] = 1\nwhile time.time() < os.stat('mapped').st_ctime + 3.1: time.sleep(0.1)\nprint()\nos.read(0, 1)\nm[0] = 2";
     let mut command = Command::new("python3");
-    command
-        .args(["-uc", script])
-        .current_dir(fixture.path("volume"));
-    let mut writer = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    BufReader::new(writer.stdout.take().unwrap())
-        .skip_until(b'\n')
-        .unwrap();
+    command.args(["-uc", script]).current_dir(fixture.path("volume"));
+    let mut writer = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    BufReader::new(writer.stdout.take().unwrap()).skip_until(b'\n').unwrap();
     let snapshot = fixture.back_up_with(|dir| {
         let changes = "touch -r backdated new; echo x 1<> backdated; touch -r new backdated; mv renamed other; rm removed; truncate -s 5 shrunk";
         assert!(Command::new("sh").args(["-ec", changes]).current_dir(dir).status().unwrap().success());
@@ -165,9 +124,7 @@ fn a_pause_that_is_too_short_stores_no_snapshot() {
     let fixture = Fixture::new();
     let dir = fixture.path("volume");
     let result = fixture.run(Operation::BackUp(described(PATH)), &[], |from, to| {
-        Reader::start(&dir, &dir, from)?
-            .capture(Instant::now())?
-            .send(to)
+        Reader::start(&dir, &dir, from)?.capture(Instant::now())?.send(to)
     });
     assert_fails(result, "timed out");
     assert!(fixture.files(Kind::Snapshot).is_empty() && fixture.files(Kind::Lock).is_empty());
@@ -185,21 +142,13 @@ fn skiff_and_restic_prune_a_shared_repository_without_harming_each_other() {
             fixture.write(&(seed % 10).to_string(), &noise(seed, 5000));
             snapshots.push(fixture.back_up().unwrap());
         }
-        assert_eq!(
-            fixture.ask::<Vec<Snapshot>>(Operation::List).unwrap(),
-            snapshots
-        );
-        snapshots[..15]
-            .iter()
-            .for_each(|snapshot| fixture.forget(snapshot));
+        assert_eq!(fixture.ask::<Vec<Snapshot>>(Operation::List).unwrap(), snapshots);
+        snapshots[..15].iter().for_each(|snapshot| fixture.forget(snapshot));
         assert!(fixture.prune().unwrap().removed_bytes > 6 * 5000);
         assert!(fixture.files(Kind::Pack).len() <= 4 && fixture.files(Kind::Index).len() <= 2);
         fixture.assert_restic_accepts();
         fixture.sh("restic forget --keep-last 1 --prune --max-unused 0");
-        assert_eq!(
-            (fixture.verify().snapshots, fixture.verify().problems),
-            (2, Vec::new())
-        );
+        assert_eq!((fixture.verify().snapshots, fixture.verify().problems), (2, Vec::new()));
         fixture.assert_current(&snapshots[19]);
     }
 }
@@ -213,22 +162,14 @@ fn a_file_is_stored_from_memory() {
             &content,
             |_, _| Ok(()),
         );
-        let id = serde_json::from_slice::<Snapshot>(&stored.unwrap())
-            .unwrap()
-            .id;
+        let id = serde_json::from_slice::<Snapshot>(&stored.unwrap()).unwrap().id;
         let read = |name: &str| {
-            fixture.run(
-                Operation::ReadFile(id.parse().unwrap(), name.into()),
-                &[],
-                |_, _| Ok(()),
-            )
+            fixture.run(Operation::ReadFile(id.parse().unwrap(), name.into()), &[], |_, _| Ok(()))
         };
         assert_eq!(read("all").unwrap(), content);
         assert_fails(read("other"), "does not contain other");
         fixture.write("expected", &content);
-        fixture.sh(&format!(
-            "restic dump {id} /objects/all > dumped; cmp dumped volume/expected"
-        ));
+        fixture.sh(&format!("restic dump {id} /objects/all > dumped; cmp dumped volume/expected"));
     }
 }
 

@@ -18,50 +18,25 @@ fn entry(name: &str, kind: &str, inner: &[&[u8]]) -> Vec<u8> {
         rustix::process::getgid().as_raw(),
     );
     let node = json!({"name": name, "type": kind, "mode": 0o777, "mtime": time, "atime": time, "uid": uid, "gid": gid, "linktarget": "../outside"});
-    [
-        frame(&json!({"Begin": node}), &[]),
-        inner.concat(),
-        frame(&json!("End"), &[]),
-    ]
-    .concat()
+    [frame(&json!({"Begin": node}), &[]), inner.concat(), frame(&json!("End"), &[])].concat()
 }
 
 #[test]
 fn an_agent_can_neither_refer_to_other_data_nor_store_a_malformed_tree() {
     let fixture = Fixture::new();
     fixture
-        .run(
-            Operation::StoreFile(described("/objects"), "all".into()),
-            b"secret",
-            |_, _| Ok(()),
-        )
+        .run(Operation::StoreFile(described("/objects"), "all".into()), b"secret", |_, _| Ok(()))
         .unwrap();
     let ids = |content: &[u8]| frame(&json!("Ids"), &Id::of(content).0);
     let (file, end) = (entry("b", "file", &[]), frame(&json!("End"), &[]));
     let cases = [
-        (
-            "data of another snapshot",
-            entry("a", "file", &[&ids(b"secret")]),
-            "has not sent",
-        ),
-        (
-            "unknown data",
-            entry("a", "file", &[&ids(b"guess")]),
-            "has not sent",
-        ),
+        ("data of another snapshot", entry("a", "file", &[&ids(b"secret")]), "has not sent"),
+        ("unknown data", entry("a", "file", &[&ids(b"guess")]), "has not sent"),
         ("a path", entry(r"..\x2fa", "file", &[]), "not a file name"),
         ("a name twice", file.repeat(2), "unexpected"),
-        (
-            "an entry in a symlink",
-            entry("a", "symlink", &[&file]),
-            "unexpected",
-        ),
+        ("an entry in a symlink", entry("a", "symlink", &[&file]), "unexpected"),
         ("a device", entry("a", "dev", &[]), "unexpected"),
-        (
-            "an entry beside the root",
-            [end, entry("z", "dir", &[])].concat(),
-            "unexpected",
-        ),
+        ("an entry beside the root", [end, entry("z", "dir", &[])].concat(), "unexpected"),
         ("a huge frame", vec![0xff; 8], "exceeds"),
         ("no confirmation", file, "interrupted"),
     ];
@@ -106,12 +81,9 @@ fn a_directory_that_is_swapped_with_a_symlink_is_not_followed() {
     let (fixture, is_done) = (Fixture::empty(), AtomicBool::new(false));
     fixture.sh("mkdir outside volume/a; echo secret > outside/f; echo own > volume/a/f; ln -s ../outside volume/b");
     let (dir, mut sent) = (fixture.path("volume"), Vec::new());
-    let mut reader = Reader::start(
-        &dir,
-        &dir,
-        &mut &*frame(&json!({"Start": {"chunk_bytes": 0}}), &[]),
-    )
-    .unwrap();
+    let mut reader =
+        Reader::start(&dir, &dir, &mut &*frame(&json!({"Start": {"chunk_bytes": 0}}), &[]))
+            .unwrap();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let dir = fs::File::open(&dir).unwrap();
@@ -130,19 +102,10 @@ fn a_directory_that_is_swapped_with_a_symlink_is_not_followed() {
 
 #[test]
 fn a_key_file_cannot_demand_unlimited_work() {
-    for (n, r, p) in [
-        (1_u32 << 31, 8_u32, 1_u32),
-        (2, u32::MAX, 1),
-        (2, 1, 1 << 20),
-        (0, 1, 1),
-        (2, 0, 0),
-    ] {
+    for (n, r, p) in
+        [(1_u32 << 31, 8_u32, 1_u32), (2, u32::MAX, 1), (2, 1, 1 << 20), (0, 1, 1), (2, 0, 0)]
+    {
         let file = json!({"kdf": "scrypt", "N": n, "r": r, "p": p, "salt": "", "data": ""});
-        assert_fails(
-            serde_json::from_value::<KeyFile>(file)
-                .unwrap()
-                .open(PASSWORD),
-            "parameters",
-        );
+        assert_fails(serde_json::from_value::<KeyFile>(file).unwrap().open(PASSWORD), "parameters");
     }
 }

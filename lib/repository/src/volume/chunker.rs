@@ -10,9 +10,7 @@ pub(crate) const STRETCH_MAX: usize = 4;
 
 /// The chunk size for a volume. It never shrinks, so that a volume near a threshold is not uploaded again and again.
 pub(super) fn size(volume_bytes: u64, previous: usize) -> usize {
-    let larger = LARGER
-        .iter()
-        .find(|(size, from)| volume_bytes >= *from || previous >= *size);
+    let larger = LARGER.iter().find(|(size, from)| volume_bytes >= *from || previous >= *size);
     larger.map_or(SMALLEST, |(size, _)| *size)
 }
 
@@ -28,16 +26,10 @@ pub(crate) fn first(data: &[u8], size: usize) -> &[u8] {
     let (shortest, mut hash) = (size / 2, 0_u64);
     let threshold = u64::MAX / shortest as u64;
     // A gear hash: each byte is shifted out after 64 more.
-    let cut = data
-        .get(shortest..)
-        .unwrap_or_default()
-        .iter()
-        .position(|byte| {
-            let mixed = (u64::from(*byte) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-            hash =
-                (hash << 1).wrapping_add((mixed ^ mixed >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9));
-            hash < threshold
-        });
-    cut.and_then(|cut| data.get(..=shortest + cut))
-        .unwrap_or(data)
+    let cut = data.get(shortest..).unwrap_or_default().iter().position(|byte| {
+        let mixed = (u64::from(*byte) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        hash = (hash << 1).wrapping_add((mixed ^ mixed >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9));
+        hash < threshold
+    });
+    cut.and_then(|cut| data.get(..=shortest + cut)).unwrap_or(data)
 }

@@ -73,9 +73,7 @@ impl Entry {
         if self.depth > DEPTH_MAX {
             return Err(too_deep());
         }
-        let names = if_exists(fs::read_dir(self.handle()))?
-            .into_iter()
-            .flatten();
+        let names = if_exists(fs::read_dir(self.handle()))?.into_iter().flatten();
         let names = names.map(|found| FileName::new(found?.file_name().into_vec()));
         let mut names = names.collect::<io::Result<Vec<_>>>()?;
         names.sort_unstable();
@@ -150,16 +148,9 @@ impl Entry {
         }
         if meta.is_file() && meta.nlink() > 1 {
             // An inode number alone is not unique: it is reused after a deletion, and in each btrfs subvolume.
-            let born = meta
-                .created()
-                .ok()
-                .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+            let born = meta.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
             let identity = Id::of(format!("{} {} {born:?}", meta.dev(), meta.ino()).as_bytes());
-            node.inode = identity
-                .0
-                .first_chunk()
-                .copied()
-                .map_or(0, u64::from_le_bytes);
+            node.inode = identity.0.first_chunk().copied().map_or(0, u64::from_le_bytes);
             node.links = meta.nlink();
         }
         Ok(node)
@@ -173,10 +164,7 @@ impl Entry {
         let (mut names, mut buffer) = (vec![0_u8; VALUE_MAX], vec![0_u8; VALUE_MAX]);
         let length = rustix::fs::listxattr(&handle, &mut *names)?;
         names.truncate(length);
-        for name in names
-            .split(|byte| *byte == 0)
-            .filter(|name| Attribute::is_kept(name))
-        {
+        for name in names.split(|byte| *byte == 0).filter(|name| Attribute::is_kept(name)) {
             let value = match rustix::fs::getxattr(&handle, name, &mut *buffer) {
                 Err(Errno::NODATA) => continue,
                 length => buffer.get(..length?).unwrap_or_default(),

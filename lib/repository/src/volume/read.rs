@@ -136,11 +136,7 @@ impl Reader {
     pub fn capture(&mut self, deadline: Instant) -> io::Result<Capture> {
         let mut spool = BufWriter::new(scratch::file(&self.scratch)?);
         self.changed = None;
-        self.visit(
-            &Entry::root(&self.dir)?,
-            Pass::Paused { deadline },
-            &mut spool,
-        )?;
+        self.visit(&Entry::root(&self.dir)?, Pass::Paused { deadline }, &mut spool)?;
         match &self.changed {
             None => Ok(Capture(spool)),
             Some((_, path)) => Err(io::Error::other(format!(
@@ -193,8 +189,7 @@ impl Reader {
         wire::write(to, &Message::Begin(node.into()), &[])?;
         for start in (first..end).step_by(IDS_MAX) {
             let mut ids = vec![0; IDS_MAX.min((end - start) as usize) * size_of::<Id>()];
-            self.contents
-                .read_exact_at(&mut ids, u64::from(start) * size_of::<Id>() as u64)?;
+            self.contents.read_exact_at(&mut ids, u64::from(start) * size_of::<Id>() as u64)?;
             wire::write(to, &Message::Ids, &ids)?;
         }
         entry.children(&mut |child| self.visit(child, pass, to))?;
@@ -268,9 +263,7 @@ impl Reader {
         let longest = chunker::STRETCH_MAX * self.chunk_bytes;
         let (mut rest, mut buffer) = (file.take(length), Vec::with_capacity(longest));
         loop {
-            (&mut rest)
-                .take((longest - buffer.len()) as u64)
-                .read_to_end(&mut buffer)?;
+            (&mut rest).take((longest - buffer.len()) as u64).read_to_end(&mut buffer)?;
             let chunk = chunker::first(&buffer, self.chunk_bytes);
             if chunk.is_empty() {
                 return Ok(());
@@ -310,8 +303,7 @@ impl Reader {
         // Nothing is encrypted and no tag is disclosed, so a constant nonce is safe.
         let nonce = aead::Nonce::assume_unique_for_key([0; aead::NONCE_LEN]);
         let tag =
-            self.fingerprint_key
-                .seal_in_place_separate_tag(nonce, aead::Aad::from(chunk), &mut []);
+            self.fingerprint_key.seal_in_place_separate_tag(nonce, aead::Aad::from(chunk), &mut []);
         Ok(Id::of(tag.map_err(crate::invalid)?.as_ref()))
     }
 

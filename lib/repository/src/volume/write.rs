@@ -43,13 +43,7 @@ pub fn unpack(from: &mut dyn Read, root: &Path, space: Space) -> io::Result<()> 
         return Err(unexpected());
     };
     let links = tempfile::Builder::new().rand_bytes(24).tempdir_in(root)?;
-    Unpacker {
-        from,
-        root,
-        space,
-        links: links.path(),
-    }
-    .directory(root, 0)?;
+    Unpacker { from, root, space, links: links.path() }.directory(root, 0)?;
     links.close()?;
     set_metadata(&root.join("."), &node)
 }
@@ -87,9 +81,7 @@ impl Unpacker<'_> {
             let file = self.create(&path, &node).map_err(failed)?;
             match node.kind == Type::Dir {
                 true => self.directory(&path, depth + 1)?,
-                false => self
-                    .content(file.as_ref(), node.is_sparse)
-                    .map_err(failed)?,
+                false => self.content(file.as_ref(), node.is_sparse).map_err(failed)?,
             }
             // After the content: a new entry changes its directory's time, and inherits its default ACL.
             set_metadata(&path, &node).map_err(failed)?;
@@ -126,9 +118,8 @@ impl Unpacker<'_> {
                 (Message::Hole(bytes), _) if is_sparse => position += u64::from(bytes),
                 (Message::Chunk, None) => {}
                 (Message::Chunk, Some(file)) if is_sparse => {
-                    for (block, offset) in chunk
-                        .chunks(ZEROS.len())
-                        .zip((position..).step_by(ZEROS.len()))
+                    for (block, offset) in
+                        chunk.chunks(ZEROS.len()).zip((position..).step_by(ZEROS.len()))
                     {
                         if !ZEROS.starts_with(block) {
                             file.write_all_at(block, offset)?;
@@ -172,14 +163,6 @@ pub(super) fn set_time(path: &Path, modified: &Time) -> io::Result<()> {
         tv_sec: modified.0.as_second() + nanos.div_euclid(1_000_000_000),
         tv_nsec: nanos.rem_euclid(1_000_000_000),
     };
-    let times = Timestamps {
-        last_access: time,
-        last_modification: time,
-    };
-    Ok(rustix::fs::utimensat(
-        CWD,
-        path,
-        &times,
-        AtFlags::SYMLINK_NOFOLLOW,
-    )?)
+    let times = Timestamps { last_access: time, last_modification: time };
+    Ok(rustix::fs::utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }

@@ -60,9 +60,7 @@ impl Inflater {
             let length = rest.try_get_u32().ok()? as usize;
             std::str::from_utf8(rest.split_off(..length)?).ok()
         };
-        (0..count)
-            .map(|_| Some((text()?.to_ascii_lowercase(), text()?.to_owned())))
-            .collect()
+        (0..count).map(|_| Some((text()?.to_ascii_lowercase(), text()?.to_owned()))).collect()
     }
 
     fn inflate(&mut self, mut block: &[u8]) -> Option<Vec<u8>> {

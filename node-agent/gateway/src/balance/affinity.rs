@@ -87,17 +87,12 @@ mod tests {
         let all: Vec<SocketAddr> = (1..=5).map(|last| ([10, 0, 0, last], 80).into()).collect();
         let index = |group: u64, out: usize| {
             let chosen = Affinity::Group(hash(&group.to_be_bytes()));
-            chosen
-                .choose(all.iter().copied(), |index| index != out)
-                .unwrap()
+            chosen.choose(all.iter().copied(), |index| index != out).unwrap()
         };
         let before: Vec<usize> = (0..5000).map(|group| index(group, usize::MAX)).collect();
         for endpoint in 0..5 {
             let count = before.iter().filter(|index| **index == endpoint).count();
-            assert!(
-                (800..1200).contains(&count),
-                "{endpoint} has {count} of 5000"
-            );
+            assert!((800..1200).contains(&count), "{endpoint} has {count} of 5000");
         }
         for (group, was) in (0..5000).zip(before) {
             let now = index(group, 2);

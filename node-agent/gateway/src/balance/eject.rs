@@ -51,10 +51,7 @@ pub fn after(
     let is_ejected = history.until > now;
     let may_eject = (others_out + 1) * 2 <= count;
     if is_ejected || in_a_row < FAILURES_MAX || !may_eject {
-        return History {
-            in_a_row,
-            ..history
-        };
+        return History { in_a_row, ..history };
     }
     let backoff_expired = now.saturating_sub(history.until) > BACKOFF_RESET_MS;
     let times = if backoff_expired { 0 } else { history.times };

@@ -55,8 +55,7 @@ pub fn choose(
         }
     }
     let best = best.map(|(index, _)| index).or(fit);
-    best.or_else(|| next_usable(count, last, &load, now, avoid))
-        .or(Some(last))
+    best.or_else(|| next_usable(count, last, &load, now, avoid)).or(Some(last))
 }
 
 /// Fallback when no random draw was usable: the next endpoint that is neither ejected nor avoided. The search starts at

@@ -23,11 +23,7 @@ fn chance(seed: u32) -> impl FnMut() -> u32 {
 }
 
 fn load(open: u32) -> Load {
-    Load {
-        open,
-        since: 0,
-        ejected_until: 0,
-    }
+    Load { open, since: 0, ejected_until: 0 }
 }
 
 #[test]
@@ -42,10 +38,7 @@ fn the_less_loaded_of_two_is_chosen() {
 #[test]
 fn ejected_or_just_failed_endpoints_are_chosen_last() {
     let mut chance = chance(3);
-    let out = |index: usize| Load {
-        ejected_until: if index == 1 { 100 } else { 0 },
-        ..load(0)
-    };
+    let out = |index: usize| Load { ejected_until: if index == 1 { 100 } else { 0 }, ..load(0) };
     for _ in 0..200 {
         assert_eq!(pick::choose(3, out, (50, 0), Some(0), &mut chance), Some(2));
     }
@@ -57,10 +50,7 @@ fn ejected_or_just_failed_endpoints_are_chosen_last() {
 fn a_new_endpoint_gets_traffic_gradually() {
     let share = |now: Tick| {
         let mut chance = chance(11);
-        let at = |index: usize| Load {
-            since: if index == 0 { 10_000 } else { 0 },
-            ..load(0)
-        };
+        let at = |index: usize| Load { since: if index == 0 { 10_000 } else { 0 }, ..load(0) };
         let chosen = (0..4000).map(|_| pick::choose(2, at, (now, 10_000), None, &mut chance));
         chosen.filter(|chosen| *chosen == Some(0)).count()
     };
@@ -81,10 +71,7 @@ fn consecutive_failures_eject_an_endpoint_for_longer_each_time() {
     assert_eq!(once.in_a_row, 0, "a success forgives");
     let first = eject::after(history, Outcome::Bad, 100, (0, 4));
     let second = eject::after(first, Outcome::Bad, first.until + 1, (0, 4));
-    assert!(
-        second.until - first.until > first.until - 100,
-        "{first:?} {second:?}"
-    );
+    assert!(second.until - first.until > first.until - 100, "{first:?} {second:?}");
     let none = eject::after(history, Outcome::Bad, 100, (0, 1));
     assert_eq!(none.until, 0, "the only one stays");
 }
@@ -120,67 +107,29 @@ proptest! {
 #[test]
 fn only_idempotent_requests_are_retried() {
     let cases = [
-        (
-            "nothing was sent",
-            Failure::Connect,
-            Method::POST,
-            false,
-            true,
-        ),
-        (
-            "a kept connection was closed",
-            Failure::Stale,
-            Method::GET,
-            false,
-            true,
-        ),
-        (
-            "the same, but it may have been done",
-            Failure::Stale,
-            Method::POST,
-            false,
-            false,
-        ),
+        ("nothing was sent", Failure::Connect, Method::POST, false, true),
+        ("a kept connection was closed", Failure::Stale, Method::GET, false, true),
+        ("the same, but it may have been done", Failure::Stale, Method::POST, false, false),
         ("it broke", Failure::Broken, Method::PUT, false, true),
-        (
-            "it broke with a body",
-            Failure::Broken,
-            Method::PUT,
-            true,
-            false,
-        ),
+        ("it broke with a body", Failure::Broken, Method::PUT, true, false),
         ("it is slow", Failure::TimedOut, Method::GET, false, false),
     ];
     for (name, failure, method, body_used, expected) in cases {
-        let mut asked = RetryContext {
-            method: &method,
-            body_used,
-            tries: 1,
-            retries_max: 1,
-        };
+        let mut asked = RetryContext { method: &method, body_used, tries: 1, retries_max: 1 };
         assert_eq!(retry::is_allowed(failure, &asked), expected, "{name}");
         asked.tries = 2;
-        assert!(
-            !retry::is_allowed(failure, &asked),
-            "{name}: once is enough"
-        );
+        assert!(!retry::is_allowed(failure, &asked), "{name}: once is enough");
     }
 }
 
 #[test]
 fn a_client_has_its_burst_and_then_its_rate() {
-    let rate = Rate {
-        interval: Duration::from_nanos(100),
-        burst: 3,
-    };
+    let rate = Rate { interval: Duration::from_nanos(100), burst: 3 };
     let mut full_at = 0;
     for _ in 0..3 {
         full_at = limit::pass(full_at, 1000, rate).unwrap();
     }
-    assert_eq!(
-        limit::pass(full_at, 1000, rate),
-        Err(Duration::from_nanos(100))
-    );
+    assert_eq!(limit::pass(full_at, 1000, rate), Err(Duration::from_nanos(100)));
     assert_eq!(limit::pass(full_at, 1100, rate), Ok(1400));
     assert!(!limit::is_full(1400, 1399) && limit::is_full(1400, 1400));
 }

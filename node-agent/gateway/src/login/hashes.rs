@@ -22,11 +22,7 @@ pub(super) enum Hash {
     /// `$5$[rounds=N$]SALT$HASH`, or the same with `$6$`.
     ShaCrypt(Box<str>),
     /// `$apr1$SALT$HASH` or `$1$SALT$HASH`. The two differ only in the prefix.
-    Md5 {
-        magic: &'static str,
-        salt: Box<str>,
-        hash: Box<str>,
-    },
+    Md5 { magic: &'static str, salt: Box<str>, hash: Box<str> },
     /// `{SHA}`, or the salted `{SSHA}`.
     Sha1 { hash: Box<[u8]>, salt: Box<[u8]> },
 }
@@ -38,9 +34,8 @@ impl Hash {
             return Some(Self::ShaCrypt(text.into()));
         }
         for magic in ["$apr1$", "$1$"] {
-            if let Some((salt, hash)) = text
-                .strip_prefix(magic)
-                .and_then(|rest| rest.split_once('$'))
+            if let Some((salt, hash)) =
+                text.strip_prefix(magic).and_then(|rest| rest.split_once('$'))
             {
                 return Some(Self::Md5 {
                     magic,
@@ -55,10 +50,7 @@ impl Hash {
             let mut hash = STANDARD.decode(sha1).ok()?;
             let is_whole = hash.len() == 20 || (hash.len() > 20 && text.starts_with("{SS"));
             let salt = is_whole.then(|| hash.split_off(20))?;
-            return Some(Self::Sha1 {
-                hash: hash.into(),
-                salt: salt.into(),
-            });
+            return Some(Self::Sha1 { hash: hash.into(), salt: salt.into() });
         }
         let cost = text.strip_prefix("$2")?.split('$').nth(1)?;
         let is_bcrypt = text.len() == 60 && cost.parse().is_ok_and(|cost: u32| cost <= COST_MAX);
@@ -71,9 +63,7 @@ impl Hash {
             Self::Bcrypt(hash) => bcrypt::verify(password, hash).unwrap_or(false),
             Self::ShaCrypt(hash) => {
                 password.len() <= PASSWORD_MAX
-                    && ShaCrypt::default()
-                        .verify_password(password, &**hash)
-                        .is_ok()
+                    && ShaCrypt::default().verify_password(password, &**hash).is_ok()
             }
             Self::Md5 { magic, salt, hash } => md5_crypt(password, magic, salt) == **hash,
             Self::Sha1 { hash, salt } => {
@@ -87,9 +77,7 @@ impl Hash {
 fn is_sha_crypt(text: &str) -> bool {
     let fields = Vec::from_iter(text.split('$'));
     let is_accepted = |rounds: &str| {
-        let count = rounds
-            .strip_prefix("rounds=")
-            .and_then(|count| count.parse().ok());
+        let count = rounds.strip_prefix("rounds=").and_then(|count| count.parse().ok());
         count.is_some_and(|count| ROUNDS.contains(&count))
     };
     let shape = match fields[..] {
@@ -115,11 +103,8 @@ fn md5_crypt(password: &[u8], magic: &str, salt: &str) -> String {
     sum = Md5::digest(&whole);
     for round in 0..1000 {
         let mut context = Md5::new();
-        let (begin, end): (&[u8], &[u8]) = if round % 2 == 1 {
-            (password, sum.as_slice())
-        } else {
-            (sum.as_slice(), password)
-        };
+        let (begin, end): (&[u8], &[u8]) =
+            if round % 2 == 1 { (password, sum.as_slice()) } else { (sum.as_slice(), password) };
         context.update(begin);
         if round % 3 != 0 {
             context.update(salt);
@@ -146,9 +131,7 @@ fn md5_crypt(password: &[u8], magic: &str, salt: &str) -> String {
 fn push_letters(text: &mut String, mut bits: u32, count: usize) {
     const LETTERS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
     for _ in 0..count {
-        let letter = usize::try_from(bits & 63)
-            .ok()
-            .and_then(|index| LETTERS.get(index));
+        let letter = usize::try_from(bits & 63).ok().and_then(|index| LETTERS.get(index));
         text.push(char::from(letter.copied().unwrap_or(b'.')));
         bits >>= 6;
     }
@@ -165,22 +148,10 @@ mod tests {
             ("$apr1$abcdefgh$h9FWgUz3n9YxylKLlR5SQ/", "secret"),
             ("$apr1$xyz$sngVNd2HxztpkLOqQL95a.", long),
             ("$1$abc$iCQ2D3nhptRYi27fDYv2s1", "secret"),
-            (
-                "$2b$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a",
-                "secret",
-            ),
-            (
-                "$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a",
-                "secret",
-            ),
-            (
-                "$5$abc$qsg6EHbUzHQzF1POlD7zUwBINSELQxypPaeDcZe6vH0",
-                "secret",
-            ),
-            (
-                "$5$rounds=1000$xyz$NRsA0PevCeBhr0le4dx6WfLs.cet9D/Eb57sEwpAeL4",
-                long,
-            ),
+            ("$2b$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a", "secret"),
+            ("$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a", "secret"),
+            ("$5$abc$qsg6EHbUzHQzF1POlD7zUwBINSELQxypPaeDcZe6vH0", "secret"),
+            ("$5$rounds=1000$xyz$NRsA0PevCeBhr0le4dx6WfLs.cet9D/Eb57sEwpAeL4", long),
             (
                 "$6$abc$IdWKNKTJEb8LxY7CGg8YBXlvtfZzFw7Mp/r6niK9YB2mdvgY..TKjv1T..8RadRt2qvUHYRLr/TsVArtr91iR1",
                 "secret",

@@ -32,11 +32,8 @@ pub(super) use self::special::Special;
 pub(super) const UNKNOWN: &str = "this gateway has no such annotation";
 
 /// Annotations that request a certificate from cert-manager. They are common in manifests written for other clusters.
-const CERT_MANAGER: [&str; 3] = [
-    "cert-manager.io/cluster-issuer",
-    "cert-manager.io/issuer",
-    "kubernetes.io/tls-acme",
-];
+const CERT_MANAGER: [&str; 3] =
+    ["cert-manager.io/cluster-issuer", "cert-manager.io/issuer", "kubernetes.io/tls-acme"];
 
 /// The starts of the names of annotations that need another one, each with that one.
 const DEPENDENT: [(&str, &str); 6] = [
@@ -119,9 +116,7 @@ pub(super) fn read(
     let finished = draft.special.finish(&owner.namespace, lookup);
     let (special, extras) = finished.unwrap_or_else(|why| {
         draft.refused.get_or_insert_with(|| why.as_str().into());
-        draft
-            .faults
-            .insert(0, format!("{why}; the Ingress is not served"));
+        draft.faults.insert(0, format!("{why}; the Ingress is not served"));
         Default::default()
     });
     draft.settings.extras = (extras != Default::default()).then(|| Arc::new(extras));
@@ -150,10 +145,7 @@ impl Draft {
         // Apply Skiff's annotations last, so that they override those of ingress-nginx.
         let prefixes = [nginx::PREFIX, PREFIX];
         let own = |short: &str| {
-            prefixes
-                .iter()
-                .rev()
-                .find_map(|prefix| all.get(&format!("{prefix}{short}")))
+            prefixes.iter().rev().find_map(|prefix| all.get(&format!("{prefix}{short}")))
         };
         for prefix in prefixes {
             for (name, value) in all {
@@ -180,12 +172,7 @@ impl Draft {
                     (Ok(()), Some((_, needed)))
                         if own(needed).is_none_or(|value| is_off(value)) =>
                     {
-                        self.fault(
-                            name,
-                            value,
-                            &format!("has no effect without {needed}"),
-                            None,
-                        );
+                        self.fault(name, value, &format!("has no effect without {needed}"), None);
                     }
                     (Ok(()), _) => {}
                 }
@@ -198,12 +185,7 @@ impl Draft {
                 && own(short).is_none()
             {
                 let why = "this annotation is for another ingress controller";
-                self.fault(
-                    name,
-                    value,
-                    why,
-                    restrictions::of_other(short, value.trim()),
-                );
+                self.fault(name, value, why, restrictions::of_other(short, value.trim()));
             }
         }
     }
@@ -274,9 +256,7 @@ pub(super) fn parse_bool(value: &str) -> Result<bool, String> {
 
 /// For the annotations that the servers read too.
 fn exact_bool(value: &str) -> Result<bool, String> {
-    value
-        .parse()
-        .map_err(|_| "must be \"true\" or \"false\"".to_owned())
+    value.parse().map_err(|_| "must be \"true\" or \"false\"".to_owned())
 }
 
 pub(super) fn number<T>(value: &str, max: T) -> Result<T, String>
@@ -297,9 +277,7 @@ fn duration_or_zero(value: &str) -> Result<Duration, String> {
 /// Parses a size such as `512Ki`, `10Mi`, `1Gi` or a number of bytes. `0` means no limit.
 fn bytes(value: &str) -> Result<Option<u64>, String> {
     let wrong = || "must be a size like 512Ki, 10Mi or 1Gi, or 0 for no limit".to_owned();
-    let digits = value
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(value.len());
+    let digits = value.find(|c: char| !c.is_ascii_digit()).unwrap_or(value.len());
     let (count, unit) = value.split_at(digits);
     let count: u64 = count.parse().map_err(|_| wrong())?;
     let size: u64 = match unit {
@@ -326,8 +304,6 @@ fn rate(value: &str) -> Result<Rate, String> {
     };
     let interval = unit / count;
     let a_second = Duration::from_secs(1).as_nanos() / interval.as_nanos().max(1);
-    let burst = u32::try_from(a_second)
-        .unwrap_or(BURST_MAX)
-        .clamp(1, BURST_MAX);
+    let burst = u32::try_from(a_second).unwrap_or(BURST_MAX).clamp(1, BURST_MAX);
     Ok(Rate { interval, burst })
 }

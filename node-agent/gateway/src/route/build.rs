@@ -29,14 +29,9 @@ type Host = Option<Arc<str>>;
 /// Builds the table from the Ingresses that this gateway serves. Also returns the warnings about them.
 #[must_use]
 pub fn build(ingresses: &[Ingress], classes: &[IngressClass]) -> (Table, BTreeSet<IngressWarning>) {
-    let ours = in_order(ingresses, classes)
-        .into_iter()
-        .filter_map(Parsed::read);
+    let ours = in_order(ingresses, classes).into_iter().filter_map(Parsed::read);
     let (canaries, main): (Vec<_>, Vec<_>) = ours.partition(|one| one.read.nginx.is_canary);
-    let mut builder = Builder {
-        hosts: Hosts::of(&main),
-        ..Builder::default()
-    };
+    let mut builder = Builder { hosts: Hosts::of(&main), ..Builder::default() };
     for one in main.iter().chain(&canaries) {
         for fault in &one.read.faults {
             builder.note(&one.owner, "BadAnnotation", fault.clone());
@@ -86,29 +81,18 @@ impl<'a> Parsed<'a> {
 
     fn rules(&self) -> impl Iterator<Item = Rule<'_>> {
         self.spec.rules.iter().flatten().flat_map(move |rule| {
-            rule.http
-                .iter()
-                .flat_map(|http| &http.paths)
-                .map(move |at| {
-                    let path = at
-                        .path
-                        .as_deref()
-                        .filter(|path| !path.is_empty())
-                        .unwrap_or("/");
-                    Rule {
-                        host: host(rule),
-                        path,
-                        kind: if at.path_type == "Exact" {
-                            PathKind::Exact
-                        } else {
-                            PathKind::Prefix
-                        },
-                        is_string_prefix: self.is_nginx
-                            && at.path_type == "ImplementationSpecific"
-                            && !path.ends_with('/'),
-                        backend: &at.backend,
-                    }
-                })
+            rule.http.iter().flat_map(|http| &http.paths).map(move |at| {
+                let path = at.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
+                Rule {
+                    host: host(rule),
+                    path,
+                    kind: if at.path_type == "Exact" { PathKind::Exact } else { PathKind::Prefix },
+                    is_string_prefix: self.is_nginx
+                        && at.path_type == "ImplementationSpecific"
+                        && !path.ends_with('/'),
+                    backend: &at.backend,
+                }
+            })
         })
     }
 
@@ -211,20 +195,13 @@ struct Builder {
 
 impl Builder {
     fn note(&mut self, owner: &IngressRef, reason: &'static str, message: String) {
-        self.notes.insert(IngressWarning {
-            ingress: owner.clone(),
-            reason,
-            message,
-        });
+        self.notes.insert(IngressWarning { ingress: owner.clone(), reason, message });
     }
 
     fn add_rule(&mut self, of: &Parsed<'_>, rule: Rule<'_>) {
         let (mut backend, mut canary) = self.backends(of, &rule);
-        let rewrite = of
-            .read
-            .special
-            .rewrite_of(rule.path)
-            .filter(|_| rule.kind != PathKind::Default);
+        let rewrite =
+            of.read.special.rewrite_of(rule.path).filter(|_| rule.kind != PathKind::Default);
         let (kind, pattern) = match self.matcher(of, &rule) {
             Ok(matcher) => matcher,
             Err(why) => {
@@ -282,9 +259,7 @@ impl Builder {
             let literal = normalize::normalized(rule.path);
             return Ok((rule.kind, Pattern::parse(&literal).ok()));
         } else {
-            let prefix = rule
-                .is_string_prefix
-                .then(|| Pattern::string_prefix(rule.path));
+            let prefix = rule.is_string_prefix.then(|| Pattern::string_prefix(rule.path));
             return Ok((rule.kind, prefix.flatten()));
         };
         Ok((PathKind::Pattern, Some(pattern)))
@@ -365,9 +340,5 @@ fn backend(namespace: &str, wire: &IngressBackend) -> Result<Backend, Arc<str>> 
         (_, Some(number)) => PortRef::Number(u16::try_from(number).map_err(|_| no_port())?),
         _ => return Err(no_port()),
     };
-    Ok(Backend {
-        service: ServiceKey::new(namespace, name),
-        port,
-        speaks_http2: false,
-    })
+    Ok(Backend { service: ServiceKey::new(namespace, name), port, speaks_http2: false })
 }

@@ -50,10 +50,7 @@ impl CanaryRules {
     #[must_use]
     pub fn select(&self, headers: &HeaderMap, random: u32) -> bool {
         let keyword = |value: &str| matches!(value, "always" | "never").then(|| value == "always");
-        let header = self
-            .header
-            .as_ref()
-            .and_then(|name| headers.get(name)?.to_str().ok());
+        let header = self.header.as_ref().and_then(|name| headers.get(name)?.to_str().ok());
         let by_header = header.and_then(|value| match (&self.header_value, &self.header_pattern) {
             (Some(wanted), _) => (**wanted == *value).then_some(true),
             (None, Some(pattern)) => pattern.is_match(value).then_some(true),

@@ -28,20 +28,14 @@ pub fn permitted(
 #[must_use]
 pub fn elsewhere(ingress: &Ingress, classes: &[IngressClass]) -> Option<String> {
     let created: Vec<String> = classes.iter().map(created).collect();
-    let classes: Vec<Class<'_>> = classes
-        .iter()
-        .zip(&created)
-        .map(|(class, created)| read(class, created))
-        .collect();
+    let classes: Vec<Class<'_>> =
+        classes.iter().zip(&created).map(|(class, created)| read(class, created)).collect();
     gateway::elsewhere(named(ingress), &classes).map(|why| why.to_string())
 }
 
 /// The class that an Ingress names: in its spec, or else in the legacy annotation.
 pub(super) fn named(ingress: &Ingress) -> Option<&str> {
-    let field = ingress
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.ingress_class_name.as_ref());
+    let field = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref());
     let annotated = || ingress.metadata.annotations.as_ref()?.get(OLD_CLASS);
     field.or_else(annotated).map(String::as_str)
 }
@@ -52,10 +46,7 @@ fn created(class: &IngressClass) -> String {
 }
 
 fn read<'a>(class: &'a IngressClass, created: &'a str) -> Class<'a> {
-    let controller = class
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.controller.as_deref());
+    let controller = class.spec.as_ref().and_then(|spec| spec.controller.as_deref());
     let annotations = class.metadata.annotations.as_ref();
     Class {
         name: class.metadata.name.as_deref().unwrap_or_default(),

@@ -50,9 +50,7 @@ fn dots(segment: &str) -> Result<usize, Ambiguous> {
         _ => {}
     }
     let slashes = ["%2f", "%2F", "%5c", "%5C", "\\"];
-    let plain = slashes
-        .iter()
-        .fold(plain, |text, slash| text.replace(slash, "/"));
+    let plain = slashes.iter().fold(plain, |text, slash| text.replace(slash, "/"));
     let plain = plain.replace("%3b", ";").replace("%3B", ";");
     let mut names = plain.split('/').filter_map(|part| part.split(';').next());
     if names.any(|name| name == "." || name == "..") {
@@ -100,10 +98,7 @@ mod tests {
     /// The path segments as seen by a backend that percent-decodes the path before it resolves dot segments.
     fn as_a_lenient_server_reads_it(path: &str) -> Vec<String> {
         let plain = path.to_ascii_lowercase().replace("%2e", ".");
-        let plain = plain
-            .replace("%2f", "/")
-            .replace("%5c", "/")
-            .replace('\\', "/");
+        let plain = plain.replace("%2f", "/").replace("%5c", "/").replace('\\', "/");
         let mut kept = Vec::new();
         for segment in plain.split('/') {
             match segment.split(';').next().unwrap_or_default() {

@@ -47,11 +47,7 @@ impl Pattern {
             conditions.push((anchored(&split.condition)?, split.must_match));
             rest = split.rest;
         }
-        Ok(Self {
-            text: text.into(),
-            regex: anchored(&rest)?,
-            conditions,
-        })
+        Ok(Self { text: text.into(), regex: anchored(&rest)?, conditions })
     }
 
     /// Compiles a case-sensitive expression that may match anywhere.
@@ -69,20 +65,12 @@ impl Pattern {
     pub(super) fn covering(text: &str) -> Option<Self> {
         let end = text.find(|c| "\\.+*?()|[{^$".contains(c));
         let (start, rest) = text.split_at(end.unwrap_or(text.len()));
-        let optional = if rest.starts_with(['*', '?', '{']) {
-            "?"
-        } else {
-            ""
-        };
+        let optional = if rest.starts_with(['*', '?', '{']) { "?" } else { "" };
         Self::with_regex(text, &format!("(?i)^{}{optional}", regex::escape(start))).ok()
     }
 
     fn with_regex(text: &str, regex: &str) -> Result<Self, String> {
-        Ok(Self {
-            text: text.into(),
-            regex: compile(regex)?,
-            conditions: Vec::new(),
-        })
+        Ok(Self { text: text.into(), regex: compile(regex)?, conditions: Vec::new() })
     }
 
     /// The source text of the expression.
@@ -106,10 +94,7 @@ fn compile(text: &str) -> Result<Regex, &'static str> {
     if text.len() > TEXT_MAX {
         return Err("is too large");
     }
-    let regex = RegexBuilder::new(text)
-        .size_limit(BYTES_MAX)
-        .dfa_size_limit(BYTES_MAX)
-        .build();
+    let regex = RegexBuilder::new(text).size_limit(BYTES_MAX).dfa_size_limit(BYTES_MAX).build();
     regex.map_err(|error| {
         if matches!(error, regex::Error::CompiledTooBig(_)) {
             "is too large"
@@ -130,19 +115,11 @@ mod tests {
             ("/(?!admin)(.*)", "/a/admin", "a/admin", "/ADMIN/a"),
             ("/((?!api|[)]).*)", "/app", "app", "/)"),
             ("/a(/|$)(?!(b|c)/)(?!d)(.*)", "/a/b", "b", "/a/c/"),
-            (
-                r"/v1\.0/(?=.*\.js$)(.+)",
-                "/v1.0/a.js",
-                "a.js",
-                "/v1.0/a.css",
-            ),
+            (r"/v1\.0/(?=.*\.js$)(.+)", "/v1.0/a.js", "a.js", "/v1.0/a.css"),
         ];
         for (text, matching, group, other) in cases {
             let pattern = Pattern::parse(text).unwrap();
-            assert!(
-                pattern.is_match(matching) && !pattern.is_match(other),
-                "{text}"
-            );
+            assert!(pattern.is_match(matching) && !pattern.is_match(other), "{text}");
             let groups = pattern.captures(matching).unwrap();
             assert_eq!(&groups[groups.len() - 1], group, "{text}");
         }
@@ -152,18 +129,10 @@ mod tests {
 
     #[test]
     fn expensive_patterns_are_refused() {
-        let look_aheads = [
-            "/.*(?!a)",
-            "/((?!a).)*",
-            "/((?!a)b|c)",
-            "/(a|(?!b))",
-            "/(?!a)?",
-            "/(?=(a))",
-            "/(?!a",
-        ];
-        for text in ["/(a", "/(.)\\1", "/(?<!a)", "/((a{100}){100}){100}"]
-            .into_iter()
-            .chain(look_aheads)
+        let look_aheads =
+            ["/.*(?!a)", "/((?!a).)*", "/((?!a)b|c)", "/(a|(?!b))", "/(?!a)?", "/(?=(a))", "/(?!a"];
+        for text in
+            ["/(a", "/(.)\\1", "/(?<!a)", "/((a{100}){100}){100}"].into_iter().chain(look_aheads)
         {
             assert!(Pattern::parse(text).is_err(), "{text}");
         }

@@ -50,10 +50,6 @@ impl Rewrite {
             text.push(if text.contains('?') { '&' } else { '?' });
             text += query;
         }
-        if is_url {
-            Rewritten::Redirect(text)
-        } else {
-            Rewritten::Path(text)
-        }
+        if is_url { Rewritten::Redirect(text) } else { Rewritten::Path(text) }
     }
 }

@@ -64,11 +64,7 @@ impl Table {
     pub(super) fn add(&mut self, route: Route) -> Result<(), RouteId> {
         let id = self.routes.len();
         let paths = self.paths_mut(route.host.as_deref());
-        let position = route
-            .pattern
-            .as_ref()
-            .map(|pattern| paths.position(pattern))
-            .transpose()?;
+        let position = route.pattern.as_ref().map(|pattern| paths.position(pattern)).transpose()?;
         if route.kind != PathKind::Pattern {
             paths.add(route.kind, &normalize::normalized(&route.path), id)?;
         }
@@ -140,9 +136,7 @@ impl Paths {
     fn position(&self, pattern: &Pattern) -> Result<usize, RouteId> {
         let order = |pattern: &Pattern| (pattern.text().len(), pattern.text().to_owned());
         let position = order(pattern);
-        let position = self
-            .patterns
-            .partition_point(|(known, _)| order(known) > position);
+        let position = self.patterns.partition_point(|(known, _)| order(known) > position);
         match self.patterns.get(position) {
             Some((known, id)) if **known == *pattern => Err(*id),
             Some(_) | None => Ok(position),
@@ -157,10 +151,7 @@ impl Paths {
             return literal.map(|(id, _)| id);
         }
         let length = literal.map_or(0, |(_, length)| length);
-        let longer = self
-            .patterns
-            .iter()
-            .take_while(|(pattern, _)| pattern.text().len() > length);
+        let longer = self.patterns.iter().take_while(|(pattern, _)| pattern.text().len() > length);
         let mut fitting = longer.filter(|(pattern, _)| pattern.is_match(path));
         let found = fitting.next().map(|(_, id)| *id);
         found.or(literal.map(|(id, _)| id))

@@ -88,10 +88,7 @@ impl Template {
             let group = percent_encode(group.map_or("", |group| group.as_str()));
             if text.contains('?') {
                 // In a query, these would separate parameters or stand for a space.
-                text += &group
-                    .replace('&', "%26")
-                    .replace(';', "%3B")
-                    .replace('+', "%2B");
+                text += &group.replace('&', "%26").replace(';', "%3B").replace('+', "%2B");
             } else {
                 text += &group;
             }

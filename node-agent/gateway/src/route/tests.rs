@@ -12,20 +12,13 @@ fn rule(host: &str, path: &str, kind: &str, service: &str) -> Value {
 }
 
 fn ingress(name: &str, created: &str, spec: Value, annotations: Value) -> Ingress {
-    serde_json::from_value(
-        json!({"metadata": {"name": name, "namespace": "d", "uid": name,
-        "creationTimestamp": created, "annotations": annotations}, "spec": spec}),
-    )
+    serde_json::from_value(json!({"metadata": {"name": name, "namespace": "d", "uid": name,
+        "creationTimestamp": created, "annotations": annotations}, "spec": spec}))
     .unwrap()
 }
 
 fn of(rules: &[Value]) -> Ingress {
-    ingress(
-        "a",
-        "2026-01-01T00:00:00Z",
-        json!({ "rules": rules }),
-        json!({}),
-    )
+    ingress("a", "2026-01-01T00:00:00Z", json!({ "rules": rules }), json!({}))
 }
 
 fn served(table: &Table, host: &str, path: &str) -> String {
@@ -105,10 +98,7 @@ fn a_path_is_found_in_every_spelling_and_no_spelling_leads_around_it() {
     for (path, expected) in cases {
         assert_eq!(served(&table, "h", path), expected, "{path}");
     }
-    let same = [
-        rule("", "/ü", "Prefix", "a"),
-        rule("", "/%C3%BC/", "Prefix", "b"),
-    ];
+    let same = [rule("", "/ü", "Prefix", "a"), rule("", "/%C3%BC/", "Prefix", "b")];
     let (_, notes) = build(&[of(&same)], &[]);
     assert_eq!(notes.len(), 1, "two spellings are one path");
 }
@@ -187,10 +177,7 @@ fn the_oldest_ingress_keeps_a_path_and_the_conflict_is_reported() {
     let (table, notes) = build(&ingresses, &[]);
     assert_eq!(served(&table, "h", "/p"), "old");
     assert_eq!(served(&table, "h", "/q"), "q");
-    let notes: Vec<_> = notes
-        .iter()
-        .map(|note| (&*note.ingress.name, note.reason))
-        .collect();
+    let notes: Vec<_> = notes.iter().map(|note| (&*note.ingress.name, note.reason)).collect();
     assert_eq!(notes, [("a", "DuplicateRoute")]);
 }
 
@@ -212,17 +199,11 @@ fn a_conflict_names_no_ingress_of_another_namespace() {
 fn a_default_backend_serves_what_no_rule_names() {
     let backend = json!({"service": {"name": "rest", "port": {"number": 80}}});
     let with_rules = json!({"defaultBackend": backend, "rules": [rule("h", "/a", "Prefix", "a")]});
-    let (table, _) = build(
-        &[ingress("a", "2026-01-01T00:00:00Z", with_rules, json!({}))],
-        &[],
-    );
+    let (table, _) = build(&[ingress("a", "2026-01-01T00:00:00Z", with_rules, json!({}))], &[]);
     assert_eq!(served(&table, "h", "/b"), "rest");
     assert_eq!(served(&table, "other", "/b"), "-");
     let alone = json!({ "defaultBackend": backend });
-    let (table, _) = build(
-        &[ingress("a", "2026-01-01T00:00:00Z", alone, json!({}))],
-        &[],
-    );
+    let (table, _) = build(&[ingress("a", "2026-01-01T00:00:00Z", alone, json!({}))], &[]);
     assert_eq!(served(&table, "other", "/b"), "rest");
 }
 
@@ -238,44 +219,14 @@ fn classes_decide_as_in_kubernetes() {
     let nginx = |default| class("nginx", "k8s.io/ingress-nginx", default);
     let cases = [
         ("no class anywhere", None, vec![], true),
-        (
-            "ours is the default",
-            None,
-            vec![nginx("false"), skiff("true")],
-            true,
-        ),
-        (
-            "another is the default",
-            None,
-            vec![nginx("true"), skiff("false")],
-            false,
-        ),
+        ("ours is the default", None, vec![nginx("false"), skiff("true")], true),
+        ("another is the default", None, vec![nginx("true"), skiff("false")], false),
         ("none is the default", None, vec![skiff("false")], false),
-        (
-            "named",
-            Some("skiff"),
-            vec![nginx("true"), skiff("false")],
-            true,
-        ),
+        ("named", Some("skiff"), vec![nginx("true"), skiff("false")], true),
         ("named, and never made", Some("skiff"), vec![], true),
-        (
-            "another's",
-            Some("nginx"),
-            vec![nginx("false"), skiff("true")],
-            false,
-        ),
-        (
-            "another's name of ours",
-            Some("edge"),
-            vec![class("edge", CONTROLLER, "false")],
-            true,
-        ),
-        (
-            "our name for another",
-            Some("skiff"),
-            vec![class("skiff", "x/y", "false")],
-            false,
-        ),
+        ("another's", Some("nginx"), vec![nginx("false"), skiff("true")], false),
+        ("another's name of ours", Some("edge"), vec![class("edge", CONTROLLER, "false")], true),
+        ("our name for another", Some("skiff"), vec![class("skiff", "x/y", "false")], false),
     ];
     for (name, class, classes, expected) in cases {
         let spec = json!({ "ingressClassName": class });
@@ -297,11 +248,7 @@ fn annotations_are_applied_or_reported() {
         ("rate-limit-burst", "10", "requires a valid rate-limit"),
         ("redirect-https", "yes", "must be \"true\""),
         ("canary-weight", "101", "must be a number from 0 to 100"),
-        (
-            "canary-auto",
-            "true",
-            "canary-service: must be set when canary-auto is enabled",
-        ),
+        ("canary-auto", "true", "canary-service: must be set when canary-auto is enabled"),
         ("canary-auto", "maybe", "must be \"true\""),
         ("canary-auto-step", "20", ""),
         ("canary-auto-step", "0", "must be a number from 1 to 100"),
@@ -309,11 +256,7 @@ fn annotations_are_applied_or_reported() {
         ("canary-auto-threshold", "5", "no such annotation"),
         ("canary-status", "promoted: b", ""),
         ("canary-colour", "yellow", "no such annotation"),
-        (
-            "canary-service",
-            "other=x",
-            "no path of the Ingress refers to service",
-        ),
+        ("canary-service", "other=x", "no path of the Ingress refers to service"),
         ("unknown", "x", "no such annotation"),
     ];
     for (name, value, expected) in cases {
@@ -333,30 +276,14 @@ fn a_canary_is_attached_to_its_primary_service() {
     let one = |service: &str| {
         let annotations = json!({"gateway.skiff.io/canary-service": service,
             "gateway.skiff.io/canary-weight": "5"});
-        build(
-            &[ingress(
-                "i",
-                "2026-01-01T00:00:00Z",
-                spec.clone(),
-                annotations,
-            )],
-            &[],
-        )
+        build(&[ingress("i", "2026-01-01T00:00:00Z", spec.clone(), annotations)], &[])
     };
     let (table, notes) = one("b=next:8080");
     assert!(notes.is_empty(), "{notes:?}");
-    let canaries: Vec<_> = table
-        .routes
-        .iter()
-        .map(|route| route.canary.as_ref())
-        .collect();
+    let canaries: Vec<_> = table.routes.iter().map(|route| route.canary.as_ref()).collect();
     assert_eq!(canaries[0], None);
     assert_eq!(canaries[1].unwrap().backend.to_string(), "d/next:8080");
-    assert_eq!(
-        one("next").1.len(),
-        1,
-        "which of two services is meant is not clear"
-    );
+    assert_eq!(one("next").1.len(), 1, "which of two services is meant is not clear");
 }
 
 #[test]

@@ -74,9 +74,7 @@ pub(crate) fn listen(
         all.push(open(address)?);
     }
     // An inherited socket is as the previous process's settings made it.
-    let has_ipv4 = all
-        .iter()
-        .any(|listener| ipv6_v6only(listener) == Ok(false));
+    let has_ipv4 = all.iter().any(|listener| ipv6_v6only(listener) == Ok(false));
     match address {
         _ if has_ipv4 => {}
         SocketAddr::V4(_) => all.push(open(address)?),
@@ -85,11 +83,7 @@ pub(crate) fn listen(
         }
         SocketAddr::V6(_) => {}
     }
-    Ok(all
-        .into_iter()
-        .rev()
-        .map(|listener| HttpListener { listener, tls })
-        .collect())
+    Ok(all.into_iter().rev().map(|listener| HttpListener { listener, tls }).collect())
 }
 
 impl Workers {
@@ -133,12 +127,7 @@ impl Workers {
                 () = stop.cancelled() => return,
             };
             if let Ok(stream) = stream.into_std() {
-                self.hand_over(Accepted {
-                    stream,
-                    client: peer.ip(),
-                    tls: front.tls,
-                    slot,
-                });
+                self.hand_over(Accepted { stream, client: peer.ip(), tls: front.tls, slot });
             }
         }
     }
@@ -184,18 +173,12 @@ impl Thread {
     fn start(worker: Arc<Worker>, force_close: CancellationToken) -> io::Result<Self> {
         let (queue, arrivals) = mpsc::unbounded_channel();
         let load = Arc::new(AtomicUsize::new(0));
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let count = Arc::clone(&load);
         let thread = std::thread::Builder::new()
             .name(format!("gateway-{}", worker.id))
             .spawn(move || runtime.block_on(work(worker, arrivals, count, force_close)))?;
-        Ok(Self {
-            queue,
-            load,
-            thread,
-        })
+        Ok(Self { queue, load, thread })
     }
 }
 

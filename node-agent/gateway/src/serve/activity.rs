@@ -172,11 +172,7 @@ impl Activity {
         let written = self.written_bytes();
         let moved = written != std::mem::replace(&mut earlier.written_bytes, written);
         if self.blocked.load(Ordering::Relaxed) {
-            earlier.blocked = if moved {
-                Duration::ZERO
-            } else {
-                earlier.blocked + since
-            };
+            earlier.blocked = if moved { Duration::ZERO } else { earlier.blocked + since };
             if earlier.blocked >= UNREAD_MAX {
                 return ConnectionState::Stuck(Stuck::Unread);
             }
@@ -215,23 +211,12 @@ mod tests {
     #[test]
     fn a_connection_is_idle_busy_or_stuck() {
         let (activity, mut earlier) = (Activity::default(), CheckState::default());
-        assert_eq!(
-            looks(&activity, &mut earlier, 100),
-            ConnectionState::Idle,
-            "nothing came"
-        );
+        assert_eq!(looks(&activity, &mut earlier, 100), ConnectionState::Idle, "nothing came");
         activity.read(3);
-        assert_eq!(
-            looks(&activity, &mut earlier, 14),
-            ConnectionState::Busy,
-            "a head began"
-        );
+        assert_eq!(looks(&activity, &mut earlier, 14), ConnectionState::Busy, "a head began");
         activity.read(3);
         let slow = looks(&activity, &mut earlier, 1);
-        assert!(
-            matches!(slow, ConnectionState::Stuck(_)),
-            "it drips for too long: {slow:?}"
-        );
+        assert!(matches!(slow, ConnectionState::Stuck(_)), "it drips for too long: {slow:?}");
     }
 
     #[test]
@@ -257,15 +242,8 @@ mod tests {
         activity.end();
         activity.written(1);
         let last = looks(&activity, &mut earlier, 1);
-        assert_eq!(
-            last,
-            ConnectionState::Busy,
-            "the end of the answer is on its way"
-        );
-        assert!(matches!(
-            looks(&activity, &mut earlier, 60),
-            ConnectionState::Stuck(_)
-        ));
+        assert_eq!(last, ConnectionState::Busy, "the end of the answer is on its way");
+        assert!(matches!(looks(&activity, &mut earlier, 60), ConnectionState::Stuck(_)));
     }
 
     #[test]

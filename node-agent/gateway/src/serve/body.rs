@@ -166,16 +166,12 @@ impl Body for Payload {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0
-            .as_ref()
-            .is_none_or(|stream| stream.body.is_end_stream())
+        self.0.as_ref().is_none_or(|stream| stream.body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
         let none = || SizeHint::with_exact(0);
-        self.0
-            .as_ref()
-            .map_or_else(none, |stream| stream.body.size_hint())
+        self.0.as_ref().map_or_else(none, |stream| stream.body.size_hint())
     }
 }
 

@@ -127,11 +127,7 @@ pub(super) async fn serve(
             ConnectionState::Idle => {
                 let parts = served.into_parts();
                 let (io, early) = parts.io.into_inner().into_parts();
-                let read = if parts.read_buf.is_empty() {
-                    early
-                } else {
-                    parts.read_buf
-                };
+                let read = if parts.read_buf.is_empty() { early } else { parts.read_buf };
                 return Served::Idle(io, read);
             }
             ConnectionState::Stuck(why) => {

@@ -76,11 +76,7 @@ pub(super) async fn serve(connection: &Arc<Connection>, io: Io, slot: &Connectio
                 false
             }
         };
-        idle = if is_idle {
-            idle + CHECK_INTERVAL
-        } else {
-            Duration::ZERO
-        };
+        idle = if is_idle { idle + CHECK_INTERVAL } else { Duration::ZERO };
         let longest = if now == 0 { HEAD_TIME_MAX } else { IDLE_MAX };
         if idle >= 2 * longest {
             return;

@@ -28,10 +28,7 @@ pub(super) struct Origin {
 
 impl Origin {
     fn new(client: impl Into<IpAddr>, port: u16) -> Self {
-        Self {
-            client: client.into(),
-            is_tls: port == HTTPS_PORT,
-        }
+        Self { client: client.into(), is_tls: port == HTTPS_PORT }
     }
 }
 
@@ -71,10 +68,7 @@ async fn read_binary(
     stream.take(length.into()).read_to_end(&mut header).await?;
     let parsed = v2::Header::try_from(header.as_slice()).map_err(io::Error::other)?;
     let says_tls = parsed.tlvs().map_while(Result::ok).any(|field| {
-        let flags = field
-            .value
-            .first()
-            .filter(|_| field.kind == u8::from(v2::Type::SSL));
+        let flags = field.value.first().filter(|_| field.kind == u8::from(v2::Type::SSL));
         flags.is_some_and(|flags| flags & CLIENT_SSL != 0)
     });
     let origin = match parsed.addresses {
@@ -83,10 +77,7 @@ async fn read_binary(
         v2::Addresses::IPv6(both) => Some(Origin::new(both.source_address, both.destination_port)),
         v2::Addresses::Unspecified | v2::Addresses::Unix(_) => None,
     };
-    Ok(origin.map(|origin| Origin {
-        is_tls: origin.is_tls || says_tls,
-        ..origin
-    }))
+    Ok(origin.map(|origin| Origin { is_tls: origin.is_tls || says_tls, ..origin }))
 }
 
 /// The last address in `X-Forwarded-For` that is no trusted proxy. The client may have written all that precedes it.
@@ -110,18 +101,13 @@ pub(super) fn is_https(headers: &HeaderMap) -> Option<bool> {
 /// Works on bytes, so that a client cannot hide the proxy's entry by making the line invalid text.
 fn last_to_first<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
     let lines = headers.get_all(name).into_iter().rev();
-    lines
-        .flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','))
-        .map(<[u8]>::trim_ascii)
+    lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }
 
 fn address(entry: &[u8]) -> Option<IpAddr> {
     let text = str::from_utf8(entry).ok()?;
     let with_port = || text.parse::<SocketAddr>().ok().map(|socket| socket.ip());
-    text.trim_matches(['[', ']'])
-        .parse()
-        .ok()
-        .or_else(with_port)
+    text.trim_matches(['[', ']']).parse().ok().or_else(with_port)
 }
 
 #[cfg(test)]
@@ -132,18 +118,8 @@ mod tests {
     fn the_client_is_the_last_untrusted_hop() {
         let cases = [
             ("an untrusted peer", "192.0.2.9", "192.0.2.1", "192.0.2.9"),
-            (
-                "a forged entry",
-                "10.0.0.1",
-                "10.0.0.7, 192.0.2.1",
-                "192.0.2.1",
-            ),
-            (
-                "a forged line",
-                "10.0.0.1",
-                "192.0.2.7|192.0.2.1",
-                "192.0.2.1",
-            ),
+            ("a forged entry", "10.0.0.1", "10.0.0.7, 192.0.2.1", "192.0.2.1"),
+            ("a forged line", "10.0.0.1", "192.0.2.7|192.0.2.1", "192.0.2.1"),
             ("invalid text", "10.0.0.1", "é, 192.0.2.1", "192.0.2.1"),
             ("two proxies", "10.0.0.1", "192.0.2.1,10.0.0.2", "192.0.2.1"),
             ("a port", "10.0.0.1", "[2001:db8::1]:4711", "2001:db8::1"),
@@ -152,11 +128,7 @@ mod tests {
         for (name, peer, lines, expected) in cases {
             let line = |text: &str| ("x-forwarded-for".parse().unwrap(), text.parse().unwrap());
             let headers = lines.split('|').map(line).collect();
-            let found = client(
-                peer.parse().unwrap(),
-                &headers,
-                &"10.0.0.0/8".parse().unwrap(),
-            );
+            let found = client(peer.parse().unwrap(), &headers, &"10.0.0.0/8".parse().unwrap());
             assert_eq!(found.to_string(), expected, "{name}");
         }
     }
@@ -188,11 +160,7 @@ mod tests {
         for mut header in ended_tls {
             assert!(read_header(&mut header).await.unwrap().unwrap().is_tls);
         }
-        for line in [
-            "GET / HTTP/1.1\r\n",
-            "PROXY UNKNOWN \ré\n",
-            "PROXY TCP4 a b c d\r\n",
-        ] {
+        for line in ["GET / HTTP/1.1\r\n", "PROXY UNKNOWN \ré\n", "PROXY TCP4 a b c d\r\n"] {
             read_header(&mut line.as_bytes()).await.unwrap_err();
         }
     }

@@ -45,12 +45,7 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) fn new(worker: Arc<Worker>, client: IpAddr, tls: bool) -> Self {
         let client = client.to_canonical();
-        Self {
-            worker,
-            activity: Arc::default(),
-            client,
-            via: Via::new(client, tls),
-        }
+        Self { worker, activity: Arc::default(), client, via: Via::new(client, tls) }
     }
 
     /// The connection as one request sees it. A trusted proxy's connection carries the requests of many clients.
@@ -148,15 +143,11 @@ fn route(
     if settings.redirect_https && !connection.via.tls {
         return Err(LocalResponse::Redirect(https(name, &head.uri)));
     }
-    let is_unlimited = settings
-        .extras
-        .as_ref()
-        .is_some_and(|extras| extras.unlimited.lists(connection.client));
+    let is_unlimited =
+        settings.extras.as_ref().is_some_and(|extras| extras.unlimited.lists(connection.client));
     for limiter in live.limiters.iter().filter(|_| !is_unlimited) {
         let now = connection.worker.shared.clock.nanos();
-        limiter
-            .pass(ClientKey::of(connection.client), now)
-            .map_err(LocalResponse::Limited)?;
+        limiter.pass(ClientKey::of(connection.client), now).map_err(LocalResponse::Limited)?;
     }
     let affinity = special::affinity(connection, live, &host, head);
     let version = match &live.route.canary {
@@ -182,12 +173,7 @@ fn route(
         let error = BackendError::Refused(why.unwrap_or_default());
         return Err(LocalResponse::Unavailable(None, error));
     };
-    Ok(Routed {
-        live: Arc::clone(live),
-        upstream: Arc::clone(upstream),
-        host,
-        affinity,
-    })
+    Ok(Routed { live: Arc::clone(live), upstream: Arc::clone(upstream), host, affinity })
 }
 
 /// Whether this is a gRPC call. These are exempt from the body limit and the response timeout, because they may be
@@ -269,11 +255,8 @@ async fn forward(
     let upstream = &routed.upstream;
     let offer = upgrade::offer(&head, !body.is_end_stream(), upstream.protocol())?;
     let unavailable = |error| LocalResponse::Unavailable(Some(upstream.backend.clone()), error);
-    let _stopwatch = upstream
-        .demand
-        .admit(&connection.worker.shared.urgent)
-        .await
-        .map_err(unavailable)?;
+    let _stopwatch =
+        upstream.demand.admit(&connection.worker.shared.urgent).await.map_err(unavailable)?;
     let is_stream = is_stream(&head, upstream);
     let bytes_max = settings.body_max.filter(|_| !is_stream);
     let request_id = record.request_id();
@@ -292,11 +275,7 @@ async fn forward(
         upstream,
         host: host.unwrap_or(&routed.host),
         affinity: routed.affinity,
-        response_timeout: if is_stream {
-            settings.idle_timeout
-        } else {
-            settings.response_timeout
-        },
+        response_timeout: if is_stream { settings.idle_timeout } else { settings.response_timeout },
     };
     let request = Request::from_parts(head, body);
     if let Some(offer) = offer {

@@ -13,11 +13,7 @@ pub(super) struct ActivityReporter<'a> {
 
 impl<'a> ActivityReporter<'a> {
     pub(super) const fn new(slot: &'a ConnectionSlot) -> Self {
-        Self {
-            slot,
-            request: None,
-            moved_bytes: 0,
-        }
+        Self { slot, request: None, moved_bytes: 0 }
     }
 
     pub(super) fn report(&mut self, activity: &Activity) {

@@ -67,11 +67,7 @@ impl RequestLine {
             }
         };
         let (line, rest) = split_before(read, b'\n');
-        let (path, query) = if is_query {
-            line.split_at(0)
-        } else {
-            split_before(line, b'?')
-        };
+        let (path, query) = if is_query { line.split_at(0) } else { split_before(line, b'?') };
         if !rest.is_empty() {
             *position = Position::Other;
         } else if !query.is_empty() {
@@ -85,13 +81,7 @@ impl RequestLine {
         let in_query = |byte: &u8| is_refused(byte) || *byte == b'"';
         let is_needed = path.iter().any(in_path) || query.iter().any(in_query);
         is_needed.then(|| {
-            [
-                encode(path, in_path),
-                encode(query, in_query),
-                rest.to_vec(),
-            ]
-            .concat()
-            .into()
+            [encode(path, in_path), encode(query, in_query), rest.to_vec()].concat().into()
         })
     }
 }

@@ -38,11 +38,7 @@ impl Tracked {
     pub(super) fn new(io: Io, early: Bytes, activity: Arc<Activity>) -> Self {
         activity.read(early.len());
         activity.set_blocked(false);
-        Self {
-            io,
-            early,
-            activity,
-        }
+        Self { io, early, activity }
     }
 
     pub(crate) fn activity(&self) -> Arc<Activity> {

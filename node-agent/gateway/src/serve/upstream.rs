@@ -76,19 +76,15 @@ impl Upstream {
     /// pooled connections are closed. Returns whether anything has changed.
     pub(crate) fn update_endpoints(&self, catalog: &Catalog, workers: usize, now: Tick) -> bool {
         let has_changed = self.replace_endpoints(catalog, workers, now);
-        let mut all = catalog
-            .slices_of(&self.backend.service)
-            .flat_map(|slice| &slice.endpoints);
-        self.demand
-            .set_ready(all.any(|endpoint| endpoint.accepts_new_connections()));
+        let mut all = catalog.slices_of(&self.backend.service).flat_map(|slice| &slice.endpoints);
+        self.demand.set_ready(all.any(|endpoint| endpoint.accepts_new_connections()));
         has_changed
     }
 
     /// Samples the backend's traffic for the gateway's report to the servers. `None` if the backend has no autoscaler.
     pub(crate) fn traffic(&self) -> Option<Traffic> {
         let is_busy = |endpoint: &Arc<Endpoint>| endpoint.has_requests();
-        self.demand
-            .traffic(|| self.state().endpoints.iter().any(is_busy))
+        self.demand.traffic(|| self.state().endpoints.iter().any(is_busy))
     }
 
     fn replace_endpoints(&self, catalog: &Catalog, workers: usize, now: Tick) -> bool {
@@ -171,11 +167,7 @@ impl Upstream {
             let state = read(&self.state);
             let at = |index: usize| match state.endpoints.get(index) {
                 Some(endpoint) => endpoint.load(),
-                None => Load {
-                    open: u32::MAX,
-                    since: 0,
-                    ejected_until: Tick::MAX,
-                },
+                None => Load { open: u32::MAX, since: 0, ejected_until: Tick::MAX },
             };
             let avoid = avoid.and_then(|address| {
                 let mut all = state.endpoints.iter();
@@ -193,10 +185,7 @@ impl Upstream {
                 return Err(error.unwrap_or(BackendError::NoEndpoints));
             };
             endpoint.enter();
-            let lease = Lease {
-                endpoint: Arc::clone(endpoint),
-                protocol: state.protocol,
-            };
+            let lease = Lease { endpoint: Arc::clone(endpoint), protocol: state.protocol };
             // If the endpoint was retired concurrently, a newer state exists. Pick again from that.
             if !lease.endpoint.is_retired() {
                 return Ok(lease);
@@ -262,12 +251,7 @@ impl Upstream {
 impl State {
     fn new(protocol: Protocol, endpoints: Vec<Arc<Endpoint>>, error: Option<BackendError>) -> Self {
         let since = endpoints.iter().map(|endpoint| endpoint.load().since);
-        Self {
-            protocol,
-            oldest: since.min().unwrap_or(0),
-            endpoints,
-            error,
-        }
+        Self { protocol, oldest: since.min().unwrap_or(0), endpoints, error }
     }
 
     fn empty() -> Self {

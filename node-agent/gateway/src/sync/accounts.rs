@@ -36,9 +36,7 @@ pub(super) fn install(logins: &Logins, objects: &Objects) -> Vec<IngressWarning>
                     warn("the password file has no users; all requests are denied".into());
                 } else if !unreadable.is_empty() {
                     let users = unreadable.join(", ");
-                    warn(format!(
-                        "unsupported password hash for these users: {users}"
-                    ));
+                    warn(format!("unsupported password hash for these users: {users}"));
                 }
                 // Reuse the accounts of an unchanged file, to keep their cache of verified passwords.
                 let known = logins.get(&name).filter(|known| known.is_parsed_from(file));

@@ -48,9 +48,7 @@ impl Keys {
                 }
                 continue;
             };
-            let known = kept
-                .entry(name)
-                .or_insert_with_key(|name| self.renew(name, pair, now));
+            let known = kept.entry(name).or_insert_with_key(|name| self.renew(name, pair, now));
             if let Some(wrong) = known.warning() {
                 notes.push(IngressWarning {
                     ingress: ingress.clone(),
@@ -182,19 +180,9 @@ mod tests {
                 "the certificate is not valid yet; HTTPS is unavailable for its hosts",
             ),
             (2, &first, Some(&first), ""),
-            (
-                3,
-                &next,
-                Some(&first),
-                "not valid yet; the previous certificate stays in use",
-            ),
+            (3, &next, Some(&first), "not valid yet; the previous certificate stays in use"),
             (4, &next, Some(&next), ""),
-            (
-                5,
-                &bad,
-                Some(&next),
-                "not found; the previous certificate stays in use",
-            ),
+            (5, &bad, Some(&next), "not found; the previous certificate stays in use"),
             (6, &next, Some(&next), ""),
             (
                 9,
@@ -202,12 +190,7 @@ mod tests {
                 Some(&next),
                 "the certificate has expired; the gateway still serves this certificate",
             ),
-            (
-                10,
-                &first,
-                Some(&next),
-                "has expired; the previous certificate stays in use",
-            ),
+            (10, &first, Some(&next), "has expired; the previous certificate stays in use"),
         ];
         let mut keys = Keys::default();
         let mut before = None;
@@ -223,10 +206,7 @@ mod tests {
             assert_eq!(chain, wanted, "day {day}");
             let said: Vec<_> = notes.iter().map(|note| &*note.message).collect();
             let fits = said.iter().all(|said| said.contains(wrong));
-            assert!(
-                said.len() == usize::from(!wrong.is_empty()) && fits,
-                "day {day}: {said:?}"
-            );
+            assert!(said.len() == usize::from(!wrong.is_empty()) && fits, "day {day}: {said:?}");
             before = Some(shown);
         }
     }

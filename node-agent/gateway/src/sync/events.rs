@@ -22,9 +22,7 @@ pub(crate) async fn send_events(
         let event = event(&note, &host, &jiff::Timestamp::now().to_string());
         let namespace = Some(&*note.ingress.namespace);
         let options = WriteOptions::by("skiff-gateway");
-        let sent = client
-            .create::<Value>(Kind::Event, namespace, &event, &options)
-            .await;
+        let sent = client.create::<Value>(Kind::Event, namespace, &event, &options).await;
         match sent {
             Ok(_) => {}
             Err(error) if error.is(Reason::AlreadyExists) => {}
@@ -40,9 +38,7 @@ fn event(note: &IngressWarning, host: &str, now: &str) -> Value {
     hash.truncate(16);
     let message: String = note.message.chars().take(MESSAGE_MAX).collect();
     // Event timestamps have no fractional seconds: `2026-01-02T03:04:05Z`.
-    let seconds = now
-        .split_once('.')
-        .map_or(now.to_owned(), |(whole, _)| format!("{whole}Z"));
+    let seconds = now.split_once('.').map_or(now.to_owned(), |(whole, _)| format!("{whole}Z"));
     json!({
         "apiVersion": "v1",
         "kind": "Event",

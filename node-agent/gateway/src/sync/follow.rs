@@ -140,9 +140,9 @@ async fn get(client: &Client, (namespace, name): &Name) -> Option<Read<Value>> {
     match client.get_opt::<Value>(&key).await {
         Ok(Some(secret)) => Some(Ok(secret)),
         Ok(None) => Some(Err("not found".into())),
-        Err(error) if error.is(skiff_api::Reason::Forbidden) => Some(Err(
-            "not found, or this gateway is not allowed to read it".into(),
-        )),
+        Err(error) if error.is(skiff_api::Reason::Forbidden) => {
+            Some(Err("not found, or this gateway is not allowed to read it".into()))
+        }
         Err(error) => {
             tracing::debug!(%namespace, %name, %error, "cannot read a Secret; will retry");
             None

@@ -21,9 +21,7 @@ async fn lines(log: &Path, count: usize) -> Vec<Value> {
             // Ignore a partially written last line.
             let whole = text.rfind('\n').map_or("", |end| &text[..end]);
             if whole.lines().count() >= count {
-                let lines = whole
-                    .lines()
-                    .map(|line| serde_json::from_str(line).unwrap());
+                let lines = whole.lines().map(|line| serde_json::from_str(line).unwrap());
                 return lines.collect();
             }
             tokio::task::yield_now().await;
@@ -120,14 +118,7 @@ async fn each_request_is_logged_with_its_outcome() {
         good("GET /web/1?key=secret", "d/web", to(web.address), 1),
         good("HEAD /web", "d/web", to(web.address), 1),
         good("DELETE /again", "d/again", to(again), 2),
-        (
-            "GET /broken",
-            200,
-            text("d/broken"),
-            to(broken),
-            2,
-            text("answer-broke-off"),
-        ),
+        ("GET /broken", 200, text("d/broken"), to(broken), 2, text("answer-broke-off")),
         own("POST /nowhere", 404, none.clone(), "no-route"),
         own("HEAD /nowhere", 404, none.clone(), "no-route"),
         own("GET /empty", 503, text("d/empty"), "no-endpoints"),

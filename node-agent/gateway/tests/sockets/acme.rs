@@ -20,10 +20,7 @@ async fn acme_challenges_are_answered_on_both_ports_without_affecting_other_clie
         token: "token".to_owned(),
         answer: "token.key".to_owned(),
     }]);
-    let answer = until(rig.http, ("Shop.example:80", path), |answer| {
-        answer.code == 200
-    })
-    .await;
+    let answer = until(rig.http, ("Shop.example:80", path), |answer| answer.code == 200).await;
     assert_eq!(answer.text.trim_end(), "token.key");
     assert_eq!(get(rig.http, "other.example", path).await.code, 308);
     assert_eq!(get(rig.http, "shop.example", "/").await.code, 308);

@@ -26,13 +26,8 @@ async fn a_new_connection_evicts_the_longest_idle_one() {
     let ended = timeout(SOON, idle[0].read(&mut [0; 16])).await;
     assert!(!matches!(ended.unwrap(), Ok(1..)), "it was closed");
     let last = idle.last_mut().unwrap();
-    last.write_all(b"GET /healthz HTTP/1.1\r\nhost: h\r\n\r\n")
-        .await
-        .unwrap();
-    let count = timeout(SOON, last.read(&mut [0; 1024]))
-        .await
-        .unwrap()
-        .unwrap();
+    last.write_all(b"GET /healthz HTTP/1.1\r\nhost: h\r\n\r\n").await.unwrap();
+    let count = timeout(SOON, last.read(&mut [0; 1024])).await.unwrap().unwrap();
     assert!(count > 0, "the others stay");
     rig.end().await;
 }

@@ -30,15 +30,9 @@ async fn mirror() -> Upstream {
         let body = body.collect().await.unwrap().to_bytes();
         let count = |name| head.headers.get_all(name).iter().count();
         let lengths = (count("content-length"), count("transfer-encoding"));
-        let seen = format!(
-            "{} {:?} {lengths:?}",
-            head.method,
-            String::from_utf8_lossy(&body)
-        );
+        let seen = format!("{} {:?} {lengths:?}", head.method, String::from_utf8_lossy(&body));
         let mut response = Response::new(full(""));
-        response
-            .headers_mut()
-            .insert("x-seen", seen.parse().unwrap());
+        response.headers_mut().insert("x-seen", seen.parse().unwrap());
         response
     };
     Upstream::start(answer).await
@@ -54,10 +48,8 @@ async fn check(cases: &[(&str, &str, &str)]) {
     for (method, rest, expected) in cases {
         let head = format!("{method} / HTTP/1.1\r\nhost: h\r\n");
         // `CHUNKED` expands to a chunked body with one five-byte chunk.
-        let rest = rest.replace(
-            "CHUNKED",
-            "transfer-encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n",
-        );
+        let rest =
+            rest.replace("CHUNKED", "transfer-encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n");
         let rest = rest.replace("UPGRADE", "connection: upgrade\r\nupgrade: websocket\r\n");
         let rest = rest.replace("LENGTH", "content-length");
         let answer = say(rig.http, &(head + &rest)).await;
@@ -75,17 +67,9 @@ async fn a_body_is_forwarded_with_the_framing_that_it_was_read_with() {
         ("GET", "LENGTH: 5\r\n\r\nhello", "GET \"hello\" (1, 0)"),
         ("GET", "\r\n", "GET \"\" (0, 0)"),
         ("POST", "LENGTH: 0\r\n\r\n", "POST \"\" (1, 0)"),
-        (
-            "POST",
-            "LENGTH: 5\r\nLENGTH: 5\r\n\r\nhello",
-            "POST \"hello\" (1, 0)",
-        ),
+        ("POST", "LENGTH: 5\r\nLENGTH: 5\r\n\r\nhello", "POST \"hello\" (1, 0)"),
         ("POST", "LENGTH: 3\r\nCHUNKED", "POST \"hello\" (0, 1)"),
-        (
-            "POST",
-            "expect: 100-continue\r\nLENGTH: 5\r\n\r\nhello",
-            "100 Continue",
-        ),
+        ("POST", "expect: 100-continue\r\nLENGTH: 5\r\n\r\nhello", "100 Continue"),
         ("GET", "UPGRADELENGTH: 0\r\n\r\n", "GET \"\" (1, 0)"),
     ])
     .await;
@@ -94,16 +78,8 @@ async fn a_body_is_forwarded_with_the_framing_that_it_was_read_with() {
 #[tokio::test]
 async fn a_request_with_ambiguous_framing_is_refused() {
     check(&[
-        (
-            "POST",
-            "LENGTH: 5\r\nLENGTH: 3\r\n\r\nhello",
-            "400 Bad Request",
-        ),
-        (
-            "POST",
-            "transfer-encoding: gzip\r\nLENGTH: 5\r\n\r\nhello",
-            "400 Bad Request",
-        ),
+        ("POST", "LENGTH: 5\r\nLENGTH: 3\r\n\r\nhello", "400 Bad Request"),
+        ("POST", "transfer-encoding: gzip\r\nLENGTH: 5\r\n\r\nhello", "400 Bad Request"),
         ("GET", "UPGRADELENGTH: 5\r\n\r\nhello", "upgrade-with-body"),
         ("GET", "UPGRADECHUNKED", "upgrade-with-body"),
     ])
@@ -157,8 +133,7 @@ async fn an_incomplete_body_counts_against_the_client_not_the_pod() {
     let mut rig = Rig::start().await;
     let brief = json!({"gateway.skiff.io/response-timeout": "1s"});
     rig.objects(&[ingress("a", "web", brief)], &[]);
-    rig.services(&[("web", None, &[one.address, other.address])])
-        .await;
+    rig.services(&[("web", None, &[one.address, other.address])]).await;
     let stall = "POST / HTTP/1.1\r\nhost: h\r\ncontent-length: 5\r\n\r\nhel";
     let stalls = (0..12).map(|_| say(rig.http, stall));
     for answer in futures_util::future::join_all(stalls).await {
@@ -186,24 +161,15 @@ async fn only_a_service_that_speaks_grpc_has_calls_of_any_size() {
     ];
     for (protocol, kind, code) in cases {
         rig.services(&[("web", protocol, &[mirror.address])]).await;
-        for length in [
-            "content-length: 1280\r\n\r\n",
-            "transfer-encoding: chunked\r\n\r\n500\r\n",
-        ] {
+        for length in ["content-length: 1280\r\n\r\n", "transfer-encoding: chunked\r\n\r\n500\r\n"]
+        {
             let body = "x".repeat(1280);
-            let end = if length.starts_with('t') {
-                "\r\n0\r\n\r\n"
-            } else {
-                ""
-            };
+            let end = if length.starts_with('t') { "\r\n0\r\n\r\n" } else { "" };
             let head = format!("POST / HTTP/1.1\r\nhost: h\r\ncontent-type: {kind}\r\n");
             // The `mirror` upstream echoes the request body in a response header.
             let answer = say(rig.http, &format!("{head}{length}{body}{end}")).await;
             let expected = format!("HTTP/1.1 {code}");
-            assert!(
-                answer.starts_with(&expected),
-                "{protocol:?} {kind} {length}: {answer}"
-            );
+            assert!(answer.starts_with(&expected), "{protocol:?} {kind} {length}: {answer}");
         }
     }
     rig.end().await;

@@ -18,16 +18,13 @@ async fn both_versions_are_counted_and_what_came_to_neither_is_not() {
         "gateway.skiff.io/canary-auto": "true", "gateway.skiff.io/canary-weight": "0",
         "gateway.skiff.io/canary-header": "x-try", "gateway.skiff.io/body-limit": "1"});
     rig.objects(&[ingress("a", "old", annotations)], &[]);
-    rig.services(&[("old", None, &[old.address]), ("new", None, &[new.address])])
-        .await;
+    rig.services(&[("old", None, &[old.address]), ("new", None, &[new.address])]).await;
     for _ in 0..5 {
         assert_eq!(get(rig.http, "h", "/").await.code, 200);
     }
     for _ in 0..3 {
         let mut request = get_request("h", "/");
-        request
-            .headers_mut()
-            .insert("x-try", "always".parse().unwrap());
+        request.headers_mut().insert("x-try", "always".parse().unwrap());
         assert_eq!(crate::rig::ask(rig.http, request).await.code, 500);
     }
     let large = http::Request::post("/").header("host", "h");
@@ -37,11 +34,7 @@ async fn both_versions_are_counted_and_what_came_to_neither_is_not() {
         let canary = sent.report.canaries.first();
         canary.is_some_and(|of| of.stable.requests() + of.canary.requests() == 8)
     });
-    let sent = tokio::time::timeout(SOON, told)
-        .await
-        .unwrap()
-        .unwrap()
-        .clone();
+    let sent = tokio::time::timeout(SOON, told).await.unwrap().unwrap().clone();
     assert_eq!(sent.failures.len(), 1);
     assert_eq!(sent.failures[0].service, "new");
     let body = serde_json::to_vec(&*sent).unwrap();
@@ -50,14 +43,8 @@ async fn both_versions_are_counted_and_what_came_to_neither_is_not() {
     assert_eq!((report.gateway.requests, report.gateway.errors), (9, 3));
     assert!(!report.instance.is_empty());
     let of = &report.canaries[0];
-    assert_eq!(
-        (of.namespace.as_str(), of.name.as_str(), of.uid.as_str()),
-        ("d", "a", "uid-a")
-    );
-    assert_eq!(
-        (of.step.service.as_str(), of.step.weight_percent),
-        ("new", 0)
-    );
+    assert_eq!((of.namespace.as_str(), of.name.as_str(), of.uid.as_str()), ("d", "a", "uid-a"));
+    assert_eq!((of.step.service.as_str(), of.step.weight_percent), ("new", 0));
     assert_eq!((of.stable.requests(), of.stable.errors), (5, 0));
     assert_eq!((of.canary.requests(), of.canary.errors), (3, 3));
     rig.end().await;

@@ -30,10 +30,7 @@ async fn a_dead_endpoint_costs_no_request_not_even_a_post() {
     rig.objects(&[ingress("a", "web", json!({}))], &[]);
     rig.services(&[("web", None, &[web.address, dead])]).await;
     for _ in 0..40 {
-        let request = Request::post("/")
-            .header("host", "h")
-            .body(Full::from("x"))
-            .unwrap();
+        let request = Request::post("/").header("host", "h").body(Full::from("x")).unwrap();
         assert_eq!(ask(rig.http, request).await.text, "web");
     }
     assert_eq!(failures(&mut rig).await, []);
@@ -60,19 +57,9 @@ async fn a_failed_request_is_retried_only_if_that_is_safe() {
     let seen = Arc::new(AtomicUsize::new(0));
     let (address, task) = hangs_up(Arc::clone(&seen)).await;
     let mut rig = Rig::start().await;
-    rig.objects(
-        &[ingress(
-            "a",
-            "web",
-            json!({"gateway.skiff.io/retries": "5"}),
-        )],
-        &[],
-    );
+    rig.objects(&[ingress("a", "web", json!({"gateway.skiff.io/retries": "5"}))], &[]);
     rig.services(&[("web", None, &[address])]).await;
-    let post = Request::post("/")
-        .header("host", "h")
-        .body(Full::<Bytes>::default())
-        .unwrap();
+    let post = Request::post("/").header("host", "h").body(Full::<Bytes>::default()).unwrap();
     let answer = ask(rig.http, post).await;
     assert_eq!((answer.code, seen.swap(0, Ordering::SeqCst)), (502, 1));
     assert_eq!(answer.headers["x-skiff-reason"], "endpoint-unreachable");
@@ -119,17 +106,12 @@ async fn an_endpoint_that_keeps_returning_503_is_ejected() {
     let (broken, good) = (broken.await, Upstream::saying("good").await);
     let mut rig = Rig::start().await;
     rig.objects(&[ingress("a", "web", json!({}))], &[]);
-    rig.services(&[("web", None, &[broken.address, good.address])])
-        .await;
+    rig.services(&[("web", None, &[broken.address, good.address])]).await;
     let mut bad = 0;
     for _ in 0..60 {
         bad += usize::from(get(rig.http, "h", "/").await.code == 503);
     }
-    assert_eq!(
-        (bad, asked.load(Ordering::SeqCst)),
-        (3, 3),
-        "three in a row are enough"
-    );
+    assert_eq!((bad, asked.load(Ordering::SeqCst)), (3, 3), "three in a row are enough");
     rig.end().await;
 }
 
@@ -139,8 +121,7 @@ async fn an_endpoint_whose_clients_give_up_is_ejected() {
     let (frozen, good) = (frozen.await, Upstream::saying("good").await);
     let mut rig = Rig::start().await;
     rig.objects(&[ingress("a", "web", json!({}))], &[]);
-    rig.services(&[("web", None, &[frozen.address, good.address])])
-        .await;
+    rig.services(&[("web", None, &[frozen.address, good.address])]).await;
     let mut given_up = 0;
     for _ in 0..60 {
         let answer = tokio::time::timeout(Duration::from_secs(3), get(rig.http, "h", "/"));
@@ -154,14 +135,10 @@ async fn an_endpoint_whose_clients_give_up_is_ejected() {
 
 #[tokio::test]
 async fn no_request_goes_to_an_endpoint_after_its_removal_is_acknowledged() {
-    let (leaving, staying) = (
-        Upstream::saying("leaving").await,
-        Upstream::saying("staying").await,
-    );
+    let (leaving, staying) = (Upstream::saying("leaving").await, Upstream::saying("staying").await);
     let mut rig = Rig::start().await;
     rig.objects(&[ingress("a", "web", json!({}))], &[]);
-    rig.services(&[("web", None, &[leaving.address, staying.address])])
-        .await;
+    rig.services(&[("web", None, &[leaving.address, staying.address])]).await;
     let stop = Arc::new(AtomicBool::new(false));
     let asking: Vec<_> = (0..8)
         .map(|_| {
@@ -269,11 +246,7 @@ async fn a_request_that_hangs_until_its_client_leaves_has_failed() {
         let request = format!("GET / HTTP/1.1\r\nhost: h\r\naccept: {accept}\r\n\r\n");
         client.write_all(request.as_bytes()).await.unwrap();
         let patience = Duration::from_secs(3);
-        assert!(
-            tokio::time::timeout(patience, client.read_u8())
-                .await
-                .is_err()
-        );
+        assert!(tokio::time::timeout(patience, client.read_u8()).await.is_err());
     };
     leave("text/event-stream").await;
     leave("*/*").await;
@@ -288,9 +261,7 @@ async fn a_request_that_hangs_until_its_client_leaves_has_failed() {
 #[tokio::test]
 async fn a_redirect_is_a_failure_only_if_it_leads_to_the_requested_address() {
     let redirecting = Upstream::start(|_| async {
-        let response = Response::builder()
-            .status(301)
-            .header("location", "http://h/here");
+        let response = Response::builder().status(301).header("location", "http://h/here");
         response.body(full("")).unwrap()
     });
     let redirecting = redirecting.await;
@@ -310,9 +281,7 @@ async fn failures(rig: &mut Rig) -> Vec<(String, u32, RouteFault)> {
     rig.reports.mark_unchanged();
     rig.reports.changed().await.unwrap();
     let records = rig.reports.borrow().failures.clone().into_iter();
-    records
-        .map(|of| (of.service, of.failures, of.last))
-        .collect()
+    records.map(|of| (of.service, of.failures, of.last)).collect()
 }
 
 #[tokio::test]
@@ -333,14 +302,7 @@ async fn failures_are_reported_until_the_route_or_its_endpoints_change() {
         rig.services(&[("web", None, &endpoints)]).await;
         assert_eq!(failures(&mut rig).await, [("web".to_owned(), 1, fault)]);
     }
-    rig.objects(
-        &[ingress(
-            "a",
-            "web",
-            json!({"gateway.skiff.io/retries": "1"}),
-        )],
-        &[],
-    );
+    rig.objects(&[ingress("a", "web", json!({"gateway.skiff.io/retries": "1"}))], &[]);
     rig.services(&[("web", None, &[dead])]).await;
     assert_eq!(failures(&mut rig).await, []);
     task.abort();

@@ -17,14 +17,10 @@ async fn site(annotations: Value, change: impl FnOnce(&mut Config)) -> (Rig, Ups
         let body = body.collect().await.unwrap().to_bytes();
         let [client, scheme] = ["x-forwarded-for", "x-forwarded-proto"]
             .map(|name| head.headers[name].to_str().unwrap());
-        let seen = format!(
-            "{client} {scheme} {} [{}]",
-            head.uri,
-            String::from_utf8_lossy(&body).trim()
-        );
-        let response = (0..120).fold(Response::builder(), |response, number| {
-            response.header("n", number)
-        });
+        let seen =
+            format!("{client} {scheme} {} [{}]", head.uri, String::from_utf8_lossy(&body).trim());
+        let response =
+            (0..120).fold(Response::builder(), |response, number| response.header("n", number));
         response.header("seen", seen).body(full("")).unwrap()
     })
     .await;
@@ -70,12 +66,7 @@ async fn only_a_trusted_proxy_names_the_client_and_its_scheme() {
         ("127.0.0.1", "", "192.0.2.1", "seen: 192.0.2.1 https"),
         ("127.0.0.1", "", "192.0.2.1, 192.0.2.66", " 403 "),
         ("10.0.0.0/8", "", "192.0.2.1", " 308 "),
-        (
-            "127.0.0.1,10.0.0.1",
-            header,
-            "192.0.2.1",
-            "seen: 192.0.2.1 https",
-        ),
+        ("127.0.0.1,10.0.0.1", header, "192.0.2.1", "seen: 192.0.2.1 https"),
         ("127.0.0.1", header, "192.0.2.1", " 308 "),
         ("10.0.0.0/8", header, "192.0.2.1", " 400 "),
     ];
@@ -88,12 +79,7 @@ async fn only_a_trusted_proxy_names_the_client_and_its_scheme() {
         let request = format!(
             "{header}GET / HTTP/1.1\r\nhost: h\r\nx-forwarded-proto: https\r\nx-forwarded-for: {client}\r\n\r\n"
         );
-        expect(
-            &mut TcpStream::connect(rig.http).await.unwrap(),
-            request.as_bytes(),
-            words,
-        )
-        .await;
+        expect(&mut TcpStream::connect(rig.http).await.unwrap(), request.as_bytes(), words).await;
         rig.end().await;
     }
 }
@@ -103,18 +89,14 @@ async fn a_post_opens_a_tunnel_for_another_protocol() {
     let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut rig = Rig::start().await;
     rig.objects(&[ingress("a", "s", json!({}))], &[]);
-    rig.services(&[("s", None, &[backend.local_addr().unwrap()])])
-        .await;
+    rig.services(&[("s", None, &[backend.local_addr().unwrap()])]).await;
     let upgrade = "connection: upgrade\r\nupgrade: tailscale-control-protocol\r\n\r\n";
     let mut client = TcpStream::connect(rig.http).await.unwrap();
     let request = format!("POST /ts2021 HTTP/1.1\r\nhost: h\r\ncontent-length: 0\r\n{upgrade}");
     client.write_all(request.as_bytes()).await.unwrap();
     let (mut server, _) = backend.accept().await.unwrap();
     expect(&mut server, b"", "upgrade: tailscale").await;
-    server
-        .write_all(format!("HTTP/1.1 101 OK\r\n{upgrade}").as_bytes())
-        .await
-        .unwrap();
+    server.write_all(format!("HTTP/1.1 101 OK\r\n{upgrade}").as_bytes()).await.unwrap();
     expect(&mut client, b"", " 101 ").await;
     client.write_all(b"<").await.unwrap();
     assert_eq!(server.read_u8().await.unwrap(), b'<');
@@ -126,19 +108,9 @@ async fn a_post_opens_a_tunnel_for_another_protocol() {
 async fn a_password_file_without_users_is_reported() {
     let mut rig = Rig::start().await;
     rig.passwords.push(("people", "# nobody\n".into()));
-    rig.objects(
-        &[ingress(
-            "a",
-            "s",
-            json!({"gateway.skiff.io/auth-secret": "people"}),
-        )],
-        &[],
-    );
+    rig.objects(&[ingress("a", "s", json!({"gateway.skiff.io/auth-secret": "people"}))], &[]);
     rig.services(&[]).await;
-    let note = tokio::time::timeout(SOON, rig.notes.recv())
-        .await
-        .unwrap()
-        .unwrap();
+    let note = tokio::time::timeout(SOON, rig.notes.recv()).await.unwrap().unwrap();
     assert!(note.message.contains("has no users"), "{}", note.message);
     rig.end().await;
 }

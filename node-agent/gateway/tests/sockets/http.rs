@@ -17,10 +17,7 @@ use tokio::sync::mpsc;
 
 #[tokio::test]
 async fn requests_go_where_their_host_and_path_lead() {
-    let (cart, users) = (
-        Upstream::saying("cart").await,
-        Upstream::saying("users").await,
-    );
+    let (cart, users) = (Upstream::saying("cart").await, Upstream::saying("users").await);
     let mut rig = Rig::start().await;
     rig.objects(
         &[
@@ -45,12 +42,7 @@ async fn requests_go_where_their_host_and_path_lead() {
         ("shop.example", "/cartoon", 404, "No Ingress"),
         ("any", "/nothing", 503, "the service does not exist"),
         ("any", "/empty", 503, "no pod of the service is ready"),
-        (
-            "bad\"host",
-            "/users",
-            400,
-            "Host header is missing or invalid",
-        ),
+        ("bad\"host", "/users", 400, "Host header is missing or invalid"),
     ];
     for (host, path, code, text) in cases {
         let answer = get(rig.http, host, path).await;
@@ -106,20 +98,14 @@ async fn forwarding_headers_are_added_and_hop_by_hop_headers_removed() {
         "x-forwarded-host: shop.example\n",
         "x-request-id: abc-1\n",
     ] {
-        assert!(
-            answer.text.contains(expected),
-            "{expected}: {}",
-            answer.text
-        );
+        assert!(answer.text.contains(expected), "{expected}: {}", answer.text);
     }
     for gone in ["x-hop", "te: ", "connection", "9.9.9.9"] {
         assert!(!answer.text.contains(gone), "{gone}: {}", answer.text);
     }
     assert!(!answer.headers.contains_key("x-secret") && !answer.headers.contains_key("keep-alive"));
     let made = get(rig.http, "h", "/").await.text;
-    let id = made
-        .lines()
-        .find_map(|line| line.strip_prefix("x-request-id: "));
+    let id = made.lines().find_map(|line| line.strip_prefix("x-request-id: "));
     assert_eq!(id.map(str::len), Some(32), "{made}");
     rig.end().await;
 }
@@ -163,10 +149,7 @@ async fn bodies_stream_both_ways_at_once() {
 async fn large_bodies_and_heads_are_refused() {
     let drain = Upstream::start(|request| async move {
         let read = request.into_body().collect().await;
-        Response::new(full(format!(
-            "{}",
-            read.map_or(0, |all| all.to_bytes().len())
-        )))
+        Response::new(full(format!("{}", read.map_or(0, |all| all.to_bytes().len()))))
     });
     let drain = drain.await;
     let mut rig = Rig::start().await;
@@ -180,10 +163,7 @@ async fn large_bodies_and_heads_are_refused() {
     assert_eq!(ask(rig.http, post(1024)).await.text, "1024");
     let answer = ask(rig.http, post(1025)).await;
     assert_eq!(
-        (
-            answer.code,
-            answer.headers["x-skiff-reason"].to_str().unwrap()
-        ),
+        (answer.code, answer.headers["x-skiff-reason"].to_str().unwrap()),
         (413, "body-too-large")
     );
     // Without a `Content-Length`, an oversized body is detected while it is streamed.
@@ -195,10 +175,7 @@ async fn large_bodies_and_heads_are_refused() {
     let long = "x".repeat(40 * 1024);
     for line in [
         format!("GET / HTTP/1.1\r\nhost: h\r\nx-long: {long}\r\n\r\n"),
-        format!(
-            "GET / HTTP/1.1\r\nhost: h\r\n{}\r\n",
-            "a: b\r\n".repeat(1000)
-        ),
+        format!("GET / HTTP/1.1\r\nhost: h\r\n{}\r\n", "a: b\r\n".repeat(1000)),
     ] {
         let mut raw = TcpStream::connect(rig.http).await.unwrap();
         raw.write_all(line.as_bytes()).await.unwrap();
@@ -211,15 +188,8 @@ pub(crate) async fn read_head(stream: &mut TcpStream) -> String {
     let mut text = Vec::new();
     while !text.windows(4).any(|window| window == b"\r\n\r\n") {
         let mut buffer = [0; 1024];
-        let count = tokio::time::timeout(SOON, stream.read(&mut buffer))
-            .await
-            .unwrap()
-            .unwrap();
-        assert!(
-            count > 0,
-            "closed after {:?}",
-            String::from_utf8_lossy(&text)
-        );
+        let count = tokio::time::timeout(SOON, stream.read(&mut buffer)).await.unwrap().unwrap();
+        assert!(count > 0, "closed after {:?}", String::from_utf8_lossy(&text));
         text.extend_from_slice(&buffer[..count]);
     }
     String::from_utf8(text).unwrap()
@@ -237,11 +207,7 @@ async fn a_rate_limited_client_gets_retry_after() {
     assert_eq!(get(rig.http, "h", "/").await.code, 200);
     let answer = get(rig.http, "h", "/").await;
     assert_eq!(answer.code, 429);
-    let wait: u64 = answer.headers["retry-after"]
-        .to_str()
-        .unwrap()
-        .parse()
-        .unwrap();
+    let wait: u64 = answer.headers["retry-after"].to_str().unwrap().parse().unwrap();
     assert!((1700..=1800).contains(&wait), "{wait}");
     rig.end().await;
 }
@@ -254,22 +220,16 @@ async fn canaries_get_their_share_and_those_who_ask_for_them() {
         "gateway.skiff.io/canary-weight": "30", "gateway.skiff.io/canary-header": "x-try",
         "gateway.skiff.io/canary-header-value": "new"});
     rig.objects(&[ingress("a", "old", canary)], &[]);
-    rig.services(&[("old", None, &[old.address]), ("new", None, &[new.address])])
-        .await;
+    rig.services(&[("old", None, &[old.address]), ("new", None, &[new.address])]).await;
     let mut of_new = 0;
     for _ in 0..300 {
         of_new += usize::from(get(rig.http, "h", "/").await.text == "new");
     }
-    assert!(
-        (45..=140).contains(&of_new),
-        "{of_new} of 300 went to the canary of 30 %"
-    );
+    assert!((45..=140).contains(&of_new), "{of_new} of 300 went to the canary of 30 %");
     for (value, expected) in [("new", "new"), ("never", "old")] {
         for _ in 0..20 {
             let mut request = get_request("h", "/");
-            request
-                .headers_mut()
-                .insert("x-try", value.parse().unwrap());
+            request.headers_mut().insert("x-try", value.parse().unwrap());
             assert_eq!(ask(rig.http, request).await.text, expected);
         }
     }
@@ -306,10 +266,7 @@ async fn a_thousand_idle_connections_hold_up_nobody_and_can_still_be_used() {
     let mut idle = Vec::new();
     for _ in 0..1000 {
         let mut stream = TcpStream::connect(rig.http).await.unwrap();
-        stream
-            .write_all(b"GET / HTTP/1.1\r\nhost: h\r\n\r\n")
-            .await
-            .unwrap();
+        stream.write_all(b"GET / HTTP/1.1\r\nhost: h\r\n\r\n").await.unwrap();
         assert!(read_head(&mut stream).await.starts_with("HTTP/1.1 200"));
         idle.push(stream);
     }
@@ -318,10 +275,7 @@ async fn a_thousand_idle_connections_hold_up_nobody_and_can_still_be_used() {
         .await
         .unwrap_err();
     for stream in &mut idle {
-        stream
-            .write_all(b"GET / HTTP/1.1\r\nhost: h\r\n\r\n")
-            .await
-            .unwrap();
+        stream.write_all(b"GET / HTTP/1.1\r\nhost: h\r\n\r\n").await.unwrap();
         assert!(read_head(stream).await.starts_with("HTTP/1.1 200"));
     }
     rig.end().await;

@@ -13,9 +13,7 @@ async fn echo(name: &'static str) -> Upstream {
         for (header, value) in request.headers() {
             response = response.header(format!("sent-{header}"), value);
         }
-        response
-            .body(full(format!("{name} {}", request.uri())))
-            .unwrap()
+        response.body(full(format!("{name} {}", request.uri()))).unwrap()
     })
     .await
 }
@@ -23,13 +21,7 @@ async fn echo(name: &'static str) -> Upstream {
 fn ingress((index, row): (usize, &Value)) -> Value {
     let or = |key: &str, default| row[key].as_str().unwrap_or(default);
     let name = format!("i{index}");
-    let mut ingress = ingress_at(
-        &name,
-        Some("h"),
-        or("path", "/"),
-        or("service", "a"),
-        json!({}),
-    );
+    let mut ingress = ingress_at(&name, Some("h"), or("path", "/"), or("service", "a"), json!({}));
     for (key, value) in entries(row, "") {
         let slot = match key {
             "path" | "service" => continue,
@@ -53,31 +45,23 @@ async fn annotations_mean_what_they_mean_in_ingress_nginx() {
     for (name, case) in cases.as_object().unwrap() {
         let mut rig = Rig::start().await;
         rig.passwords = vec![("people", "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=".to_owned())];
-        rig.classes = vec![
-            json!({"spec": {"controller": "skiff.io/gateway"}, "metadata": {"name": "nginx",
-            "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}}),
-        ];
+        rig.classes =
+            vec![json!({"spec": {"controller": "skiff.io/gateway"}, "metadata": {"name": "nginx",
+            "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}})];
         rig.objects(
             &Vec::from_iter(items(case, "/ingresses").iter().enumerate().map(ingress)),
             &[],
         );
-        rig.services(&[("a", None, &[a.address]), ("b", None, &[b.address])])
-            .await;
+        rig.services(&[("a", None, &[a.address]), ("b", None, &[b.address])]).await;
         for row in case["requests"].as_array().unwrap() {
             let mut request = get_request("h", text(row, "/0"));
             for (header, value) in entries(row, "/2") {
                 let header: HeaderName = header.parse().unwrap();
-                request
-                    .headers_mut()
-                    .insert(header, value.as_str().unwrap().parse().unwrap());
+                request.headers_mut().insert(header, value.as_str().unwrap().parse().unwrap());
             }
             let answer = ask(rig.http, request).await;
-            let header = |name| {
-                answer
-                    .headers
-                    .get(name)
-                    .map_or("", |value| value.to_str().unwrap())
-            };
+            let header =
+                |name| answer.headers.get(name).map_or("", |value| value.to_str().unwrap());
             let found = match answer.code {
                 200 => answer.text.clone(),
                 code => format!("{code} {}", header("location")),

@@ -13,10 +13,7 @@ fn leading(name: &str, port: &Value) -> Value {
 
 #[tokio::test]
 async fn a_service_port_is_matched_by_number_or_name_not_by_target_port() {
-    let (shop, office) = (
-        Upstream::saying("shop").await,
-        Upstream::saying("office").await,
-    );
+    let (shop, office) = (Upstream::saying("shop").await, Upstream::saying("office").await);
     let mut rig = Rig::start().await;
     let cases = [
         ("name", json!({"name": "front"}), 200, "shop"),
@@ -24,12 +21,7 @@ async fn a_service_port_is_matched_by_number_or_name_not_by_target_port() {
         ("other-name", json!({"name": "back"}), 200, "office"),
         ("other-number", json!({"number": 81}), 200, "office"),
         ("target-name", json!({"name": "main"}), 503, "no such port"),
-        (
-            "target-number",
-            json!({"number": shop.address.port()}),
-            503,
-            "no such port",
-        ),
+        ("target-number", json!({"number": shop.address.port()}), 503, "no such port"),
         ("udp", json!({"name": "clock"}), 503, "no such port"),
     ];
     let ingresses = cases.each_ref().map(|(name, port, ..)| leading(name, port));
@@ -51,8 +43,7 @@ async fn a_service_port_is_matched_by_number_or_name_not_by_target_port() {
             {"name": "front", "port": shop.address.port(), "protocol": "TCP"}],
         "endpoints": [{"addresses": ["127.0.0.1"], "conditions": {"ready": true}}],
     });
-    rig.catalog(vec![(Kind::Service, service), (Kind::EndpointSlice, slice)])
-        .await;
+    rig.catalog(vec![(Kind::Service, service), (Kind::EndpointSlice, slice)]).await;
     for (name, port, code, text) in cases {
         let answer = get(rig.http, "h", &format!("/{name}")).await;
         assert_eq!(answer.code, code, "{port}: {}", answer.text);

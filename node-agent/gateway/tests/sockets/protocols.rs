@@ -67,18 +67,11 @@ async fn a_host_has_its_certificate_and_a_bad_secret_changes_nothing() {
     let mut rig = Rig::start().await;
     let route = with_tls(ingress("a", "web", json!({})), "shop.example", "cert");
     let (first, chain, key) = certificate("shop.example");
-    rig.objects(
-        std::slice::from_ref(&route),
-        &[("cert", chain.clone(), key.clone())],
-    );
+    rig.objects(std::slice::from_ref(&route), &[("cert", chain.clone(), key.clone())]);
     rig.services(&[("web", None, &[web.address])]).await;
-    let stream = connect(rig.https, "shop.example", &first, &[b"h2"])
-        .await
-        .unwrap();
+    let stream = connect(rig.https, "shop.example", &first, &[b"h2"]).await.unwrap();
     assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
-    let request = Request::get("https://shop.example/")
-        .body(Full::default())
-        .unwrap();
+    let request = Request::get("https://shop.example/").body(Full::default()).unwrap();
     let answer = http2(stream).await.send_request(request).await.unwrap();
     assert_eq!(crate::rig::answer(answer).await.text, "web");
     let unknown = connect(rig.https, "other.example", &first, &[]).await;
@@ -86,25 +79,14 @@ async fn a_host_has_its_certificate_and_a_bad_secret_changes_nothing() {
 
     // Pair a new certificate with the old key, which does not match it.
     let (second, other_chain, other_key) = certificate("shop.example");
-    rig.objects(
-        std::slice::from_ref(&route),
-        &[("cert", other_chain.clone(), key)],
-    );
-    let note = tokio::time::timeout(SOON, rig.notes.recv())
-        .await
-        .unwrap()
-        .unwrap();
+    rig.objects(std::slice::from_ref(&route), &[("cert", other_chain.clone(), key)]);
+    let note = tokio::time::timeout(SOON, rig.notes.recv()).await.unwrap().unwrap();
     assert_eq!(note.reason, "BadTlsSecret", "{note:?}");
-    connect(rig.https, "shop.example", &first, &[])
-        .await
-        .unwrap();
+    connect(rig.https, "shop.example", &first, &[]).await.unwrap();
 
     rig.objects(&[route], &[("cert", other_chain, other_key)]);
     let changed = async {
-        while connect(rig.https, "shop.example", &second, &[])
-            .await
-            .is_err()
-        {
+        while connect(rig.https, "shop.example", &second, &[]).await.is_err() {
             tokio::task::yield_now().await;
         }
     };
@@ -146,8 +128,7 @@ async fn grpc_goes_all_the_way_by_http2_and_its_trailers_come_back() {
     let grpc = grpc.await;
     let mut rig = Rig::start().await;
     rig.objects(&[ingress("a", "grpc", json!({}))], &[]);
-    rig.services(&[("grpc", Some("kubernetes.io/h2c"), &[grpc.address])])
-        .await;
+    rig.services(&[("grpc", Some("kubernetes.io/h2c"), &[grpc.address])]).await;
     let mut sender = http2(TcpStream::connect(rig.http).await.unwrap()).await;
     let request = Request::post("http://h/health/Check")
         .header("content-type", "application/grpc")
@@ -169,10 +150,7 @@ pub(crate) async fn echo() -> (SocketAddr, tokio::task::JoinHandle<()>) {
     let task = tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let head = head(&mut stream).await;
-            assert!(
-                head.to_ascii_lowercase().contains("upgrade: websocket"),
-                "{head}"
-            );
+            assert!(head.to_ascii_lowercase().contains("upgrade: websocket"), "{head}");
             let switch = "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\n\
                 upgrade: websocket\r\nsec-websocket-accept: yes\r\n\r\nhello";
             stream.write_all(switch.as_bytes()).await.unwrap();
@@ -186,12 +164,7 @@ pub(crate) async fn echo() -> (SocketAddr, tokio::task::JoinHandle<()>) {
 pub(crate) async fn head(stream: &mut TcpStream) -> String {
     let mut text = Vec::new();
     while !text.ends_with(b"\r\n\r\n") {
-        text.push(
-            tokio::time::timeout(SOON, stream.read_u8())
-                .await
-                .unwrap()
-                .unwrap(),
-        );
+        text.push(tokio::time::timeout(SOON, stream.read_u8()).await.unwrap().unwrap());
     }
     String::from_utf8(text).unwrap()
 }
@@ -226,10 +199,7 @@ async fn a_websocket_becomes_a_tunnel() {
         if word != "hello" {
             client.write_all(word.as_bytes()).await.unwrap();
         }
-        tokio::time::timeout(SOON, client.read_exact(&mut buffer))
-            .await
-            .unwrap()
-            .unwrap();
+        tokio::time::timeout(SOON, client.read_exact(&mut buffer)).await.unwrap().unwrap();
         assert_eq!(&buffer, word.as_bytes());
     }
     client.shutdown().await.unwrap();

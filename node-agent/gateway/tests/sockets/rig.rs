@@ -157,10 +157,7 @@ impl Rig {
     /// Stops the gateway and waits for it to exit.
     pub(crate) async fn end(self) {
         self.stop.cancel();
-        tokio::time::timeout(SOON, self.task)
-            .await
-            .unwrap()
-            .unwrap();
+        tokio::time::timeout(SOON, self.task).await.unwrap().unwrap();
     }
 }
 
@@ -265,9 +262,8 @@ pub(crate) struct Answer {
 /// Sends a request on a new connection and reads the response.
 pub(crate) async fn ask(to: SocketAddr, request: Request<Full<Bytes>>) -> Answer {
     let stream = tokio::net::TcpStream::connect(to).await.unwrap();
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .unwrap();
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     answer(sender.send_request(request).await.unwrap()).await
 }

@@ -13,9 +13,7 @@ const NGINX: &str = "nginx.ingress.kubernetes.io";
 
 /// Builds an annotation map, adding the ingress-nginx prefix to each name.
 fn nginx(pairs: &[(&str, &str)]) -> Value {
-    let pairs = pairs
-        .iter()
-        .map(|(name, value)| (format!("{NGINX}/{name}"), json!(value)));
+    let pairs = pairs.iter().map(|(name, value)| (format!("{NGINX}/{name}"), json!(value)));
     Value::Object(pairs.collect())
 }
 
@@ -62,13 +60,7 @@ async fn paths_are_rewritten_and_requests_redirected() {
         ("dots", "/ab", 200, "/.b", ""),
         ("root", "/", 302, "Redirecting to", "/start"),
         ("root", "/start", 200, "/start", ""),
-        (
-            "moved",
-            "/any",
-            301,
-            "Redirecting to",
-            "https://new.example/x",
-        ),
+        ("moved", "/any", 301, "Redirecting to", "https://new.example/x"),
         ("nobody", "/", 403, "from your IP address", ""),
     ];
     for (host, path, code, text, to) in cases {
@@ -85,10 +77,7 @@ async fn a_password_is_asked_for_and_is_not_passed_on() {
     let echo = echo().await;
     let mut rig = Rig::start().await;
     let asks = |secret| nginx(&[("auth-type", "basic"), ("auth-secret", secret)]);
-    rig.passwords = vec![(
-        "people",
-        "ann:$apr1$abcdefgh$h9FWgUz3n9YxylKLlR5SQ/\n".to_owned(),
-    )];
+    rig.passwords = vec![("people", "ann:$apr1$abcdefgh$h9FWgUz3n9YxylKLlR5SQ/\n".to_owned())];
     rig.objects(
         &[
             ingress_at("a", Some("h"), "/", "web", asks("people")),
@@ -124,22 +113,15 @@ async fn a_password_is_asked_for_and_is_not_passed_on() {
 
 #[tokio::test]
 async fn a_client_with_a_cookie_stays_with_its_pod() {
-    let pods = [
-        Upstream::saying("0").await,
-        Upstream::saying("1").await,
-        Upstream::saying("2").await,
-    ];
+    let pods =
+        [Upstream::saying("0").await, Upstream::saying("1").await, Upstream::saying("2").await];
     let mut rig = Rig::start().await;
     let sticky = nginx(&[("affinity", "cookie"), ("session-cookie-name", "route")]);
     rig.objects(&[ingress("a", "web", sticky)], &[]);
     let addresses = pods.each_ref().map(|pod| pod.address);
     rig.services(&[("web", None, &addresses)]).await;
     let first = get(rig.http, "h", "/").await;
-    let cookie = header(&first, "set-cookie")
-        .split(';')
-        .next()
-        .unwrap()
-        .to_owned();
+    let cookie = header(&first, "set-cookie").split(';').next().unwrap().to_owned();
     assert!(cookie.starts_with("route="), "{cookie}");
     let again = || {
         let mut request = get_request("h", "/");
@@ -160,9 +142,7 @@ async fn a_client_with_a_cookie_stays_with_its_pod() {
     rig.services(&[("web", None, &left)]).await;
     let moved = {
         let mut request = get_request("h", "/");
-        request
-            .headers_mut()
-            .insert("cookie", cookie.parse().unwrap());
+        request.headers_mut().insert("cookie", cookie.parse().unwrap());
         ask(rig.http, request).await
     };
     assert_ne!(moved.text, first.text);

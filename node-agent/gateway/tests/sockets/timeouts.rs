@@ -74,11 +74,7 @@ async fn stuck() -> Stuck {
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let listener = socket.listen(0).unwrap();
     let address = listener.local_addr().unwrap();
-    Stuck {
-        address,
-        _queued: TcpStream::connect(address).await.unwrap(),
-        _listener: listener,
-    }
+    Stuck { address, _queued: TcpStream::connect(address).await.unwrap(), _listener: listener }
 }
 
 /// The endpoints of a backend, as listed by the gateway's `/status` route.
@@ -86,9 +82,7 @@ async fn endpoints(rig: &Rig, backend: &str) -> Vec<Value> {
     let status = get(rig.admin, "h", "/status").await.text;
     let status: Value = serde_json::from_str(&status).unwrap();
     let upstreams = status["upstreams"].as_array().unwrap();
-    let found = upstreams
-        .iter()
-        .find(|upstream| upstream["backend"] == backend);
+    let found = upstreams.iter().find(|upstream| upstream["backend"] == backend);
     found.unwrap()["endpoints"].as_array().unwrap().clone()
 }
 
@@ -98,8 +92,7 @@ async fn a_pod_that_accepts_no_connection_fails_no_request_and_is_ejected() {
     let mut rig = Rig::start().await;
     let brief = json!({"gateway.skiff.io/connect-timeout": "50ms"});
     rig.objects(&[ingress("a", "web", brief)], &[]);
-    rig.services(&[("web", None, &[stuck.address, good.address])])
-        .await;
+    rig.services(&[("web", None, &[stuck.address, good.address])]).await;
     let left_out = async {
         loop {
             let request = Request::post("/").header("host", "h");
@@ -129,11 +122,7 @@ async fn the_connect_timeout_is_configurable() {
         ingress_at("b", None, "/brief", "brief", after("20ms")),
     ];
     rig.objects(&all, &[]);
-    rig.services(&[
-        ("patient", None, &[stuck.address]),
-        ("brief", None, &[stuck.address]),
-    ])
-    .await;
+    rig.services(&[("patient", None, &[stuck.address]), ("brief", None, &[stuck.address])]).await;
     let http = rig.http;
     let patient = tokio::spawn(async move { get(http, "h", "/patient").await.code });
     let under_way = async {
@@ -188,14 +177,8 @@ async fn an_answer_that_stops_in_its_middle_is_broken_off_and_does_not_look_whol
     let brief = json!({"gateway.skiff.io/idle-timeout": "100ms"});
     rig.objects(&[ingress("a", "web", brief)], &[]);
     for protocol in [None, Some("kubernetes.io/h2c")] {
-        rig.services(&[("web", protocol, &[stalling.address])])
-            .await;
-        for (path, is_http2) in [
-            ("/", false),
-            ("/length", false),
-            ("/", true),
-            ("/length", true),
-        ] {
+        rig.services(&[("web", protocol, &[stalling.address])]).await;
+        for (path, is_http2) in [("/", false), ("/length", false), ("/", true), ("/length", true)] {
             let name = format!("{protocol:?} {path} HTTP/2: {is_http2}");
             let mut answer = begin(rig.http, is_http2, path).await;
             assert_eq!(answer.status(), 200, "{name}");

@@ -51,10 +51,7 @@ impl Catalog {
         for slice in slices {
             let is_wanted = |of: &&SlicePort| of.name == port.name && of.protocol == port.protocol;
             for number in slice.ports.iter().filter(is_wanted).map(|port| port.port) {
-                let endpoints = slice
-                    .endpoints
-                    .iter()
-                    .filter(|endpoint| is_candidate(endpoint));
+                let endpoints = slice.endpoints.iter().filter(|endpoint| is_candidate(endpoint));
                 candidates.extend(endpoints.map(|endpoint| (endpoint, number)));
             }
         }

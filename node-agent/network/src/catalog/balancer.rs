@@ -29,45 +29,24 @@ impl Balancer {
             return None;
         }
         let mut balancer = Self::default();
-        let status = wire
-            .status
-            .as_ref()
-            .and_then(|status| status.load_balancer.as_ref());
-        for entry in status
-            .iter()
-            .flat_map(|status| status.ingress.iter().flatten())
-        {
+        let status = wire.status.as_ref().and_then(|status| status.load_balancer.as_ref());
+        for entry in status.iter().flat_map(|status| status.ingress.iter().flatten()) {
             let Some(address) = entry.ip.as_ref().and_then(|ip| ip.parse().ok()) else {
                 continue;
             };
             // Skiff lists ports only for a node's own address.
-            let Some(ports) = entry
-                .ports
-                .as_ref()
-                .filter(|_| spec.load_balancer_class.is_none())
+            let Some(ports) = entry.ports.as_ref().filter(|_| spec.load_balancer_class.is_none())
             else {
                 balancer.addresses.push(address);
                 continue;
             };
             balancer.node_ports.extend(ports.iter().filter_map(|port| {
-                Some((
-                    address,
-                    Protocol::parse(&port.protocol)?,
-                    u16::try_from(port.port).ok()?,
-                ))
+                Some((address, Protocol::parse(&port.protocol)?, u16::try_from(port.port).ok()?))
             }));
         }
-        let mut ranges: Vec<&str> = spec
-            .load_balancer_source_ranges
-            .iter()
-            .flatten()
-            .map(String::as_str)
-            .collect();
-        let annotation = wire
-            .metadata
-            .annotations
-            .as_ref()
-            .and_then(|all| all.get(SOURCE_RANGES));
+        let mut ranges: Vec<&str> =
+            spec.load_balancer_source_ranges.iter().flatten().map(String::as_str).collect();
+        let annotation = wire.metadata.annotations.as_ref().and_then(|all| all.get(SOURCE_RANGES));
         if let Some(annotation) =
             annotation.filter(|text| ranges.is_empty() && !text.trim().is_empty())
         {

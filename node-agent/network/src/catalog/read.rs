@@ -83,9 +83,7 @@ fn remove(catalog: &mut Catalog, kind: Kind, value: &Value) {
         catalog.services.remove(&key);
     } else if kind == Kind::EndpointSlice {
         let version = value.pointer("/metadata/resourceVersion");
-        catalog.revision = catalog
-            .revision
-            .max(revision(version.and_then(Value::as_str)));
+        catalog.revision = catalog.revision.max(revision(version.and_then(Value::as_str)));
         let found = catalog.slices_in(&key.namespace).find(|one| one.key == key);
         if let Some(service) = found.map(|slice| slice.service.clone()) {
             catalog.slices.remove(&(service, key.name));
@@ -106,9 +104,7 @@ fn typed<T: WireType>(kind: Kind, value: Value) -> Option<T> {
         true => skiff_api::typed(&skiff_api::routing::view(&value)),
         false => crate::used::parse(value),
     };
-    parsed
-        .inspect_err(|error| skipped::record(kind, name, error))
-        .ok()
+    parsed.inspect_err(|error| skipped::record(kind, name, error)).ok()
 }
 
 fn service(wire: WireService) -> Option<Service> {
@@ -127,18 +123,13 @@ fn service(wire: WireService) -> Option<Service> {
     };
     let external_ips = parse_all(spec.external_ips.as_deref().unwrap_or_default());
     let affinity = (spec.session_affinity.as_deref() == Some("ClientIP")).then(|| {
-        let config = spec
-            .session_affinity_config
-            .and_then(|config| config.client_ip);
+        let config = spec.session_affinity_config.and_then(|config| config.client_ip);
         let seconds = config.and_then(|config| config.timeout_seconds);
         let seconds = seconds.unwrap_or(AFFINITY_DEFAULT_SECONDS);
         Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
     });
     Some(Service {
-        key: ServiceKey::new(
-            wire.metadata.namespace.as_deref()?,
-            wire.metadata.name.as_deref()?,
-        ),
+        key: ServiceKey::new(wire.metadata.namespace.as_deref()?, wire.metadata.name.as_deref()?),
         reach,
         external_ips,
         has_other_proxy: labels.is_some_and(|labels| labels.contains_key(PROXY_NAME)),
@@ -180,11 +171,7 @@ fn slice(wire: EndpointSlice) -> Option<Slice> {
         ports: wire.ports.iter().flatten().filter_map(slice_port).collect(),
         endpoints: wire.endpoints.iter().filter_map(endpoint).collect(),
         is_unrouted: labels.contains_key(PROXY_NAME) || labels.contains_key(HEADLESS),
-        holders: holders
-            .into_iter()
-            .flat_map(|list| list.split(','))
-            .map(Arc::from)
-            .collect(),
+        holders: holders.into_iter().flat_map(|list| list.split(',')).map(Arc::from).collect(),
         revision: revision(wire.metadata.resource_version.as_deref()),
     })
 }
@@ -220,9 +207,7 @@ fn endpoint(wire: &WireEndpoint) -> Option<Endpoint> {
 fn node(wire: WireNode) -> Option<Node> {
     let status = wire.status.unwrap_or_default();
     let addresses = status.addresses.unwrap_or_default();
-    let internal = addresses
-        .iter()
-        .find(|address| address.type_ == "InternalIP");
+    let internal = addresses.iter().find(|address| address.type_ == "InternalIP");
     let annotations = wire.metadata.annotations.unwrap_or_default();
     let ours = annotations.iter().filter_map(|(name, value)| {
         let name = name.strip_prefix(ANNOTATION_PREFIX)?;
@@ -234,9 +219,7 @@ fn node(wire: WireNode) -> Option<Node> {
     let has_probe = is_ready
         && addresses.iter().any(|one| one.type_ == ADDRESS_TYPE)
         && !annotations.contains_key(BACK_WITHIN);
-    let direct = addresses
-        .iter()
-        .find(|address| address.type_ == DirectRanges::ADDRESS_TYPE);
+    let direct = addresses.iter().find(|address| address.type_ == DirectRanges::ADDRESS_TYPE);
     Some(Node {
         name: wire.metadata.name?.into(),
         address: internal.and_then(|address| address.address.parse().ok()),

@@ -24,15 +24,10 @@ impl Catalog {
         if service.replica_addresses.is_empty() {
             return Vec::new();
         }
-        let serving = self.serving(
-            self.endpoints_of(&service.key).collect(),
-            |endpoint: &&Endpoint| endpoint,
-        );
+        let serving = self
+            .serving(self.endpoints_of(&service.key).collect(), |endpoint: &&Endpoint| endpoint);
         let holder = |name: &Arc<str>| {
-            serving
-                .iter()
-                .copied()
-                .find(|endpoint| endpoint.pod_name.as_ref() == Some(name))
+            serving.iter().copied().find(|endpoint| endpoint.pod_name.as_ref() == Some(name))
         };
         let holders: Vec<Option<&Endpoint>> = self.holders(service).iter().map(holder).collect();
         let mut substitutes: Vec<&Endpoint> = holders.iter().flatten().copied().collect();
@@ -40,34 +35,17 @@ impl Catalog {
             substitutes.clone_from(&serving);
         }
         let target = |(index, address): (usize, &Ipv4Addr)| {
-            let substitute = || {
-                substitutes
-                    .get(index.checked_rem(substitutes.len())?)
-                    .copied()
-            };
-            match holders
-                .get(index)
-                .copied()
-                .flatten()
-                .or_else(substitute)?
-                .address
-            {
+            let substitute = || substitutes.get(index.checked_rem(substitutes.len())?).copied();
+            match holders.get(index).copied().flatten().or_else(substitute)?.address {
                 IpAddr::V4(pod) => Some((*address, pod)),
                 IpAddr::V6(_) => None,
             }
         };
-        service
-            .replica_addresses
-            .iter()
-            .enumerate()
-            .filter_map(target)
-            .collect()
+        service.replica_addresses.iter().enumerate().filter_map(target).collect()
     }
 
     fn holders<'a>(&'a self, service: &'a Service) -> &'a [Arc<str>] {
-        let mut lists = self
-            .slices_of(&service.key)
-            .map(|slice| slice.holders.as_slice());
+        let mut lists = self.slices_of(&service.key).map(|slice| slice.holders.as_slice());
         lists.find(|list| !list.is_empty()).unwrap_or_default()
     }
 }

@@ -28,10 +28,7 @@ impl From<&Catalog> for Snapshot {
 /// never reported to the servers as applied.
 impl From<Snapshot> for Catalog {
     fn from(snapshot: Snapshot) -> Self {
-        let mut catalog = Self {
-            synced: true,
-            ..Self::default()
-        };
+        let mut catalog = Self { synced: true, ..Self::default() };
         for service in snapshot.services {
             catalog.services.insert(service.key.clone(), service);
         }

@@ -75,10 +75,7 @@ fn new_connections_go_to_ready_endpoints_and_fall_back_to_serving_ones() {
     for (case, endpoints, expected) in cases {
         let catalog = catalog(vec![
             (Kind::Service, Event::Applied(service("cart"))),
-            (
-                Kind::EndpointSlice,
-                Event::Applied(slice("cart-a", "cart", 7, endpoints)),
-            ),
+            (Kind::EndpointSlice, Event::Applied(slice("cart-a", "cart", 7, endpoints))),
         ]);
         assert_eq!(addresses(&catalog), expected, "{case}");
     }
@@ -87,10 +84,7 @@ fn new_connections_go_to_ready_endpoints_and_fall_back_to_serving_ones() {
 #[test]
 fn changes_are_found_by_service() {
     let before = catalog(vec![
-        (
-            Kind::Service,
-            Event::Restarted(vec![service("cart"), service("user")]),
-        ),
+        (Kind::Service, Event::Restarted(vec![service("cart"), service("user")])),
         (
             Kind::EndpointSlice,
             Event::Restarted(vec![
@@ -109,10 +103,7 @@ fn changes_are_found_by_service() {
     assert_eq!(changed, [ServiceKey::new("shop", "cart")]);
     assert_eq!(addresses(&after), ["10.42.0.3:8080"]);
     assert_eq!(addresses(&before), ["10.42.0.2:8080"], "it never changes");
-    after.apply(
-        Kind::EndpointSlice,
-        Event::Deleted(slice("cart-a", "cart", 10, &[])),
-    );
+    after.apply(Kind::EndpointSlice, Event::Deleted(slice("cart-a", "cart", 10, &[])));
     assert!(addresses(&after).is_empty());
     assert_eq!(after.revision, Revision(10));
 }
@@ -121,10 +112,7 @@ fn changes_are_found_by_service() {
 fn a_pod_has_left_when_no_slice_sends_it_anything_new() {
     let with = |endpoints: &[(u8, bool, bool, bool)]| {
         catalog(vec![
-            (
-                Kind::EndpointSlice,
-                Event::Applied(slice("cart-a", "cart", 7, endpoints)),
-            ),
+            (Kind::EndpointSlice, Event::Applied(slice("cart-a", "cart", 7, endpoints))),
             (
                 Kind::EndpointSlice,
                 Event::Applied(slice("user-a", "user", 9, &[(2, false, true, true)])),
@@ -136,10 +124,7 @@ fn a_pod_has_left_when_no_slice_sends_it_anything_new() {
     assert_eq!(ready.drain_state("shop", "u5"), DrainState::NoEndpoint);
     assert_eq!(ready.drain_state("elsewhere", "u2"), DrainState::NoEndpoint);
     let going = with(&[(2, false, true, true)]);
-    assert_eq!(
-        going.drain_state("shop", "u2"),
-        DrainState::DrainingSince(Revision(9))
-    );
+    assert_eq!(going.drain_state("shop", "u2"), DrainState::DrainingSince(Revision(9)));
     let published = with(&[(2, true, true, true)]);
     assert_eq!(
         published.drain_state("shop", "u2"),
@@ -156,10 +141,7 @@ fn services_are_read_by_how_they_are_reached() {
     outside["spec"]["type"] = "ExternalName".into();
     outside["spec"]["externalName"] = "example.org".into();
     let cases = [
-        (
-            service("cart"),
-            Reach::ClusterIp(vec!["10.43.0.9".parse().unwrap()]),
-        ),
+        (service("cart"), Reach::ClusterIp(vec!["10.43.0.9".parse().unwrap()])),
         (headless, Reach::Endpoints),
         (outside, Reach::Name("example.org".into())),
     ];
@@ -204,12 +186,9 @@ fn the_routing_view_has_all_that_the_catalog_reads() {
     };
     let mode = format!("{}mode", super::ANNOTATION_PREFIX);
     let new = json!({"metadata": {"name": "a"}});
-    for node in [
-        node(&mode, "True"),
-        node("x", "Unknown"),
-        node(skiff_api::BACK_WITHIN, "True"),
-        new,
-    ] {
+    for node in
+        [node(&mode, "True"), node("x", "Unknown"), node(skiff_api::BACK_WITHIN, "True"), new]
+    {
         assert_eq!(read(skiff_api::routing::view(&node)), read(node));
     }
 }
@@ -232,10 +211,8 @@ fn endpoints_that_are_cut_off_are_left_out_while_others_remain() {
         (Kind::Service, Event::Applied(service("cart"))),
         (Kind::EndpointSlice, Event::Restarted(slices)),
     ]);
-    let rows: [(&[&str], &[&str]); 2] = [
-        (&["n1"], &["10.42.0.3:8080"]),
-        (&["n1", "n2"], &["10.42.0.2:8080", "10.42.0.3:8080"]),
-    ];
+    let rows: [(&[&str], &[&str]); 2] =
+        [(&["n1"], &["10.42.0.3:8080"]), (&["n1", "n2"], &["10.42.0.2:8080", "10.42.0.3:8080"])];
     for (nodes, expected) in rows {
         let mut after = before.clone();
         after.cut_off = nodes.iter().map(|node| (*node).into()).collect();

@@ -72,11 +72,7 @@ pub fn diagnose_peer(
     if replies.host && !replies.pods {
         return Some(PeerFault::ContainersBlocked);
     }
-    if replies.large {
-        None
-    } else {
-        Some(PeerFault::LargePacketsDropped)
-    }
+    if replies.large { None } else { Some(PeerFault::LargePacketsDropped) }
 }
 
 /// The fault that the DNS server's replies show, if any.

@@ -35,12 +35,7 @@ struct History<F> {
 }
 
 impl<F: Copy + PartialEq> History<F> {
-    const NEW: Self = Self {
-        reported: None,
-        last: None,
-        same: 0,
-        failed: 0,
-    };
+    const NEW: Self = Self { reported: None, last: None, same: 0, failed: 0 };
 
     fn record(&mut self, fault: Option<F>) {
         let count = |goes_on: bool, rounds: u32| if goes_on { rounds } else { 0 };
@@ -127,10 +122,7 @@ impl Monitor {
     /// The peers with a reported fault.
     #[must_use]
     pub fn cut_off(&self) -> BTreeSet<Arc<str>> {
-        let reported = self
-            .failing
-            .iter()
-            .filter(|(_, one)| one.reported.is_some());
+        let reported = self.failing.iter().filter(|(_, one)| one.reported.is_some());
         reported.map(|(name, _)| Arc::clone(name)).collect()
     }
 
@@ -159,10 +151,7 @@ impl Monitor {
         let (reasons, messages): (Vec<_>, Vec<_>) = peers.chain(dns).unzip();
         match reasons.first() {
             Some(_) if self.doubtful_rounds > 0 => Verdict::Pending,
-            Some(reason) => Verdict::Failed {
-                reason,
-                message: messages.join(" "),
-            },
+            Some(reason) => Verdict::Failed { reason, message: messages.join(" ") },
             None if self.has_passed => Verdict::Passed,
             None => Verdict::Pending,
         }

@@ -42,11 +42,7 @@ impl Choice {
 
     /// The choice for a peer without a history. It keeps the route in use, so that a restart changes nothing.
     fn of(peer: &PeerRoute) -> Self {
-        if peer.route == Route::Direct {
-            Self::DIRECT
-        } else {
-            Self::UNTRIED
-        }
+        if peer.route == Route::Direct { Self::DIRECT } else { Self::UNTRIED }
     }
 
     /// `is_silent` is whether the peer's last check on the route in use got no reply.
@@ -102,15 +98,9 @@ impl Paths {
     /// The trials of the peers that wait for their first.
     #[must_use]
     pub fn first_trials(&self, peers: &PeerRoutes) -> Vec<Trial> {
-        let untried = peers
-            .iter()
-            .filter(|(_, peer)| self.choice(peer) == Some(Choice::UNTRIED));
+        let untried = peers.iter().filter(|(_, peer)| self.choice(peer) == Some(Choice::UNTRIED));
         let trials = untried.filter_map(|(node, peer)| {
-            Some(Trial {
-                node: Arc::clone(node),
-                probe: peer.trial?,
-                is_awaited: true,
-            })
+            Some(Trial { node: Arc::clone(node), probe: peer.trial?, is_awaited: true })
         });
         trials.take(UNDECIDED_MAX).collect()
     }
@@ -128,11 +118,7 @@ impl Paths {
                 self.silent.contains(node) || (is_undecided && undecided.next().is_some());
             let is_due =
                 choice == Some(Choice::VXLAN) && targets.iter().any(|target| target.node == *node);
-            (is_awaited || is_due).then(|| Trial {
-                node: Arc::clone(node),
-                probe,
-                is_awaited,
-            })
+            (is_awaited || is_due).then(|| Trial { node: Arc::clone(node), probe, is_awaited })
         };
         peers.iter().filter_map(trial).collect()
     }

@@ -57,14 +57,8 @@ impl Probe {
     /// [`ProbeError`] names the step that failed. Nothing is left behind.
     pub async fn create(range: Cidr, context: Context) -> Result<Self, ProbeError> {
         let address = probe_address(range).ok_or(ProbeError::NoAddress(range))?;
-        let (namespace, sockets) = Namespace::open(enter)
-            .await
-            .map_err(ProbeError::Namespace)?;
-        let bridge = Bridge {
-            name: &context.bridge,
-            mtu: context.mtu,
-            range,
-        };
+        let (namespace, sockets) = Namespace::open(enter).await.map_err(ProbeError::Namespace)?;
+        let bridge = Bridge { name: &context.bridge, mtu: context.mtu, range };
         let attached = async {
             namespace.attach(address, bridge).await?;
             for (socket, source) in sockets.trials.iter().zip(trial_addresses(address)) {
@@ -74,15 +68,10 @@ impl Probe {
             }
             io::Result::Ok(())
         };
-        attached.await.map_err(|source| ProbeError::Attach {
-            bridge: context.bridge.clone(),
-            source,
-        })?;
-        Ok(Self {
-            address,
-            context,
-            sockets,
-        })
+        attached
+            .await
+            .map_err(|source| ProbeError::Attach { bridge: context.bridge.clone(), source })?;
+        Ok(Self { address, context, sockets })
     }
 
     /// Whether the probe is still attached to a bridge. Docker may have recreated the bridge under the same name.
@@ -103,9 +92,5 @@ fn enter() -> io::Result<Sockets> {
         socket_with(AddressFamily::INET, kind, flags, protocol).map(UdpSocket::from)
     };
     let icmp = || socket(SocketType::RAW, Some(ipproto::ICMP));
-    Ok(Sockets {
-        icmp: icmp()?,
-        trials: [icmp()?, icmp()?],
-        dns: socket(SocketType::DGRAM, None)?,
-    })
+    Ok(Sockets { icmp: icmp()?, trials: [icmp()?, icmp()?], dns: socket(SocketType::DGRAM, None)? })
 }

@@ -52,24 +52,14 @@ fn pings<'a>(socket: &'a UdpSocket, target: &Target, mtu: usize) -> [Ping<'a>; 5
         (second, SMALL, hops),
         (target.probe, SMALL, hops),
     ];
-    all.map(|(to, size, ttl)| Ping {
-        socket,
-        to,
-        size,
-        ttl,
-        is_awaited: true,
-        answered: false,
-    })
+    all.map(|(to, size, ttl)| Ping { socket, to, size, ttl, is_awaited: true, answered: false })
 }
 
 /// The pings of a trial. The direct one goes last, so that a link that recovers in between does not seem to drop it.
 fn trial_pings<'a>(sockets: &'a [UdpSocket; 2], trial: &Trial) -> [Ping<'a>; 2] {
     let [direct_socket, vxlan_socket] = sockets;
     let [direct, vxlan] = trial_addresses(trial.probe);
-    let both = [
-        (vxlan_socket, vxlan, false),
-        (direct_socket, direct, trial.is_awaited),
-    ];
+    let both = [(vxlan_socket, vxlan, false), (direct_socket, direct, trial.is_awaited)];
     both.map(|(socket, to, is_awaited)| Ping {
         socket,
         to,
@@ -93,27 +83,16 @@ impl Probe {
     ) -> io::Result<Replies> {
         let sockets = &self.sockets;
         let mtu = usize::try_from(self.context.mtu).map_err(io::Error::other)?;
-        let of_targets = targets
-            .iter()
-            .flat_map(|target| pings(&sockets.icmp, target, mtu));
-        let of_trials = trials
-            .iter()
-            .flat_map(|trial| trial_pings(&sockets.trials, trial));
+        let of_targets = targets.iter().flat_map(|target| pings(&sockets.icmp, target, mtu));
+        let of_trials = trials.iter().flat_map(|trial| trial_pings(&sockets.trials, trial));
         let mut all: Vec<Ping<'_>> = of_targets.chain(of_trials).collect();
-        let mut replies = Replies {
-            dns: self.exchange(&mut all, domain).await?,
-            ..Replies::default()
-        };
+        let mut replies =
+            Replies { dns: self.exchange(&mut all, domain).await?, ..Replies::default() };
         let mut answers = all.iter().map(|ping| ping.answered);
         let mut next = || answers.next().unwrap_or_default();
         for target in targets {
             let [small, large, first, second, host] = std::array::from_fn(|_| next());
-            let answered = PeerReplies {
-                small,
-                large,
-                host,
-                pods: first && second,
-            };
+            let answered = PeerReplies { small, large, host, pods: first && second };
             replies.peers.insert(Arc::clone(&target.node), answered);
         }
         for trial in trials {
@@ -149,9 +128,7 @@ impl Probe {
             for _ in 0..POLLS {
                 tokio::time::sleep(POLL).await;
                 self.receive(id, pings);
-                dns.host |= host
-                    .as_ref()
-                    .is_some_and(|host| response(host, id).is_some());
+                dns.host |= host.as_ref().is_some_and(|host| response(host, id).is_some());
                 if let Some(response) = response(socket, id) {
                     dns.probe = true;
                     dns.is_upstream_down = !response.additionals.is_empty();

@@ -63,11 +63,7 @@ fn replies_point_to_a_cause() {
             host: answered.contains("host"),
             pods: answered.contains("pods"),
         };
-        assert_eq!(
-            diagnose_peer(replies, route, None),
-            expected,
-            "{answered:?}"
-        );
+        assert_eq!(diagnose_peer(replies, route, None), expected, "{answered:?}");
     }
     let cases = [
         (Direct, false, false, NoPath),
@@ -87,14 +83,7 @@ fn replies_point_to_a_cause() {
         (false, false, false, Some(DnsFault::ServerDown)),
     ];
     for (probe, host, is_upstream_down, expected) in cases {
-        assert_eq!(
-            diagnose_dns(DnsReplies {
-                probe,
-                host,
-                is_upstream_down
-            }),
-            expected
-        );
+        assert_eq!(diagnose_dns(DnsReplies { probe, host, is_upstream_down }), expected);
     }
 }
 
@@ -143,11 +132,7 @@ fn only_peers_whose_probe_should_answer_are_checked() {
     type Change = fn(&mut Value);
     let cases: [(&str, Change, Option<&str>); 7] = [
         ("healthy", |_| {}, Some("10.42.1.254")),
-        (
-            "down",
-            |node| node["status"]["conditions"][0]["status"] = json!("Unknown"),
-            None,
-        ),
+        ("down", |node| node["status"]["conditions"][0]["status"] = json!("Unknown"), None),
         (
             "its agent restarts",
             |node| node["metadata"]["annotations"] = json!({BACK_WITHIN: "300s"}),
@@ -159,11 +144,7 @@ fn only_peers_whose_probe_should_answer_are_checked() {
             None,
         ),
         ("just joined", |node| node["spec"] = json!({}), None),
-        (
-            "a tiny range",
-            |node| node["spec"]["podCIDR"] = json!("10.42.1.0/32"),
-            None,
-        ),
+        ("a tiny range", |node| node["spec"]["podCIDR"] = json!("10.42.1.0/32"), None),
         (
             "it announces a foreign address",
             |node| node["status"]["addresses"][1]["address"] = json!("192.0.2.99"),
@@ -231,11 +212,7 @@ fn icmp_packets_are_built_and_parsed() {
         ("another node's request", ip(&request), None),
     ];
     for (case, packet, expired) in cases {
-        let expected = expired.map(|expired| icmp::Reply {
-            id: 0xfffe,
-            sequence: 3,
-            expired,
-        });
+        let expected = expired.map(|expired| icmp::Reply { id: 0xfffe, sequence: 3, expired });
         assert_eq!(icmp::reply(&packet), expected, "{case}");
         for end in 0..packet.len() {
             assert_eq!(icmp::reply(&packet[..end]), None, "{case}, cut at {end}");

@@ -75,15 +75,8 @@ pub fn answer(
     let Some(zone) = Zone::new(settings) else {
         return Decision::Answer(Answer::code(ResponseCode::ServFail));
     };
-    let lookup = Lookup {
-        records,
-        settings,
-        zone,
-        owner: query.name().clone(),
-        kind,
-        rotation,
-        links: 0,
-    };
+    let lookup =
+        Lookup { records, settings, zone, owner: query.name().clone(), kind, rotation, links: 0 };
     lookup.decide(parsed)
 }
 
@@ -164,15 +157,12 @@ impl Lookup<'_> {
             ParsedName::Namespace(_) => self.nx_domain(),
             ParsedName::Service(namespace, name) => return self.service(&namespace, &name),
             ParsedName::Below(namespace, name, below) => self.below(&namespace, &name, &below),
-            ParsedName::Port {
-                namespace,
-                service,
-                protocol,
-                port,
-            } => match self.records.service(&namespace, &service) {
-                Some(entry) => self.port(entry, &protocol, &port),
-                None => self.nx_domain(),
-            },
+            ParsedName::Port { namespace, service, protocol, port } => {
+                match self.records.service(&namespace, &service) {
+                    Some(entry) => self.port(entry, &protocol, &port),
+                    None => self.nx_domain(),
+                }
+            }
         };
         Decision::Answer(answer)
     }
@@ -181,10 +171,7 @@ impl Lookup<'_> {
         let server = self.zone.name(&["ns", "dns"]).unwrap_or_default();
         if self.kind == RecordType::SOA {
             let soa = self.zone.soa(self.owner.clone());
-            return Answer {
-                answers: vec![soa],
-                ..Answer::code(ResponseCode::NoError)
-            };
+            return Answer { answers: vec![soa], ..Answer::code(ResponseCode::NoError) };
         }
         let additional = address_record(&server, self.settings.address);
         self.respond_with([RData::NS(NS(server))], vec![additional])
@@ -198,11 +185,7 @@ impl Lookup<'_> {
             ResolvesTo::Addresses { ips, .. } => self.addresses(ips.iter().copied()),
             ResolvesTo::Endpoints => {
                 let addresses = entry.usable_addresses();
-                if addresses.is_empty() {
-                    self.nx_domain()
-                } else {
-                    self.addresses(addresses)
-                }
+                if addresses.is_empty() { self.nx_domain() } else { self.addresses(addresses) }
             }
             ResolvesTo::Name(target) => return self.alias(target),
         };
@@ -217,10 +200,7 @@ impl Lookup<'_> {
         target.set_fqdn(true);
         let cname = RData::CNAME(CNAME(target.clone()));
         let cname = Record::from_rdata(self.owner.clone(), TTL, cname);
-        let begun = Answer {
-            answers: vec![cname.clone()],
-            ..Answer::code(ResponseCode::NoError)
-        };
+        let begun = Answer { answers: vec![cname.clone()], ..Answer::code(ResponseCode::NoError) };
         if self.kind == RecordType::CNAME {
             return Decision::Answer(begun);
         }
@@ -326,9 +306,8 @@ impl Lookup<'_> {
             .records
             .at(address)
             .filter(|entry| entry.own_addresses().any(|own| own == address));
-        let mut names: Vec<Name> = of_services
-            .filter_map(|entry| self.zone.service(entry))
-            .collect();
+        let mut names: Vec<Name> =
+            of_services.filter_map(|entry| self.zone.service(entry)).collect();
         if names.is_empty() {
             let endpoints = self.records.at(address).flat_map(|entry| {
                 let all = entry.endpoints().into_iter();
@@ -355,10 +334,7 @@ impl Lookup<'_> {
             return Decision::Answer(Answer::code(ResponseCode::ServFail));
         }
         let soa = self.zone.soa(self.owner.trim_to(depth));
-        Decision::Answer(Answer {
-            authorities: vec![soa],
-            ..Answer::code(ResponseCode::NXDomain)
-        })
+        Decision::Answer(Answer { authorities: vec![soa], ..Answer::code(ResponseCode::NXDomain) })
     }
 
     fn ptr_answer(&self, names: Vec<Name>, depth: usize) -> Answer {
@@ -395,11 +371,7 @@ impl Lookup<'_> {
         }
         let first = self.rotation % answers.len();
         answers.rotate_left(first);
-        Answer {
-            answers,
-            additionals,
-            ..Answer::code(ResponseCode::NoError)
-        }
+        Answer { answers, additionals, ..Answer::code(ResponseCode::NoError) }
     }
 
     fn no_data(&self) -> Answer {
@@ -410,10 +382,7 @@ impl Lookup<'_> {
     }
 
     fn nx_domain(&self) -> Answer {
-        Answer {
-            code: ResponseCode::NXDomain,
-            ..self.no_data()
-        }
+        Answer { code: ResponseCode::NXDomain, ..self.no_data() }
     }
 }
 
@@ -423,6 +392,5 @@ fn all_ports(entry: &Entry) -> impl Iterator<Item = &Port> {
         ResolvesTo::Endpoints => ([].as_slice(), entry.groups.as_slice()),
         ResolvesTo::Name(_) => ([].as_slice(), [].as_slice()),
     };
-    own.iter()
-        .chain(of_endpoints.iter().flat_map(|group| &group.ports))
+    own.iter().chain(of_endpoints.iter().flat_map(|group| &group.ports))
 }

@@ -79,11 +79,7 @@ impl Cache {
             self.evict(now);
         }
         let until = now + Duration::from_secs(seconds.into());
-        let entry = CacheEntry {
-            answer: answer.clone(),
-            since: now,
-            until,
-        };
+        let entry = CacheEntry { answer: answer.clone(), since: now, until };
         self.kept.insert(question, entry);
     }
 

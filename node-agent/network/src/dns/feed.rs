@@ -57,10 +57,7 @@ pub enum Line {
 pub fn snapshot(catalog: &Catalog) -> Vec<Line> {
     let services = catalog.services();
     let entries = services.filter_map(|service| Entry::read(catalog, &service.key));
-    std::iter::once(Line::Begin)
-        .chain(entries.map(Line::Put))
-        .chain([Line::End])
-        .collect()
+    std::iter::once(Line::Begin).chain(entries.map(Line::Put)).chain([Line::End]).collect()
 }
 
 /// The messages that update `before` to `after`.

@@ -24,12 +24,7 @@ pub(super) enum ParsedName {
     /// One label under a service: an endpoint, or the `_PROTOCOL` part of an SRV name.
     Below(String, String, String),
     /// The SRV name of a service port: `_PORT._PROTOCOL.SERVICE.NAMESPACE.svc`.
-    Port {
-        namespace: String,
-        service: String,
-        protocol: String,
-        port: String,
-    },
+    Port { namespace: String, service: String, protocol: String, port: String },
     /// A name in a namespace that can only be a service's alias: namespace and alias.
     Alias(String, String),
     /// A pod's name, which encodes its address: `10-42-0-5.NAMESPACE.pod`.
@@ -44,10 +39,8 @@ pub(super) enum ParsedName {
 
 /// Classifies `name`.
 pub(super) fn read(name: &Name, settings: &Settings) -> ParsedName {
-    let labels: Vec<String> = name
-        .iter()
-        .map(|label| String::from_utf8_lossy(label).to_lowercase())
-        .collect();
+    let labels: Vec<String> =
+        name.iter().map(|label| String::from_utf8_lossy(label).to_lowercase()).collect();
     let domain: Vec<&str> = settings.domain.split('.').collect();
     let mut rest: Vec<&str> = labels.iter().map(String::as_str).collect();
     if rest.ends_with(&domain) {

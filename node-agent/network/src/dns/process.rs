@@ -124,10 +124,8 @@ pub async fn run(config: ProcessConfig) -> Result<(), ProcessError> {
     dir.create(&config.dir).map_err(failed)?;
     let (sockets, start_mode) = sockets::acquire(&config).await?;
     let (feed, feed_id) = open_feed(&config.dir)?;
-    let resolver = Arc::new(Resolver::new(
-        config.settings(),
-        super::clients::Clients::new(&config.dir),
-    ));
+    let resolver =
+        Arc::new(Resolver::new(config.settings(), super::clients::Clients::new(&config.dir)));
     let process = Arc::new(Process {
         hello: config.hello(),
         resolver,
@@ -164,9 +162,7 @@ pub async fn run(config: ProcessConfig) -> Result<(), ProcessError> {
     if relayed.is_closed() {
         // Should the successor die, the next one must be able to bind the DNS port.
         drop(process);
-        tokio::time::timeout(RELAY_DRAIN_MAX, relayed.wait())
-            .await
-            .ok();
+        tokio::time::timeout(RELAY_DRAIN_MAX, relayed.wait()).await.ok();
     }
     Ok(())
 }
@@ -248,8 +244,7 @@ impl Process {
                 self.host_ports.send_replace(ports);
                 continue;
             }
-            self.resolver
-                .update_records(|records| listener.apply(line, records));
+            self.resolver.update_records(|records| listener.apply(line, records));
             if self.resolver.is_complete() {
                 self.snapshot_received.notify_one();
             }
@@ -264,10 +259,7 @@ impl Process {
                 self.snapshot_received.notified().await;
             }
         };
-        if tokio::time::timeout(FIRST_SNAPSHOT_TIMEOUT, received)
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(FIRST_SNAPSHOT_TIMEOUT, received).await.is_err() {
             tracing::warn!(
                 "the agent has sent no DNS records yet; lookups of Services fail until they arrive"
             );
@@ -305,9 +297,7 @@ impl Process {
             return;
         };
         if read.as_ref() != Some(&text) {
-            self.resolver
-                .upstream
-                .set_servers(&ResolvConf::parse(&text).servers);
+            self.resolver.upstream.set_servers(&ResolvConf::parse(&text).servers);
             *read = Some(text);
         }
     }

@@ -121,11 +121,7 @@ impl Entry {
                 .map(|endpoint| Endpoint {
                     ip: endpoint.address,
                     hostname: endpoint.hostname.clone(),
-                    pod: if has_replicas {
-                        endpoint.pod_name.clone()
-                    } else {
-                        None
-                    },
+                    pod: if has_replicas { endpoint.pod_name.clone() } else { None },
                     // The members of a cluster find each other through such a service, and must see all.
                     is_cut_off: catalog.is_cut_off(endpoint) && !service.publish_not_ready,
                 })
@@ -149,10 +145,7 @@ impl Entry {
     /// The distinct endpoints of all groups.
     #[must_use]
     pub fn endpoints(&self) -> BTreeSet<&Endpoint> {
-        self.groups
-            .iter()
-            .flat_map(|group| &group.endpoints)
-            .collect()
+        self.groups.iter().flat_map(|group| &group.endpoints).collect()
     }
 
     /// The addresses for the name of a headless service. Those that are cut off count only if no others remain.
@@ -175,16 +168,13 @@ impl Entry {
 
     fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         let endpoints = self.groups.iter().flat_map(|group| &group.endpoints);
-        self.own_addresses()
-            .chain(endpoints.map(|endpoint| endpoint.ip))
+        self.own_addresses().chain(endpoints.map(|endpoint| endpoint.ip))
     }
 
     /// Its aliases, and the names of its pods.
     fn further_names(&self) -> impl Iterator<Item = &Arc<str>> {
         let endpoints = self.groups.iter().flat_map(|group| &group.endpoints);
-        self.aliases
-            .iter()
-            .chain(endpoints.filter_map(|endpoint| endpoint.pod.as_ref()))
+        self.aliases.iter().chain(endpoints.filter_map(|endpoint| endpoint.pod.as_ref()))
     }
 
     /// The addresses for one of [`Self::further_names`].
@@ -297,10 +287,7 @@ impl Records {
     /// The addresses of all services of a namespace that have this alias.
     pub(super) fn alias(&self, namespace: &str, alias: &str) -> Vec<IpAddr> {
         let names = self.by_alias.get(&(namespace.into(), alias.into()));
-        let entries = names
-            .into_iter()
-            .flatten()
-            .filter_map(|name| self.service(namespace, name));
+        let entries = names.into_iter().flatten().filter_map(|name| self.service(namespace, name));
         entries.flat_map(|entry| entry.resolve(alias)).collect()
     }
 

@@ -88,19 +88,11 @@ impl Resolver {
         let decision = {
             let records = self.records.read().unwrap_or_else(PoisonError::into_inner);
             let namespace = || self.clients.namespace(from);
-            answer(
-                &records,
-                &self.settings,
-                &request.query,
-                namespace,
-                rotation,
-            )
+            answer(&records, &self.settings, &request.query, namespace, rotation)
         };
         match decision {
             Decision::Answer(mut answer) => {
-                answer
-                    .additionals
-                    .extend(self.upstream_status(&request.query));
+                answer.additionals.extend(self.upstream_status(&request.query));
                 LocalResult::Ready(encode(&request, answer, true))
             }
             Decision::Forward => {
@@ -136,10 +128,7 @@ impl Resolver {
         match self.upstream.resolve(from, query, request).await {
             Some(mut received) => {
                 partial.answers.append(&mut received.answers);
-                partial = Answer {
-                    answers: partial.answers,
-                    ..received
-                };
+                partial = Answer { answers: partial.answers, ..received };
             }
             None => partial.code = ResponseCode::ServFail,
         }
@@ -175,10 +164,8 @@ impl Resolver {
 
     /// Serves TCP connections until the future is dropped.
     pub async fn serve_tcp(self: Arc<Self>, listener: Arc<TcpListener>) {
-        let limiter = ConnectionLimiter::new(Limits {
-            unauthenticated: CONNECTIONS_MAX,
-            authenticated: 0,
-        });
+        let limiter =
+            ConnectionLimiter::new(Limits { unauthenticated: CONNECTIONS_MAX, authenticated: 0 });
         loop {
             let (stream, from, slot) = limiter.accept(&listener).await;
             let me = Arc::clone(&self);

@@ -44,10 +44,7 @@ type QuerySlot<'a> = (SemaphorePermit<'a>, SemaphorePermit<'a>);
 
 impl Default for QuerySlots {
     fn default() -> Self {
-        Self {
-            all: Semaphore::new(IN_FLIGHT_MAX),
-            clients: Mutex::default(),
-        }
+        Self { all: Semaphore::new(IN_FLIGHT_MAX), clients: Mutex::default() }
     }
 }
 
@@ -56,10 +53,7 @@ impl QuerySlots {
     pub(super) fn open(&self, from: IpAddr) -> Option<AdmittedQuery> {
         let client = self.client(from);
         let open = Arc::clone(&client.open).try_acquire_owned().ok()?;
-        Some(AdmittedQuery {
-            client,
-            _open: open,
-        })
+        Some(AdmittedQuery { client, _open: open })
     }
 
     fn client(&self, from: IpAddr) -> Arc<Client> {

@@ -78,10 +78,7 @@ async fn take_over(config: &ProcessConfig) -> io::Result<Option<Sockets>> {
     }
     let udp = UdpSocket::from_std(udp.into())?;
     let tcp = TcpListener::from_std(tcp.into())?;
-    Ok(Some(Sockets {
-        udp: Arc::new(udp),
-        tcp: Arc::new(tcp),
-    }))
+    Ok(Some(Sockets { udp: Arc::new(udp), tcp: Arc::new(tcp) }))
 }
 
 fn bind(config: &ProcessConfig) -> io::Result<Sockets> {

@@ -58,20 +58,11 @@ fn records_without(cut_off: &[&str]) -> Records {
     let web = json!([{"name": "web", "port": 8080}]);
     let services = vec![
         service("cart", json!({"clusterIP": "10.43.0.9", "ports": http})),
-        service(
-            "six",
-            json!({"clusterIP": "10.43.0.6", "clusterIPs": ["10.43.0.6", "fd00::6"]}),
-        ),
+        service("six", json!({"clusterIP": "10.43.0.6", "clusterIPs": ["10.43.0.6", "fd00::6"]})),
         service("db", json!({"clusterIP": "None"})),
         service("empty", json!({"clusterIP": "None"})),
-        service(
-            "early",
-            json!({"clusterIP": "None", "publishNotReadyAddresses": true}),
-        ),
-        service(
-            "outside",
-            json!({"type": "ExternalName", "externalName": "example.org."}),
-        ),
+        service("early", json!({"clusterIP": "None", "publishNotReadyAddresses": true})),
+        service("outside", json!({"type": "ExternalName", "externalName": "example.org."})),
         service(
             "alias",
             json!({"type": "ExternalName", "externalName": "cart.shop.svc.cluster.local"}),
@@ -90,11 +81,7 @@ fn records_without(cut_off: &[&str]) -> Records {
         slice(
             "db",
             &web,
-            &json!([
-                named("10.42.0.2", "db-0"),
-                at("10.42.0.3", true),
-                at("10.42.0.4", false)
-            ]),
+            &json!([named("10.42.0.2", "db-0"), at("10.42.0.3", true), at("10.42.0.4", false)]),
         ),
         slice("empty", &web, &json!([at("10.42.0.7", false)])),
         slice("early", &web, &json!([at("10.42.0.8", false)])),
@@ -112,19 +99,14 @@ fn settings() -> Settings {
     Settings {
         domain: "cluster.local".into(),
         address: "10.42.0.1".parse().unwrap(),
-        ranges: ["10.42.0.0/16", "10.43.0.0/16"]
-            .map(|range| range.parse().unwrap())
-            .to_vec(),
+        ranges: ["10.42.0.0/16", "10.43.0.0/16"].map(|range| range.parse().unwrap()).to_vec(),
     }
 }
 
 fn query(line: &str) -> Query {
     let (name, kind) = line.split_once(' ').unwrap();
     let name = name.replace("SVC", "shop.svc.cluster.local.");
-    Query::query(
-        Name::from_ascii(name).unwrap(),
-        RecordType::from_str(kind).unwrap(),
-    )
+    Query::query(Name::from_ascii(name).unwrap(), RecordType::from_str(kind).unwrap())
 }
 
 fn data(record: &Record) -> String {
@@ -143,10 +125,7 @@ fn told(answer: &Answer) -> String {
         (ResponseCode::Refused, "refused"),
     ];
     let code = codes.iter().find(|(code, _)| *code == answer.code);
-    let mut parts: Vec<String> = code
-        .map(|(_, word)| (*word).to_owned())
-        .into_iter()
-        .collect();
+    let mut parts: Vec<String> = code.map(|(_, word)| (*word).to_owned()).into_iter().collect();
     parts.extend(answer.answers.iter().map(data));
     if parts.is_empty() {
         parts.push("NODATA".into());
@@ -297,10 +276,7 @@ fn endpoints_are_rotated() {
         };
         data(&answer.answers[0])
     };
-    assert_eq!(
-        [first(0), first(1), first(2)],
-        ["A 10.42.0.2", "A 10.42.0.3", "A 10.42.0.2"]
-    );
+    assert_eq!([first(0), first(1), first(2)], ["A 10.42.0.2", "A 10.42.0.3", "A 10.42.0.2"]);
 }
 
 #[test]
@@ -309,11 +285,7 @@ fn a_service_that_goes_takes_its_names_with_it() {
     records.remove("shop", "cart");
     records.remove("shop", "cart");
     let no = "no such name";
-    for question in [
-        "cart.SVC A",
-        "9.0.43.10.in-addr.arpa. PTR",
-        "5.0.42.10.in-addr.arpa. PTR",
-    ] {
+    for question in ["cart.SVC A", "9.0.43.10.in-addr.arpa. PTR", "5.0.42.10.in-addr.arpa. PTR"] {
         assert_eq!(ask(&records, question), no, "{question}");
     }
     assert_eq!(ask(&records, "db-0.db.SVC A"), "A 10.42.0.2");
@@ -335,9 +307,7 @@ fn many(count: u32) -> Answer {
     let owner = query("db.SVC A").name().clone();
     let address = |at: u32| RData::A(std::net::Ipv4Addr::from(at).into());
     Answer {
-        answers: (0..count)
-            .map(|at| Record::from_rdata(owner.clone(), 5, address(at)))
-            .collect(),
+        answers: (0..count).map(|at| Record::from_rdata(owner.clone(), 5, address(at))).collect(),
         ..Answer::code(ResponseCode::NoError)
     }
 }
@@ -354,14 +324,7 @@ fn answers_fit_into_what_the_client_takes() {
         ("too many with room", Udp, Some(4096), 500, false, 1232),
         ("a room too small to be meant", Udp, Some(1), 20, true, 512),
         ("on a connection", Tcp, None, 1000, true, 65535),
-        (
-            "too many for a connection",
-            Tcp,
-            Some(1232),
-            9000,
-            false,
-            65535,
-        ),
+        ("too many for a connection", Tcp, Some(1232), 9000, false, 65535),
     ];
     for (case, transport, payload, count, fits, bound) in cases {
         let asked = wire::read(&packet("db.SVC A", payload), transport).unwrap();
@@ -397,20 +360,12 @@ fn malformed_queries_are_refused_and_not_fatal() {
     assert_eq!(code(&good), "read");
     assert_eq!(code(&[]), "ignored");
     assert_eq!(code(&good[..11]), "ignored");
-    assert_eq!(
-        code(&good[..12]),
-        "Form Error",
-        "a header that promises more"
-    );
+    assert_eq!(code(&good[..12]), "Form Error", "a header that promises more");
     assert_eq!(code(&with(2, 0x80)), "ignored", "an answer");
     assert_eq!(code(&with(2, 0x28)), "Not Implemented", "an update");
     assert_eq!(code(&with(5, 0)), "Form Error", "no question");
     assert_eq!(code(&with(5, 2)), "Form Error", "two questions");
-    assert_eq!(
-        code(&with(12, 0xc0)),
-        "Form Error",
-        "a name that points at itself"
-    );
+    assert_eq!(code(&with(12, 0xc0)), "Form Error", "a name that points at itself");
     for cut in 12..good.len() {
         assert_eq!(code(&good[..cut]), "Form Error", "cut at {cut}");
     }

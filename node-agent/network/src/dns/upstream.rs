@@ -113,11 +113,7 @@ impl Upstream {
     /// Creates a forwarder without upstream servers. `own` is the address of this DNS server.
     #[must_use]
     pub fn new(own: IpAddr) -> Self {
-        Self {
-            own,
-            state: Mutex::default(),
-            slots: QuerySlots::default(),
-        }
+        Self { own, state: Mutex::default(), slots: QuerySlots::default() }
     }
 
     /// Sets the upstream servers. This server's own address is excluded, because it would cause a forwarding loop.
@@ -132,11 +128,7 @@ impl Upstream {
         let known = std::mem::take(&mut state.servers);
         let servers = servers.take(SERVERS_MAX).map(|address| {
             let same = known.iter().find(|server| server.address == address);
-            same.cloned().unwrap_or(Server {
-                address,
-                failed_at: None,
-                failing_since: None,
-            })
+            same.cloned().unwrap_or(Server { address, failed_at: None, failing_since: None })
         });
         state.servers = servers.collect();
     }
@@ -193,11 +185,7 @@ impl Upstream {
         }
         let (sender, response) = watch::channel(None);
         state.in_flight.insert(question.clone(), response);
-        QueryState::Ours(InFlightQuery {
-            upstream: self,
-            question,
-            sender,
-        })
+        QueryState::Ours(InFlightQuery { upstream: self, question, sender })
     }
 
     async fn query_servers(
@@ -307,8 +295,7 @@ async fn exchange(
     message.metadata.checking_disabled = request.checking_disabled();
     message.add_query(query.clone());
     let mut edns = Edns::new();
-    edns.set_max_payload(UDP_MAX)
-        .set_dnssec_ok(request.dnssec());
+    edns.set_max_payload(UDP_MAX).set_dnssec_ok(request.dnssec());
     message.set_edns(edns);
     let mut response = by_udp(server, &message).await?;
     if response.metadata.truncation {
@@ -325,11 +312,8 @@ async fn exchange(
 }
 
 async fn by_udp(server: SocketAddr, message: &Message) -> Result<Message, UpstreamError> {
-    let any: IpAddr = if server.is_ipv4() {
-        Ipv4Addr::UNSPECIFIED.into()
-    } else {
-        Ipv6Addr::UNSPECIFIED.into()
-    };
+    let any: IpAddr =
+        if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(server).await?;
     socket.send(&message.to_vec()?).await?;

@@ -69,11 +69,7 @@ pub fn read(bytes: &[u8], transport: Transport) -> Result<DnsRequest, InvalidPac
         return Err(refuse(header, ResponseCode::FormErr));
     };
     let query = query.clone();
-    let request = DnsRequest {
-        query,
-        message,
-        transport,
-    };
+    let request = DnsRequest { query, message, transport };
     if request.message.version() > 0 && request.message.edns.is_some() {
         let version = request.reply(Answer::code(ResponseCode::BADVERS), true);
         return Err(version.map_or(InvalidPacket::Ignore, InvalidPacket::Refuse));
@@ -87,9 +83,7 @@ fn refuse(header: &[u8], code: ResponseCode) -> InvalidPacket {
     let id = u16::from_be_bytes([byte(0), byte(1)]);
     let op_code = OpCode::from_u8((byte(2) >> 3) & 0x0f);
     let message = Message::error_msg(id, op_code, code);
-    message
-        .to_vec()
-        .map_or(InvalidPacket::Ignore, InvalidPacket::Refuse)
+    message.to_vec().map_or(InvalidPacket::Ignore, InvalidPacket::Refuse)
 }
 
 impl DnsRequest {
@@ -124,9 +118,7 @@ impl DnsRequest {
         message.additionals = answer.additionals;
         if self.message.edns.is_some() {
             let mut edns = Edns::new();
-            edns.set_max_payload(UDP_MAX)
-                .set_dnssec_ok(self.dnssec())
-                .set_version(0);
+            edns.set_max_payload(UDP_MAX).set_dnssec_ok(self.dnssec()).set_version(0);
             message.set_edns(edns);
         }
         fit(message, self.size_limit())

@@ -24,10 +24,7 @@ impl Zone {
     /// Prepends `labels` to the cluster domain. Returns `None` if the name would be too long.
     pub(super) fn name(&self, labels: &[&str]) -> Option<Name> {
         let bytes = labels.iter().map(|label| label.as_bytes());
-        Name::from_labels(bytes)
-            .ok()?
-            .append_domain(&self.domain)
-            .ok()
+        Name::from_labels(bytes).ok()?.append_domain(&self.domain).ok()
     }
 
     pub(super) fn service(&self, entry: &Entry) -> Option<Name> {

@@ -48,16 +48,8 @@ fn encode(
     (own, sender): (Mac, Ipv4Addr),
     (target, address): (Mac, Ipv4Addr),
 ) -> Vec<u8> {
-    let parts: [&[u8]; 8] = [
-        &BROADCAST,
-        &own,
-        &HEADER,
-        &operation,
-        &own,
-        &sender.octets(),
-        &target,
-        &address.octets(),
-    ];
+    let parts: [&[u8]; 8] =
+        [&BROADCAST, &own, &HEADER, &operation, &own, &sender.octets(), &target, &address.octets()];
     parts.concat()
 }
 
@@ -69,10 +61,9 @@ fn frames(message: Message, own: Mac, address: Ipv4Addr) -> Vec<Vec<u8>> {
         Message::Probe => vec![frame(REQUEST, Ipv4Addr::UNSPECIFIED, [0; 6])],
         Message::Claim => vec![frame(REQUEST, Ipv4Addr::UNSPECIFIED, CLAIM)],
         // Some routers learn only from requests, and some only from replies.
-        Message::Announcement => vec![
-            frame(REQUEST, address, [0; 6]),
-            frame(REPLY, address, BROADCAST),
-        ],
+        Message::Announcement => {
+            vec![frame(REQUEST, address, [0; 6]), frame(REPLY, address, BROADCAST)]
+        }
     }
 }
 
@@ -82,10 +73,7 @@ fn parse(frame: &[u8]) -> Option<(Ipv4Addr, Heard, Mac)> {
     let (mac, rest) = rest.split_first_chunk::<6>()?;
     let (sender, rest) = rest.split_first_chunk::<4>()?;
     let (target_mac, rest) = rest.split_first_chunk::<6>()?;
-    let (sender, target) = (
-        Ipv4Addr::from(*sender),
-        Ipv4Addr::from(*rest.first_chunk::<4>()?),
-    );
+    let (sender, target) = (Ipv4Addr::from(*sender), Ipv4Addr::from(*rest.first_chunk::<4>()?));
     match sender.is_unspecified() {
         false => Some((sender, Heard::Used, *mac)),
         true => (*target_mac == CLAIM).then_some((target, Heard::Claimed, *mac)),
@@ -99,12 +87,8 @@ pub(super) struct Socket(OwnedFd);
 impl Socket {
     pub(super) fn open(link: &LinkAddr) -> io::Result<Self> {
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-        let socket = Self(socket_with(
-            AddressFamily::PACKET,
-            SocketType::RAW,
-            flags,
-            Some(eth::ARP),
-        )?);
+        let socket =
+            Self(socket_with(AddressFamily::PACKET, SocketType::RAW, flags, Some(eth::ARP))?);
         bind(socket.0.as_raw_fd(), link)?;
         // Until it was bound, the socket received from all links.
         socket.read().for_each(drop);
@@ -126,8 +110,7 @@ impl Socket {
 
     /// Whether a reply to this machine has arrived, which shows that the link works in both directions.
     pub(super) fn has_reply(&self, own: Mac) -> bool {
-        self.frames()
-            .any(|frame| frame.starts_with(&own) && frame.get(OPERATION) == Some(&REPLY))
+        self.frames().any(|frame| frame.starts_with(&own) && frame.get(OPERATION) == Some(&REPLY))
     }
 
     /// The packets that have arrived.
@@ -160,11 +143,7 @@ mod tests {
         for (message, heard) in cases {
             for frame in frames(message, mac, address) {
                 assert_eq!(frame.len(), FRAME);
-                assert_eq!(
-                    parse(&frame),
-                    heard.map(|heard| (address, heard, mac)),
-                    "{message:?}"
-                );
+                assert_eq!(parse(&frame), heard.map(|heard| (address, heard, mac)), "{message:?}");
                 assert!((0..FRAME).all(|length| parse(&frame[..length]).is_none()));
             }
         }

@@ -36,14 +36,7 @@ struct Slot {
 
 impl Slot {
     fn new(tenure: Tenure, link: Option<u32>) -> Self {
-        Self {
-            tenure,
-            link,
-            hook: Hook::default(),
-            rival: None,
-            failure: None,
-            logged: None,
-        }
+        Self { tenure, link, hook: Hook::default(), rival: None, failure: None, logged: None }
     }
 
     /// Why the address does not work, if it does not.
@@ -52,10 +45,7 @@ impl Slot {
             let mac = mac.map(|octet| format!("{octet:02x}")).join(":");
             format!("the machine with the MAC address {mac} uses it; free the address, or choose another one")
         });
-        self.failure
-            .clone()
-            .or(rival)
-            .or_else(|| self.hook.failure.clone())
+        self.failure.clone().or(rival).or_else(|| self.hook.failure.clone())
     }
 }
 
@@ -79,11 +69,7 @@ pub(super) struct Holder {
 
 impl Holder {
     pub(super) fn new(settings: Arc<Settings>) -> Self {
-        Self {
-            settings,
-            slots: BTreeMap::new(),
-            network: None,
-        }
+        Self { settings, slots: BTreeMap::new(), network: None }
     }
 
     fn open(&self) -> io::Result<Network> {
@@ -105,8 +91,7 @@ impl Holder {
         });
         for (address, link) in listed {
             tracing::info!(%address, "adopted a floating address from the previous agent");
-            self.slots
-                .insert(address, Slot::new(Tenure::held(now), Some(link)));
+            self.slots.insert(address, Slot::new(Tenure::held(now), Some(link)));
         }
     }
 
@@ -125,11 +110,7 @@ impl Holder {
             Err(error) => {
                 let failure = Some(format!("cannot open a netlink socket: {error}"));
                 self.slots.retain(|address, _| !ended.contains_key(address));
-                return self
-                    .slots
-                    .keys()
-                    .map(|address| (*address, failure.clone()))
-                    .collect();
+                return self.slots.keys().map(|address| (*address, failure.clone())).collect();
             }
         };
         network.refresh((settings.clock)()).await;
@@ -153,9 +134,7 @@ impl Holder {
             status.insert(*address, problem);
         }
         self.slots.retain(|address, _| status.contains_key(address));
-        network
-            .sockets
-            .retain(|link, _| self.slots.values().any(|slot| slot.link == Some(*link)));
+        network.sockets.retain(|link, _| self.slots.values().any(|slot| slot.link == Some(*link)));
         self.network = Some(network).filter(|_| !status.is_empty());
         status
     }
@@ -168,22 +147,14 @@ impl Holder {
             None => Tenure::probing(now),
         };
         for address in &assignment.addresses {
-            let slot = self
-                .slots
-                .entry(*address)
-                .or_insert_with(|| Slot::new(first, None));
+            let slot = self.slots.entry(*address).or_insert_with(|| Slot::new(first, None));
             if !slot.tenure.is_confirmed(now) {
                 slot.hook.request(now);
             }
             slot.tenure.confirmed_until = tenure::confirmed_until(assignment);
         }
-        let others = self
-            .slots
-            .keys()
-            .filter(|address| !assignment.addresses.contains(address));
-        others
-            .map(|address| (*address, "the leader has withdrawn it"))
-            .collect()
+        let others = self.slots.keys().filter(|address| !assignment.addresses.contains(address));
+        others.map(|address| (*address, "the leader has withdrawn it")).collect()
     }
 
     /// Reads the ARP packets of other machines. Returns the addresses to give up, with the reason.
@@ -248,10 +219,7 @@ impl Network {
             slot.link = None;
             return Ok(());
         }
-        let ethernet = self
-            .machine
-            .link_for(address)
-            .filter(|_| settings.hook.is_none());
+        let ethernet = self.machine.link_for(address).filter(|_| settings.hook.is_none());
         let link = match &settings.hook {
             Some(_) => Some(LOOPBACK),
             None => ethernet.and_then(|link| u32::try_from(link.ifindex()).ok()),
@@ -280,11 +248,7 @@ impl Network {
                 slot.failure = None;
             }
         }
-        if let Some(program) = settings
-            .hook
-            .as_ref()
-            .filter(|_| slot.tenure.is_confirmed(now))
-        {
+        if let Some(program) = settings.hook.as_ref().filter(|_| slot.tenure.is_confirmed(now)) {
             slot.hook.step(program, address, &settings.node, now);
         }
         Ok(())

@@ -45,18 +45,12 @@ impl Hook {
     /// Collects the result of a run, and starts the next one if it is due.
     pub(super) fn step(&mut self, program: &Path, address: Ipv4Addr, node: &str, now: Duration) {
         if let Some(ended) = self.running.try_join_next() {
-            self.record(
-                ended.unwrap_or_else(|error| Err(error.to_string())).err(),
-                now,
-            );
+            self.record(ended.unwrap_or_else(|error| Err(error.to_string())).err(), now);
         }
         if self.running.is_empty() && self.due.take_if(|due| *due <= now).is_some() {
             let mut command = skiff_util::systemd::command(program);
             // The output goes to the agent's log, and never to an Event: it may contain the provider's credentials.
-            command
-                .arg(address.to_string())
-                .arg(node)
-                .stdin(Stdio::null());
+            command.arg(address.to_string()).arg(node).stdin(Stdio::null());
             command.env_remove("SKIFF_TOKEN").kill_on_drop(true);
             self.running.spawn(run(command));
         }
@@ -85,10 +79,7 @@ mod tests {
             hook.request(Duration::ZERO);
             hook.due.take().unwrap().as_secs()
         };
-        assert_eq!(
-            [(); 8].map(|()| fail(&mut hook)),
-            [5, 10, 20, 40, 80, 160, 300, 300]
-        );
+        assert_eq!([(); 8].map(|()| fail(&mut hook)), [5, 10, 20, 40, 80, 160, 300, 300]);
         hook.record(None, Duration::ZERO);
         assert_eq!(fail(&mut hook), 5);
     }

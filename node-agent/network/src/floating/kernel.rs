@@ -56,15 +56,10 @@ impl Machine {
         for entry in getifaddrs()? {
             // For an address, the name is its label.
             let name = entry.interface_name;
-            if let Some(link) = entry
-                .address
-                .as_ref()
-                .and_then(SockaddrStorage::as_link_addr)
-            {
+            if let Some(link) = entry.address.as_ref().and_then(SockaddrStorage::as_link_addr) {
                 machine.macs.extend(link.addr());
-                let is_up = entry
-                    .flags
-                    .contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING);
+                let is_up =
+                    entry.flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING);
                 if link.hatype() == ETHERNET && !entry.flags.contains(InterfaceFlags::IFF_NOARP) {
                     machine.with_arp.insert(name.clone());
                 }
@@ -85,24 +80,18 @@ impl Machine {
     }
 
     pub(super) fn on_links(&self) -> impl Iterator<Item = (&Own, &LinkAddr)> {
-        self.own
-            .iter()
-            .filter_map(|own| Some((own, self.links.get(&own.link)?)))
+        self.own.iter().filter_map(|own| Some((own, self.links.get(&own.link)?)))
     }
 
     /// The subnets in which the machine can answer ARP.
     pub(super) fn subnets(&self) -> Vec<(Ipv4Addr, u8)> {
-        self.on_links()
-            .map(|(own, _)| (own.address, own.prefix))
-            .collect()
+        self.on_links().map(|(own, _)| (own.address, own.prefix)).collect()
     }
 
     /// The link with the smallest subnet that contains `address`.
     pub(super) fn link_for(&self, address: Ipv4Addr) -> Option<LinkAddr> {
         let found = self.on_links().filter(|(own, _)| own.is_beside(address));
-        found
-            .max_by_key(|(own, _)| own.prefix)
-            .map(|(_, link)| *link)
+        found.max_by_key(|(own, _)| own.prefix).map(|(_, link)| *link)
     }
 }
 
@@ -148,11 +137,7 @@ impl Addresses {
         times.ifa_preferred = times.ifa_valid;
         let mut message = self.message(address, link);
         message.attributes.push(AddressAttribute::CacheInfo(times));
-        let mut request = self
-            .handle
-            .address()
-            .add(link, address.into(), 32)
-            .replace();
+        let mut request = self.handle.address().add(link, address.into(), 32).replace();
         *request.message_mut() = message;
         request.execute().await.map_err(to_io)
     }

@@ -39,25 +39,15 @@ impl Floating {
         let external = external.filter(|_| external != internal);
         let mut failures = BTreeMap::<Ipv4Addr, u8>::new();
         loop {
-            let named = self
-                .witnesses
-                .borrow()
-                .clone()
-                .filter(|(at, _)| at.elapsed() < WITNESSES_VALID);
+            let named =
+                self.witnesses.borrow().clone().filter(|(at, _)| at.elapsed() < WITNESSES_VALID);
             let witnesses = named.map(|(_, all)| all).unwrap_or_default();
-            let mut silent = round(internal, external, &witnesses)
-                .await
-                .unwrap_or_else(|error| {
-                    tracing::debug!(%error, "cannot check the links toward clients");
-                    SilentLinks::new()
-                });
+            let mut silent = round(internal, external, &witnesses).await.unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot check the links toward clients");
+                SilentLinks::new()
+            });
             let count = |address: &Ipv4Addr| {
-                (
-                    *address,
-                    failures
-                        .get(address)
-                        .map_or(1, |rounds| rounds.saturating_add(1)),
-                )
+                (*address, failures.get(address).map_or(1, |rounds| rounds.saturating_add(1)))
             };
             failures = silent.keys().map(count).collect();
             silent.retain(|address, _| failures.get(address) >= Some(&ROUNDS));
@@ -80,10 +70,7 @@ async fn round(
     }
     let read = || io::Result::Ok((Machine::read()?, fs::read_to_string("/proc/net/route")?));
     let (machine, routes) = tokio::task::spawn_blocking(read).await??;
-    let of_cluster = machine
-        .own
-        .iter()
-        .find(|own| Some(own.address.into()) == internal);
+    let of_cluster = machine.own.iter().find(|own| Some(own.address.into()) == internal);
     let is_checked = |own: &&Own| {
         machine.with_arp.contains(&own.link)
             && of_cluster.is_none_or(|other| other.link != own.link)
@@ -91,11 +78,7 @@ async fn round(
     let is_foreign = |address: &Ipv4Addr| machine.own.iter().all(|own| own.address != *address);
     for own in machine.own.iter().filter(is_checked) {
         let mut targets = Vec::from_iter(
-            witnesses
-                .iter()
-                .copied()
-                .filter(is_foreign)
-                .filter(|one| own.is_beside(*one)),
+            witnesses.iter().copied().filter(is_foreign).filter(|one| own.is_beside(*one)),
         );
         if targets.is_empty() && Some(own.address.into()) != external {
             continue;

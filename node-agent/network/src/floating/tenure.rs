@@ -56,13 +56,8 @@ pub(super) enum Action {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    Probing {
-        unanswered: u8,
-    },
-    Held {
-        renewed: Duration,
-        announced: Duration,
-    },
+    Probing { unanswered: u8 },
+    Held { renewed: Duration, announced: Duration },
 }
 
 /// One address that the node holds, or tries to take.
@@ -90,10 +85,7 @@ impl Tenure {
     /// An address that needs no probes: the kernel has it already, or the network has no ARP.
     pub(super) const fn held(now: Duration) -> Self {
         Self {
-            phase: Phase::Held {
-                renewed: now,
-                announced: Duration::ZERO,
-            },
+            phase: Phase::Held { renewed: now, announced: Duration::ZERO },
             ..Self::probing(now)
         }
     }
@@ -134,15 +126,9 @@ impl Tenure {
         let is_confirmed = self.is_confirmed(now);
         match self.phase {
             Phase::Probing { unanswered } if unanswered < PROBES => {
-                self.phase = Phase::Probing {
-                    unanswered: unanswered + 1,
-                };
+                self.phase = Phase::Probing { unanswered: unanswered + 1 };
                 self.due = now + PROBE_INTERVAL;
-                let message = if is_confirmed {
-                    Message::Claim
-                } else {
-                    Message::Probe
-                };
+                let message = if is_confirmed { Message::Claim } else { Message::Probe };
                 vec![Action::Send(message)]
             }
             // The probes prove nothing if the agent was frozen since.
@@ -175,10 +161,7 @@ impl Tenure {
     }
 
     fn probe_again(&mut self, now: Duration) -> Vec<Action> {
-        *self = Self {
-            confirmed_until: self.confirmed_until,
-            ..Self::probing(now)
-        };
+        *self = Self { confirmed_until: self.confirmed_until, ..Self::probing(now) };
         vec![Action::Remove]
     }
 
@@ -188,15 +171,9 @@ impl Tenure {
         announced: Duration,
         message: Option<Message>,
     ) -> Vec<Action> {
-        self.phase = Phase::Held {
-            renewed: now,
-            announced,
-        };
+        self.phase = Phase::Held { renewed: now, announced };
         self.due = now + RENEW_INTERVAL;
-        [Action::Hold]
-            .into_iter()
-            .chain(message.map(Action::Send))
-            .collect()
+        [Action::Hold].into_iter().chain(message.map(Action::Send)).collect()
     }
 }
 
@@ -219,14 +196,7 @@ mod tests {
                     Action::Send(message) => format!("{message:?}"),
                     Action::Hold | Action::Remove => format!("{action:?}"),
                 }));
-            } else if !tenure.hear(
-                if word == "used" {
-                    Heard::Used
-                } else {
-                    Heard::Claimed
-                },
-                now,
-            ) {
+            } else if !tenure.hear(if word == "used" { Heard::Used } else { Heard::Claimed }, now) {
                 words.push("end".to_owned());
             }
         }
@@ -236,23 +206,11 @@ mod tests {
     #[test]
     fn an_address_is_taken_only_while_nobody_else_has_it() {
         let cases = [
-            (
-                "free",
-                "0 100 200 300",
-                "Claim Claim Claim Hold Announcement",
-            ),
-            (
-                "answered",
-                "0 100 used 200 300 400",
-                "Claim Claim Claim Claim Claim",
-            ),
+            ("free", "0 100 200 300", "Claim Claim Claim Hold Announcement"),
+            ("answered", "0 100 used 200 300 400", "Claim Claim Claim Claim Claim"),
             ("claimed by another", "0 claimed", "Claim end"),
             ("answered without the leader", "6000 used", "Probe end"),
-            (
-                "frozen after the probes",
-                "0 100 200 1000 1100",
-                "Claim Claim Claim Remove Claim",
-            ),
+            ("frozen after the probes", "0 100 200 1000 1100", "Claim Claim Claim Remove Claim"),
         ];
         for (name, script, expected) in cases {
             assert_eq!(run(script), expected, "{name}");
@@ -263,32 +221,21 @@ mod tests {
     fn a_held_address_is_kept_until_another_machine_has_it() {
         let cases = [
             ("renewed", "400 700 2400", "Hold Announcement Hold"),
-            (
-                "without the leader",
-                "2900 5500",
-                "Hold Announcement Hold Probe",
-            ),
+            ("without the leader", "2900 5500", "Hold Announcement Hold Probe"),
             ("announced by another", "used", "end"),
             ("claimed by another", "claimed", "end"),
             ("frozen", "9000 9100 used", "Remove Probe end"),
         ];
         for (name, script, expected) in cases {
             let found = run(&format!("0 100 200 300 {script}"));
-            assert_eq!(
-                found,
-                format!("Claim Claim Claim Hold Announcement {expected}"),
-                "{name}"
-            );
+            assert_eq!(found, format!("Claim Claim Claim Hold Announcement {expected}"), "{name}");
         }
     }
 
     #[test]
     fn an_old_assignment_is_ignored() {
-        let of = |sent_millis, revision| Assignment {
-            sent_millis,
-            revision,
-            ..Assignment::default()
-        };
+        let of =
+            |sent_millis, revision| Assignment { sent_millis, revision, ..Assignment::default() };
         let cases = [
             ("repeated", of(9000, 7), 9500, true),
             ("after a restore from a backup", of(9400, 2), 9500, true),
@@ -297,11 +244,7 @@ mod tests {
             ("from before a reboot", of(u64::MAX, 8), 9500, false),
         ];
         for (name, assignment, now, expected) in cases {
-            assert_eq!(
-                is_current(&assignment, &of(9000, 7), at(now)),
-                expected,
-                "{name}"
-            );
+            assert_eq!(is_current(&assignment, &of(9000, 7), at(now)), expected, "{name}");
         }
     }
 }

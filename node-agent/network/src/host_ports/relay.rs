@@ -41,18 +41,14 @@ pub(crate) async fn run(mut wanted: watch::Receiver<Vec<Forward>>, connections: 
         unauthenticated: descriptors.count() / 2,
         authenticated: 0,
     });
-    let flows = Flows {
-        limiter,
-        connections,
-    };
+    let flows = Flows { limiter, connections };
     let mut open = BTreeMap::new();
     loop {
         let mut before = std::mem::take(&mut open);
         for forward in wanted.borrow_and_update().iter() {
             let key = (forward.protocol, forward.from);
-            let port = before
-                .remove(&key)
-                .unwrap_or_else(|| Port::start(forward.clone(), flows.clone()));
+            let port =
+                before.remove(&key).unwrap_or_else(|| Port::start(forward.clone(), flows.clone()));
             port.forward.send_replace(forward.clone());
             open.entry(key).or_insert(port);
         }
@@ -72,10 +68,7 @@ impl Port {
     fn start(forward: Forward, flows: Flows) -> Self {
         let (forward, current) = watch::channel(forward);
         let task = tokio::spawn(maintain(current, flows));
-        Self {
-            forward,
-            _task: AbortOnDropHandle::new(task),
-        }
+        Self { forward, _task: AbortOnDropHandle::new(task) }
     }
 }
 

@@ -42,9 +42,7 @@ pub(super) async fn serve(
 
 async fn copy(client: &mut TcpStream, to: SocketAddr) -> io::Result<()> {
     let mut pod = tokio::time::timeout(CONNECT_TIMEOUT, skiff_util::dial::tcp(to)).await??;
-    tokio::io::copy_bidirectional(client, &mut pod)
-        .await
-        .map(drop)
+    tokio::io::copy_bidirectional(client, &mut pod).await.map(drop)
 }
 
 /// An orderly close would make an incomplete response look complete.

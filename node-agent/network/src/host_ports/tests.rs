@@ -19,12 +19,7 @@ async fn a_udp_port_is_reserved_and_each_client_gets_its_own_replies() {
         protocol,
     };
     port.check_free().unwrap();
-    let wanted = watch::Sender::new(vec![Forward {
-        protocol,
-        from,
-        to,
-        clients: None,
-    }]);
+    let wanted = watch::Sender::new(vec![Forward { protocol, from, to, clients: None }]);
     tokio::spawn(relay::run(wanted.subscribe(), Default::default()));
     let until_free = async |is_free: bool| {
         while port.check_free().is_ok() != is_free {

@@ -68,11 +68,7 @@ impl Flow {
     async fn open(client: SocketAddr, to: SocketAddr) -> io::Result<Arc<Self>> {
         let pod = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
         pod.connect(to).await?;
-        Ok(Arc::new(Self {
-            client,
-            pod,
-            used: Notify::new(),
-        }))
+        Ok(Arc::new(Self { client, pod, used: Notify::new() }))
     }
 
     async fn return_replies(&self, socket: &UdpSocket, slot: ConnectionSlot) -> io::Result<()> {

@@ -392,10 +392,8 @@ fn peer_path(
 /// The link that both nodes are on.
 fn shared_link(address: IpAddr, me: &LocalNode, links: &[Link]) -> Option<u32> {
     let link = link_of(links, me.address).filter(|link| !link.is_loopback)?;
-    let reaches = link
-        .addresses
-        .iter()
-        .any(|(own, range)| *own == me.address && range.contains(address));
+    let reaches =
+        link.addresses.iter().any(|(own, range)| *own == me.address && range.contains(address));
     reaches.then_some(link.index)
 }
 
@@ -411,11 +409,7 @@ fn device(catalog: &Catalog, me: &LocalNode, links: &[Link]) -> Option<Device> {
     Some(Device {
         name: me.overlay.device(),
         vni: me.overlay.vni,
-        local: if is_translated {
-            Ipv4Addr::UNSPECIFIED.into()
-        } else {
-            me.address
-        },
+        local: if is_translated { Ipv4Addr::UNSPECIFIED.into() } else { me.address },
         mac: Mac::of(me.address),
         mtu: mtu.saturating_sub(overhead(Some(me.address))),
         address: range.address,
@@ -423,13 +417,10 @@ fn device(catalog: &Catalog, me: &LocalNode, links: &[Link]) -> Option<Device> {
 }
 
 fn mode_of(node: &Node) -> Mode {
-    annotation(node, MODE)
-        .and_then(|text| text.parse().ok())
-        .unwrap_or_default()
+    annotation(node, MODE).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
 fn annotation<'a>(node: &'a Node, name: &str) -> Option<&'a str> {
     let mut all = node.annotations.iter();
-    all.find(|(key, _)| &**key == name)
-        .map(|(_, value)| &**value)
+    all.find(|(key, _)| &**key == name).map(|(_, value)| &**value)
 }

@@ -85,10 +85,7 @@ impl fmt::Display for Change {
 pub fn diff(desired: &DesiredRoutes, observed: &Observed) -> Vec<Change> {
     let mut changes = Vec::new();
     let keeps_device = observed.device.is_some() && observed.device == desired.device;
-    let stale = observed
-        .routes
-        .iter()
-        .filter(|(range, _)| !desired.routes.contains_key(range));
+    let stale = observed.routes.iter().filter(|(range, _)| !desired.routes.contains_key(range));
     changes.extend(stale.map(|(range, hop)| Change::RemoveRoute(*range, *hop)));
     if observed.has_device && !keeps_device {
         changes.push(Change::RemoveDevice);

@@ -303,10 +303,7 @@ impl Kernel {
 /// affect routing.
 pub(super) fn mark(overlay: Overlay) -> RouteRealm {
     let [_, high, middle, low] = overlay.vni.to_be_bytes();
-    RouteRealm {
-        source: high.into(),
-        destination: u16::from_be_bytes([middle, low]),
-    }
+    RouteRealm { source: high.into(), destination: u16::from_be_bytes([middle, low]) }
 }
 
 async fn collect<T>(

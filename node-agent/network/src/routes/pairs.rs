@@ -27,29 +27,19 @@ impl<'a> Machines<'a> {
     pub(super) fn new(catalog: &'a Catalog, me: &LocalNode) -> Self {
         let mut all: BTreeMap<IpAddr, &Node> = BTreeMap::new();
         for node in catalog.nodes().filter(|node| node.pod_cidr.is_some()) {
-            let address = if node.name == me.name {
-                Some(me.address)
-            } else {
-                node.address
-            };
+            let address = if node.name == me.name { Some(me.address) } else { node.address };
             let Some(address) = address else { continue };
             let highest = all.entry(address).or_insert(node);
             if node.pod_cidr > highest.pod_cidr {
                 *highest = node;
             }
         }
-        Self {
-            own: all.get(&me.address).copied(),
-            all,
-        }
+        Self { own: all.get(&me.address).copied(), all }
     }
 
     /// The pair of this machine and the one at `address`.
     pub(super) fn pair(&self, address: IpAddr) -> Option<Pair<'a>> {
-        Some(Pair {
-            own: self.own?,
-            other: self.all.get(&address)?,
-        })
+        Some(Pair { own: self.own?, other: self.all.get(&address)? })
     }
 }
 

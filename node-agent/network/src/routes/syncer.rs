@@ -126,10 +126,7 @@ impl RouteSyncer {
         let claim = Claim { overlay, pods };
         let observed = kernel.observe(&claim).await?;
         let mut refused = Vec::new();
-        let uses_vxlan = desired
-            .peers
-            .values()
-            .any(|peer| peer.route == Route::Vxlan);
+        let uses_vxlan = desired.peers.values().any(|peer| peer.route == Route::Vxlan);
         for change in diff(&desired, &observed) {
             tracing::debug!(%change, "changing the routes to other nodes");
             // A rejected change does not stop the others.
@@ -177,10 +174,7 @@ fn beside(owner: &str, desired: &DesiredRoutes) -> PassResult {
         "node {owner} on this machine uses WireGuard, which supports only one node per machine; remove one of the \
          two with `skiff node remove`"
     );
-    PassResult {
-        wireguard: (!is_alone).then_some(why),
-        ..PassResult::default()
-    }
+    PassResult { wireguard: (!is_alone).then_some(why), ..PassResult::default() }
 }
 
 /// Removes a cluster's routes and devices. Call it only when no agent of the cluster is left on this machine.
@@ -204,10 +198,7 @@ async fn nodes_changed(
 ) -> Result<(), watch::error::RecvError> {
     let nodes = |catalog: &Catalog| -> Vec<Arc<Node>> { catalog.nodes().cloned().collect() };
     let before = nodes(current);
-    catalog
-        .wait_for(|catalog| nodes(catalog) != before)
-        .await
-        .map(drop)
+    catalog.wait_for(|catalog| nodes(catalog) != before).await.map(drop)
 }
 
 fn publish_status(status: &watch::Sender<RouteStatus>, result: Result<PassResult, KernelError>) {
@@ -223,10 +214,7 @@ fn publish_status(status: &watch::Sender<RouteStatus>, result: Result<PassResult
                 peers: Some(Arc::new(result.peers)),
             }
         }
-        Err(error) => RouteStatus {
-            error: Some(error.to_string()),
-            ..status.borrow().clone()
-        },
+        Err(error) => RouteStatus { error: Some(error.to_string()), ..status.borrow().clone() },
     };
     status.send_if_modified(|known| {
         let changed = *known != latest;

@@ -71,10 +71,7 @@ fn links() -> Vec<Link> {
         is_loopback: index == 1,
         addresses: vec![(ip(address), range(net))],
     };
-    vec![
-        link(1, 65_536, "127.0.0.1", "127.0.0.0/8"),
-        link(2, 1500, "10.0.0.1", "10.0.0.0/24"),
-    ]
+    vec![link(1, 65_536, "127.0.0.1", "127.0.0.0/8"), link(2, 1500, "10.0.0.1", "10.0.0.0/24")]
 }
 
 /// Summarizes the desired routes: `RANGE>ADDRESS` is a direct route, `RANGE~ADDRESS` a VXLAN route, and `!NODE` an
@@ -94,26 +91,14 @@ fn short(desired: &DesiredRoutes) -> String {
         },
     });
     let lost = desired.unreachable.keys().map(|node| format!("!{node}"));
-    let device = desired
-        .device
-        .as_ref()
-        .map(|device| format!("mtu {}", device.mtu));
-    routes
-        .chain(lost)
-        .chain(device)
-        .collect::<Vec<_>>()
-        .join(" ")
+    let device = desired.device.as_ref().map(|device| format!("mtu {}", device.mtu));
+    routes.chain(lost).chain(device).collect::<Vec<_>>().join(" ")
 }
 
 /// Columns: case name, this node's routing mode, the other nodes as `NAME ADDRESS RANGE MODE`, expected route summary.
 const ROUTE_CASES: [(&str, Mode, &str, &str); 14] = [
     ("alone", Mode::Auto, "", ""),
-    (
-        "on the same link",
-        Mode::Auto,
-        "b 10.0.0.2 10.42.1.0/24 auto",
-        "10.42.1.0/24>10.0.0.2",
-    ),
+    ("on the same link", Mode::Auto, "b 10.0.0.2 10.42.1.0/24 auto", "10.42.1.0/24>10.0.0.2"),
     (
         "behind a router",
         Mode::Auto,
@@ -144,36 +129,16 @@ const ROUTE_CASES: [(&str, Mode, &str, &str); 14] = [
         "c 10.9.0.3 10.42.2.0/24 direct",
         "!c",
     ),
-    (
-        "ends that exclude each other",
-        Mode::Vxlan,
-        "b 10.0.0.2 10.42.1.0/24 direct",
-        "!b",
-    ),
+    ("ends that exclude each other", Mode::Vxlan, "b 10.0.0.2 10.42.1.0/24 direct", "!b"),
     (
         "an older agent on the same link",
         Mode::Auto,
         "b 10.0.0.2 10.42.1.0/24 -",
         "10.42.1.0/24>10.0.0.2",
     ),
-    (
-        "an older agent behind a router",
-        Mode::Auto,
-        "c 10.9.0.3 10.42.2.0/24 -",
-        "!c",
-    ),
-    (
-        "without an address or a range",
-        Mode::Auto,
-        "b - 10.42.1.0/24 -, c 10.0.0.3 - auto",
-        "",
-    ),
-    (
-        "on the same machine",
-        Mode::Vxlan,
-        "b 10.0.0.1 10.42.1.0/24 vxlan",
-        "",
-    ),
+    ("an older agent behind a router", Mode::Auto, "c 10.9.0.3 10.42.2.0/24 -", "!c"),
+    ("without an address or a range", Mode::Auto, "b - 10.42.1.0/24 -, c 10.0.0.3 - auto", ""),
+    ("on the same machine", Mode::Vxlan, "b 10.0.0.1 10.42.1.0/24 vxlan", ""),
     (
         "on the same machine, another address of it",
         Mode::Vxlan,
@@ -217,38 +182,19 @@ fn nobody_is_sent_packets_that_belong_to_others() {
             "x 10.0.0.9 10.42.0.0/15 auto",
             "is outside the cluster's pod CIDR",
         ),
-        (
-            "a service",
-            "x 10.43.0.1 10.42.9.0/24 auto",
-            "10.43.0.1 is not a valid node address",
-        ),
-        (
-            "a pod",
-            "x 10.42.1.7 10.42.9.0/24 auto",
-            "is not a valid node address",
-        ),
-        (
-            "everybody",
-            "x 224.0.0.1 10.42.9.0/24 auto",
-            "is not a valid node address",
-        ),
+        ("a service", "x 10.43.0.1 10.42.9.0/24 auto", "10.43.0.1 is not a valid node address"),
+        ("a pod", "x 10.42.1.7 10.42.9.0/24 auto", "is not a valid node address"),
+        ("everybody", "x 224.0.0.1 10.42.9.0/24 auto", "is not a valid node address"),
     ];
     for (case, other, expected) in cases {
-        let routing = desired(
-            &catalog(&format!("{good}, {other}")),
-            &me(Mode::Auto),
-            &links(),
-        );
+        let routing = desired(&catalog(&format!("{good}, {other}")), &me(Mode::Auto), &links());
         assert_eq!(short(&routing), "10.42.1.0/24>10.0.0.2 !x", "{case}");
         let why = &routing.unreachable["x"];
         assert!(why.contains(expected), "{case}: {why}");
     }
     let within = format!("{good}, c 10.0.0.3 10.42.2.0/24 auto, x 10.0.0.9 10.42.1.128/25 auto");
     let routing = |nodes: &Catalog| super::desired::desired(nodes, &me(Mode::Auto), &links());
-    assert_eq!(
-        short(&routing(&catalog(&within))),
-        "10.42.2.0/24>10.0.0.3 !b !x"
-    );
+    assert_eq!(short(&routing(&catalog(&within))), "10.42.2.0/24>10.0.0.3 !b !x");
 
     let mut thief = node("x 10.9.0.9 10.42.9.0/24 auto");
     let mac = Mac::of(ip("10.9.0.3")).to_string();
@@ -263,17 +209,11 @@ fn agents_that_share_a_machine_want_the_same_routes() {
     let nodes = catalog(
         "a 10.0.0.1 10.42.0.0/24 auto, b 10.0.0.1 10.42.1.0/24 auto, c 10.9.0.3 10.42.2.0/24 auto",
     );
-    let other = LocalNode {
-        name: "b".into(),
-        ..me(Mode::Auto)
-    };
+    let other = LocalNode { name: "b".into(), ..me(Mode::Auto) };
     let mine = desired(&nodes, &me(Mode::Auto), &links());
     let theirs = desired(&nodes, &other, &links());
     assert_eq!(as_desired(&mine), as_desired(&theirs));
-    assert_eq!(
-        mine.device.map(|device| device.address),
-        Some(ip("10.42.0.0"))
-    );
+    assert_eq!(mine.device.map(|device| device.address), Some(ip("10.42.0.0")));
 }
 
 /// Applies a change to the simulated kernel state.
@@ -283,14 +223,9 @@ fn apply(kernel: &mut Observed, change: Change) {
         Change::RemoveRoute(range, hop) => exists(kernel.routes.remove(&range) == Some(hop)),
         Change::RemoveDevice => {
             exists(kernel.has_device);
-            kernel
-                .routes
-                .retain(|_, hop| matches!(hop, Hop::Direct { .. }));
+            kernel.routes.retain(|_, hop| matches!(hop, Hop::Direct { .. }));
             let routes = std::mem::take(&mut kernel.routes);
-            *kernel = Observed {
-                routes,
-                ..Observed::default()
-            };
+            *kernel = Observed { routes, ..Observed::default() };
         }
         Change::CreateDevice(device) => {
             exists(!kernel.has_device);
@@ -375,26 +310,12 @@ fn the_pod_mtu_allows_for_encapsulation() {
         ("either way", Mode::Auto, Some("10.0.0.1"), 1500),
         ("through VXLAN", Mode::Vxlan, Some("10.0.0.1"), 1450),
         ("only on this machine", Mode::Auto, Some("127.0.0.1"), 1500),
-        (
-            "no link has the address",
-            Mode::Vxlan,
-            Some("10.7.7.7"),
-            1450,
-        ),
+        ("no link has the address", Mode::Vxlan, Some("10.7.7.7"), 1450),
         ("no address at all", Mode::Auto, None, 1500),
-        (
-            "through VXLAN over IPv6",
-            Mode::Vxlan,
-            Some("fd00::1"),
-            1430,
-        ),
+        ("through VXLAN over IPv6", Mode::Vxlan, Some("fd00::1"), 1430),
     ];
     for (case, mode, address, expected) in cases {
-        assert_eq!(
-            pods_mtu(&links(), address.map(ip), mode),
-            expected,
-            "{case}"
-        );
+        assert_eq!(pods_mtu(&links(), address.map(ip), mode), expected, "{case}");
     }
 }
 
@@ -407,11 +328,7 @@ fn a_clusters_device_has_its_number_and_a_name_that_fits() {
     ];
     for (instance, vni, device) in cases {
         let overlay = Overlay::of(instance);
-        assert_eq!(
-            (overlay.vni, &*overlay.device()),
-            (vni, device),
-            "{instance}"
-        );
+        assert_eq!((overlay.vni, &*overlay.device()), (vni, device), "{instance}");
         assert!(overlay.device().len() <= 15);
     }
 }

@@ -71,11 +71,8 @@ pub(super) type Chain = (&'static str, Option<&'static str>, Vec<String>);
 /// The rules that change source addresses.
 fn masquerading(node: &NodeView) -> Vec<String> {
     let (bridge, mine, cluster) = (&node.bridge, node.pod_cidr, node.cluster_cidr);
-    let mut postrouting = Vec::from_iter(
-        node.edge
-            .iter()
-            .flat_map(|edge| edge::source_rules(node, edge)),
-    );
+    let mut postrouting =
+        Vec::from_iter(node.edge.iter().flat_map(|edge| edge::source_rules(node, edge)));
     postrouting.extend([
         format!(
             "meta mark & {MARK:#010x} == {MARK:#010x} meta mark set meta mark & {:#010x} masquerade",
@@ -87,9 +84,8 @@ fn masquerading(node: &NodeView) -> Vec<String> {
         format!("ip saddr {mine} ip daddr != {cluster} oifname != \"{bridge}\" masquerade"),
     ]);
     if node.same_bridge_masquerade {
-        postrouting.push(format!(
-            "iifname \"{bridge}\" oifname \"{bridge}\" ct status dnat masquerade"
-        ));
+        postrouting
+            .push(format!("iifname \"{bridge}\" oifname \"{bridge}\" ct status dnat masquerade"));
     }
     postrouting
 }
@@ -124,16 +120,8 @@ fn translation(node: &NodeView) -> Vec<Chain> {
                 "jump to-services".to_owned(),
             ],
         ),
-        (
-            "output",
-            Some("nat hook output priority -100"),
-            vec!["jump to-services".to_owned()],
-        ),
-        (
-            "postrouting",
-            Some("nat hook postrouting priority 100"),
-            masquerading(node),
-        ),
+        ("output", Some("nat hook output priority -100"), vec!["jump to-services".to_owned()]),
+        ("postrouting", Some("nat hook postrouting priority 100"), masquerading(node)),
     ]
 }
 
@@ -197,10 +185,7 @@ fn forwarding(node: &NodeView) -> Vec<Chain> {
         (
             "segments",
             Some("filter hook forward priority -150"),
-            vec![
-                format!("iifname \"{bridge}\" {clamp}"),
-                format!("oifname \"{bridge}\" {clamp}"),
-            ],
+            vec![format!("iifname \"{bridge}\" {clamp}"), format!("oifname \"{bridge}\" {clamp}")],
         ),
         (
             "policies",

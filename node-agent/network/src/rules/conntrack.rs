@@ -92,9 +92,7 @@ pub(super) fn changed_host_ports(before: Option<&Policies>, now: &Policies) -> V
     let before = before.map(udp_host_ports).unwrap_or_default();
     let now = udp_host_ports(now);
     let all = BTreeSet::from_iter(before.keys().chain(now.keys()));
-    let changed = all
-        .into_iter()
-        .filter(|port| before.get(port) != now.get(port));
+    let changed = all.into_iter().filter(|port| before.get(port) != now.get(port));
     changed
         .map(|port| ChangedPort {
             protocol: UDP,
@@ -108,14 +106,8 @@ pub(super) fn changed_host_ports(before: Option<&Policies>, now: &Policies) -> V
 
 fn udp_host_ports(policies: &Policies) -> BTreeMap<u16, BTreeSet<(Ipv4Addr, u16)>> {
     let mut ports = BTreeMap::<u16, BTreeSet<_>>::new();
-    for (pod, port) in policies
-        .host_ports()
-        .filter(|(_, port)| port.protocol == Protocol::Udp)
-    {
-        ports
-            .entry(port.host_port)
-            .or_default()
-            .insert((pod.address, port.container_port));
+    for (pod, port) in policies.host_ports().filter(|(_, port)| port.protocol == Protocol::Udp) {
+        ports.entry(port.host_port).or_default().insert((pod.address, port.container_port));
     }
     ports
 }
@@ -128,9 +120,7 @@ fn lost_backend(before: &Catalog, now: &Catalog, key: &ServiceKey, port: &Port) 
         let mut endpoints = now.slices_of(key).flat_map(|slice| &slice.endpoints);
         endpoints.any(|endpoint| endpoint.address == address && endpoint.terminating)
     };
-    served
-        .iter()
-        .any(|backend| !serves.contains(backend) && !is_terminating(backend.address))
+    served.iter().any(|backend| !serves.contains(backend) && !is_terminating(backend.address))
 }
 
 fn changed_port(now: &Catalog, service: &Service, port: &Port) -> Option<ChangedPort> {
@@ -237,9 +227,7 @@ pub(super) fn is_stale(
     let translated_to_pod =
         pod && reply.source.0 != address && !node.service_cidr.contains(address.into());
     let own = node.addresses.contains(&IpAddr::V4(address));
-    let mut alike = ports
-        .iter()
-        .filter(|port| port.protocol == original.protocol);
+    let mut alike = ports.iter().filter(|port| port.protocol == original.protocol);
     alike.any(|port| {
         let inside = port.port == number && port.addresses.contains(&address);
         let outside = port.node_port == Some(number) && (own || translated_to_pod);
@@ -271,9 +259,7 @@ async fn delete_stale(node: &NodeView, pending: &Pending) -> io::Result<usize> {
             }
         }
     }
-    super::reset::prompt(&Vec::from_iter(
-        stale.iter().filter_map(|(_, broken)| *broken),
-    ))?;
+    super::reset::prompt(&Vec::from_iter(stale.iter().filter_map(|(_, broken)| *broken)))?;
     Ok(stale.len())
 }
 
@@ -319,10 +305,7 @@ fn has_seen_reply(all: &[u8]) -> bool {
 /// Whether both sides have closed a TCP connection. A busy service leaves thousands of those, which need no reset.
 fn is_closed(all: &[u8]) -> bool {
     let path = [PROTOCOL_INFO, TCP_INFO, TCP_STATE];
-    let state = path
-        .into_iter()
-        .try_fold(all, attribute)
-        .and_then(<[u8]>::first);
+    let state = path.into_iter().try_fold(all, attribute).and_then(<[u8]>::first);
     state.is_some_and(|state| CLOSED_STATES.contains(state))
 }
 
@@ -371,11 +354,7 @@ mod tests {
         pending.record_result(Err(io::ErrorKind::OutOfMemory.into()));
         assert_eq!(pending.ports, [port(53, 2), port(54, 2)]);
         pending.add(vec![port(53, 3)]);
-        assert_eq!(
-            pending.ports,
-            [port(54, 2), port(53, 3)],
-            "who serves it now counts"
-        );
+        assert_eq!(pending.ports, [port(54, 2), port(53, 3)], "who serves it now counts");
         pending.record_result(Ok(1));
         assert!(pending.is_empty());
     }

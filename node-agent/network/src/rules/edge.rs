@@ -41,10 +41,7 @@ pub(super) fn chains(node: &NodeView, edge: &Edge) -> Vec<Chain> {
     let (bridge, cluster, services) = (&node.bridge, node.cluster_cidr, node.service_cidr);
     let mask = netmask(node.pod_cidr);
     let received = vec![
-        format!(
-            "udp dport {VXLAN_PORT} @th,96,24 {} goto from-nodes",
-            edge.vni
-        ),
+        format!("udp dport {VXLAN_PORT} @th,96,24 {} goto from-nodes", edge.vni),
         // The names of pod bridges and of tunnels start with `sk`.
         "iifname \"sk*\" accept".to_owned(),
         format!("iifname {{ \"lo\", \"{bridge}\" }} accept"),
@@ -53,39 +50,25 @@ pub(super) fn chains(node: &NodeView, edge: &Edge) -> Vec<Chain> {
         format!("ip daddr {services} goto from-cluster"),
     ];
     let mut from_cluster = Vec::from_iter(allowed(edge));
-    from_cluster.push(accept(&format!(
-        "ip saddr {cluster} ip saddr & {mask} @{NODES}"
-    )));
+    from_cluster.push(accept(&format!("ip saddr {cluster} ip saddr & {mask} @{NODES}")));
     from_cluster.push("goto from-nodes".to_owned());
-    let from_nodes = vec![
-        accept(&format!("ip saddr @{NODES}")),
-        "counter drop".to_owned(),
-    ];
+    let from_nodes = vec![accept(&format!("ip saddr @{NODES}")), "counter drop".to_owned()];
     vec![
         (
             "edge-here",
             Some("filter hook input priority -150"),
             Vec::from_iter(replication(node, edge)),
         ),
-        (
-            "edge-private",
-            Some("filter hook prerouting priority -90"),
-            private_ports(node, edge),
-        ),
+        ("edge-private", Some("filter hook prerouting priority -90"), private_ports(node, edge)),
         ("from-nodes", None, from_nodes),
         ("from-cluster", None, from_cluster),
-        (
-            "edge",
-            Some("filter hook prerouting priority -150"),
-            received,
-        ),
+        ("edge", Some("filter hook prerouting priority -150"), received),
     ]
 }
 
 /// The node's address, unless NAT keeps it off the machine's interfaces.
 fn local_address(node: &NodeView, edge: &Edge) -> Option<IpAddr> {
-    edge.address
-        .filter(|address| address.is_ipv4() && node.addresses.contains(address))
+    edge.address.filter(|address| address.is_ipv4() && node.addresses.contains(address))
 }
 
 /// Closes the replication port on the machine's other addresses.
@@ -133,9 +116,6 @@ pub(super) fn source_rules(node: &NodeView, edge: &Edge) -> Vec<String> {
             "{direct} meta mark & {MARK:#010x} != 0 meta mark set meta mark & {:#010x} snat to {source}",
             !MARK
         ),
-        format!(
-            "{direct} ip saddr != {} fib saddr type local snat to {source}",
-            node.cluster_cidr
-        ),
+        format!("{direct} ip saddr != {} fib saddr type local snat to {source}", node.cluster_cidr),
     ]
 }

@@ -108,12 +108,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(table: String, epoch: u32) -> Self {
-        Self {
-            table,
-            last: Stamp { epoch, number: 0 },
-            touched: false,
-            stamp: None,
-        }
+        Self { table, last: Stamp { epoch, number: 0 }, touched: false, stamp: None }
     }
 
     /// Processes messages, and returns how many external changes to the table they complete.
@@ -165,10 +160,7 @@ fn stamp(message: Message<'_>) -> Option<Stamp> {
     }
     let element = attribute(attribute(all, ELEMENTS)?, ELEMENT)?;
     let value = attribute(attribute(element, KEY)?, VALUE)?;
-    Some(Stamp {
-        epoch: netlink::u32_at(value, 0)?,
-        number: netlink::u32_at(value, 4)?,
-    })
+    Some(Stamp { epoch: netlink::u32_at(value, 0)?, number: netlink::u32_at(value, 4)? })
 }
 
 /// Strips the NUL terminator of a netlink string.
@@ -214,18 +206,10 @@ mod tests {
             ("another table", about("skiff-n2", 0, &[]), 0),
             ("ours without a stamp", ours(), 1),
             ("our next change", [stamped(7, 2), ours()].concat(), 0),
-            (
-                "a copy of the one before",
-                [ours(), stamped(7, 2)].concat(),
-                1,
-            ),
+            ("a copy of the one before", [ours(), stamped(7, 2)].concat(), 1),
             ("a stamp of another syncer", stamped(8, 9), 1),
             ("after all that, ours again", stamped(7, 3), 0),
-            (
-                "a message that was cut off",
-                stamped(7, 4)[..30].to_vec(),
-                0,
-            ),
+            ("a message that was cut off", stamped(7, 4)[..30].to_vec(), 0),
         ];
         let mut reader = Reader::new("skiff-n1".to_owned(), 7);
         for (case, bytes, expected) in cases {

@@ -22,11 +22,7 @@ impl Guard {
     /// The table for the cluster with this pod CIDR.
     #[must_use]
     pub const fn new(overlay: Overlay, pods: Cidr) -> Self {
-        Self {
-            overlay,
-            pods,
-            written: None,
-        }
+        Self { overlay, pods, written: None }
     }
 
     /// Writes the table on the first call, and again if another program has changed it. The replacement is atomic.

@@ -149,43 +149,22 @@ mod tests {
     #[test]
     fn hairpin_mode_is_set_once_for_each_bridge_port() {
         let cases = [
-            (
-                "a port before its bridge is known",
-                link(NEW, 5, "veth5", Some(2)),
-                vec![],
-            ),
+            ("a port before its bridge is known", link(NEW, 5, "veth5", Some(2)), vec![]),
             ("then the bridge", link(NEW, 2, "pods", None), vec![5]),
-            (
-                "the same port again",
-                link(NEW, 5, "veth5", Some(2)),
-                vec![],
-            ),
-            (
-                "a port of another bridge",
-                link(NEW, 6, "veth6", Some(3)),
-                vec![],
-            ),
+            ("the same port again", link(NEW, 5, "veth5", Some(2)), vec![]),
+            ("a port of another bridge", link(NEW, 6, "veth6", Some(3)), vec![]),
             ("it moves here", link(NEW, 6, "veth6", Some(2)), vec![6]),
             ("a port leaves", link(NEW, 5, "veth5", None), vec![]),
             ("and returns", link(NEW, 5, "veth5", Some(2)), vec![5]),
             ("a port is gone", link(DELETED, 5, "veth5", Some(2)), vec![]),
-            (
-                "its number is used again",
-                link(NEW, 5, "veth9", Some(2)),
-                vec![5],
-            ),
+            ("its number is used again", link(NEW, 5, "veth9", Some(2)), vec![5]),
             ("the bridge is gone", link(DELETED, 2, "pods", None), vec![]),
-            (
-                "a message that was cut off",
-                link(NEW, 7, "veth7", Some(2))[..18].to_vec(),
-                vec![],
-            ),
+            ("a message that was cut off", link(NEW, 7, "veth7", Some(2))[..18].to_vec(), vec![]),
         ];
         let mut ports = Ports::new("pods");
         for (case, bytes, expected) in cases {
-            let configured: Vec<u32> = messages(&bytes)
-                .flat_map(|message| ports.take(message))
-                .collect();
+            let configured: Vec<u32> =
+                messages(&bytes).flat_map(|message| ports.take(message)).collect();
             assert_eq!(configured, expected, "{case}");
         }
     }

@@ -53,9 +53,7 @@ pub(super) async fn run(args: &[&str], input: &str) -> Result<String, NftError> 
         Ok::<(), io::Error>(())
     };
     let both = async { tokio::join!(write_input, child.wait_with_output()) };
-    let (written, output) = timeout(TIME_MAX, both)
-        .await
-        .map_err(|_| NftError::TimedOut)?;
+    let (written, output) = timeout(TIME_MAX, both).await.map_err(|_| NftError::TimedOut)?;
     let output = output.map_err(NftError::Io)?;
     if !output.status.success() {
         return Err(NftError::Refused(error_text(&output)));

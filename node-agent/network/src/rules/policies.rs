@@ -88,10 +88,7 @@ struct Rule {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Peer {
     /// Pods in the selected namespaces, or in the policy's own namespace if `namespaces` is `None`.
-    Pods {
-        namespaces: Option<LabelSelector>,
-        pods: LabelSelector,
-    },
+    Pods { namespaces: Option<LabelSelector>, pods: LabelSelector },
     /// An `ipBlock`: a range with exceptions.
     Block { range: Cidr, except: Vec<Cidr> },
 }

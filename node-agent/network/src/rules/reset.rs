@@ -38,8 +38,7 @@ impl Removed {
         changed: &BTreeSet<ServiceKey>,
         at: Instant,
     ) -> BTreeSet<Ipv4Addr> {
-        self.0
-            .retain(|_, (_, removed)| at - *removed < FAILURE_DELAY_MAX);
+        self.0.retain(|_, (_, removed)| at - *removed < FAILURE_DELAY_MAX);
         let mut gone = BTreeSet::new();
         for key in changed {
             let left = BTreeSet::from_iter(now.endpoints_of(key).map(|one| one.address));
@@ -53,20 +52,14 @@ impl Removed {
                 .filter(|old| old.pod_uid.is_some() && !left.contains(&old.address))
             {
                 let is_replaced = old.pod_name.is_some()
-                    && now
-                        .endpoints_of(key)
-                        .any(|new| new.pod_name == old.pod_name);
+                    && now.endpoints_of(key).any(|new| new.pod_name == old.pod_name);
                 gone.extend(is_replaced.then_some(old.address));
-                self.0
-                    .extend(old.node.clone().map(|node| (old.address, (node, at))));
+                self.0.extend(old.node.clone().map(|node| (old.address, (node, at))));
             }
         }
         let has_failed = |name: &str| !now.node(name).is_some_and(|node| node.is_ready);
         gone.extend(
-            self.0
-                .iter()
-                .filter(|(_, (node, _))| has_failed(node))
-                .map(|(address, _)| *address),
+            self.0.iter().filter(|(_, (node, _))| has_failed(node)).map(|(address, _)| *address),
         );
         if gone.is_empty() {
             return BTreeSet::new();
@@ -74,19 +67,13 @@ impl Removed {
         self.0.retain(|address, _| !gone.contains(address));
         // A `hostNetwork` pod shares its address with all programs of its node.
         gone.retain(|address| {
-            before
-                .nodes()
-                .any(|node| node.pod_cidr.is_some_and(|range| range.contains(*address)))
+            before.nodes().any(|node| node.pod_cidr.is_some_and(|range| range.contains(*address)))
         });
         // Another Service may go on listing the pod, as not ready.
         let is_in_use = |endpoint: &&Endpoint| {
             endpoint.ready || !endpoint.node.as_deref().is_some_and(has_failed)
         };
-        for used in now
-            .slices()
-            .flat_map(|slice| &slice.endpoints)
-            .filter(is_in_use)
-        {
+        for used in now.slices().flat_map(|slice| &slice.endpoints).filter(is_in_use) {
             gone.remove(&used.address);
         }
         gone.into_iter().filter_map(v4).collect()
@@ -105,12 +92,7 @@ pub(super) fn prompt(connections: &[Direction]) -> io::Result<()> {
         return Ok(());
     }
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-    let socket = socket_with(
-        AddressFamily::INET,
-        SocketType::RAW,
-        flags,
-        Some(ipproto::RAW),
-    )?;
+    let socket = socket_with(AddressFamily::INET, SocketType::RAW, flags, Some(ipproto::RAW))?;
     for connection in connections {
         let client = SocketAddrV4::new(connection.source.0, 0);
         // The client may be gone too.

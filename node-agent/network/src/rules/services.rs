@@ -165,9 +165,7 @@ impl PortBuilder<'_> {
             add_elements(NODE_PORTS, UNSERVED_NODE_PORTS, self.protocol_and(port));
         }
         if !self.all.is_empty() {
-            pieces
-                .chains
-                .insert(self.chain("ext"), self.outside_rules());
+            pieces.chains.insert(self.chain("ext"), self.outside_rules());
         }
     }
 
@@ -182,11 +180,7 @@ impl PortBuilder<'_> {
     /// The verdict for traffic that has no eligible endpoint. As in Kubernetes: reject if the service has no endpoints
     /// at all, and drop if another node has some.
     fn without_endpoint(&self) -> String {
-        if self.all.is_empty() {
-            format!("goto {REFUSAL}")
-        } else {
-            "drop".to_owned()
-        }
+        if self.all.is_empty() { format!("goto {REFUSAL}") } else { "drop".to_owned() }
     }
 
     /// The rules for traffic to the node port or an external IP.

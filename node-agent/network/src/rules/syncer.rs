@@ -79,9 +79,7 @@ pub async fn tables() -> Result<Vec<String>, NftError> {
         Err(NftError::Missing) => return Ok(Vec::new()),
         listed => listed?,
     };
-    let names = listed
-        .lines()
-        .filter_map(|line| line.strip_prefix("table ip "));
+    let names = listed.lines().filter_map(|line| line.strip_prefix("table ip "));
     Ok(names.map(|name| name.trim().to_owned()).collect())
 }
 
@@ -160,11 +158,7 @@ impl SyncLoop {
         self.pending.add(host_ports);
         self.pending.delete_stale(&self.syncer.node).await;
         let revision = catalog.revision;
-        self.held = Some(AppliedTable {
-            table,
-            catalog,
-            policies: Arc::clone(&policies),
-        });
+        self.held = Some(AppliedTable { table, catalog, policies: Arc::clone(&policies) });
         self.syncer.enforced.send_replace(Some(policies));
         self.syncer
             .applied
@@ -190,9 +184,7 @@ impl SyncLoop {
             wanted.put_node(catalog, &name);
         }
         let mut changes = diff(&held.table, &wanted);
-        let gone = self
-            .removed
-            .gone(&held.catalog, catalog, &changed, Instant::now().into());
+        let gone = self.removed.gone(&held.catalog, catalog, &changed, Instant::now().into());
         changes.extend(gone.iter().map(reset::refusal));
         self.pending.gone.extend(gone);
         if !changes.is_empty() {

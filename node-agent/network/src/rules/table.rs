@@ -44,9 +44,7 @@ impl Fragment {
     /// Adds an element, unless its key is already present.
     pub(super) fn element(&mut self, set: &str, key: String, value: String) {
         let set = set.to_owned();
-        self.elements
-            .entry(ElementKey { set, key })
-            .or_insert(value);
+        self.elements.entry(ElementKey { set, key }).or_insert(value);
     }
 }
 
@@ -64,18 +62,13 @@ impl Table {
     /// A table without services or policies.
     #[must_use]
     pub fn new(node: NodeView) -> Self {
-        Self {
-            node,
-            owners: OrdMap::new(),
-            elements: OrdMap::new(),
-        }
+        Self { node, owners: OrdMap::new(), elements: OrdMap::new() }
     }
 
     /// Updates a service's rules from the catalog. Removes them if the service no longer exists.
     pub fn put_service(&mut self, catalog: &Catalog, key: &ServiceKey) {
-        let pieces = catalog
-            .service(key)
-            .map(|service| services::pieces(catalog, &self.node, service));
+        let pieces =
+            catalog.service(key).map(|service| services::pieces(catalog, &self.node, service));
         self.put(Owner::Service(key.clone()), pieces.unwrap_or_default());
     }
 
@@ -187,10 +180,7 @@ fn changed_owners(before: &Table, after: &Table) -> (Fragment, Fragment) {
         match item {
             DiffItem::Add(_, pieces) => take(&mut new, pieces),
             DiffItem::Remove(_, pieces) => take(&mut old, pieces),
-            DiffItem::Update {
-                old: (_, left),
-                new: (_, right),
-            } => {
+            DiffItem::Update { old: (_, left), new: (_, right) } => {
                 take(&mut old, left);
                 take(&mut new, right);
             }
@@ -212,10 +202,7 @@ fn elements(before: &Table, after: &Table) -> Vec<Change> {
         match item {
             DiffItem::Add(slot, claims) => add(slot, winner(claims)),
             DiffItem::Remove(slot, _) => remove(slot),
-            DiffItem::Update {
-                old: (slot, left),
-                new: (_, right),
-            } => {
+            DiffItem::Update { old: (slot, left), new: (_, right) } => {
                 if winner(left) != winner(right) {
                     remove(slot);
                     add(slot, winner(right));

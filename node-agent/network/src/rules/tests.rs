@@ -102,8 +102,7 @@ fn some_service(number: u8) -> impl Strategy<Value = Said> {
 
 fn some_services() -> impl Strategy<Value = Vec<Said>> {
     let all = (1..=3).map(|number| prop::option::of(some_service(number)));
-    all.collect::<Vec<_>>()
-        .prop_map(|all| all.into_iter().flatten().collect())
+    all.collect::<Vec<_>>().prop_map(|all| all.into_iter().flatten().collect())
 }
 
 proptest! {
@@ -142,16 +141,9 @@ proptest! {
 
 #[test]
 fn one_endpoint_more_changes_one_chain() {
-    let said = |endpoints: &[u8]| Said {
-        number: 9,
-        endpoints: endpoints.to_vec(),
-        ..Said::default()
-    };
-    let others = (10..200).map(|number| Said {
-        number,
-        endpoints: vec![2, 3],
-        ..Said::default()
-    });
+    let said =
+        |endpoints: &[u8]| Said { number: 9, endpoints: endpoints.to_vec(), ..Said::default() };
+    let others = (10..200).map(|number| Said { number, endpoints: vec![2, 3], ..Said::default() });
     let others: Vec<Said> = others.collect();
     let with = |endpoints: &[u8]| wanted(&[&others[..], &[said(endpoints)]].concat());
     let text = transaction("n1", &diff(&with(&[2]), &with(&[2, 3])));
@@ -162,10 +154,7 @@ fn one_endpoint_more_changes_one_chain() {
     assert_eq!(text, expected);
     let text = transaction("n1", &diff(&with(&[2]), &with(&[])));
     let expected = "delete element ip skiff-n1 hairpin { 10.42.0.2 . 10.42.0.2 }\n";
-    assert!(
-        !text.contains(expected),
-        "another service needs it still: {text}"
-    );
+    assert!(!text.contains(expected), "another service needs it still: {text}");
     let expected = "delete element ip skiff-n1 services { 10.43.0.9 . tcp . 80 }\n\
          delete element ip skiff-n1 unserved { 10.43.0.9 . tcp . 80 }\n\
          add element ip skiff-n1 unserved { 10.43.0.9 . tcp . 80 : goto refusal }\n\
@@ -209,12 +198,8 @@ fn a_local_policy_has_a_chain_for_clients_outside() {
 
 #[test]
 fn affinity_has_a_set_for_each_endpoint() {
-    let text = text_of(Said {
-        number: 9,
-        affinity: Some(10),
-        endpoints: vec![3],
-        ..Said::default()
-    });
+    let text =
+        text_of(Said { number: 9, affinity: Some(10), endpoints: vec![3], ..Said::default() });
     let expected = "add set kept/10/d/s9/tcp/80/10.42.1.3/8080 \
         { type ipv4_addr; flags dynamic, timeout; timeout 10s; size 65536; }\n\
         add chain all/d/s9/tcp/80\nadd chain end/d/s9/tcp/80/10.42.1.3/8080\n\
@@ -233,12 +218,7 @@ fn affinity_has_a_set_for_each_endpoint() {
 
 #[test]
 fn the_first_by_name_has_an_address_that_two_services_claim() {
-    let said = |number| Said {
-        number,
-        external: true,
-        endpoints: vec![3],
-        ..Said::default()
-    };
+    let said = |number| Said { number, external: true, endpoints: vec![3], ..Said::default() };
     let both = wanted(&[said(1), said(2)]);
     let text = transaction("n1", &diff(&both, &wanted(&[said(2)])));
     assert!(
@@ -320,16 +300,8 @@ fn udp_conntrack_entries_are_stale_without_a_serving_endpoint() {
         let at = |text: &str| text.parse::<SocketAddrV4>().unwrap();
         let pair = |at: SocketAddrV4| (*at.ip(), at.port());
         let client = pair(at("10.42.0.7:40000"));
-        let original = Direction {
-            protocol: 17,
-            source: client,
-            destination: pair(at(words[1])),
-        };
-        let reply = Direction {
-            protocol: 17,
-            source: pair(at(words[2])),
-            destination: client,
-        };
+        let original = Direction { protocol: 17, source: client, destination: pair(at(words[1])) };
+        let reply = Direction { protocol: 17, source: pair(at(words[2])), destination: client };
         let stale = is_stale(&view(), &ports, original, reply);
         assert_eq!(stale, case.starts_with("stale"), "{case}");
     }
@@ -356,12 +328,7 @@ fn tcp_conntrack_entries_are_removed_only_for_lost_endpoints() {
     let ready = || Some(json!({"ready": true}));
     let leaves = || Some(json!({"ready": false, "serving": true, "terminating": true}));
     let cases = [
-        (
-            "its node is lost",
-            ready(),
-            Some(json!({"ready": false})),
-            1,
-        ),
+        ("its node is lost", ready(), Some(json!({"ready": false})), 1),
         ("it is gone all at once", ready(), None, 1),
         ("it leaves", ready(), leaves(), 0),
         ("it has left", leaves(), None, 0),

@@ -46,9 +46,8 @@ pub(super) fn is_name(text: &str) -> bool {
 /// Renders a map from indexes to items, such as `{ 0 : a, 1 : b }`.
 pub(super) fn numbered<T>(items: &[T], render: impl Fn(&T) -> String) -> String {
     let items = items.iter().enumerate();
-    let items: Vec<String> = items
-        .map(|(number, item)| format!("{number} : {}", render(item)))
-        .collect();
+    let items: Vec<String> =
+        items.map(|(number, item)| format!("{number} : {}", render(item))).collect();
     format!("{{ {} }}", items.join(", "))
 }
 

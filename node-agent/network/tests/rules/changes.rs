@@ -74,11 +74,7 @@ fn no_connection_is_refused_while_the_rules_change() {
             format!("{CLUSTER_IP}:80"),
             there_and_back(table_of("Local", &["a", "b"])),
         ),
-        (
-            "a new table",
-            format!("{CLUSTER_IP}:80"),
-            [whole.clone(), whole.clone()],
-        ),
+        ("a new table", format!("{CLUSTER_IP}:80"), [whole.clone(), whole.clone()]),
     ];
     world.run("host", "nft", &[&whole]);
     let found = cases.map(|(name, to, scripts)| (name, refusals(&world, &to, scripts)));

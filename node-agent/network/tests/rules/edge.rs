@@ -24,12 +24,9 @@ fn closed(world: &World, address: &str, allowed: &str) -> RunningSyncer {
 
 fn accepts_vxlan(world: &World, vni: u8) -> bool {
     let node = world.within("host", || UdpSocket::bind((NODE, 8472)).unwrap());
-    node.set_read_timeout(Some(Duration::from_millis(800)))
-        .unwrap();
+    node.set_read_timeout(Some(Duration::from_millis(800))).unwrap();
     let sender = world.within("outside", || UdpSocket::bind("192.0.2.2:0").unwrap());
-    sender
-        .send_to(&[8, 0, 0, 0, 0, 0, vni, 0], (NODE, 8472))
-        .unwrap();
+    sender.send_to(&[8, 0, 0, 0, 0, 0, vni, 0], (NODE, 8472)).unwrap();
     node.recv(&mut [0; 8]).is_ok()
 }
 
@@ -60,10 +57,7 @@ fn a_neighbour_reaches_only_published_ports_until_it_is_a_node() {
     syncer.show(&known);
     assert_eq!(private(), [true; 4]);
     world.ip("host", "route add 192.0.2.2 dev pods0");
-    assert!(
-        !accepts_vxlan(&world, 7),
-        "a node's address on the wrong link"
-    );
+    assert!(!accepts_vxlan(&world, 7), "a node's address on the wrong link");
 }
 
 #[test]
@@ -73,10 +67,7 @@ fn an_allowed_range_reaches_pods_and_the_host_uses_the_nodes_address() {
     world.ip("host", "address add 192.0.2.9/24 dev up0");
     let syncer = closed(&world, "192.0.2.9", "192.0.2.0/30");
     syncer.show(&cart(&world, json!({}), &["far"]));
-    assert_eq!(
-        world.ask_udp("outside", "10.42.0.2", PORT).unwrap().client,
-        "192.0.2.2"
-    );
+    assert_eq!(world.ask_udp("outside", "10.42.0.2", PORT).unwrap().client, "192.0.2.2");
     for (to, port) in [("10.42.1.2", PORT), (CLUSTER_IP, 53)] {
         assert_eq!(world.ask_udp("host", to, port).unwrap().client, "192.0.2.9");
     }

@@ -41,8 +41,7 @@ impl Known {
         }
         let service = json!({"apiVersion": "v1", "kind": "Service",
             "metadata": {"name": name, "namespace": "shop"}, "spec": spec});
-        self.catalog
-            .apply(Kind::Service, Event::Applied(service.clone()));
+        self.catalog.apply(Kind::Service, Event::Applied(service.clone()));
         self.services.push(service);
         self.catalog.synced = true;
     }
@@ -62,8 +61,7 @@ impl Known {
         let service = self.services.iter_mut().find(of).unwrap();
         service["spec"]["ports"][0]["nodePort"] = port.into();
         service["spec"]["ports"][1]["nodePort"] = port.into();
-        self.catalog
-            .apply(Kind::Service, Event::Applied(service.clone()));
+        self.catalog.apply(Kind::Service, Event::Applied(service.clone()));
     }
 
     /// Sets the Compose service `app`, with the addresses 10.43.1.1 to 10.43.1.3, these pods, and these holders.
@@ -80,8 +78,7 @@ impl Known {
         let slice = json!({"addressType": "IPv4", "endpoints": endpoints,
             "metadata": {"name": "app-a", "namespace": "shop", "resourceVersion": self.revision.to_string(),
                 "labels": {"kubernetes.io/service-name": "app"}, "annotations": {replicas::HOLDERS: holders}}});
-        self.catalog
-            .apply(Kind::EndpointSlice, Event::Applied(slice));
+        self.catalog.apply(Kind::EndpointSlice, Event::Applied(slice));
     }
 
     /// Replaces the endpoints of a Service.
@@ -95,8 +92,7 @@ impl Known {
             "ports": [{"name": "http", "port": crate::world::PORT, "protocol": "TCP"},
                 {"name": "dns", "port": crate::world::PORT, "protocol": "UDP"}],
             "endpoints": endpoints.collect::<Vec<_>>()});
-        self.catalog
-            .apply(Kind::EndpointSlice, Event::Applied(slice));
+        self.catalog.apply(Kind::EndpointSlice, Event::Applied(slice));
     }
 }
 

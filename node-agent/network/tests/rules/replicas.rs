@@ -19,19 +19,9 @@ fn each_address_leads_to_one_pod_at_every_port() {
     let mut known = Known::default();
     let flow = world.udp("client", ADDRESSES[0], PORT);
     let cases: [(&str, &[&str], &str, [&str; 3]); 4] = [
-        (
-            "three replicas",
-            &["a", "b", "far"],
-            "far,a,b",
-            ["far", "a", "b"],
-        ),
+        ("three replicas", &["a", "b", "far"], "far,a,b", ["far", "a", "b"]),
         ("one has no pod", &["a", "b"], ",a,b", ["a", "a", "b"]),
-        (
-            "an overlap after scaling down",
-            &["a", "b"],
-            "b",
-            ["b", "b", "b"],
-        ),
+        ("an overlap after scaling down", &["a", "b"], "b", ["b", "b", "b"]),
         ("the holder is gone", &["a"], "b", ["a", "a", "a"]),
     ];
     for (case, pods, holders, expected) in cases {
@@ -40,21 +30,13 @@ fn each_address_leads_to_one_pod_at_every_port() {
         for (address, pod) in ADDRESSES.into_iter().zip(expected) {
             for answer in world.ask("client", address, PORT, 5) {
                 let seen = answer.unwrap();
-                assert_eq!(
-                    (seen.server, seen.client),
-                    (pod, world.address("client")),
-                    "{case}"
-                );
+                assert_eq!((seen.server, seen.client), (pod, world.address("client")), "{case}");
             }
         }
         assert_eq!(flow.ask().unwrap().server, expected[0], "{case}");
     }
     for client in ["a", "host"] {
-        assert_eq!(
-            world.ask_udp(client, ADDRESSES[0], PORT).unwrap().server,
-            "a",
-            "from {client}"
-        );
+        assert_eq!(world.ask_udp(client, ADDRESSES[0], PORT).unwrap().server, "a", "from {client}");
     }
     let only_b = json!({"podSelector": {}, "ingress": [{"from": [{"podSelector": {"matchLabels": {"app": "b"}}}]}]});
     world.restrict(&syncer, &policies(&world, &only_b, &["a", "b", "client"]));
@@ -62,10 +44,7 @@ fn each_address_leads_to_one_pod_at_every_port() {
     assert_eq!(world.ask("client", ADDRESSES[0], PORT, 1), crate::TIMED_OUT);
     known.replicas(&world, &[], "");
     syncer.show(&known);
-    assert_eq!(
-        world.ask("b", ADDRESSES[0], PORT, 1),
-        [Err(ErrorKind::ConnectionRefused)]
-    );
+    assert_eq!(world.ask("b", ADDRESSES[0], PORT, 1), [Err(ErrorKind::ConnectionRefused)]);
 }
 
 #[test]
@@ -78,9 +57,7 @@ fn a_connection_stays_with_its_pod_and_is_reset_when_that_is_gone() {
         known.replicas(&world, &["a"], "a");
         syncer.show(&known);
         let mut client = world.within("client", || TcpStream::connect((ADDRESSES[0], 7)).unwrap());
-        client
-            .set_read_timeout(Some(Duration::from_secs(10)))
-            .unwrap();
+        client.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
         let mut server = listener.accept().unwrap().0;
         known.replicas(&world, &["a", "b"], "b");
         syncer.show(&known);

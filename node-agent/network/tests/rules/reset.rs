@@ -36,9 +36,7 @@ fn waiting_clients_are_reset_only_when_their_endpoint_is_gone_for_good() {
         ];
         let mut pairs = routes.map(|(from, to, port)| {
             let client = world.within(from, || TcpStream::connect((to, port)).unwrap());
-            client
-                .set_read_timeout(Some(Duration::from_secs(10)))
-                .unwrap();
+            client.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
             (client, server.accept().unwrap().0)
         });
         // A changed selector, and then a node that is only suspected.

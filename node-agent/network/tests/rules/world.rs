@@ -53,9 +53,7 @@ impl World {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let id = std::process::id();
-        let world = Self {
-            prefix: format!("rules-{id:x}-{count}-{name}-"),
-        };
+        let world = Self { prefix: format!("rules-{id:x}-{count}-{name}-") };
         world.build();
         world
     }
@@ -72,9 +70,7 @@ impl World {
         for (name, _) in PODS {
             self.pod(name);
         }
-        ip(&format!(
-            "-n {host} link add up0 type veth peer name eth0 netns {outside}"
-        ));
+        ip(&format!("-n {host} link add up0 type veth peer name eth0 netns {outside}"));
         for (space, link, address) in [
             (&host, "up0", "192.0.2.1/24"),
             (&outside, "eth0", "192.0.2.2/24"),
@@ -85,9 +81,7 @@ impl World {
         }
         ip(&format!("-n {host} route add default via 192.0.2.2"));
         // Route to this node's pods only on behalf of the other node. A real external client would have no such route.
-        ip(&format!(
-            "-n {outside} route add 10.42.0.0/24 via 192.0.2.1 src 10.42.1.2"
-        ));
+        ip(&format!("-n {outside} route add 10.42.0.0/24 via 192.0.2.1 src 10.42.1.2"));
         self.within("host", || {
             for name in ["ipv4/ip_forward", "bridge/bridge-nf-call-iptables"] {
                 std::fs::write(format!("/proc/sys/net/{name}"), "1").unwrap();
@@ -100,9 +94,7 @@ impl World {
         let address = self.address(name);
         ip(&format!("netns add {pod}"));
         ip(&format!("-n {pod} link set lo up"));
-        ip(&format!(
-            "-n {host} link add v{name} type veth peer name eth0 netns {pod}"
-        ));
+        ip(&format!("-n {host} link add v{name} type veth peer name eth0 netns {pod}"));
         ip(&format!("-n {host} link set v{name} master pods0 up"));
         ip(&format!("-n {pod} addr add {address}/24 dev eth0"));
         ip(&format!("-n {pod} link set eth0 up"));
@@ -153,10 +145,7 @@ impl World {
         for name in names.iter().copied() {
             let address: SocketAddr = format!("{}:{PORT}", self.address(name)).parse().unwrap();
             let (tcp, udp) = self.within(name, || {
-                (
-                    TcpListener::bind(address).unwrap(),
-                    UdpSocket::bind(address).unwrap(),
-                )
+                (TcpListener::bind(address).unwrap(), UdpSocket::bind(address).unwrap())
             });
             std::thread::spawn(move || serve_tcp(name, &tcp));
             std::thread::spawn(move || serve_udp(name, &udp));
@@ -180,10 +169,7 @@ impl World {
         let socket = self.within(from, || {
             let socket = UdpSocket::bind(address).unwrap();
             socket.set_read_timeout(Some(ANSWER_MAX)).unwrap();
-            socket
-                .connect(format!("{to}:{port}"))
-                .map(|()| socket)
-                .unwrap()
+            socket.connect(format!("{to}:{port}")).map(|()| socket).unwrap()
         });
         Udp(socket)
     }
@@ -235,12 +221,7 @@ impl World {
             enter(&path);
             runtime().block_on(syncer.run());
         });
-        RunningSyncer {
-            catalog,
-            policies,
-            applied: applied_seen,
-            state: state_seen,
-        }
+        RunningSyncer { catalog, policies, applied: applied_seen, state: state_seen }
     }
 }
 
@@ -281,10 +262,7 @@ impl RunningSyncer {
 /// Blocks until the future succeeds. Panics on an error or after `RULES_MAX`.
 pub(crate) fn wait<E: std::fmt::Debug>(fact: impl Future<Output = Result<(), E>>) {
     let limited = async { tokio::time::timeout(RULES_MAX, fact).await };
-    runtime()
-        .block_on(limited)
-        .expect("in time")
-        .expect("still there");
+    runtime().block_on(limited).expect("in time").expect("still there");
 }
 
 /// Polls until `look` returns true. Panics after `RULES_MAX`.
@@ -346,13 +324,8 @@ fn ask(to: SocketAddr) -> Answer {
 
 fn seen(text: &str) -> Seen {
     let (server, client) = text.split_once(' ').unwrap();
-    let server = ["a", "b", "client", "far", "outside"]
-        .into_iter()
-        .find(|name| *name == server);
-    Seen {
-        server: server.unwrap(),
-        client: client.to_owned(),
-    }
+    let server = ["a", "b", "client", "far", "outside"].into_iter().find(|name| *name == server);
+    Seen { server: server.unwrap(), client: client.to_owned() }
 }
 
 fn enter(path: &str) {

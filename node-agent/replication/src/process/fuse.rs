@@ -51,10 +51,7 @@ impl Mount {
             FsMountFlags::FSMOUNT_CLOEXEC,
             MountAttrFlags::MOUNT_ATTR_NOATIME,
         )?;
-        let files = Files {
-            reader: Reader::new(volume.clone()),
-            volume: volume.clone(),
-        };
+        let files = Files { reader: Reader::new(volume.clone()), volume: volume.clone() };
         let session = fuser::Session::from_fd(
             files,
             device.into(),
@@ -64,21 +61,16 @@ impl Mount {
         // fuser has freed the buffer of its handshake, and is about to allocate another. Reused memory would be cleared,
         // and so become resident, whereas fresh memory is touched only as far as requests reach.
         let placeholder = std::hint::black_box(Vec::<u8>::with_capacity(FUSER_BUFFER_BYTES));
-        std::thread::Builder::new()
-            .name("fuse".into())
-            .spawn(move || {
-                let _placeholder = placeholder;
-                let error = session
-                    .run()
-                    .err()
-                    .unwrap_or_else(|| io::Error::other("the FUSE connection was aborted"));
-                volume.with(|core| core.replica.fail(&error));
-            })?;
+        std::thread::Builder::new().name("fuse".into()).spawn(move || {
+            let _placeholder = placeholder;
+            let error = session
+                .run()
+                .err()
+                .unwrap_or_else(|| io::Error::other("the FUSE connection was aborted"));
+            volume.with(|core| core.replica.fail(&error));
+        })?;
         let process = Path::new("/proc").join(fs::read_link("/proc/self")?);
-        Ok(Self {
-            root: process.join(format!("fd/{}", mount.as_raw_fd())),
-            _mount: mount,
-        })
+        Ok(Self { root: process.join(format!("fd/{}", mount.as_raw_fd())), _mount: mount })
     }
 
     pub(super) fn path(&self, id: u64) -> PathBuf {
@@ -86,11 +78,7 @@ impl Mount {
     }
 
     pub(super) fn opened(&self, id: u64, size_bytes: u64) -> Opened {
-        Opened {
-            file: self.path(id),
-            id,
-            size_bytes,
-        }
+        Opened { file: self.path(id), id, size_bytes }
     }
 }
 
@@ -137,22 +125,15 @@ fn write_snapshot(core: &mut Core, id: u64, offset: u64, data: &[u8]) -> Option<
 impl fuser::Filesystem for Files {
     fn init(&mut self, _: &Request, config: &mut fuser::KernelConfig) -> io::Result<()> {
         // With this, the loop device has up to 16 requests in flight. Without it, they only take longer.
-        config
-            .add_capabilities(fuser::InitFlags::FUSE_ASYNC_DIO)
-            .ok();
+        config.add_capabilities(fuser::InitFlags::FUSE_ASYNC_DIO).ok();
         let limited = config.set_max_write(MAX_WRITE_BYTES);
-        limited
-            .map(drop)
-            .map_err(|_| io::ErrorKind::InvalidInput.into())
+        limited.map(drop).map_err(|_| io::ErrorKind::InvalidInput.into())
     }
 
     fn lookup(&self, _: &Request, _: INodeNo, name: &OsStr, reply: fuser::ReplyEntry) {
         let find = || {
             let id = u64::from_str_radix(name.to_str()?.strip_prefix(PREFIX)?, 16).ok()?;
-            Some(attributes(
-                INodeNo(id),
-                self.volume.with(|core| core.size_of(id))?,
-            ))
+            Some(attributes(INodeNo(id), self.volume.with(|core| core.size_of(id))?))
         };
         match find() {
             Some(attributes) => reply.entry(&Duration::ZERO, &attributes, fuser::Generation(0)),
@@ -163,8 +144,7 @@ impl fuser::Filesystem for Files {
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: fuser::ReplyAttr) {
         // A file that is no longer valid keeps a size. An empty one would read as zeros through the page cache.
         let size = self.volume.with(|core| {
-            core.size_of(ino.0)
-                .unwrap_or_else(|| core.replica.placement().size_bytes)
+            core.size_of(ino.0).unwrap_or_else(|| core.replica.placement().size_bytes)
         });
         reply.attr(&Duration::ZERO, &attributes(ino, size));
     }
@@ -207,8 +187,7 @@ impl fuser::Filesystem for Files {
         self.volume.with(|core| {
             if core.opened == Some(ino.0) {
                 let request = core.request(Reply::Write(reply, length));
-                core.replica
-                    .write(request, offset, Bytes::copy_from_slice(data));
+                core.replica.write(request, offset, Bytes::copy_from_slice(data));
             } else if write_snapshot(core, ino.0, offset, data).is_some() {
                 reply.written(length);
             } else {

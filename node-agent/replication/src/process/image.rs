@@ -59,10 +59,7 @@ impl Map {
     /// Opens the map, or creates one in which every extent is marked.
     fn open(dir: &Path, image_bytes: u64, is_current: bool) -> io::Result<Self> {
         let [checksums, intents] = MAP_FILES.map(|name| open_synced(&dir.join(name)));
-        let map = Self {
-            checksums: checksums?,
-            intents: intents?,
-        };
+        let map = Self { checksums: checksums?, intents: intents? };
         let [checksum_bytes, intent_bytes] = map_bytes(image_bytes);
         let is_whole = map.checksums.metadata()?.len() >= checksum_bytes
             && map.intents.metadata()?.len() >= intent_bytes;
@@ -115,11 +112,7 @@ impl Image {
             }
             map => Some(map?),
         };
-        Ok(Self {
-            files: Arc::new(Files { data, map }),
-            size_bytes,
-            snapshot: None,
-        })
+        Ok(Self { files: Arc::new(Files { data, map }), size_bytes, snapshot: None })
     }
 }
 
@@ -139,10 +132,7 @@ pub(super) fn check_space(file: &File, bytes: u64) -> io::Result<()> {
 
 /// The offsets of a range's first and last byte.
 fn ends(offset: u64, length: u32) -> [u64; 2] {
-    [
-        offset,
-        offset.saturating_add(length.saturating_sub(1).into()),
-    ]
+    [offset, offset.saturating_add(length.saturating_sub(1).into())]
 }
 
 impl Files {
@@ -160,9 +150,7 @@ impl Files {
     }
 
     pub(super) fn sync(&self, areas: &[Area]) -> io::Result<()> {
-        areas
-            .iter()
-            .try_for_each(|area| self.of(*area)?.sync_data())
+        areas.iter().try_for_each(|area| self.of(*area)?.sync_data())
     }
 
     /// Grows an image with zeros. A failure leaves its size as it was.

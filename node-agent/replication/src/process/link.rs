@@ -28,13 +28,7 @@ impl Link {
     pub(super) fn new() -> (Self, Queue) {
         let (sender, messages) = mpsc::channel(QUEUE);
         let (open, closed) = oneshot::channel();
-        (
-            Self {
-                messages: sender,
-                _open: open,
-            },
-            Queue { messages, closed },
-        )
+        (Self { messages: sender, _open: open }, Queue { messages, closed })
     }
 
     /// Returns whether the message was queued.
@@ -68,16 +62,10 @@ pub(super) async fn accept_all(listener: UnixListener, volume: Volume) {
 /// The agent limits the number and the duration of handshakes, and cancels one by closing its connection.
 async fn accept(mut agent: UnixStream, volume: Volume) -> io::Result<()> {
     let [socket] = skiff_util::pass_sockets::receive(&agent).await?;
-    let (credentials, primary) = volume.with(|core| {
-        (
-            core.credentials.clone(),
-            core.replica.placement().primary.clone(),
-        )
-    });
+    let (credentials, primary) =
+        volume.with(|core| (core.credentials.clone(), core.replica.placement().primary.clone()));
     let handshake = Box::pin(async {
-        let mut stream = credentials
-            .accept(&primary, TcpStream::from_std(socket.into())?)
-            .await?;
+        let mut stream = credentials.accept(&primary, TcpStream::from_std(socket.into())?).await?;
         read(&mut stream).await.map(|first| (stream, first))
     });
     let (stream, first) = tokio::select! {
@@ -135,11 +123,8 @@ async fn exchange(id: LinkId, stream: TlsStream<TcpStream>, mut queue: Queue, vo
     };
     if let Err(error) = outcome {
         let is_closed = error.kind() == io::ErrorKind::UnexpectedEof;
-        let reason = if is_closed {
-            "the node closed the connection".into()
-        } else {
-            error.to_string()
-        };
+        let reason =
+            if is_closed { "the node closed the connection".into() } else { error.to_string() };
         volume.with(|core| core.replica.disconnected(id, &reason));
     }
 }

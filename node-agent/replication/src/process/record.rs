@@ -85,10 +85,7 @@ pub(super) struct SharedRecord {
 
 impl SharedRecord {
     pub(super) const fn new(file: RecordFile, latest: Record) -> Self {
-        Self {
-            file,
-            latest: Mutex::new(latest),
-        }
+        Self { file, latest: Mutex::new(latest) }
     }
 
     /// Changes and saves the record. It waits for the disk.
@@ -117,10 +114,8 @@ mod tests {
         placement.writer = Some(RunId(u64::MAX));
         let copy = |node: &String| (node.clone(), Some(ImageId(u64::MAX)));
         placement.copies = nodes.iter().map(copy).collect();
-        let peer = Peer {
-            address: ([0xffff; 8], u16::MAX).into(),
-            key_hash: "0".repeat(2 * 64 + 1),
-        };
+        let peer =
+            Peer { address: ([0xffff; 8], u16::MAX).into(), key_hash: "0".repeat(2 * 64 + 1) };
         let peers = nodes[1..].iter().map(|node| (node.clone(), peer.clone()));
         let record = Record {
             image: ImageId(u64::MAX),
@@ -153,11 +148,9 @@ mod tests {
                 peers: [].into(),
             },
         };
-        for (damaged, expected) in [
-            (&SLOTS[..1], Some(2)),
-            (&SLOTS[1..], Some(2)),
-            (&SLOTS[..], None),
-        ] {
+        for (damaged, expected) in
+            [(&SLOTS[..1], Some(2)), (&SLOTS[1..], Some(2)), (&SLOTS[..], None)]
+        {
             let (file, _) = RecordFile::open(&path).unwrap();
             file.save(&record(1)).unwrap();
             file.save(&record(2)).unwrap();

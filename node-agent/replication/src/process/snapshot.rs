@@ -40,10 +40,7 @@ pub(super) fn chunks_of(offset: u64, length: usize) -> impl Iterator<Item = u64>
 
 /// The word and the mask of a chunk in the bitmap.
 fn bit(chunk: u64) -> (usize, u64) {
-    (
-        usize::try_from(chunk / 64).unwrap_or(usize::MAX),
-        1 << (chunk % 64),
-    )
+    (usize::try_from(chunk / 64).unwrap_or(usize::MAX), 1 << (chunk % 64))
 }
 
 impl Snapshot {
@@ -52,27 +49,16 @@ impl Snapshot {
         let chunks = Some(super::open_private(&path)?);
         fs::remove_file(path)?;
         let preserved = vec![0; bit(size_bytes / CHUNK_BYTES).0 + 1];
-        Ok(Self {
-            id,
-            size_bytes,
-            files,
-            chunks,
-            preserved,
-            damaged: BTreeMap::new(),
-        })
+        Ok(Self { id, size_bytes, files, chunks, preserved, damaged: BTreeMap::new() })
     }
 
     fn chunks(&self) -> io::Result<&File> {
-        self.chunks
-            .as_ref()
-            .ok_or_else(|| io::ErrorKind::StorageFull.into())
+        self.chunks.as_ref().ok_or_else(|| io::ErrorKind::StorageFull.into())
     }
 
     fn is_preserved(&self, chunk: u64) -> bool {
         let (word, mask) = bit(chunk);
-        self.preserved
-            .get(word)
-            .is_some_and(|word| word & mask != 0)
+        self.preserved.get(word).is_some_and(|word| word & mask != 0)
     }
 
     /// Saves what a write to the image is about to overwrite. A write that repairs a page repairs it here too.
@@ -81,9 +67,7 @@ impl Snapshot {
         for (at, page) in Sizes::REAL.pages_of(offset, data) {
             let expected = self.damaged.get(&at);
             if expected.is_some_and(|expected| *expected == Checksum::of(page))
-                && self
-                    .chunks()
-                    .is_ok_and(|file| file.write_all_at(page, at).is_ok())
+                && self.chunks().is_ok_and(|file| file.write_all_at(page, at).is_ok())
             {
                 self.damaged.remove(&at);
             }
@@ -125,9 +109,8 @@ impl Snapshot {
         let mut stored = vec![0; data.len().div_ceil(Sizes::REAL.page_bytes()) * CHECKSUM_BYTES];
         let checksums = self.files.of(Area::Checksums)?;
         checksums.read_exact_at(&mut stored, Sizes::REAL.checksum_offset(offset))?;
-        for ((at, page), stored) in Sizes::REAL
-            .pages_of(offset, data)
-            .zip(Checksum::decode(&stored))
+        for ((at, page), stored) in
+            Sizes::REAL.pages_of(offset, data).zip(Checksum::decode(&stored))
         {
             if Checksum::of(page) != stored.unflagged() {
                 self.damaged.insert(at, stored.unflagged());
@@ -162,8 +145,7 @@ impl Snapshot {
         self.preserve(offset, data.len());
         self.chunks()?.write_all_at(data, offset)?;
         let last = (offset + data.len() as u64).checked_sub(Sizes::REAL.page_bytes() as u64);
-        self.damaged
-            .retain(|page, _| *page < offset || Some(*page) > last);
+        self.damaged.retain(|page, _| *page < offset || Some(*page) > last);
         Ok(())
     }
 }
@@ -221,14 +203,8 @@ mod tests {
         for (offset, byte, expected) in [(0, 1, Some(4096)), (4096, 1, Some(4096)), (4096, 0, None)]
         {
             image.write(Area::Data, offset, &[byte; 4096]).unwrap();
-            assert_eq!(
-                image.snapshot.as_ref().unwrap().damaged_page(5000, 1),
-                expected
-            );
+            assert_eq!(image.snapshot.as_ref().unwrap().damaged_page(5000, 1), expected);
         }
-        assert_eq!(
-            image.snapshot.unwrap().read(0, 8192).unwrap(),
-            Some(vec![0; 8192])
-        );
+        assert_eq!(image.snapshot.unwrap().read(0, 8192).unwrap(), Some(vec![0; 8192]));
     }
 }

@@ -66,9 +66,7 @@ impl Credentials {
             stream
                 .write_all(&[PREAMBLE.as_slice(), &[length], self.volume.as_bytes()].concat())
                 .await?;
-            TlsConnector::from(Arc::new(config))
-                .connect(peer.address.ip().into(), stream)
-                .await
+            TlsConnector::from(Arc::new(config)).connect(peer.address.ip().into(), stream).await
         };
         let failed =
             |error| io::Error::other(format!("cannot connect to {}: {error}", peer.address));
@@ -90,10 +88,7 @@ impl Credentials {
         config.alpn_protocols = vec![self.volume.clone().into()];
         config.send_tls13_tickets = 0;
         stream.set_nodelay(true)?;
-        Ok(TlsAcceptor::from(Arc::new(config))
-            .accept(stream)
-            .await?
-            .into())
+        Ok(TlsAcceptor::from(Arc::new(config)).accept(stream).await?.into())
     }
 }
 
@@ -140,9 +135,7 @@ macro_rules! verify_signatures {
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            default_provider()
-                .signature_verification_algorithms
-                .supported_schemes()
+            default_provider().signature_verification_algorithms.supported_schemes()
         }
 
         fn requires_raw_public_keys(&self) -> bool {
@@ -204,30 +197,14 @@ mod tests {
             let address = listener.local_addr().unwrap();
             let credentials = |own: &KeyPair, volume: &str, peer: &KeyPair| {
                 let hash = hex::encode(digest(&SHA256, &peer.subject_public_key_info()));
-                let peers = [(
-                    "peer".into(),
-                    Peer {
-                        address,
-                        key_hash: format!("00,{hash}"),
-                    },
-                )]
-                .into();
-                Credentials {
-                    key: own.serialize_pem(),
-                    volume: volume.into(),
-                    peers,
-                }
+                let peers =
+                    [("peer".into(), Peer { address, key_hash: format!("00,{hash}") })].into();
+                Credentials { key: own.serialize_pem(), volume: volume.into(), peers }
             };
-            let (client, server) = (
-                credentials(client, "v", &b),
-                credentials(server, volume, &a),
-            );
+            let (client, server) = (credentials(client, "v", &b), credentials(server, volume, &a));
             let accepting = async {
                 let (mut stream, _) = listener.accept().await.unwrap();
-                stream
-                    .read_exact(&mut [0; PREAMBLE.len() + 2])
-                    .await
-                    .unwrap();
+                stream.read_exact(&mut [0; PREAMBLE.len() + 2]).await.unwrap();
                 server.accept("peer", stream).await
             };
             let (_connected, accepted) = tokio::join!(client.connect("peer"), accepting);

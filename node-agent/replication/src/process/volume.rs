@@ -105,10 +105,7 @@ impl Volume {
         while let Some(action) = core.replica.next_action() {
             self.perform(action, &mut core);
         }
-        core.opened = core
-            .replica
-            .is_open()
-            .then(|| core.opened.unwrap_or_else(rand::random));
+        core.opened = core.replica.is_open().then(|| core.opened.unwrap_or_else(rand::random));
         outcome
     }
 
@@ -117,19 +114,13 @@ impl Volume {
             Action::Connect(id, node) => {
                 let (link, queue) = Link::new();
                 core.links.insert(id, link);
-                core.runtime
-                    .spawn(link::connect(id, node, queue, self.clone()));
+                core.runtime.spawn(link::connect(id, node, queue, self.clone()));
             }
             Action::Send(id, message) => {
-                if core
-                    .links
-                    .get_mut(&id)
-                    .is_some_and(|link| !link.send(message))
-                {
+                if core.links.get_mut(&id).is_some_and(|link| !link.send(message)) {
                     // Nothing may follow a message that was dropped.
                     core.links.remove(&id);
-                    core.replica
-                        .disconnected(id, "the node does not read its connection");
+                    core.replica.disconnected(id, "the node does not read its connection");
                 }
             }
             Action::Disconnect(id) => drop(core.links.remove(&id)),
@@ -164,33 +155,20 @@ impl Core {
     }
 
     pub(super) fn snapshot(&mut self, id: u64) -> Option<&mut Snapshot> {
-        self.replica
-            .disk()
-            .snapshot
-            .as_mut()
-            .filter(|snapshot| snapshot.id == id)
+        self.replica.disk().snapshot.as_mut().filter(|snapshot| snapshot.id == id)
     }
 
     /// Takes, keeps or releases the snapshot. Any point in an in-sync copy's stream is one that a power cut could leave.
     pub(super) fn hold_snapshot(&mut self, wanted: Option<u64>, dir: &Path) -> io::Result<()> {
-        let (is_in_sync, size_bytes) = (
-            self.replica.is_in_sync(),
-            self.replica.placement().size_bytes,
-        );
+        let (is_in_sync, size_bytes) =
+            (self.replica.is_in_sync(), self.replica.placement().size_bytes);
         let image = self.replica.disk();
-        image
-            .snapshot
-            .take_if(|snapshot| Some(snapshot.id) != wanted);
+        image.snapshot.take_if(|snapshot| Some(snapshot.id) != wanted);
         if let (Some(id), None) = (wanted, &image.snapshot) {
             if !is_in_sync {
                 return Err(io::Error::other("the copy on this node is not in sync"));
             }
-            image.snapshot = Some(Snapshot::new(
-                id,
-                Arc::clone(&image.files),
-                size_bytes,
-                dir,
-            )?);
+            image.snapshot = Some(Snapshot::new(id, Arc::clone(&image.files), size_bytes, dir)?);
         }
         Ok(())
     }

@@ -77,10 +77,7 @@ pub(super) struct Evidence {
 
 impl Evidence {
     pub(super) fn new(stored: Checksum, page: &[u8]) -> Self {
-        Self {
-            expected: stored.unflagged(),
-            actual: Checksum::of(page),
-        }
+        Self { expected: stored.unflagged(), actual: Checksum::of(page) }
     }
 
     pub(super) fn integrity(self) -> Integrity {
@@ -111,9 +108,7 @@ pub(super) fn proven(copies: &[Evidence]) -> Option<Checksum> {
         let count = votes.iter().filter(|vote| *vote == content).count();
         2 * count > votes.len()
     };
-    let intact = copies
-        .iter()
-        .filter(|copy| copy.integrity() == Integrity::Intact);
+    let intact = copies.iter().filter(|copy| copy.integrity() == Integrity::Intact);
     intact.map(|copy| copy.actual).find(has_majority)
 }
 

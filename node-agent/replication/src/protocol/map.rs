@@ -221,8 +221,7 @@ impl<D: Disk> MappedDisk<D> {
         let (start, whole) = self.pages(offset, data.len());
         let mut old = self.examine(start, whole)?;
         let from = to_usize(offset - start);
-        old.data
-            .splice(from..from + data.len(), data.iter().copied());
+        old.data.splice(from..from + data.len(), data.iter().copied());
         let end = offset + data.len() as u64;
         let mut checksums = Vec::new();
         for ((at, page), found) in self.sizes.pages_of(start, &old.data).zip(old.evidence) {

@@ -16,18 +16,9 @@ const MAX_REASON_BYTES: usize = 256;
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Message {
     /// The primary's first message, with the epoch and version of its placement.
-    Hello {
-        epoch: u64,
-        version: u64,
-        has_map: bool,
-        history: Option<History>,
-    },
+    Hello { epoch: u64, version: u64, has_map: bool, history: Option<History> },
     /// Accepts the primary, names the copy's image, and says whether both have a map.
-    Welcome {
-        image: ImageId,
-        has_maps: bool,
-        history: Option<History>,
-    },
+    Welcome { image: ImageId, has_maps: bool, history: Option<History> },
     /// Refuses the primary, with the reason.
     Refuse(String),
     /// Data to write.
@@ -37,29 +28,17 @@ pub enum Message {
     /// Everything before this position is durable.
     Flushed(u64),
     /// The hashes of a range's blocks at this point in the stream. Those of trailing zero blocks are omitted.
-    Compare {
-        offset: u64,
-        length: u32,
-        hashes: Bytes,
-    },
+    Compare { offset: u64, length: u32, hashes: Bytes },
     /// Answers the oldest open comparison, with a bit for each hash that differs.
     Differences(u128),
     /// Shows that the sender is reachable.
     Ping,
     /// Like [`Message::Compare`], with a hash for the checksums of each extent.
-    Summary {
-        offset: u64,
-        length: u32,
-        hashes: Bytes,
-    },
+    Summary { offset: u64, length: u32, hashes: Bytes },
     /// Asks to read an extent. Has the stored and the actual checksum of each of the primary's pages.
     Check { offset: u64, evidence: Bytes },
     /// A page that may be wrong, with its stored checksum: in a resync, or in the answer to a check.
-    Page {
-        offset: u64,
-        expected: Checksum,
-        data: Bytes,
-    },
+    Page { offset: u64, expected: Checksum, data: Bytes },
     /// Ends the answer to a check, which has each page that differs.
     Checked,
     /// The copies of the page at this offset differ, and none is proven right.
@@ -140,23 +119,11 @@ impl Message {
             fields.iter().for_each(|field| to.put_slice(field));
         };
         match self {
-            Self::Hello {
-                epoch,
-                version,
-                has_map,
-                history,
-            } => {
+            Self::Hello { epoch, version, has_map, history } => {
                 let features = encode_features(*has_map, history.as_ref());
-                put(
-                    1,
-                    &[&epoch.to_be_bytes(), &version.to_be_bytes(), &features],
-                );
+                put(1, &[&epoch.to_be_bytes(), &version.to_be_bytes(), &features]);
             }
-            Self::Welcome {
-                image,
-                has_maps,
-                history,
-            } => {
+            Self::Welcome { image, has_maps, history } => {
                 let features = encode_features(*has_maps, history.as_ref());
                 put(2, &[&image.0.to_be_bytes(), &features]);
             }
@@ -164,27 +131,18 @@ impl Message {
             Self::Write { offset, data } => put(4, &[&offset.to_be_bytes(), data]),
             Self::Flush(position) => put(5, &[&position.to_be_bytes()]),
             Self::Flushed(position) => put(6, &[&position.to_be_bytes()]),
-            Self::Compare {
-                offset,
-                length,
-                hashes,
-            } => put(7, &[&offset.to_be_bytes(), &length.to_be_bytes(), hashes]),
+            Self::Compare { offset, length, hashes } => {
+                put(7, &[&offset.to_be_bytes(), &length.to_be_bytes(), hashes])
+            }
             Self::Differences(blocks) => put(8, &[&blocks.to_be_bytes()]),
             Self::Ping => put(9, &[]),
-            Self::Summary {
-                offset,
-                length,
-                hashes,
-            } => put(10, &[&offset.to_be_bytes(), &length.to_be_bytes(), hashes]),
+            Self::Summary { offset, length, hashes } => {
+                put(10, &[&offset.to_be_bytes(), &length.to_be_bytes(), hashes])
+            }
             Self::Check { offset, evidence } => put(11, &[&offset.to_be_bytes(), evidence]),
-            Self::Page {
-                offset,
-                expected,
-                data,
-            } => put(
-                12,
-                &[&offset.to_be_bytes(), &expected.0.to_be_bytes(), data],
-            ),
+            Self::Page { offset, expected, data } => {
+                put(12, &[&offset.to_be_bytes(), &expected.0.to_be_bytes(), data])
+            }
             Self::Checked => put(13, &[]),
             Self::Dispute(offset) => put(14, &[&offset.to_be_bytes()]),
             Self::Suspect(offset) => put(15, &[&offset.to_be_bytes()]),
@@ -203,10 +161,7 @@ impl Message {
                 from.truncate(MAX_REASON_BYTES);
                 Self::Refuse(String::from_utf8_lossy(&from).replace(char::is_control, " "))
             }
-            4 => Self::Write {
-                offset: from.try_get_u64().ok()?,
-                data: from,
-            },
+            4 => Self::Write { offset: from.try_get_u64().ok()?, data: from },
             5 => Self::Flush(from.try_get_u64().ok()?),
             6 => Self::Flushed(from.try_get_u64().ok()?),
             7 => Self::Compare {
@@ -221,10 +176,7 @@ impl Message {
                 length: from.try_get_u32().ok()?,
                 hashes: from,
             },
-            11 => Self::Check {
-                offset: from.try_get_u64().ok()?,
-                evidence: from,
-            },
+            11 => Self::Check { offset: from.try_get_u64().ok()?, evidence: from },
             12 => Self::Page {
                 offset: from.try_get_u64().ok()?,
                 expected: Checksum(from.try_get_u64().ok()?),
@@ -243,22 +195,13 @@ impl Message {
         let epoch = from.try_get_u64().ok()?;
         let version = from.try_get_u64().ok()?;
         let (has_map, history) = decode_features(from)?;
-        Some(Self::Hello {
-            epoch,
-            version,
-            has_map,
-            history,
-        })
+        Some(Self::Hello { epoch, version, has_map, history })
     }
 
     fn decode_welcome(mut from: Bytes) -> Option<Self> {
         let image = ImageId(from.try_get_u64().ok()?);
         let (has_maps, history) = decode_features(from)?;
-        Some(Self::Welcome {
-            image,
-            has_maps,
-            history,
-        })
+        Some(Self::Welcome { image, has_maps, history })
     }
 }
 
@@ -271,44 +214,22 @@ mod tests {
         let data = Bytes::from_static(b"ab");
         let rows = [
             (
-                Message::Hello {
-                    epoch: 1,
-                    version: 2,
-                    has_map: false,
-                    history: None,
-                },
+                Message::Hello { epoch: 1, version: 2, has_map: false, history: None },
                 "000000110100000000000000010000000000000002",
             ),
             (
-                Message::Welcome {
-                    image: ImageId(3),
-                    has_maps: false,
-                    history: None,
-                },
+                Message::Welcome { image: ImageId(3), has_maps: false, history: None },
                 "00000009020000000000000003",
             ),
             (Message::Refuse("ab".into()), "00000003036162"),
-            (
-                Message::Write {
-                    offset: 4,
-                    data: data.clone(),
-                },
-                "0000000b0400000000000000046162",
-            ),
+            (Message::Write { offset: 4, data: data.clone() }, "0000000b0400000000000000046162"),
             (Message::Flush(5), "00000009050000000000000005"),
             (Message::Flushed(6), "00000009060000000000000006"),
             (
-                Message::Compare {
-                    offset: 7,
-                    length: 8,
-                    hashes: data,
-                },
+                Message::Compare { offset: 7, length: 8, hashes: data },
                 "0000000f070000000000000007000000086162",
             ),
-            (
-                Message::Differences(9),
-                "000000110800000000000000000000000000000009",
-            ),
+            (Message::Differences(9), "000000110800000000000000000000000000000009"),
             (Message::Ping, "0000000109"),
         ];
         assert_encodings(rows);
@@ -319,43 +240,20 @@ mod tests {
         let data = || Bytes::from_static(b"ab");
         assert_encodings([
             (
-                Message::Hello {
-                    epoch: 1,
-                    version: 2,
-                    has_map: true,
-                    history: None,
-                },
+                Message::Hello { epoch: 1, version: 2, has_map: true, history: None },
                 "00000012010000000000000001000000000000000201",
             ),
             (
-                Message::Welcome {
-                    image: ImageId(3),
-                    has_maps: true,
-                    history: None,
-                },
+                Message::Welcome { image: ImageId(3), has_maps: true, history: None },
                 "0000000a02000000000000000301",
             ),
             (
-                Message::Summary {
-                    offset: 7,
-                    length: 8,
-                    hashes: data(),
-                },
+                Message::Summary { offset: 7, length: 8, hashes: data() },
                 "0000000f0a0000000000000007000000086162",
             ),
+            (Message::Check { offset: 4, evidence: data() }, "0000000b0b00000000000000046162"),
             (
-                Message::Check {
-                    offset: 4,
-                    evidence: data(),
-                },
-                "0000000b0b00000000000000046162",
-            ),
-            (
-                Message::Page {
-                    offset: 4,
-                    expected: Checksum(5),
-                    data: data(),
-                },
+                Message::Page { offset: 4, expected: Checksum(5), data: data() },
                 "000000130c000000000000000400000000000000056162",
             ),
             (Message::Checked, "000000010d"),
@@ -385,10 +283,7 @@ mod tests {
                 },
                 "0000001b020000000000000003010100000000000000070000000000000008",
             ),
-            (
-                Message::History(history),
-                "00000012100100000000000000070000000000000008",
-            ),
+            (Message::History(history), "00000012100100000000000000070000000000000008"),
             (Message::Stored(8), "00000009110000000000000008"),
         ]);
     }

@@ -103,8 +103,7 @@ impl Peer {
     /// The link over which this copy takes part in checks.
     pub(super) fn checked_link(&self) -> Option<LinkId> {
         let is_in_sync = matches!(self.phase, Phase::InSync(_));
-        self.link
-            .filter(|_| is_in_sync && self.is_welcomed && self.has_maps)
+        self.link.filter(|_| is_in_sync && self.is_welcomed && self.has_maps)
     }
 
     /// Whether the copy is in sync but not connected. It soon returns, or becomes stale.
@@ -154,9 +153,7 @@ impl Peer {
     }
 
     pub(super) fn disconnect<D>(&mut self, reason: &str, shared: &mut Shared<D>) {
-        shared
-            .actions
-            .extend(self.link.take().map(Action::Disconnect));
+        shared.actions.extend(self.link.take().map(Action::Disconnect));
         self.is_welcomed = false;
         self.link_ticks = 0;
         self.problem = Some(reason.into());
@@ -233,14 +230,7 @@ impl Peer {
         shared: &mut Shared<impl Disk>,
     ) -> io::Result<()> {
         match (self.is_welcomed, message) {
-            (
-                false,
-                Message::Welcome {
-                    image,
-                    has_maps,
-                    history,
-                },
-            ) => {
+            (false, Message::Welcome { image, has_maps, history }) => {
                 self.has_maps = has_maps && shared.map.disk.has_map();
                 self.welcome(image, history.as_ref(), size_bytes, shared);
             }
@@ -314,9 +304,7 @@ impl Peer {
         shared: &mut Shared<impl Disk>,
     ) -> io::Result<()> {
         let sizes = shared.sizes;
-        let range = self
-            .resync()
-            .and_then(|resync| resync.answered(blocks, sizes));
+        let range = self.resync().and_then(|resync| resync.answered(blocks, sizes));
         let Some(range) = range.filter(|range| blocks == 0 || !range.is_repaired) else {
             self.disconnect(
                 "the copy still differs after its repair; check the node's disk",
@@ -343,13 +331,7 @@ impl Peer {
             }
             self.repairs.push_back(positions.latest);
         }
-        self.compare(
-            Range {
-                is_repaired: true,
-                ..range
-            },
-            shared,
-        )
+        self.compare(Range { is_repaired: true, ..range }, shared)
     }
 
     /// Sends a block that is not intact. The copy keeps those of its own pages that may be better.
@@ -369,24 +351,13 @@ impl Peer {
             } else {
                 let expected = found.expected;
                 self.unrequested_bytes += data.len();
-                self.send(
-                    Message::Page {
-                        offset,
-                        expected,
-                        data,
-                    },
-                    shared,
-                );
+                self.send(Message::Page { offset, expected, data }, shared);
             }
         }
     }
 
     const fn resync(&mut self) -> Option<&mut Resync> {
-        if let Phase::Resyncing(_, resync) = &mut self.phase {
-            Some(resync)
-        } else {
-            None
-        }
+        if let Phase::Resyncing(_, resync) = &mut self.phase { Some(resync) } else { None }
     }
 
     fn compare(&mut self, range: Range, shared: &mut Shared<impl Disk>) -> io::Result<()> {
@@ -406,9 +377,7 @@ impl Peer {
         shared: &mut Shared<impl Disk>,
     ) -> io::Result<()> {
         while self.repairs.len() * shared.sizes.block_bytes < shared.sizes.log_bytes / 2
-            && let Some(range) = self
-                .resync()
-                .and_then(|resync| resync.next_range(shared.sizes))
+            && let Some(range) = self.resync().and_then(|resync| resync.next_range(shared.sizes))
         {
             self.compare(range, shared)?;
         }
@@ -453,11 +422,7 @@ impl Peer {
 
     /// A closed volume waits longer for an unreachable copy, since nothing is delayed and a resync may be avoided.
     pub(super) fn proposal(&self, node: &str, is_writer: bool) -> Option<Proposal> {
-        let patience = if is_writer {
-            UNREACHABLE_TICKS
-        } else {
-            STALLED_TICKS
-        };
+        let patience = if is_writer { UNREACHABLE_TICKS } else { STALLED_TICKS };
         let is_lost = self.silent_ticks >= patience
             || self.stalled_ticks >= STALLED_TICKS
             || self.has_lost_image;

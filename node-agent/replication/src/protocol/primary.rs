@@ -37,11 +37,7 @@ impl Primary {
             peers: BTreeMap::new(),
             scrub: Scrub::default(),
             steps: Steps::after(1),
-            positions: Positions {
-                latest: 1,
-                wanted: 1,
-                synced: 0,
-            },
+            positions: Positions { latest: 1, wanted: 1, synced: 0 },
             size_bytes: 0,
             written: 1,
             syncing: None,
@@ -123,10 +119,7 @@ impl Primary {
         wants_close: bool,
         shared: &mut Shared<impl Disk>,
     ) -> io::Result<()> {
-        while self
-            .peers
-            .values()
-            .all(|peer| peer.log_bytes < shared.sizes.log_bytes)
+        while self.peers.values().all(|peer| peer.log_bytes < shared.sizes.log_bytes)
             && let Some((request, offset, data)) = self.writes.front().cloned()
             && shared.map.prepare(offset, data.len())?
         {

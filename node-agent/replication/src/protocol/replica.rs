@@ -114,10 +114,7 @@ impl<D: Disk> Replica<D> {
     fn follow_placement(&mut self) {
         let may_lead = self.placement.primary == self.node
             && self.is_in_sync()
-            && self
-                .placement
-                .writer
-                .is_none_or(|writer| writer == self.run);
+            && self.placement.writer.is_none_or(|writer| writer == self.run);
         match (matches!(self.role, Role::Primary(_)), may_lead) {
             (false, true) => self.set_role(Role::Primary(Primary::new().into())),
             (true, false) => self.set_role(Role::Waiting),
@@ -140,9 +137,7 @@ impl<D: Disk> Replica<D> {
 
     /// Ends this run's service after an error of the disk.
     pub fn fail(&mut self, error: &io::Error) {
-        self.set_role(Role::Failed(format!(
-            "I/O error on the volume's image: {error}"
-        )));
+        self.set_role(Role::Failed(format!("I/O error on the volume's image: {error}")));
     }
 
     fn advance(&mut self) {
@@ -288,13 +283,7 @@ impl<D: Disk> Replica<D> {
             let has_maps = matches!(first, Message::Hello { has_map: true, .. })
                 && self.shared.map.disk.has_map();
             self.set_role(Role::Secondary(Secondary::new(link, has_maps)));
-            let has_histories = matches!(
-                first,
-                Message::Hello {
-                    history: Some(_),
-                    ..
-                }
-            );
+            let has_histories = matches!(first, Message::Hello { history: Some(_), .. });
             if !has_histories {
                 // This primary writes without steps, so the history would no longer describe the data.
                 self.shared.history.set(History::default());
@@ -311,13 +300,7 @@ impl<D: Disk> Replica<D> {
     }
 
     fn refusal(&self, node: &str, first: &Message) -> Option<&str> {
-        let Message::Hello {
-            epoch,
-            version,
-            ref history,
-            ..
-        } = *first
-        else {
+        let Message::Hello { epoch, version, ref history, .. } = *first else {
             return Some("the first message is not a greeting");
         };
         let is_behind = |theirs| self.shared.history.latest.is_ahead_of(theirs);
@@ -343,9 +326,9 @@ impl<D: Disk> Replica<D> {
     /// Handles a message. One from a link that was closed is ignored.
     pub fn receive(&mut self, link: LinkId, message: Message) {
         let is_valid = match &mut self.role {
-            Role::Primary(primary) => primary
-                .receive(link, message, &mut self.shared)
-                .map(|()| true),
+            Role::Primary(primary) => {
+                primary.receive(link, message, &mut self.shared).map(|()| true)
+            }
             Role::Secondary(secondary) if secondary.link == link => {
                 secondary.receive(message, &mut self.shared)
             }
@@ -362,11 +345,7 @@ impl<D: Disk> Replica<D> {
     pub fn disconnected(&mut self, link: LinkId, reason: &str) {
         match &mut self.role {
             Role::Primary(primary) => {
-                for peer in primary
-                    .peers
-                    .values_mut()
-                    .filter(|peer| peer.link == Some(link))
-                {
+                for peer in primary.peers.values_mut().filter(|peer| peer.link == Some(link)) {
                     peer.disconnect(reason, &mut self.shared);
                 }
             }
@@ -425,13 +404,10 @@ impl<D: Disk> Replica<D> {
                     report.problem = Some("the disk has not completed a sync for a minute".into());
                 }
                 report.proposal = open.or_else(|| primary.proposal(self.is_writer()));
-                report.scrub = report
-                    .has_checksums
-                    .then(|| primary.scrub.report(self.shared.sizes));
+                report.scrub =
+                    report.has_checksums.then(|| primary.scrub.report(self.shared.sizes));
                 for (node, peer) in &primary.peers {
-                    report
-                        .links
-                        .insert(node.clone(), peer.report(self.placement.size_bytes));
+                    report.links.insert(node.clone(), peer.report(self.placement.size_bytes));
                 }
             }
             // The volume is new, or an earlier run did not close it.

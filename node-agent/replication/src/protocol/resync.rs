@@ -139,26 +139,16 @@ impl Resync {
 
 impl Range {
     const fn new(offset: u64, length: usize, unit: Unit) -> Self {
-        Self {
-            offset,
-            length,
-            unit,
-            is_repaired: false,
-        }
+        Self { offset, length, unit, is_repaired: false }
     }
 
     /// The offset and length of each unit whose bit is set.
     pub(super) fn parts(self, bits: u128, sizes: Sizes) -> impl Iterator<Item = (u64, usize)> {
         let unit_bytes = self.unit.bytes(sizes);
         let starts = (0..self.length).step_by(unit_bytes).zip(0..u128::BITS);
-        starts
-            .filter(move |(_, bit)| bits >> bit & 1 == 1)
-            .map(move |(start, _)| {
-                (
-                    self.offset + start as u64,
-                    unit_bytes.min(self.length - start),
-                )
-            })
+        starts.filter(move |(_, bit)| bits >> bit & 1 == 1).map(move |(start, _)| {
+            (self.offset + start as u64, unit_bytes.min(self.length - start))
+        })
     }
 }
 
@@ -228,7 +218,5 @@ pub(super) fn differences(ours: &[u8], theirs: &[u8]) -> u128 {
         let our = ours.next().unwrap_or(&ZEROS);
         our != theirs.next().unwrap_or(&ZEROS) || our == UNKNOWN
     };
-    (0..u128::BITS)
-        .filter(|_| differs())
-        .fold(0, |bits, bit| bits | 1 << bit)
+    (0..u128::BITS).filter(|_| differs()).fold(0, |bits, bit| bits | 1 << bit)
 }

@@ -132,14 +132,7 @@ impl Scrub {
         let is_valid = matches!(message, Message::Page { offset, data, .. } if is_page(*offset) && data.len() == page_bytes);
         match (check.answers.get_mut(&link), message) {
             (Some(answer), Message::Checked) => answer.is_complete = true,
-            (
-                Some(answer),
-                Message::Page {
-                    offset,
-                    expected,
-                    data,
-                },
-            ) if is_valid => {
+            (Some(answer), Message::Page { offset, expected, data }) if is_valid => {
                 let evidence = Evidence::new(*expected, data);
                 answer.pages.insert(*offset, (evidence, data.clone()));
             }
@@ -279,9 +272,7 @@ impl Scrub {
         report.is_complete = self.is_complete;
         report.damaged_bytes = (self.unresolved.len() * sizes.page_bytes()) as u64;
         let listed = self.unresolved.iter().take(LISTED_BLOCKS_MAX);
-        report.damaged_blocks = listed
-            .map(|page| page / sizes.page_bytes() as u64)
-            .collect();
+        report.damaged_blocks = listed.map(|page| page / sizes.page_bytes() as u64).collect();
         report.repaired_bytes.clone_from(&self.repaired_bytes);
         report
     }
@@ -301,24 +292,12 @@ impl Check {
         for (node, peer) in &*copies.peers {
             if let Some(link) = peer.checked_link() {
                 let evidence = evidence.clone();
-                copies
-                    .shared
-                    .send(link, Message::Check { offset, evidence });
-                let answer = Answer {
-                    node: node.clone(),
-                    ..Answer::default()
-                };
+                copies.shared.send(link, Message::Check { offset, evidence });
+                let answer = Answer { node: node.clone(), ..Answer::default() };
                 answers.insert(link, answer);
             }
         }
-        Ok(Self {
-            offset,
-            length,
-            scrub,
-            own,
-            answers,
-            written: BTreeSet::new(),
-        })
+        Ok(Self { offset, length, scrub, own, answers, written: BTreeSet::new() })
     }
 
     fn covers(&self, page: u64) -> bool {
@@ -327,11 +306,7 @@ impl Check {
 
     /// The pages that are not the same and intact on all copies, each with the primary's evidence.
     fn doubtful_pages(&self, sizes: Sizes) -> Vec<(u64, Evidence)> {
-        let differs = |page| {
-            self.answers
-                .values()
-                .any(|one| one.pages.contains_key(&page))
-        };
+        let differs = |page| self.answers.values().any(|one| one.pages.contains_key(&page));
         let offsets = (self.offset..).step_by(sizes.page_bytes());
         offsets
             .zip(self.own.iter().copied())
@@ -342,12 +317,7 @@ impl Check {
 
     /// The primary's version comes first.
     fn versions<'a>(&'a self, page: u64, own: Evidence, node: &'a str) -> Vec<Version<'a>> {
-        let primary = Version {
-            node,
-            link: None,
-            evidence: own,
-            data: None,
-        };
+        let primary = Version { node, link: None, evidence: own, data: None };
         let others = self.answers.iter().map(|(link, answer)| {
             let theirs = answer.pages.get(&page);
             Version {

@@ -81,16 +81,13 @@ impl Secondary {
             Message::Summary { offset, length, .. } => {
                 is_part(offset, length as usize, Unit::Extent.range_bytes(sizes))
             }
-            Message::Check {
-                offset,
-                ref evidence,
-            } => {
+            Message::Check { offset, ref evidence } => {
                 let pages = evidence.len() / (2 * CHECKSUM_BYTES);
                 is_part(offset, pages * sizes.page_bytes(), sizes.extent_bytes())
             }
-            Message::Page {
-                offset, ref data, ..
-            } => data.len() == sizes.page_bytes() && is_part(offset, data.len(), data.len()),
+            Message::Page { offset, ref data, .. } => {
+                data.len() == sizes.page_bytes() && is_part(offset, data.len(), data.len())
+            }
             Message::Dispute(offset) => is_part(offset, sizes.page_bytes(), sizes.page_bytes()),
             Message::Hello { .. }
             | Message::Welcome { .. }
@@ -106,25 +103,15 @@ impl Secondary {
     fn apply(&mut self, message: Message, shared: &mut Shared<impl Disk>) -> io::Result<()> {
         match message {
             Message::Write { offset, data } => shared.map.write(offset, &data)?,
-            Message::Page {
-                offset,
-                expected,
-                data,
-            } => shared.map.adopt(offset, expected.unflagged(), &data)?,
+            Message::Page { offset, expected, data } => {
+                shared.map.adopt(offset, expected.unflagged(), &data)?
+            }
             Message::Dispute(offset) => shared.map.flag(offset, Checksum::DISPUTED)?,
-            Message::Compare {
-                offset,
-                length,
-                hashes,
-            } => {
+            Message::Compare { offset, length, hashes } => {
                 let ours = resync::block_hashes(shared, offset, length as usize, self.has_maps)?;
                 self.answer(&ours, &hashes, shared);
             }
-            Message::Summary {
-                offset,
-                length,
-                hashes,
-            } => {
+            Message::Summary { offset, length, hashes } => {
                 let ours = resync::extent_hashes(shared, offset, length as usize)?;
                 self.answer(&ours, &hashes, shared);
             }

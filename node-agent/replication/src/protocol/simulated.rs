@@ -138,12 +138,7 @@ impl Volume {
             bug,
             events: BTreeMap::new(),
             last_id: 0,
-            nodes: names
-                .map(|name| Node {
-                    name,
-                    ..Node::default()
-                })
-                .collect(),
+            nodes: names.map(|name| Node { name, ..Node::default() }).collect(),
             sockets: Vec::new(),
             wiped: BTreeSet::new(),
             snapshot: None,
@@ -202,10 +197,7 @@ impl Volume {
     #[must_use]
     pub fn report(&self, node: usize) -> Option<Report> {
         self.nodes[node].stored.as_ref()?;
-        let process = self.nodes[node]
-            .process
-            .as_ref()
-            .filter(|_| !self.is_silent(node));
+        let process = self.nodes[node].process.as_ref().filter(|_| !self.is_silent(node));
         let report = process.map(|process| process.replica.report());
         let mut report = report.unwrap_or_default();
         report.history.take_if(|_| self.hides_history(node));
@@ -253,12 +245,8 @@ impl Volume {
         if let (Some((image, _)), None) = (&self.nodes[node].stored, &self.nodes[node].process) {
             self.open_image(image);
         }
-        if let Node {
-            name,
-            stored: Some((image, placement)),
-            process: process @ None,
-            ..
-        } = &mut self.nodes[node]
+        if let Node { name, stored: Some((image, placement)), process: process @ None, .. } =
+            &mut self.nodes[node]
         {
             let stored = Stored {
                 image: image.id,
@@ -266,22 +254,14 @@ impl Volume {
                 history: image.history_at_start(&mut self.rng),
             };
             let replica = Replica::new(name, run, stored, image.clone(), SIZES);
-            *process = Some(Process {
-                run,
-                replica,
-                sockets: BTreeMap::new(),
-                mount: None,
-            });
+            *process = Some(Process { run, replica, sockets: BTreeMap::new(), mount: None });
             self.run(node, run, Task::Tick);
             self.run(node, run, Task::Pod);
         }
     }
 
     fn process(&mut self, node: usize, run: RunId) -> Option<&mut Process> {
-        self.nodes[node]
-            .process
-            .as_mut()
-            .filter(|process| process.run == run)
+        self.nodes[node].process.as_mut().filter(|process| process.run == run)
     }
 
     fn run(&mut self, node: usize, run: RunId, task: Task) {
@@ -308,9 +288,7 @@ impl Volume {
             Task::Synced(..) | Task::Marked(_) | Task::Stored
                 if self.has(node, Fault::FailingDisk) =>
             {
-                self.call(node, |replica| {
-                    replica.fail(&io::Error::other("sync failed"))
-                });
+                self.call(node, |replica| replica.fail(&io::Error::other("sync failed")));
                 self.lose_cache(node);
             }
             Task::Stored => self.call(node, |replica| {
@@ -318,11 +296,7 @@ impl Volume {
                 replica.stored();
             }),
             Task::Marked(count) => {
-                let count = if self.bug == Some(Bug::SkipIntentSync) {
-                    0
-                } else {
-                    count
-                };
+                let count = if self.bug == Some(Bug::SkipIntentSync) { 0 } else { count };
                 self.call(node, |replica| {
                     replica.disk().files().intents.sync(count);
                     replica.marked();
@@ -353,14 +327,11 @@ impl Volume {
         image.files().is_failing = is_failing;
         call(&mut process.replica);
         let mut has_changed = std::mem::take(&mut image.files().has_changed);
-        self.checks
-            .inspect_writes(&self.nodes[node].name, &mut image.files());
+        self.checks.inspect_writes(&self.nodes[node].name, &mut image.files());
         while let Some(action) = process.replica.next_action() {
             match action {
                 Action::Connect(link, to) => {
-                    process
-                        .sockets
-                        .insert(link, self.connect(node, (process.run, link), &to));
+                    process.sockets.insert(link, self.connect(node, (process.run, link), &to));
                 }
                 Action::Send(link, message) => self.send(process.sockets[&link], Some(message)),
                 Action::Disconnect(link) => {
@@ -390,10 +361,9 @@ impl Volume {
                         has_changed = true;
                     }
                 }
-                Action::Fail(_) => assert!(
-                    !process.replica.is_open(),
-                    "a request failed on an open volume"
-                ),
+                Action::Fail(_) => {
+                    assert!(!process.replica.is_open(), "a request failed on an open volume")
+                }
             }
         }
         self.checks.has_diverged |= self.is_rolled_back(node) && process.replica.is_open();

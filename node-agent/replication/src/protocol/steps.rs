@@ -18,12 +18,7 @@ pub(super) struct StoredHistory {
 
 impl StoredHistory {
     pub(super) const fn new(latest: History, run: RunId) -> Self {
-        Self {
-            latest,
-            run,
-            has_changed: false,
-            storing_ticks: None,
-        }
+        Self { latest, run, has_changed: false, storing_ticks: None }
     }
 
     pub(super) fn set(&mut self, history: History) {
@@ -56,11 +51,7 @@ pub(super) struct Steps {
 
 impl Steps {
     pub(super) const fn after(position: u64) -> Self {
-        Self {
-            acknowledged: position,
-            owed: 0,
-            ticks: STEP_TICKS,
-        }
+        Self { acknowledged: position, owed: 0, ticks: STEP_TICKS }
     }
 
     /// Records that all required copies have synced up to `position`.

@@ -77,11 +77,7 @@ impl Schedule {
     /// Lets a moment pass, in which a random node and the leader send their state to each other. Returns that node.
     fn step(&mut self, delays: &[usize]) -> usize {
         self.now += self.rng.millis(&[150]);
-        while let Some(next) = self
-            .in_flight
-            .first_entry()
-            .filter(|next| *next.key() <= self.now)
-        {
+        while let Some(next) = self.in_flight.first_entry().filter(|next| *next.key() <= self.now) {
             self.volume.run_until(*next.key());
             match next.remove() {
                 (node, Delivery::Assignment(placement, bytes, scrub)) => {
@@ -102,8 +98,7 @@ impl Schedule {
             let scrub = self.scrub.request.clone();
             let assignment = Delivery::Assignment(placement, self.reserve_bytes, scrub);
             for delivery in [report, assignment] {
-                self.in_flight
-                    .insert(self.now + self.rng.millis(delays), (node, delivery));
+                self.in_flight.insert(self.now + self.rng.millis(delays), (node, delivery));
             }
         }
         node
@@ -131,11 +126,7 @@ impl Schedule {
                 let reserved = |name: &str| {
                     let report =
                         &self.reports[NODES.iter().position(|node| *node == name).unwrap()];
-                    if placement.can_serve(name, report) {
-                        report.reserved_bytes
-                    } else {
-                        0
-                    }
+                    if placement.can_serve(name, report) { report.reserved_bytes } else { 0 }
                 };
                 self.commit(placement.grow(self.reserve_bytes, reserved));
             }
@@ -151,17 +142,12 @@ impl Schedule {
         let own = self.reports[node].history.as_ref();
         !self.volume.has_all_maps
             && self.placement.in_sync_image(NODES[node]).is_none()
-            && own
-                .zip(primary)
-                .is_some_and(|(own, primary)| own.is_ahead_of(primary))
+            && own.zip(primary).is_some_and(|(own, primary)| own.is_ahead_of(primary))
     }
 
     fn run(&mut self) -> Result<(), (&'static str, String)> {
         let length = Duration::from_secs(self.rng.pick(&[10, 20, 20, 60]));
-        let (rarity, late) = (
-            self.rng.pick(&[60, 150, 400]),
-            self.rng.pick(&[5, 500, 5000]),
-        );
+        let (rarity, late) = (self.rng.pick(&[60, 150, 400]), self.rng.pick(&[5, 500, 5000]));
         while self.now < length {
             let node = self.step(&[5, late]);
             self.disturb(node, rarity);
@@ -178,20 +164,14 @@ impl Schedule {
                 true => self.placement.remove_copy(NODES[node]),
                 false => self.placement.add_copy(NODES[node]),
             });
-            if !self
-                .volume
-                .intact()
-                .any(|node| NODES[node] == self.placement.primary)
-            {
+            if !self.volume.intact().any(|node| NODES[node] == self.placement.primary) {
                 self.commit(self.placement.promote(NODES[node], &self.reports[node]));
             }
             self.volume.violation().cloned().map_or(Ok(()), Err)?;
             if self.volume.intact().count() < self.placement.copies.len() {
                 last_problem = (self.now, "a copy is stale".into());
-            } else if let Some(why) = self
-                .volume
-                .why_not_healed()
-                .or_else(|| self.volume.repairable_damage())
+            } else if let Some(why) =
+                self.volume.why_not_healed().or_else(|| self.volume.repairable_damage())
             {
                 last_problem = (self.now, why);
             }
@@ -209,14 +189,8 @@ fn schedules_find_nothing(seeds: std::ops::Range<u64>) {
     for seed in seeds {
         let mut schedule = Schedule::new(seed, None);
         if let Err((invariant, details)) = schedule.run() {
-            schedule
-                .trace
-                .iter()
-                .for_each(|(at, line)| println!("{at:.3?} {line}"));
-            panic!(
-                "seed {seed} at {:?} violates \"{invariant}\": {details}",
-                schedule.now
-            );
+            schedule.trace.iter().for_each(|(at, line)| println!("{at:.3?} {line}"));
+            panic!("seed {seed} at {:?} violates \"{invariant}\": {details}", schedule.now);
         }
         runs.push(schedule.volume.coverage());
         healed.extend((!schedule.volume.is_destroyed()).then(|| schedule.volume.coverage()));
@@ -231,11 +205,7 @@ fn schedules_find_nothing(seeds: std::ops::Range<u64>) {
         ("failovers", reached(|run| run.failovers), 30),
         ("handovers", reached(|run| run.handovers), 10),
         ("resyncs", reached(|run| run.resyncs), 80),
-        (
-            "faults during resyncs",
-            reached(|run| run.resync_faults),
-            30,
-        ),
+        ("faults during resyncs", reached(|run| run.resync_faults), 30),
         ("expansions", reached(|run| run.expansions), 30),
         ("repairs", reached(|run| run.repairs), 30),
     ] {

@@ -16,11 +16,7 @@ const DEADLOCK_SAMPLES: u32 = 15;
 
 fn entries(pid: Pid, dir: &str) -> impl Iterator<Item = PathBuf> {
     let found = fs::read_dir(format!("/proc/{}/{dir}", pid.as_raw_nonzero()));
-    found
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
+    found.into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 /// How a thread waits in memory reclaim.
@@ -41,9 +37,8 @@ impl Wait {
         if !(stack.contains("_writeback") && stack.contains("try_to_free_")) {
             return None;
         }
-        let switches = status
-            .lines()
-            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+        let switches =
+            status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
         let switches = switches.trim().parse().ok()?;
         Some(Self::Writeback { switches })
     }
@@ -85,11 +80,8 @@ impl Detector {
             (_, Wait::Writeback { .. }) => self.waiting.contains(thread),
         });
         // A throttled thread is running in some samples, so one sample must not reset the count.
-        self.stuck_samples = if is_stuck {
-            self.stuck_samples + 1
-        } else {
-            self.stuck_samples.saturating_sub(1)
-        };
+        self.stuck_samples =
+            if is_stuck { self.stuck_samples + 1 } else { self.stuck_samples.saturating_sub(1) };
         self.waiting = waiting;
     }
 }
@@ -103,24 +95,12 @@ pub(super) fn abort_file(pid: Pid) -> Option<File> {
         rustix::fs::statx(CWD, root, AtFlags::STATX_DONT_SYNC, StatxFlags::empty()).ok()?;
     let context = mount::fsopen("fusectl", FsOpenFlags::FSOPEN_CLOEXEC).ok()?;
     mount::fsconfig_create(&context).ok()?;
-    let connections = mount::fsmount(
-        &context,
-        FsMountFlags::FSMOUNT_CLOEXEC,
-        MountAttrFlags::empty(),
-    )
-    .ok()?;
-    let name = format!(
-        "{}/abort",
-        (device.stx_dev_major << 20) | device.stx_dev_minor
-    );
-    rustix::fs::openat(
-        connections,
-        name,
-        OFlags::WRONLY | OFlags::CLOEXEC,
-        Mode::empty(),
-    )
-    .ok()
-    .map(File::from)
+    let connections =
+        mount::fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty()).ok()?;
+    let name = format!("{}/abort", (device.stx_dev_major << 20) | device.stx_dev_minor);
+    rustix::fs::openat(connections, name, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())
+        .ok()
+        .map(File::from)
 }
 
 #[cfg(test)]

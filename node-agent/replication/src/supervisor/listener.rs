@@ -17,10 +17,7 @@ use super::{Settings, monitor};
 use crate::control::{PEER_SOCKET, PREAMBLE};
 
 /// Handshakes in progress. A connection stops counting once it is authenticated.
-const LIMITS: Limits = Limits {
-    unauthenticated: 64,
-    authenticated: 0,
-};
+const LIMITS: Limits = Limits { unauthenticated: 64, authenticated: 0 };
 /// The time for a handshake. A primary gives up sooner.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 /// The interval between attempts to open a port that is in use.
@@ -30,10 +27,9 @@ pub(super) async fn serve(settings: Arc<Settings>, problem: watch::Sender<Option
     let listener = loop {
         match skiff_conn_limit::listen_freebind(settings.listen) {
             Ok(listener) => break listener,
-            Err(error) => problem.send_replace(Some(format!(
-                "cannot listen on {}: {error}",
-                settings.listen
-            ))),
+            Err(error) => {
+                problem.send_replace(Some(format!("cannot listen on {}: {error}", settings.listen)))
+            }
         };
         tokio::time::sleep(RETRY).await;
     };

@@ -92,10 +92,7 @@ impl Monitor {
     }
 
     fn publish(&self, status: Status) {
-        if self
-            .status
-            .send_if_modified(|current| current.replace(status) != *current)
-        {
+        if self.status.send_if_modified(|current| current.replace(status) != *current) {
             self.changes.send_replace(());
         }
     }
@@ -129,12 +126,7 @@ impl Monitor {
                 Err(_) => sleep(SECOND).await,
             }
         }
-        if self
-            .status
-            .borrow()
-            .as_ref()
-            .is_none_or(|status| !status.report.is_failed)
-        {
+        if self.status.borrow().as_ref().is_none_or(|status| !status.report.is_failed) {
             self.publish(Status::default());
         }
         let dir = self.dir.clone();
@@ -211,11 +203,7 @@ fn reason_to_restart(
     status: Option<&Status>,
     health: Health,
 ) -> Option<&'static str> {
-    let patience = if health.is_stopped {
-        STOPPED_SECONDS
-    } else {
-        LAST_RESORT_SECONDS
-    };
+    let patience = if health.is_stopped { STOPPED_SECONDS } else { LAST_RESORT_SECONDS };
     if health.silent_seconds >= patience {
         return Some("it does not answer");
     }
@@ -223,10 +211,7 @@ fn reason_to_restart(
         return Some("it is deadlocked in memory reclaim");
     }
     let status = status?;
-    let assigned = desired
-        .assignment
-        .as_ref()
-        .map(|assignment| &assignment.placement);
+    let assigned = desired.assignment.as_ref().map(|assignment| &assignment.placement);
     let placement = assigned.or(status.report.placement.as_ref())?;
     let is_primary = placement.primary == desired.node;
     if status.opened.is_some() {
@@ -235,11 +220,7 @@ fn reason_to_restart(
     }
     // A new run of the primary would make the healthy copy stale, and overwrite it from the failing disk.
     let awaits_failover = is_primary && placement.in_sync().count() > 1;
-    let patience = if awaits_failover {
-        LAST_RESORT_SECONDS
-    } else {
-        FAILED_SECONDS
-    };
+    let patience = if awaits_failover { LAST_RESORT_SECONDS } else { FAILED_SECONDS };
     if health.failed_seconds >= patience {
         return Some("its copy has failed");
     }
@@ -291,60 +272,24 @@ mod tests {
 
     #[test]
     fn a_process_is_restarted_only_when_that_can_help() {
-        let silent = |silent_seconds, is_stopped| Health {
-            silent_seconds,
-            is_stopped,
-            ..Health::default()
-        };
-        let failed = |failed_seconds| Health {
-            failed_seconds,
-            ..Health::default()
-        };
+        let silent =
+            |silent_seconds, is_stopped| Health { silent_seconds, is_stopped, ..Health::default() };
+        let failed = |failed_seconds| Health { failed_seconds, ..Health::default() };
         let rows = [
-            (
-                "the primary waits for its disk",
-                "a",
-                true,
-                silent(60, false),
-                false,
-            ),
+            ("the primary waits for its disk", "a", true, silent(60, false), false),
             ("the primary is stopped", "a", true, silent(60, true), true),
-            (
-                "the primary hangs for good",
-                "a",
-                true,
-                silent(300, false),
-                true,
-            ),
+            ("the primary hangs for good", "a", true, silent(300, false), true),
             ("a deposed primary hangs", "b", true, silent(5, false), true),
-            (
-                "a failed primary awaits the failover",
-                "a",
-                false,
-                failed(60),
-                false,
-            ),
+            ("a failed primary awaits the failover", "a", false, failed(60), false),
             ("a failed secondary", "b", false, failed(15), true),
         ];
         for (name, node, is_open, health, is_restarted) in rows {
             let mut placement = Placement::new("a", 1);
-            placement.copies = ["a", "b"]
-                .map(|node| (node.into(), Some(ImageId(1))))
-                .into();
-            let opened = is_open.then(|| Opened {
-                file: PathBuf::new(),
-                id: 1,
-                size_bytes: 1,
-            });
-            let mut status = Status {
-                opened,
-                ..Status::default()
-            };
+            placement.copies = ["a", "b"].map(|node| (node.into(), Some(ImageId(1)))).into();
+            let opened = is_open.then(|| Opened { file: PathBuf::new(), id: 1, size_bytes: 1 });
+            let mut status = Status { opened, ..Status::default() };
             status.report.placement = Some(placement);
-            let desired = Desired {
-                node: node.into(),
-                ..Desired::default()
-            };
+            let desired = Desired { node: node.into(), ..Desired::default() };
             assert_eq!(
                 reason_to_restart(&desired, Some(&status), health).is_some(),
                 is_restarted,

@@ -40,10 +40,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// One message for each resource that could not be removed. Everything else is removed.
 pub async fn remove(gone: &[AgentResources], others: &[AgentResources]) -> Result<(), Vec<String>> {
     let mut failures: Vec<String> = Vec::new();
-    for dir in gone
-        .iter()
-        .filter_map(|resources| resources.data_dir.as_deref())
-    {
+    for dir in gone.iter().filter_map(|resources| resources.data_dir.as_deref()) {
         stop_process(&dir.join(crate::network::dns_server::DIRECTORY)).await;
     }
     let mut left = containers(gone).await;
@@ -81,9 +78,7 @@ pub async fn remove(gone: &[AgentResources], others: &[AgentResources]) -> Resul
     // Delete the agents' records last: after a failure, the next scan needs them to find the remaining resources.
     let records = gone.iter().filter_map(|resources| resources.note.as_ref());
     let kept = records.filter_map(|record| record.remove().err());
-    let kept: Vec<String> = kept
-        .map(|error| format!("an agent's record: {error}"))
-        .collect();
+    let kept: Vec<String> = kept.map(|error| format!("an agent's record: {error}")).collect();
     if kept.is_empty() { Ok(()) } else { Err(kept) }
 }
 
@@ -101,25 +96,16 @@ pub async fn halt(agents: &[AgentRecord]) -> Vec<String> {
 /// Stops an agent's containers, each with its pod's grace period. Returns the message of a failure.
 pub(crate) async fn stop_containers(agent: &AgentRecord) -> Option<String> {
     let stop = async {
-        DockerLeftovers::connect(&agent.docker_host)?
-            .stop(&agent.whose, SHUTDOWN_GRACE_MAX)
-            .await
+        DockerLeftovers::connect(&agent.docker_host)?.stop(&agent.whose, SHUTDOWN_GRACE_MAX).await
     };
-    stop.await
-        .err()
-        .map(|error| format!("containers: {}", Chain(&error)))
+    stop.await.err().map(|error| format!("containers: {}", Chain(&error)))
 }
 
 /// Stops and removes the agents' containers and networks on each Docker daemon.
 async fn containers(gone: &[AgentResources]) -> Vec<String> {
-    let hosts: BTreeSet<&String> = gone
-        .iter()
-        .flat_map(|resources| &resources.docker_hosts)
-        .collect();
-    let agents: Vec<AgentId> = gone
-        .iter()
-        .map(|resources| resources.agent.clone())
-        .collect();
+    let hosts: BTreeSet<&String> =
+        gone.iter().flat_map(|resources| &resources.docker_hosts).collect();
+    let agents: Vec<AgentId> = gone.iter().map(|resources| resources.agent.clone()).collect();
     let mut failures = Vec::new();
     for host in hosts {
         let removed = async { DockerLeftovers::connect(host)?.remove(&agents).await };
@@ -133,10 +119,7 @@ async fn containers(gone: &[AgentResources]) -> Vec<String> {
 /// Removes an agent's links to log files. A reboot clears its record and its data directory may be gone, so every
 /// directory that it may have used is searched.
 fn log_links(resources: &AgentResources) -> Vec<String> {
-    let recorded = resources
-        .note
-        .as_ref()
-        .and_then(|note| note.log_link_dir.clone());
+    let recorded = resources.note.as_ref().and_then(|note| note.log_link_dir.clone());
     let data_dir = resources.data_dir.as_ref();
     let last_used = data_dir.and_then(|dir| fs::read_link(dir.join(LAST_USED)).ok());
     let dirs = [recorded, last_used, Some(LOG_LINK_DIR.into())];

@@ -40,9 +40,7 @@ pub enum ScanError {
 /// [`ScanError::UnrecordedAgent`].
 pub fn check_all_agents_recorded() -> Result<(), ScanError> {
     let known: BTreeSet<u32> = record::all().iter().map(|note| note.process.pid).collect();
-    let unrecorded = process::agents()
-        .into_iter()
-        .find(|pid| !known.contains(pid));
+    let unrecorded = process::agents().into_iter().find(|pid| !known.contains(pid));
     unrecorded.map_or(Ok(()), |pid| Err(ScanError::UnrecordedAgent(pid)))
 }
 
@@ -68,19 +66,10 @@ pub async fn scan(docker_host: &str) -> Result<Vec<AgentResources>, ScanError> {
         DockerObjectKind::Container(_) => None,
     });
     let dirs = notes.iter().map(|(note, _)| note.data_dir.clone());
-    let data_dirs: BTreeMap<PathBuf, DataDirOwner> = networks
-        .chain(dirs)
-        .map(|dir| (dir.clone(), data_dir_owner(&dir)))
-        .collect();
-    let tables = skiff_network::rules::tables()
-        .await
-        .map_err(ScanError::Rules)?;
-    Ok(group_by_agent(&MachineScan {
-        notes,
-        objects,
-        tables,
-        data_dirs,
-    }))
+    let data_dirs: BTreeMap<PathBuf, DataDirOwner> =
+        networks.chain(dirs).map(|dir| (dir.clone(), data_dir_owner(&dir))).collect();
+    let tables = skiff_network::rules::tables().await.map_err(ScanError::Rules)?;
+    Ok(group_by_agent(&MachineScan { notes, objects, tables, data_dirs }))
 }
 
 /// The objects of one Docker daemon. Skips a daemon without a socket, and an unreachable one unless it `is_required`:
@@ -93,10 +82,7 @@ async fn objects_of(host: &str, is_required: bool) -> Result<Vec<DockerObject>, 
             tracing::warn!(host, "Docker is not running; skipping its containers");
             Ok(Vec::new())
         }
-        Err(source) => Err(ScanError::Engine {
-            host: host.to_owned(),
-            source,
-        }),
+        Err(source) => Err(ScanError::Engine { host: host.to_owned(), source }),
     }
 }
 

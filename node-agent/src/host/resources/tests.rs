@@ -7,10 +7,7 @@ fn whose(name: &str) -> AgentId {
 }
 
 fn note(name: &str, dir: &str, ends_with_process: bool) -> AgentRecord {
-    AgentRecord {
-        ends_with_process,
-        ..AgentRecord::own(whose(name), Path::new(dir), "engine")
-    }
+    AgentRecord { ends_with_process, ..AgentRecord::own(whose(name), Path::new(dir), "engine") }
 }
 
 const AGENT: &str = "skiff-a1b2c3-n1";
@@ -26,53 +23,25 @@ fn an_agent_is_gone_only_where_that_is_certain() {
     let pid = AgentStatus::Running(std::process::id());
     let cases = [
         ("it runs", runs.clone(), own(), pid),
-        (
-            "it runs, its directory is gone",
-            runs,
-            Some(DataDirOwner::Nobody),
-            pid,
-        ),
-        (
-            "stopped for an update",
-            ended.clone(),
-            own(),
-            AgentStatus::Stopped,
-        ),
-        (
-            "its directory is gone",
-            ended.clone(),
-            Some(DataDirOwner::Nobody),
-            AgentStatus::Gone,
-        ),
+        ("it runs, its directory is gone", runs, Some(DataDirOwner::Nobody), pid),
+        ("stopped for an update", ended.clone(), own(), AgentStatus::Stopped),
+        ("its directory is gone", ended.clone(), Some(DataDirOwner::Nobody), AgentStatus::Gone),
         (
             "it joined another cluster from there",
             ended.clone(),
             Some(DataDirOwner::Of(whose(OTHER))),
             AgentStatus::Gone,
         ),
-        (
-            "nobody may look",
-            ended,
-            Some(DataDirOwner::Unreadable),
-            AgentStatus::Stopped,
-        ),
+        ("nobody may look", ended, Some(DataDirOwner::Unreadable), AgentStatus::Stopped),
         ("a dev that was killed", dev_ended, own(), AgentStatus::Gone),
         ("after a reboot", None, own(), AgentStatus::Stopped),
-        (
-            "after a reboot, gone",
-            None,
-            Some(DataDirOwner::Nobody),
-            AgentStatus::Gone,
-        ),
+        ("after a reboot, gone", None, Some(DataDirOwner::Nobody), AgentStatus::Gone),
         ("of an older release", None, None, AgentStatus::Unknown),
     ];
     for (case, note, home, expected) in cases {
         let network = DockerObjectKind::Network(home.is_some().then(|| "/d".into()));
-        let made = DockerObject {
-            agent: whose(AGENT),
-            docker_host: "engine".into(),
-            what: network,
-        };
+        let made =
+            DockerObject { agent: whose(AGENT), docker_host: "engine".into(), what: network };
         let seen = MachineScan {
             notes: note.into_iter().collect(),
             objects: vec![made],
@@ -90,11 +59,8 @@ fn an_agent_is_gone_only_where_that_is_certain() {
 
 #[test]
 fn every_resource_is_attributed_to_its_agent() {
-    let made = |name: &str, what| DockerObject {
-        agent: whose(name),
-        docker_host: "engine".into(),
-        what,
-    };
+    let made =
+        |name: &str, what| DockerObject { agent: whose(name), docker_host: "engine".into(), what };
     let seen = MachineScan {
         notes: vec![(note("skiff-a1b2c3-n3", "/n3", false), false)],
         objects: vec![

@@ -51,11 +51,7 @@ pub(super) async fn connect(dir: &Path) -> io::Result<(BufReader<UnixStream>, He
 
 impl DnsProcess {
     pub(super) fn new(program: &Path, dir: &Path) -> Self {
-        Self {
-            program: program.to_owned(),
-            dir: dir.to_owned(),
-            running: None,
-        }
+        Self { program: program.to_owned(), dir: dir.to_owned(), running: None }
     }
 
     /// Waits until `address` is assigned to this machine.
@@ -67,10 +63,9 @@ impl DnsProcess {
 
     /// Spawns a DNS server. It gets its configuration only through its arguments.
     pub(super) fn start(&mut self, config: &ProcessConfig) -> Result<(), DnsServerError> {
-        let log = self.log().map_err(|source| DnsServerError::Directory {
-            path: self.dir.clone(),
-            source,
-        })?;
+        let log = self
+            .log()
+            .map_err(|source| DnsServerError::Directory { path: self.dir.clone(), source })?;
         let ranges: Vec<String> = config.ranges.iter().map(ToString::to_string).collect();
         let mut command = Command::new(&self.program);
         command
@@ -91,10 +86,9 @@ impl DnsProcess {
         if !ranges.is_empty() {
             command.args(["--range", &ranges.join(",")]);
         }
-        let running = command.spawn().map_err(|source| DnsServerError::Start {
-            program: self.program.clone(),
-            source,
-        })?;
+        let running = command
+            .spawn()
+            .map_err(|source| DnsServerError::Start { program: self.program.clone(), source })?;
         tracing::info!(pid = running.id(), listen = %config.listen, "started the DNS server");
         self.running = Some(running);
         Ok(())
@@ -127,9 +121,7 @@ impl DnsProcess {
                 return Ok(stream);
             }
             if self.reap() {
-                return Err(DnsServerError::Exited {
-                    last: self.last_log_line(),
-                });
+                return Err(DnsServerError::Exited { last: self.last_log_line() });
             }
             sleep(POLL_INTERVAL).await;
         }

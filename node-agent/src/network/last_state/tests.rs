@@ -25,10 +25,7 @@ async fn the_catalog_comes_back_whole_but_without_its_revision() {
     catalog.apply(Kind::Node, Event::Applied(node));
     assert_eq!(catalog.slices().count(), 1);
     catalog.revision = Revision(7);
-    let saved = SavedNetwork {
-        settings: Settings::default(),
-        catalog: (&catalog).into(),
-    };
+    let saved = SavedNetwork { settings: Settings::default(), catalog: (&catalog).into() };
     state.network.store(saved).await.unwrap();
     (catalog.synced, catalog.revision) = (true, Revision(0));
     assert_eq!(state.network().await, Some((Settings::default(), catalog)));

@@ -19,10 +19,8 @@ pub fn sole_container(pod: &DesiredPod, sandbox: &SandboxSpec) -> Option<Contain
     let [part] = &*pod.parts else {
         return None;
     };
-    let plain = SandboxSpec {
-        hostname: sandbox.hostname.clone(),
-        ..SandboxSpec::new(pod.pod.clone())
-    };
+    let plain =
+        SandboxSpec { hostname: sandbox.hostname.clone(), ..SandboxSpec::new(pod.pod.clone()) };
     let context = pod.container(&part.name)?.security_context.as_ref();
     let added = context.and_then(|context| context.capabilities.as_ref()?.add.as_ref());
     let configures =
@@ -45,11 +43,7 @@ pub fn sole_container(pod: &DesiredPod, sandbox: &SandboxSpec) -> Option<Contain
         && processes(&pod.spec()) == Shared::Nothing
         && !added.into_iter().flatten().any(configures)
         && !pod.volumes().any(is_attached);
-    can_defer.then(|| Container {
-        pod: pod.pod.clone(),
-        name: Arc::clone(&part.name),
-        attempt: 0,
-    })
+    can_defer.then(|| Container { pod: pod.pod.clone(), name: Arc::clone(&part.name), attempt: 0 })
 }
 
 #[cfg(test)]
@@ -95,10 +89,7 @@ mod tests {
             with("ports", json!([{"containerPort": 80, "hostPort": 80}])),
             with("securityContext", json!({"privileged": true})),
             adding("cap_net_admin"),
-            with(
-                "volumeMounts",
-                json!([{"name": "m", "mountPath": "/dev/shm/"}]),
-            ),
+            with("volumeMounts", json!([{"name": "m", "mountPath": "/dev/shm/"}])),
         ];
         for spec in special {
             assert!(!is_deferred(spec.clone(), 0), "{spec}");

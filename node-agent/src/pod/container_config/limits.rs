@@ -63,11 +63,7 @@ pub fn resources(pod: &DesiredPod, container: &Container, node_memory: i64) -> R
 
 fn amount(amounts: &BTreeMap<String, Quantity>, name: &str) -> Option<u64> {
     let text = &amounts.get(name)?.0;
-    let parse = if name == "cpu" {
-        quantity::millicores
-    } else {
-        quantity::units
-    };
+    let parse = if name == "cpu" { quantity::millicores } else { quantity::units };
     u64::try_from(parse(text).ok()?).ok()
 }
 
@@ -130,10 +126,7 @@ mod tests {
         let linear_v2 = |shares: f64| (1.0 + (shares - 2.0) * 9999.0 / 262_142.0).floor() / 100.0;
         let quadratic_v2 = |shares: f64| {
             let log = shares.log2();
-            10_f64
-                .powf((log * log + 125.0 * log) / 612.0 - 7.0 / 34.0)
-                .ceil()
-                / 100.0
+            10_f64.powf((log * log + 125.0 * log) / 612.0 - 7.0 / 34.0).ceil() / 100.0
         };
         let (service, plain) = (json!({"compose.skiff.io/options": "{}"}), json!({}));
         for relative in [v1, linear_v2, quadratic_v2] {
@@ -141,9 +134,7 @@ mod tests {
                 let asked = json!({"requests": {"cpu": cpu}, "limits": {"cpu": "8"}});
                 let shares =
                     settings(annotations, json!({"priorityClassName": class}), &asked).cpu_shares;
-                shares.map_or(1.0, |shares| {
-                    relative(u32::try_from(shares).unwrap().into())
-                })
+                shares.map_or(1.0, |shares| relative(u32::try_from(shares).unwrap().into()))
             };
             let rising = [
                 weight(&service, CLONE_CLASS, "4"),
@@ -181,11 +172,7 @@ mod tests {
                 json!({"limits": {"cpu": "500m", "memory": "64Mi"}}),
                 row(512, Some(50_000), Some(64 << 20), -997),
             ),
-            (
-                "the least quota",
-                json!({"limits": {"cpu": "1m"}}),
-                row(102, Some(1000), None, 999),
-            ),
+            ("the least quota", json!({"limits": {"cpu": "1m"}}), row(102, Some(1000), None, 999)),
         ];
         for (name, asked, expected) in cases {
             assert_eq!(settings(&json!({}), json!({}), &asked), expected, "{name}");
@@ -200,10 +187,7 @@ mod tests {
 
     #[test]
     fn a_node_critical_pod_without_requests_is_killed_last() {
-        let mut spec = PodSpec {
-            containers: vec![Container::default()],
-            ..PodSpec::default()
-        };
+        let mut spec = PodSpec { containers: vec![Container::default()], ..PodSpec::default() };
         assert_eq!(oom_score(oom_class(&spec), 0, 1 << 30), 1000);
         spec.priority_class_name = Some("system-node-critical".into());
         assert_eq!(oom_score(oom_class(&spec), 0, 1 << 30), -997);

@@ -47,10 +47,7 @@ pub fn security(
 ) -> Result<Security, SecurityError> {
     let pod = spec.security_context.clone().unwrap_or_default();
     let own = container.security_context.clone().unwrap_or_default();
-    let mut user = (
-        own.run_as_user.or(pod.run_as_user),
-        own.run_as_group.or(pod.run_as_group),
-    );
+    let mut user = (own.run_as_user.or(pod.run_as_user), own.run_as_group.or(pod.run_as_group));
     if own.run_as_non_root.or(pod.run_as_non_root).unwrap_or(false) {
         check_not_root(user.0, &image.user)?;
     }
@@ -142,8 +139,7 @@ fn with_group(
 
 fn names(list: Option<Vec<String>>) -> Vec<String> {
     let list = list.unwrap_or_default().into_iter();
-    list.map(|name| name.trim_start_matches("CAP_").to_owned())
-        .collect()
+    list.map(|name| name.trim_start_matches("CAP_").to_owned()).collect()
 }
 
 fn check_not_root(run_as_user: Option<i64>, image_user: &str) -> Result<(), SecurityError> {
@@ -157,9 +153,7 @@ fn check_not_root(run_as_user: Option<i64>, image_user: &str) -> Result<(), Secu
         Ok(0) => Err(SecurityError::ImageIsRoot),
         Ok(_) => Ok(()),
         Err(_) if user.is_empty() || user == "root" => Err(SecurityError::ImageIsRoot),
-        Err(_) => Err(SecurityError::UserIsName {
-            user: user.to_owned(),
-        }),
+        Err(_) => Err(SecurityError::UserIsName { user: user.to_owned() }),
     }
 }
 
@@ -175,31 +169,11 @@ mod tests {
         let name = || SecurityError::UserIsName { user: "app".into() };
         let cases = [
             ("a number in the pod", Some(1000), "", Ok(())),
-            (
-                "root in the pod",
-                Some(0),
-                "1000",
-                Err(SecurityError::UserIsRoot),
-            ),
+            ("root in the pod", Some(0), "1000", Err(SecurityError::UserIsRoot)),
             ("a number in the image", None, "1000:1000", Ok(())),
-            (
-                "nobody in the image",
-                None,
-                "",
-                Err(SecurityError::ImageIsRoot),
-            ),
-            (
-                "root in the image",
-                None,
-                "root",
-                Err(SecurityError::ImageIsRoot),
-            ),
-            (
-                "zero in the image",
-                None,
-                "0:0",
-                Err(SecurityError::ImageIsRoot),
-            ),
+            ("nobody in the image", None, "", Err(SecurityError::ImageIsRoot)),
+            ("root in the image", None, "root", Err(SecurityError::ImageIsRoot)),
+            ("zero in the image", None, "0:0", Err(SecurityError::ImageIsRoot)),
             ("a name in the image", None, "app", Err(name())),
         ];
         for (case, user, image, expected) in cases {
@@ -212,12 +186,7 @@ mod tests {
         let cases = [
             // Columns: case name, pod security context, container security context, expected (seccomp, AppArmor)
             // profiles.
-            (
-                "nothing said",
-                json!({}),
-                json!({}),
-                (Profile::Engine, Profile::Engine),
-            ),
+            ("nothing said", json!({}), json!({}), (Profile::Engine, Profile::Engine)),
             (
                 "of the pod",
                 json!({"seccompProfile": kind("Unconfined"), "appArmorProfile": kind("Localhost")}),
@@ -259,24 +228,14 @@ mod tests {
             ("both given", (Some(1), Some(2)), "", Ok((Some(1), Some(2)))),
             ("both in the image", (None, None), "1:2", Ok((None, None))),
             ("root", (Some(0), None), "app", Ok((Some(0), Some(0)))),
-            (
-                "root in the image",
-                (None, None),
-                "",
-                Ok((Some(0), Some(0))),
-            ),
+            ("root in the image", (None, None), "", Ok((Some(0), Some(0)))),
             (
                 "a number without a group",
                 (Some(1), None),
                 "1:2",
                 Err(SecurityError::GroupIsUnknown),
             ),
-            (
-                "a name in the image",
-                (None, None),
-                "app",
-                Err(SecurityError::GroupIsUnknown),
-            ),
+            ("a name in the image", (None, None), "app", Err(SecurityError::GroupIsUnknown)),
         ];
         for (name, user, image, expected) in cases {
             assert_eq!(with_group(user, image), expected, "{name}");
@@ -284,16 +243,7 @@ mod tests {
     }
 
     fn image(user: &str) -> ImageInfo {
-        let summary = ImageSummary {
-            id: "i".into(),
-            names: Vec::new(),
-            size_bytes: 0,
-        };
-        ImageInfo {
-            summary,
-            user: user.into(),
-            health_check: None,
-            volumes: Vec::new(),
-        }
+        let summary = ImageSummary { id: "i".into(), names: Vec::new(), size_bytes: 0 };
+        ImageInfo { summary, user: user.into(), health_check: None, volumes: Vec::new() }
     }
 }

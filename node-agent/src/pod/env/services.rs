@@ -19,9 +19,7 @@ pub fn services(catalog: &Catalog, namespace: &str, spec: &PodSpec) -> Vec<(Stri
         return env;
     }
     // A Service named `kubernetes` in the pod's namespace must not override the API server's variables.
-    let own = catalog
-        .services_in(namespace)
-        .filter(|service| &*service.key.name != api);
+    let own = catalog.services_in(namespace).filter(|service| &*service.key.name != api);
     for service in own {
         add(&mut env, service);
     }

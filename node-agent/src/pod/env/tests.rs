@@ -8,10 +8,7 @@ fn refs() -> Refs {
     let mut refs = Refs::default();
     let map = json!({"data": {"host": "db", "port": "5432"}, "binaryData": {"raw": "/w=="}});
     let secret = json!({"data": {"password": "aHVudGVy", "blob": "/w=="}});
-    let name = |kind, name: &str| Ref {
-        kind,
-        name: name.to_owned(),
-    };
+    let name = |kind, name: &str| Ref { kind, name: name.to_owned() };
     refs.insert(name(RefKind::ConfigMap, "settings"), Some(&map));
     refs.insert(name(RefKind::Secret, "login"), Some(&secret));
     refs.insert(name(RefKind::ConfigMap, "gone"), None);
@@ -43,21 +40,13 @@ fn environment_with(mut container: Value, given: &[(String, String)]) -> Result<
     let container = pod.container("web").expect("there");
     let env = build(container, &pod, &refs(), &place, given.to_vec())
         .map_err(|error| skiff_util::Chain(&error).to_string())?;
-    Ok(env
-        .iter()
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect::<Vec<_>>()
-        .join(" "))
+    Ok(env.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" "))
 }
 
 fn check(cases: &[(&str, Value, Result<&str, &str>)]) {
     for (name, container, expected) in cases {
         let found = environment(container.clone());
-        assert_eq!(
-            found.as_deref().map_err(String::as_str),
-            *expected,
-            "{name}"
-        );
+        assert_eq!(found.as_deref().map_err(String::as_str), *expected, "{name}");
     }
 }
 
@@ -68,16 +57,8 @@ fn one(source: Value) -> Value {
 #[test]
 fn literals_keep_their_order() {
     check(&[
-        (
-            "a literal",
-            json!({"env": [{"name": "A", "value": "1"}]}),
-            Ok("A=1"),
-        ),
-        (
-            "no value is empty",
-            json!({"env": [{"name": "A"}]}),
-            Ok("A="),
-        ),
+        ("a literal", json!({"env": [{"name": "A", "value": "1"}]}), Ok("A=1")),
+        ("no value is empty", json!({"env": [{"name": "A"}]}), Ok("A=")),
         (
             "earlier variables are known to later ones",
             json!({"env": [{"name": "A", "value": "1"}, {"name": "B", "value": "$(A)-$(C)-$$(A)"}]}),
@@ -127,21 +108,13 @@ fn references_lead_to_their_objects() {
             json!({"envFrom": [{"prefix": "DB_", "configMapRef": {"name": "settings"}}]}),
             Ok("DB_host=db DB_port=5432"),
         ),
-        (
-            "a missing key",
-            map("user"),
-            Err("couldn't find key user in ConfigMap shop/settings"),
-        ),
+        ("a missing key", map("user"), Err("couldn't find key user in ConfigMap shop/settings")),
         (
             "binary data, which is for volumes",
             map("raw"),
             Err("couldn't find key raw in ConfigMap shop/settings"),
         ),
-        (
-            "a missing object",
-            gone(false),
-            Err("configmap \"gone\" not found"),
-        ),
+        ("a missing object", gone(false), Err("configmap \"gone\" not found")),
         ("an optional missing object", gone(true), Ok("")),
         (
             "a missing object as a whole",
@@ -165,31 +138,19 @@ fn field_references_are_resolved() {
         ("the pod's address", field("status.podIP"), Ok("X=10.0.0.7")),
         ("the node's name", field("spec.nodeName"), Ok("X=n1")),
         ("a label", field("metadata.labels['app']"), Ok("X=front")),
-        (
-            "the account",
-            field("spec.serviceAccountName"),
-            Ok("X=robot"),
-        ),
+        ("the account", field("spec.serviceAccountName"), Ok("X=robot")),
         (
             "an unknown field",
             field("spec.containers"),
             Err("cannot resolve environment variable X: unsupported fieldPath: spec.containers"),
         ),
-        (
-            "a missing limit is the node's",
-            resource("limits.cpu"),
-            Ok("X=2"),
-        ),
+        ("a missing limit is the node's", resource("limits.cpu"), Ok("X=2")),
         (
             "a missing limit of the disk is all of it",
             resource("limits.ephemeral-storage"),
             Ok("X=1099511627776"),
         ),
-        (
-            "a missing request is nothing",
-            resource("requests.memory"),
-            Ok("X=0"),
-        ),
+        ("a missing request is nothing", resource("requests.memory"), Ok("X=0")),
         (
             "an unknown resource",
             resource("limits.luck"),
@@ -229,10 +190,7 @@ fn all_references_are_asked_for() {
         ],
     });
     let container = serde_json::from_value(container).expect("a container");
-    let names: Vec<String> = wanted(&container)
-        .into_iter()
-        .map(|name| name.name)
-        .collect();
+    let names: Vec<String> = wanted(&container).into_iter().map(|name| name.name).collect();
     assert_eq!(names, ["a", "c", "b", "d"]);
 }
 
@@ -245,10 +203,7 @@ fn service_variables_are_set_and_can_be_overridden() {
         {"name": "CART_PORT", "value": "own"},
     ]});
     let env = environment_with(container, &given).unwrap();
-    assert_eq!(
-        env,
-        "CART_PORT=own CART_SERVICE_HOST=given URL=http://given"
-    );
+    assert_eq!(env, "CART_PORT=own CART_SERVICE_HOST=given URL=http://given");
 }
 
 #[test]
@@ -259,9 +214,6 @@ fn exponential_expansion_is_bounded() {
         environment(json!({"env": env})).unwrap_err(),
         "the container's environment variables are larger than 8 MiB"
     );
-    let words = expand(
-        &vec!["$(A)".into(); 100],
-        &[("A".into(), "x".repeat(1 << 20))],
-    );
+    let words = expand(&vec!["$(A)".into(); 100], &[("A".into(), "x".repeat(1 << 20))]);
     assert!(words.concat().len() < 2 * BYTES_MAX);
 }

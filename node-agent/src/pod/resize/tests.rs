@@ -5,11 +5,8 @@ use serde_json::{Value, json};
 use super::*;
 use crate::runtime::{Container, ContainerId, ContainerState, PodRef, SandboxId};
 
-const NODE: fn() -> NodeContext = || NodeContext {
-    cpu_millicores: 2000,
-    memory_bytes: 1 << 30,
-    ..NodeContext::default()
-};
+const NODE: fn() -> NodeContext =
+    || NodeContext { cpu_millicores: 2000, memory_bytes: 1 << 30, ..NodeContext::default() };
 
 fn amounts(cpu: &str, memory: &str) -> Value {
     json!({"requests": {"cpu": cpu, "memory": memory}, "limits": {"cpu": cpu, "memory": memory}})
@@ -28,9 +25,7 @@ fn pod(name: &str, had: &Value, wanted: &Value) -> Arc<DesiredPod> {
 }
 
 fn pods(all: impl IntoIterator<Item = Arc<DesiredPod>>) -> Pods {
-    all.into_iter()
-        .map(|pod| (Arc::clone(&pod.pod.uid), pod))
-        .collect()
+    all.into_iter().map(|pod| (Arc::clone(&pod.pod.uid), pod)).collect()
 }
 
 #[test]
@@ -59,15 +54,7 @@ fn a_resize_waits_for_capacity_and_the_pod_keeps_its_resources() {
         let said = said.map(|one| format!("{}: {}", one.reason, one.message));
         assert_eq!(said.unwrap_or_default(), expected, "{name}");
         let has = json!(pod.container("a").expect("there").resources);
-        assert_eq!(
-            has,
-            if expected.is_empty() {
-                wanted
-            } else {
-                had.clone()
-            },
-            "{name}"
-        );
+        assert_eq!(has, if expected.is_empty() { wanted } else { had.clone() }, "{name}");
     }
 }
 
@@ -84,17 +71,11 @@ fn a_running_container_is_changed_until_it_has_its_new_bounds() {
     let pod = pod("a", &amounts("500m", "256Mi"), &amounts("1", "512Mi"));
     let mut container = ObservedContainer {
         id: ContainerId("a0".into()),
-        container: Container {
-            pod: PodRef::clone(&pod.pod),
-            name: "a".into(),
-            attempt: 0,
-        },
+        container: Container { pod: PodRef::clone(&pod.pod), name: "a".into(), attempt: 0 },
         sandbox: SandboxId("sb0".into()),
         image: "".into(),
         image_id: "".into(),
-        state: ContainerState::Running {
-            started_at: skiff_api::Millis(0),
-        },
+        state: ContainerState::Running { started_at: skiff_api::Millis(0) },
         spec_hash: "".into(),
         devices: Vec::new(),
         resources: None,

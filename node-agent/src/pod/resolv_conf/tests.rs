@@ -28,11 +28,7 @@ fn the_file_follows_the_policy() {
         "options": [{"name": "ndots", "value": "2"}, {"name": "edns0"}]});
     let cases = [
         ("by default", json!({}), CLUSTER),
-        (
-            "cluster first",
-            json!({"dnsPolicy": "ClusterFirst"}),
-            CLUSTER,
-        ),
+        ("cluster first", json!({"dnsPolicy": "ClusterFirst"}), CLUSTER),
         ("the host's", json!({"dnsPolicy": "Default"}), HOST),
         ("on the host's network", json!({"hostNetwork": true}), HOST),
         (

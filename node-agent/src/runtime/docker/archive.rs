@@ -26,15 +26,10 @@ pub(super) async fn load(docker: &Docker, archive: Archive) -> Result<Vec<String
         std::future::ready(Ok(output + messages.stream.as_deref().unwrap_or_default()))
     });
     // No timeout here: the server cancels a load that makes no progress.
-    let output = output
-        .await
-        .map_err(|error| classify(step, Subject::Daemon, error))?;
+    let output = output.await.map_err(|error| classify(step, Subject::Daemon, error))?;
     let names = names(&output);
     // The containerd store reports success, and keeps the name, for an image that it could not unpack.
-    if let Some(line) = output
-        .lines()
-        .find(|line| line.starts_with("Error unpacking image"))
-    {
+    if let Some(line) = output.lines().find(|line| line.starts_with("Error unpacking image")) {
         super::image_store::remove_names(docker, &names).await?;
         let message = line.to_owned();
         return Err(RuntimeError::Refused { step, message });

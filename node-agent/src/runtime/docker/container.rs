@@ -11,8 +11,7 @@ impl DockerRuntime {
         let mut body = create::container(&self.owner, spec)?;
         Box::pin(self.assign_namespaces(&spec.sandbox, &name, &mut body)).await?;
         if let Some(host) = &mut body.host_config {
-            host.oom_score_adj
-                .take_if(|score| *score < 0 && !create::can_lower_oom_scores());
+            host.oom_score_adj.take_if(|score| *score < 0 && !create::can_lower_oom_scores());
         }
         // Prepend the image's user: given only a group, Docker would run the container as root.
         if let Some(user) = body.user.as_mut().filter(|user| user.starts_with(':'))
@@ -23,12 +22,7 @@ impl DockerRuntime {
         let id = create_named(&self.docker, Step::CreateContainer, &name, body).await?;
         let id = ContainerId(id.into());
         if spec.is_attached {
-            let stdio = Stdio {
-                stdin: true,
-                stdout: true,
-                stderr: true,
-                tty: spec.tty,
-            };
+            let stdio = Stdio { stdin: true, stdout: true, stderr: true, tty: spec.tty };
             let streams = process::open(&self.docker, &self.socket, &id, None, stdio);
             self.attached.keep(id.clone(), Box::pin(streams).await?);
         }

@@ -42,10 +42,7 @@ pub(super) fn sandbox(
         cap_drop: Some(vec!["ALL".to_owned()]),
         security_opt: Some(vec!["no-new-privileges".to_owned()]),
         readonly_rootfs: Some(true),
-        log_config: Some(HostConfigLogConfig {
-            typ: Some("none".to_owned()),
-            config: None,
-        }),
+        log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
         restart_policy: Some(never_restart()),
         runtime: spec.runtime.clone(),
         userns_mode: users(spec.host_users),
@@ -88,10 +85,7 @@ pub(super) fn container(
     }
     let mut labels = owner.container_labels(&spec.container, &spec.sandbox, &spec.spec_hash);
     labels.extend([devices_label(&spec.devices)]);
-    labels.extend(
-        spec.oom_group
-            .then(|| (OOM_GROUP.to_owned(), String::new())),
-    );
+    labels.extend(spec.oom_group.then(|| (OOM_GROUP.to_owned(), String::new())));
     let env = spec.env.iter().map(|(key, value)| format!("{key}={value}"));
     secure(&mut host, &spec.security);
     Ok(ContainerCreateBody {
@@ -145,11 +139,7 @@ pub(super) fn join(body: &mut ContainerCreateBody, holder: &str) {
 }
 
 fn ulimit((name, (soft, hard)): (&String, &(i64, i64))) -> ResourcesUlimits {
-    ResourcesUlimits {
-        name: Some(name.clone()),
-        soft: Some(*soft),
-        hard: Some(*hard),
-    }
+    ResourcesUlimits { name: Some(name.clone()), soft: Some(*soft), hard: Some(*hard) }
 }
 
 fn add_device(host: &mut HostConfig, device: &Device) {
@@ -198,21 +188,14 @@ fn secure(host: &mut HostConfig, security: &Security) {
     host.cap_drop = some(security.drop_capabilities.clone());
     let groups = security.supplemental_groups.iter();
     host.group_add = some(groups.map(ToString::to_string).collect());
-    let rights = security
-        .no_new_privileges
-        .then(|| "no-new-privileges".to_owned());
+    let rights = security.no_new_privileges.then(|| "no-new-privileges".to_owned());
     let labels = security.selinux.iter().map(|part| format!("label={part}"));
-    let profiles = [
-        ("seccomp", &security.seccomp),
-        ("apparmor", &security.app_armor),
-    ];
-    let profiles = profiles
-        .into_iter()
-        .filter_map(|(name, profile)| match profile {
-            Profile::Engine => None,
-            Profile::Unconfined => Some(format!("{name}=unconfined")),
-            Profile::Custom(profile) => Some(format!("{name}={profile}")),
-        });
+    let profiles = [("seccomp", &security.seccomp), ("apparmor", &security.app_armor)];
+    let profiles = profiles.into_iter().filter_map(|(name, profile)| match profile {
+        Profile::Engine => None,
+        Profile::Unconfined => Some(format!("{name}=unconfined")),
+        Profile::Custom(profile) => Some(format!("{name}={profile}")),
+    });
     host.security_opt = some(rights.into_iter().chain(profiles).chain(labels).collect());
     if security.all_of_proc {
         // The lists must be present and empty. If they were omitted, Docker would apply its defaults.
@@ -274,11 +257,7 @@ fn mount(mount: &crate::runtime::Mount) -> Result<EngineMount, RuntimeError> {
     };
     Ok(EngineMount {
         // Use `Mounts` rather than `Binds`, so that a missing source is an error instead of being created.
-        typ: Some(if mount.driver.is_some() {
-            MountType::VOLUME
-        } else {
-            MountType::BIND
-        }),
+        typ: Some(if mount.driver.is_some() { MountType::VOLUME } else { MountType::BIND }),
         volume_options: mount.driver.as_ref().map(super::volume::options),
         source: Some(source.to_owned()),
         target: Some(mount.target.clone()),
@@ -299,32 +278,19 @@ const fn propagation(wanted: Propagation) -> Option<MountBindOptionsPropagationE
 
 /// Forces uncompressed `json-file` logs, which [`super::logs`] can read, whatever the daemon's defaults are.
 fn json_file_log() -> HostConfigLogConfig {
-    let config = [
-        ("max-size", LOG_FILE_SIZE),
-        ("max-file", LOG_FILES),
-        ("compress", "false"),
-    ];
+    let config = [("max-size", LOG_FILE_SIZE), ("max-file", LOG_FILES), ("compress", "false")];
     let config = config.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    HostConfigLogConfig {
-        typ: Some("json-file".to_owned()),
-        config: Some(HashMap::from(config)),
-    }
+    HostConfigLogConfig { typ: Some("json-file".to_owned()), config: Some(HashMap::from(config)) }
 }
 
 /// Disables the image's health check. The pod's probes determine health.
 fn no_healthcheck() -> HealthConfig {
-    HealthConfig {
-        test: Some(vec!["NONE".to_owned()]),
-        ..HealthConfig::default()
-    }
+    HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() }
 }
 
 /// Disables Docker's restart policy. The agent restarts containers itself, with backoff.
 fn never_restart() -> RestartPolicy {
-    RestartPolicy {
-        name: Some(RestartPolicyNameEnum::NO),
-        maximum_retry_count: None,
-    }
+    RestartPolicy { name: Some(RestartPolicyNameEnum::NO), maximum_retry_count: None }
 }
 
 /// Converts a limit to Docker's `i64`. A larger value saturates, which is effectively unlimited.

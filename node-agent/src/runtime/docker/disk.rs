@@ -34,30 +34,19 @@ pub(super) async fn used(docker: &Docker, id: &ContainerId) -> Result<DiskUsage,
     let volumes = volumes.filter_map(|volume| Some(PathBuf::from(volume.source?)));
     let deleted = DiskUsage::deleted_by(id.0.to_string(), home.clone()).await;
     let mut used = DiskUsage::of(home.into_iter().chain(upper).chain(volumes).collect()).await;
-    used.bytes = used
-        .bytes
-        .saturating_add(unscanned)
-        .saturating_add(deleted.bytes);
+    used.bytes = used.bytes.saturating_add(unscanned).saturating_add(deleted.bytes);
     used.inodes += deleted.inodes;
     Ok(used)
 }
 
 /// The directory of a container's writable layer. The containerd image store shows it only in the mount table.
 fn upper_directory(found: &ContainerInspectResponse) -> Option<PathBuf> {
-    let named = found
-        .graph_driver
-        .as_ref()
-        .and_then(|driver| driver.data.get("UpperDir"));
+    let named = found.graph_driver.as_ref().and_then(|driver| driver.data.get("UpperDir"));
     let mounted = || {
         let mounts =
             std::fs::read_to_string(format!("/proc/{}/mounts", found.state.as_ref()?.pid?)).ok()?;
         let mut options = mounts.lines().next()?.split([',', ' ']);
-        options
-            .find_map(|option| option.strip_prefix("upperdir="))
-            .map(PathBuf::from)
+        options.find_map(|option| option.strip_prefix("upperdir=")).map(PathBuf::from)
     };
-    named
-        .map(PathBuf::from)
-        .or_else(mounted)
-        .filter(|path| path.is_absolute() && path.is_dir())
+    named.map(PathBuf::from).or_else(mounted).filter(|path| path.is_absolute() && path.is_dir())
 }

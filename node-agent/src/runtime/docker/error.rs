@@ -33,9 +33,7 @@ pub(super) async fn within<T>(
 /// Converts Docker's 404 response to `None`.
 pub(super) fn optional<T>(response: Result<T, Error>) -> Result<Option<T>, Error> {
     match response {
-        Err(Error::DockerResponseServerError {
-            status_code: 404, ..
-        }) => Ok(None),
+        Err(Error::DockerResponseServerError { status_code: 404, .. }) => Ok(None),
         other => other.map(Some),
     }
 }
@@ -47,49 +45,32 @@ pub(super) fn classify(step: Step, subject: Subject<'_>, err: Error) -> RuntimeE
         reason = "all of the client's encoding and decoding errors are handled alike"
     )]
     match err {
-        Error::DockerResponseServerError {
-            status_code,
-            message,
-        } => refused(step, subject, status_code, message),
-        Error::DockerStreamError { error } => RuntimeError::Refused {
-            step,
-            message: error,
-        },
+        Error::DockerResponseServerError { status_code, message } => {
+            refused(step, subject, status_code, message)
+        }
+        Error::DockerStreamError { error } => RuntimeError::Refused { step, message: error },
         Error::SocketNotFoundError(_)
         | Error::IOError { .. }
         | Error::HyperResponseError { .. }
         | Error::HyperLegacyError { .. }
-        | Error::RequestTimeoutError => RuntimeError::Unreachable {
-            step,
-            source: Box::new(err),
-        },
-        other => RuntimeError::Unreadable {
-            step,
-            source: Box::new(other),
-        },
+        | Error::RequestTimeoutError => RuntimeError::Unreachable { step, source: Box::new(err) },
+        other => RuntimeError::Unreadable { step, source: Box::new(other) },
     }
 }
 
 fn refused(step: Step, subject: Subject<'_>, status: u16, message: String) -> RuntimeError {
     match (status, subject) {
         (404, Subject::New { image, .. }) if message.contains("No such image") => {
-            RuntimeError::ImageMissing {
-                image: image.to_owned(),
-            }
+            RuntimeError::ImageMissing { image: image.to_owned() }
         }
         // Check the message too: Docker also responds with 409 (or 400) to conflicting options.
         (409, Subject::New { name, .. }) if message.contains("is already in use") => {
-            RuntimeError::NameTaken {
-                step,
-                name: name.to_owned(),
-            }
+            RuntimeError::NameTaken { step, name: name.to_owned() }
         }
         // Docker uses 409 for "is not running", "is not paused" and "removal is already in progress".
-        (404 | 409, Subject::Existing(id)) => RuntimeError::Gone {
-            step,
-            id: id.to_owned(),
-            message,
-        },
+        (404 | 409, Subject::Existing(id)) => {
+            RuntimeError::Gone { step, id: id.to_owned(), message }
+        }
         (_, Subject::Daemon | Subject::Existing(_) | Subject::New { .. }) => {
             RuntimeError::Refused { step, message }
         }
@@ -103,10 +84,7 @@ mod tests {
     #[expect(clippy::too_many_lines, reason = "a table, a row for each answer")]
     #[test]
     fn docker_errors_are_classified() {
-        let new = Subject::New {
-            name: "skiff_n1_a_b_c_1_0",
-            image: "shop:9",
-        };
+        let new = Subject::New { name: "skiff_n1_a_b_c_1_0", image: "shop:9" };
         let old = Subject::Existing("abc");
         let cases = [
             (
@@ -123,20 +101,8 @@ mod tests {
                 new,
                 "create container: the name \"skiff_n1_a_b_c_1_0\" is already in use",
             ),
-            (
-                "sandbox lost",
-                404,
-                "No such container: s1",
-                new,
-                "No such container: s1",
-            ),
-            (
-                "network lost",
-                404,
-                "network n not found",
-                new,
-                "network n not found",
-            ),
+            ("sandbox lost", 404, "No such container: s1", new, "No such container: s1"),
+            ("network lost", 404, "network n not found", new, "network n not found"),
             (
                 "no such",
                 404,
@@ -152,19 +118,10 @@ mod tests {
                 "create container: abc is stopped or removed: Container abc is not running",
             ),
             ("bad", 400, "invalid mount", new, "invalid mount"),
-            (
-                "broken",
-                500,
-                "OCI runtime create failed",
-                old,
-                "OCI runtime create failed",
-            ),
+            ("broken", 500, "OCI runtime create failed", old, "OCI runtime create failed"),
         ];
         for (name, status_code, message, subject, expected) in cases {
-            let err = Error::DockerResponseServerError {
-                status_code,
-                message: message.into(),
-            };
+            let err = Error::DockerResponseServerError { status_code, message: message.into() };
             let found = classify(Step::CreateContainer, subject, err);
             assert_eq!(found.to_string(), expected, "{name}");
         }

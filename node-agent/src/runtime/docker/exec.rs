@@ -46,20 +46,13 @@ pub(super) async fn exec(
     let limit = spec.timeout.min(CALL_TIMEOUT);
     let create = docker.create_exec(&id.0, request);
     let exec = within(Step::Exec, subject, limit, create).await?.id;
-    let command = Command {
-        docker: docker.clone(),
-        exec,
-        container: id.clone(),
-    };
+    let command = Command { docker: docker.clone(), exec, container: id.clone() };
     let command = KillOnDrop(Some(command));
     let start = docker.start_exec(command.id(), None);
     let started = within(Step::Exec, subject, limit, start).await?;
     let run = async {
         match started {
-            StartExecResults::Attached {
-                output,
-                input: _input,
-            } => collect(output).await,
+            StartExecResults::Attached { output, input: _input } => collect(output).await,
             StartExecResults::Detached => Ok(Bytes::new()),
         }
     };

@@ -67,10 +67,7 @@ impl Exits {
         let ends = self.0.clone();
         let exit = Arc::default();
         let task = tokio::spawn(report_exit(process, Arc::clone(&exit), ends, container));
-        Some(ExitWatch {
-            exit,
-            _task: AbortOnDropHandle::new(task),
-        })
+        Some(ExitWatch { exit, _task: AbortOnDropHandle::new(task) })
     }
 
     /// A stream of the exits from now on.
@@ -95,10 +92,7 @@ async fn report_exit(
 ) {
     // A pidfd becomes readable when its process exits.
     if process.readable().await.is_ok() {
-        exit.get_or_init(|| Exit {
-            at: crate::identity::wall_clock(),
-            seen: Instant::now(),
-        });
+        exit.get_or_init(|| Exit { at: crate::identity::wall_clock(), seen: Instant::now() });
         // Sending fails only if there are no subscribers.
         drop(ends.send(container));
     }
@@ -143,11 +137,7 @@ mod tests {
     async fn only_a_containers_own_process_is_watched() {
         let (mut child, pid) = process();
         let exits = Exits::default();
-        assert!(
-            exits
-                .watch(ContainerId("0123456789abcdef".into()), pid)
-                .is_none()
-        );
+        assert!(exits.watch(ContainerId("0123456789abcdef".into()), pid).is_none());
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(exits.watch(anybody(), pid).is_none(), "it is gone");

@@ -12,16 +12,9 @@ type Phrases<T> = &'static [(T, &'static [&'static str])];
 const PULL: Phrases<PullFault> = &[
     (
         PullFault::WrongPlatform,
-        &[
-            "no matching manifest",
-            "no match for platform",
-            "cannot be used on this platform",
-        ],
+        &["no matching manifest", "no match for platform", "cannot be used on this platform"],
     ),
-    (
-        PullFault::RateLimited,
-        &["toomanyrequests", "too many requests", "rate limit"],
-    ),
+    (PullFault::RateLimited, &["toomanyrequests", "too many requests", "rate limit"]),
     (
         PullFault::Unreachable,
         &[
@@ -55,10 +48,7 @@ const PULL: Phrases<PullFault> = &[
             "no basic auth credentials",
         ],
     ),
-    (
-        PullFault::NotFound,
-        &["not found", "manifest unknown", "name unknown", "http 404"],
-    ),
+    (PullFault::NotFound, &["not found", "manifest unknown", "name unknown", "http 404"]),
 ];
 
 const START: Phrases<StartFault> = &[
@@ -75,35 +65,18 @@ const START: Phrases<StartFault> = &[
     ),
     (
         StartFault::MountPoint,
-        &[
-            "to rootfs",
-            "duplicate mount point",
-            "invalid mount config",
-            "cannot mount volume over",
-        ],
+        &["to rootfs", "duplicate mount point", "invalid mount config", "cannot mount volume over"],
     ),
 ];
 
 /// For the text after `exec: `, which is about the container's program.
 const PROGRAM: Phrases<StartFault> = &[
-    (
-        StartFault::CommandNotFound,
-        &["file not found", "no such file", "not a directory"],
-    ),
-    (
-        StartFault::NotExecutable,
-        &["permission denied", "is a directory"],
-    ),
+    (StartFault::CommandNotFound, &["file not found", "no such file", "not a directory"]),
+    (StartFault::NotExecutable, &["permission denied", "is a directory"]),
 ];
 
-const DISK: Phrases<()> = &[(
-    (),
-    &[
-        "no space left on device",
-        "read-only file system",
-        "input/output error",
-    ],
-)];
+const DISK: Phrases<()> =
+    &[((), &["no space left on device", "read-only file system", "input/output error"])];
 
 impl RuntimeError {
     /// Whether Docker has refused because it cannot write to a disk.
@@ -117,10 +90,9 @@ impl RuntimeError {
     pub fn fault(&self) -> Option<Fault> {
         match self {
             Self::Pull { image, message } => Some(Fault::Pull(pull(image, message))),
-            Self::TimedOut {
-                step: Step::PullImage,
-                ..
-            } => Some(Fault::Pull(PullFault::Unreachable)),
+            Self::TimedOut { step: Step::PullImage, .. } => {
+                Some(Fault::Pull(PullFault::Unreachable))
+            }
             Self::Refused {
                 step:
                     Step::CreateSandbox
@@ -151,9 +123,7 @@ fn pull(image: &str, message: &str) -> PullFault {
     let is_name = |word: &&str| {
         word.contains("://") || [image, name].contains(&word.trim_matches(['"', ',', ':']))
     };
-    let words = message
-        .split(' ')
-        .map(|word| if is_name(&word) { "_:" } else { word });
+    let words = message.split(' ').map(|word| if is_name(&word) { "_:" } else { word });
     find(PULL, &Vec::from_iter(words).join(" ")).unwrap_or(PullFault::Other)
 }
 
@@ -163,17 +133,13 @@ fn start(message: &str) -> StartFault {
         // This is a program of the node, for `init: true`.
         .filter(|(_, why)| !why.starts_with("\"docker-init\""))
         .and_then(|(_, why)| find(PROGRAM, why));
-    of_program
-        .or_else(|| find(START, message))
-        .unwrap_or(StartFault::Other)
+    of_program.or_else(|| find(START, message)).unwrap_or(StartFault::Other)
 }
 
 fn find<T: Copy>(table: Phrases<T>, message: &str) -> Option<T> {
     let message = message.to_ascii_lowercase();
     let matches = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
-    table
-        .iter()
-        .find_map(|(code, phrases)| matches(phrases).then_some(*code))
+    table.iter().find_map(|(code, phrases)| matches(phrases).then_some(*code))
 }
 
 #[cfg(test)]
@@ -184,10 +150,7 @@ mod tests {
     fn failed_pulls_are_classified() {
         use PullFault::*;
         for (expected, message) in [
-            (
-                NotFound,
-                "manifest for r.test/forbidden:1 not found: manifest unknown",
-            ),
+            (NotFound, "manifest for r.test/forbidden:1 not found: manifest unknown"),
             (
                 NotFound,
                 "failed to resolve reference \"r.test/forbidden:1\": r.test/forbidden:1: not found",
@@ -197,17 +160,11 @@ mod tests {
                 "pull access denied for a, repository does not exist or may require 'docker login'",
             ),
             (Denied, "Head \"https://r.test/v2/a/manifests/1\": denied"),
-            (
-                Denied,
-                "Head \"https://r.test/v2/\": no basic auth credentials",
-            ),
+            (Denied, "Head \"https://r.test/v2/\": no basic auth credentials"),
             (RateLimited, "toomanyrequests: You have reached your limit"),
             (Unreachable, "dial tcp: lookup r.test: no such host"),
             (Unreachable, "x509: certificate signed by unknown authority"),
-            (
-                WrongPlatform,
-                "no match for platform in manifest: not found",
-            ),
+            (WrongPlatform, "no match for platform in manifest: not found"),
             (Other, "write /var/lib/docker/x: no space left on device"),
         ] {
             assert_eq!(pull("r.test/forbidden:1", message), expected, "{message}");
@@ -218,22 +175,13 @@ mod tests {
     fn failed_starts_are_classified() {
         use StartFault::*;
         for (expected, message) in [
-            (
-                CommandNotFound,
-                "exec: \"x\": executable file not found in $PATH",
-            ),
+            (CommandNotFound, "exec: \"x\": executable file not found in $PATH"),
             (CommandNotFound, "No command specified"),
             (NotExecutable, "exec: \"/bin\": permission denied: unknown"),
             (WrongFormat, "exec /app: exec format error"),
-            (
-                MountPoint,
-                "error mounting \"/a\" to rootfs at \"/b\": not a directory",
-            ),
+            (MountPoint, "error mounting \"/a\" to rootfs at \"/b\": not a directory"),
             (MemoryTooLow, "Minimum memory limit allowed is 6MB"),
-            (
-                Other,
-                "exec: \"docker-init\": executable file not found in $PATH",
-            ),
+            (Other, "exec: \"docker-init\": executable file not found in $PATH"),
             (Other, "Address already in use"),
             (Other, "chdir to cwd (\"/a\") failed: permission denied"),
         ] {

@@ -42,9 +42,7 @@ pub(super) async fn copy(
     let options = [("type", "none"), ("o", "bind"), ("device", &*device)];
     let driver = Driver {
         name: "local".to_owned(),
-        options: options
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .into(),
+        options: options.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
     };
     let mut body = never_started(image);
     body.host_config.get_or_insert_default().mounts = Some(vec![DockerMount {

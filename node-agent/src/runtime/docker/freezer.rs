@@ -108,10 +108,7 @@ impl Freezer {
     pub(crate) fn start_lock(&self, volume: &str) -> Arc<StartLock> {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
         locks.retain(|_, lock| lock.strong_count() > 0);
-        let lock = locks
-            .get(volume)
-            .and_then(Weak::upgrade)
-            .unwrap_or_default();
+        let lock = locks.get(volume).and_then(Weak::upgrade).unwrap_or_default();
         locks.insert(volume.to_owned(), Arc::downgrade(&lock));
         lock
     }
@@ -163,14 +160,9 @@ impl Freezer {
             let begun = Instant::now();
             this.paused.send_replace(ids.clone());
             let held = timeout_at(deadline.into(), async {
-                let results = join_all(
-                    ids.iter()
-                        .map(|id| repeat_if_refused(|| this.pause_one(id))),
-                )
-                .await;
-                report
-                    .send(results.into_iter().collect::<Result<(), _>>())
-                    .ok();
+                let results =
+                    join_all(ids.iter().map(|id| repeat_if_refused(|| this.pause_one(id)))).await;
+                report.send(results.into_iter().collect::<Result<(), _>>()).ok();
                 released.await.ok();
             });
             let is_in_time = held.await.is_ok();
@@ -189,21 +181,14 @@ impl Freezer {
             drop(turn);
             match (is_in_time, is_intact) {
                 (false, _) => Err(exceeded(limit)),
-                (true, false) => Err(io::Error::other(
-                    "a container was stopped or resumed during the pause",
-                )),
+                (true, false) => {
+                    Err(io::Error::other("a container was stopped or resumed during the pause"))
+                }
                 (true, true) => Ok(length),
             }
         });
-        reported
-            .await
-            .map_err(|_| exceeded(limit))?
-            .map_err(io::Error::other)?;
-        Ok(Pause {
-            deadline,
-            release,
-            task,
-        })
+        reported.await.map_err(|_| exceeded(limit))?.map_err(io::Error::other)?;
+        Ok(Pause { deadline, release, task })
     }
 
     fn start_helper(
@@ -217,11 +202,7 @@ impl Freezer {
         fs::write(record, ids.join("\n"))?;
         Command::new(program)
             .arg0("skiff")
-            .args([
-                "resume-containers",
-                &self.host,
-                &limit.as_millis().to_string(),
-            ])
+            .args(["resume-containers", &self.host, &limit.as_millis().to_string()])
             .args(ids)
             .env_clear()
             .stdin(Stdio::piped())
@@ -232,16 +213,9 @@ impl Freezer {
 
     /// `None` if the container is not running.
     async fn is_paused(&self, id: &ContainerId) -> Result<Option<bool>, RuntimeError> {
-        let call = self
-            .docker
-            .inspect_container(&id.0, None::<InspectContainerOptions>);
-        let state = match within(
-            Step::PauseContainer,
-            Subject::Existing(&id.0),
-            CALL_TIMEOUT,
-            call,
-        )
-        .await
+        let call = self.docker.inspect_container(&id.0, None::<InspectContainerOptions>);
+        let state = match within(Step::PauseContainer, Subject::Existing(&id.0), CALL_TIMEOUT, call)
+            .await
         {
             Err(RuntimeError::Gone { .. }) => None,
             found => found?.state,
@@ -253,13 +227,7 @@ impl Freezer {
 
     async fn pause_one(&self, id: &ContainerId) -> Result<(), RuntimeError> {
         let call = self.docker.pause_container(&id.0);
-        within(
-            Step::PauseContainer,
-            Subject::Existing(&id.0),
-            CALL_TIMEOUT,
-            call,
-        )
-        .await
+        within(Step::PauseContainer, Subject::Existing(&id.0), CALL_TIMEOUT, call).await
     }
 
     /// Returns whether the container was paused until now.
@@ -301,10 +269,7 @@ where
 }
 
 fn exceeded(limit: Duration) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::TimedOut,
-        format!("the pause reached its limit of {limit:?}"),
-    )
+    io::Error::new(io::ErrorKind::TimedOut, format!("the pause reached its limit of {limit:?}"))
 }
 
 /// Entry point of the helper process. Resumes the containers when its standard input closes, when `stop` completes, or

@@ -48,9 +48,7 @@ pub(super) async fn inspect(
         Err(RuntimeError::Refused { message, .. })
             if message.contains("invalid reference format") =>
         {
-            Err(RuntimeError::ImageName {
-                image: image.to_owned(),
-            })
+            Err(RuntimeError::ImageName { image: image.to_owned() })
         }
         Err(err) => Err(err),
     }
@@ -64,15 +62,9 @@ pub(super) async fn pull(
     progress: &Progress,
 ) -> Result<ImageInfo, RuntimeError> {
     check_name(image)?;
-    let failed = |message: String| RuntimeError::Pull {
-        image: image.to_owned(),
-        message,
-    };
+    let failed = |message: String| RuntimeError::Pull { image: image.to_owned(), message };
     let (name, tag) = split(image);
-    let options = CreateImageOptionsBuilder::default()
-        .from_image(name)
-        .tag(tag)
-        .build();
+    let options = CreateImageOptionsBuilder::default().from_image(name).tag(tag).build();
     let docker = match credentials {
         None => docker.clone(),
         Some(credentials) => with_credentials(docker, credentials, image)
@@ -127,9 +119,7 @@ impl Layers {
 
     fn sum(&self) -> (u64, u64) {
         let layers = self.0.values();
-        layers.fold((0, 0), |(done, total), layer| {
-            (done + layer.0, total + layer.1)
-        })
+        layers.fold((0, 0), |(done, total), layer| (done + layer.0, total + layer.1))
     }
 }
 
@@ -149,9 +139,7 @@ fn with_credentials(
     let mut header = HeaderValue::from_str(&URL_SAFE.encode(auth.to_string()))?;
     header.set_sensitive(true);
     Ok(docker.clone().with_request_modifier(move |mut request| {
-        request
-            .headers_mut()
-            .insert("x-registry-auth", header.clone());
+        request.headers_mut().insert("x-registry-auth", header.clone());
         request
     }))
 }
@@ -163,9 +151,7 @@ fn check_name(image: &str) -> Result<(), RuntimeError> {
     let sound = (1..=NAME_MAX).contains(&image.len())
         && image.chars().all(allowed)
         && image.split('/').all(is_name);
-    sound.then_some(()).ok_or_else(|| RuntimeError::ImageName {
-        image: image.to_owned(),
-    })
+    sound.then_some(()).ok_or_else(|| RuntimeError::ImageName { image: image.to_owned() })
 }
 
 /// Splits a reference into its name and its digest or tag. Defaults to `latest`, because Docker would otherwise pull
@@ -187,9 +173,7 @@ fn info(image: ImageInspect) -> ImageInfo {
         },
         user: config.user.unwrap_or_default(),
         volumes: config.volumes.unwrap_or_default(),
-        health_check: config
-            .healthcheck
-            .and_then(|check| health_check(check, config.shell)),
+        health_check: config.healthcheck.and_then(|check| health_check(check, config.shell)),
     }
 }
 
@@ -236,17 +220,7 @@ mod tests {
 
     #[test]
     fn a_name_cannot_lead_to_another_path() {
-        for image in [
-            "",
-            "a b",
-            "../containers/x",
-            "a/../b",
-            "a//b",
-            "x?y",
-            "x#y",
-            "ü",
-            "a/.",
-        ] {
+        for image in ["", "a b", "../containers/x", "a/../b", "a//b", "x?y", "x#y", "ü", "a/."] {
             assert!(check_name(image).is_err(), "{image:?}");
         }
         for image in ["a", "a.b:5000/c-d_e:v1.2", "a@sha256:12"] {
@@ -274,11 +248,8 @@ mod tests {
 
     #[test]
     fn credentials_are_not_shown() {
-        let credentials = Credentials {
-            username: "u".into(),
-            password: "hunter2".into(),
-            server: "r".into(),
-        };
+        let credentials =
+            Credentials { username: "u".into(), password: "hunter2".into(), server: "r".into() };
         assert_eq!(format!("{credentials:?}"), "Credentials(r)");
     }
 }

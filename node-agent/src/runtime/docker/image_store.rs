@@ -40,10 +40,7 @@ pub(super) struct ImageStore {
 
 impl DockerRuntime {
     pub(super) async fn image_disk(&self) -> Result<Disk, RuntimeError> {
-        self.known_store()
-            .await?
-            .disk(self.mount_space().await?)
-            .await
+        self.known_store().await?.disk(self.mount_space().await?).await
     }
 
     pub(super) async fn known_store(&self) -> Result<ImageStore, RuntimeError> {
@@ -62,10 +59,7 @@ impl ImageStore {
         let root = info.docker_root_dir.iter().map(PathBuf::from);
         let other = is_containerd.then(|| PathBuf::from(CONTAINERD));
         let dirs = root.chain(other).collect();
-        Self {
-            is_containerd,
-            dirs,
-        }
+        Self { is_containerd, dirs }
     }
 
     /// The fullest of the file systems that hold images.
@@ -88,11 +82,7 @@ impl ImageStore {
         let names = image.repo_tags.into_iter().chain(digests);
         let names: Vec<_> = names.filter(|name| !name.contains("<none>")).collect();
         let named = !names.is_empty();
-        named.then(|| ImageSummary {
-            id: image.id.into(),
-            names,
-            size_bytes: size(image.size),
-        })
+        named.then(|| ImageSummary { id: image.id.into(), names, size_bytes: size(image.size) })
     }
 }
 
@@ -122,10 +112,7 @@ pub(super) async fn list(
     let containers = within(Step::List, Subject::Daemon, INSPECT_TIMEOUT, call).await?;
     let used = containers.into_iter().filter_map(|one| one.image_id);
     let images = images.into_iter().filter_map(|one| store.summary(one));
-    Ok(ImageInventory {
-        images: images.collect(),
-        used: used.map(Into::into).collect(),
-    })
+    Ok(ImageInventory { images: images.collect(), used: used.map(Into::into).collect() })
 }
 
 /// Removes all names of an image. Docker deletes the image with its last name, unless a container uses it.
@@ -154,10 +141,7 @@ mod tests {
     #[test]
     fn a_digest_tells_of_a_registry_where_only_registries_give_them() {
         let root = Some("/var/lib/docker".to_owned());
-        let classic = SystemInfo {
-            docker_root_dir: root.clone(),
-            ..SystemInfo::default()
-        };
+        let classic = SystemInfo { docker_root_dir: root.clone(), ..SystemInfo::default() };
         let kind = ["driver-type", "io.containerd.snapshotter.v1"];
         let newer = SystemInfo {
             driver_status: Some(vec![kind.map(str::to_owned).to_vec()]),
@@ -170,11 +154,7 @@ mod tests {
         // containerd store].
         let cases = [
             ("built or fetched", vec!["web:1"], [true, false]),
-            (
-                "fetched by the node",
-                vec!["web:1", "skiff.io/fetched:12ab"],
-                [true, true],
-            ),
+            ("fetched by the node", vec!["web:1", "skiff.io/fetched:12ab"], [true, true]),
         ];
         for (name, tags, expected) in cases {
             let counts = [&classic, &newer].map(|store| {

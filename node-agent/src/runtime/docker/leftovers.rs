@@ -114,22 +114,11 @@ impl DockerLeftovers {
     /// Stops an agent's containers together, each with its own stop timeout, which is at most `grace_max`.
     pub(crate) async fn stop(&self, of: &AgentId, grace_max: Duration) -> Result<(), RuntimeError> {
         let found = self.containers().await?;
-        let stops = found
-            .iter()
-            .filter(|one| one.owner == *of && !one.is_sandbox)
-            .map(|one| {
-                let stop = self.docker.stop_container(&one.id, None);
-                within(
-                    Step::StopContainer,
-                    Subject::Existing(&one.id),
-                    grace_max + END_TIMEOUT,
-                    stop,
-                )
-            });
-        futures_util::future::join_all(stops)
-            .await
-            .into_iter()
-            .try_for_each(ignore_gone)
+        let stops = found.iter().filter(|one| one.owner == *of && !one.is_sandbox).map(|one| {
+            let stop = self.docker.stop_container(&one.id, None);
+            within(Step::StopContainer, Subject::Existing(&one.id), grace_max + END_TIMEOUT, stop)
+        });
+        futures_util::future::join_all(stops).await.into_iter().try_for_each(ignore_gone)
     }
 
     /// Stops and removes all `containers`. Returns the last error, if any.
@@ -188,10 +177,5 @@ impl DockerLeftovers {
 
 /// Builds a [`Found`] from labels. Returns `None` unless they identify an agent.
 fn found(id: Option<String>, labels: &Labels, what: DockerObjectKind) -> Option<Found> {
-    Some(Found {
-        id: id?,
-        owner: agent_of(labels)?,
-        is_sandbox: is_sandbox(labels),
-        what,
-    })
+    Some(Found { id: id?, owner: agent_of(labels)?, is_sandbox: is_sandbox(labels), what })
 }

@@ -36,8 +36,7 @@ impl Namespaces {
     /// Closes the namespaces of the sandboxes that do not run, according to a listing that started at `began`.
     pub(super) fn observe(&self, began: Instant, listed: &[ObservedSandbox]) {
         let runs = |id: &SandboxId| listed.iter().any(|one| one.running && one.id == *id);
-        self.lock()
-            .retain(|id, held| held.since >= began || runs(id));
+        self.lock().retain(|id, held| held.since >= began || runs(id));
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<SandboxId, Held>> {
@@ -58,11 +57,7 @@ fn open(container: &ContainerInspectResponse) -> Option<(SandboxId, Held)> {
     };
     let pid = i32::try_from(container.state.as_ref()?.pid?).ok()?;
     let file = File::open(format!("/proc/{pid}/ns/net")).ok()?;
-    let held = Held {
-        file,
-        address,
-        since: Instant::now(),
-    };
+    let held = Held { file, address, since: Instant::now() };
     is_in_container(id, pid).then_some((sandbox, held))
 }
 
@@ -87,11 +82,7 @@ impl DockerRuntime {
         let (_waiting, cancelled) = tokio::sync::oneshot::channel::<()>();
         let expiry = tokio::time::timeout(limit, cancelled);
         tokio::spawn(async move {
-            let bridge = Bridge {
-                name: &network.bridge,
-                mtu: network.mtu,
-                range: network.subnet,
-            };
+            let bridge = Bridge { name: &network.bridge, mtu: network.mtu, range: network.subnet };
             linger.finish(held.address, bridge, expiry).await
         })
         .await?

@@ -100,10 +100,8 @@ pub(super) async fn list(
     owner: &Owner,
     details: &InspectionCache,
 ) -> Result<Observed, RuntimeError> {
-    let options = ListContainersOptionsBuilder::default()
-        .all(true)
-        .filters(&owner.filter())
-        .build();
+    let options =
+        ListContainersOptionsBuilder::default().all(true).filters(&owner.filter()).build();
     let call = docker.list_containers(Some(options));
     let mut summaries = within(Step::List, Subject::Daemon, LIST_TIMEOUT, call).await?;
     let listed = summaries.iter().filter_map(Listed::of).collect();
@@ -122,10 +120,7 @@ pub(super) async fn list(
     sandboxes
         .sort_by(|a, b| (a.created_at, &a.pod, a.attempt).cmp(&(b.created_at, &b.pod, b.attempt)));
     containers.sort_by(|a, b| (a.created_at, &a.container).cmp(&(b.created_at, &b.container)));
-    Ok(Observed {
-        sandboxes,
-        containers,
-    })
+    Ok(Observed { sandboxes, containers })
 }
 
 /// Reads a pod's container. Returns `None` for a sandbox.
@@ -134,12 +129,7 @@ fn container(
     (state, detail): &ResolvedState,
 ) -> Option<ObservedContainer> {
     let labels = summary.labels.as_ref()?;
-    let Identity::Container {
-        container,
-        sandbox,
-        spec_hash,
-    } = Identity::parse(labels)?
-    else {
+    let Identity::Container { container, sandbox, spec_hash } = Identity::parse(labels)? else {
         return None;
     };
     Some(ObservedContainer {
@@ -184,9 +174,7 @@ impl InspectionCache {
         let known = self.lock().clone();
         let found: Vec<_> = stream::iter(listed)
             .map(|listed| async {
-                let seen = self
-                    .resolve_state(docker, &listed, known.get(&listed.id))
-                    .await?;
+                let seen = self.resolve_state(docker, &listed, known.get(&listed.id)).await?;
                 Ok::<_, RuntimeError>(seen.map(|seen| (listed, seen)))
             })
             .buffered(INSPECTIONS)
@@ -201,11 +189,7 @@ impl InspectionCache {
         let oom_groups = known.values().filter_map(|known| known.oom_group.as_ref());
         oom_groups.for_each(OomGroup::enable);
         *self.lock() = known;
-        let roots = self
-            .lock()
-            .values()
-            .filter_map(|known| known.root.clone())
-            .collect();
+        let roots = self.lock().values().filter_map(|known| known.root.clone()).collect();
         self.roots.start(roots);
         self.failures.retain(&ids);
         let states = found.into_iter().map(|(listed, seen)| (listed.id, seen));
@@ -262,10 +246,7 @@ impl InspectionCache {
             self.namespaces.hold(&found);
             let root = Root::of(&found);
             let resources = read::resources(found.host_config.as_ref());
-            let labels = found
-                .config
-                .and_then(|config| config.labels)
-                .unwrap_or_default();
+            let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
             let found = found.state.unwrap_or_default();
             let pid = found.pid.and_then(|pid| i32::try_from(pid).ok());
             let state = state(found, listed.created_at);
@@ -275,23 +256,11 @@ impl InspectionCache {
                 .and_then(|pid| OomGroup::of(&listed.id, pid));
             let adopt = || {
                 let pid = pid.filter(|_| running)?;
-                self.exits
-                    .watch(ContainerId(Arc::clone(&listed.id)), pid)
-                    .map(Arc::new)
+                self.exits.watch(ContainerId(Arc::clone(&listed.id)), pid).map(Arc::new)
             };
             let same_run = known.filter(|known| known.state == state);
-            let watch = same_run
-                .and_then(|known| known.watch.clone())
-                .or_else(adopt);
-            Inspection {
-                phase,
-                state,
-                resources,
-                pid,
-                root,
-                oom_group,
-                watch,
-            }
+            let watch = same_run.and_then(|known| known.watch.clone()).or_else(adopt);
+            Inspection { phase, state, resources, pid, root, oom_group, watch }
         }))
     }
 }
@@ -313,9 +282,7 @@ impl Inspection {
 
     /// Docker's state, unless it has missed the exit of the process.
     fn state(&self) -> ContainerState {
-        let missed = self
-            .exit()
-            .filter(|exit| exit.seen.elapsed() > EXIT_DELAY_MAX);
+        let missed = self.exit().filter(|exit| exit.seen.elapsed() > EXIT_DELAY_MAX);
         let (&ContainerState::Running { started_at }, Some(exit)) = (&self.state, missed) else {
             return self.state.clone();
         };
@@ -367,9 +334,7 @@ pub(super) async fn holder(
     let Some(id) = found.and_then(|found| found.id) else {
         return Ok(None);
     };
-    let runs = inspect(docker, &id)
-        .await?
-        .and_then(|found| found.state?.running);
+    let runs = inspect(docker, &id).await?.and_then(|found| found.state?.running);
     Ok((runs == Some(true)).then_some(id))
 }
 

@@ -41,9 +41,8 @@ pub(super) fn logs(
     let (docker, id) = (docker.clone(), id.clone());
     spawn_reader(move |out| async move {
         let found = docker.inspect_container(&id.0, None::<InspectContainerOptions>);
-        let found = found
-            .await
-            .map_err(|error| classify(Step::Logs, Subject::Existing(&id.0), error))?;
+        let found =
+            found.await.map_err(|error| classify(Step::Logs, Subject::Existing(&id.0), error))?;
         let path = PathBuf::from(found.log_path.unwrap_or_default());
         read(&path, end(&docker, &id), &options, &out).await
     })

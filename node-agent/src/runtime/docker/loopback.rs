@@ -23,25 +23,19 @@ impl DockerRuntime {
         let sockets = || Ok((TcpSocket::new_v4()?, TcpSocket::new_v6().ok()));
         let sockets = self.in_namespace(id, sockets).await?;
         let (v4, v6) = sockets.ok_or_else(|| {
-            refused(&io::Error::new(
-                io::ErrorKind::NotFound,
-                "the sandbox is not running",
-            ))
+            refused(&io::Error::new(io::ErrorKind::NotFound, "the sandbox is not running"))
         })?;
         let dialling = async {
             match (v4.connect((Ipv4Addr::LOCALHOST, port).into()).await, v6) {
-                (Err(err), Some(v6)) => v6
-                    .connect((Ipv6Addr::LOCALHOST, port).into())
-                    .await
-                    .or(Err(err)),
+                (Err(err), Some(v6)) => {
+                    v6.connect((Ipv6Addr::LOCALHOST, port).into()).await.or(Err(err))
+                }
                 (dialled, _) => dialled,
             }
         };
         let dialled = tokio::time::timeout(PING_TIMEOUT, dialling).await;
-        let dialled = dialled.map_err(|_| RuntimeError::TimedOut {
-            step: STEP,
-            after: PING_TIMEOUT,
-        })?;
+        let dialled =
+            dialled.map_err(|_| RuntimeError::TimedOut { step: STEP, after: PING_TIMEOUT })?;
         dialled.map_err(|error| refused(&error))
     }
 
@@ -79,10 +73,7 @@ impl DockerRuntime {
 }
 
 fn refused(error: &io::Error) -> RuntimeError {
-    RuntimeError::Refused {
-        step: STEP,
-        message: format!("{STEP}: {}", Chain(error)),
-    }
+    RuntimeError::Refused { step: STEP, message: format!("{STEP}: {}", Chain(error)) }
 }
 
 /// Moves this thread into the network namespace of the container `id`, whose process is `pid`.
@@ -95,8 +86,5 @@ fn enter(pid: i64, id: &str) -> io::Result<()> {
             "the agent cannot see the sandbox's process",
         ));
     }
-    Ok(move_into_link_name_space(
-        space.as_fd(),
-        Some(LinkNameSpaceType::Network),
-    )?)
+    Ok(move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network))?)
 }

@@ -12,15 +12,10 @@ use crate::runtime::{MountNamespace, RuntimeError, Step};
 pub(super) async fn of_docker(socket: &Path) -> Result<MountNamespace, RuntimeError> {
     let step = Step::Connect;
     let connected = tokio::time::timeout(PING_TIMEOUT, UnixStream::connect(socket)).await;
-    let stream = connected.map_err(|_| RuntimeError::TimedOut {
-        step,
-        after: PING_TIMEOUT,
-    })?;
+    let stream = connected.map_err(|_| RuntimeError::TimedOut { step, after: PING_TIMEOUT })?;
     let peer = stream.and_then(|stream| stream.peer_cred());
-    let peer = peer.map_err(|source| RuntimeError::Unreachable {
-        step,
-        source: Box::new(source),
-    })?;
+    let peer =
+        peer.map_err(|source| RuntimeError::Unreachable { step, source: Box::new(source) })?;
     // The PID is zero if the peer is outside the agent's PID namespace.
     let process = peer.pid().and_then(|pid| u32::try_from(pid).ok());
     let Some(process) = process.filter(|pid| *pid != 0) else {

@@ -63,11 +63,7 @@ pub(super) enum Identity {
     /// A pod's sandbox.
     Sandbox { pod: PodRef, attempt: u32 },
     /// A pod's container.
-    Container {
-        container: Container,
-        sandbox: SandboxId,
-        spec_hash: Arc<str>,
-    },
+    Container { container: Container, sandbox: SandboxId, spec_hash: Arc<str> },
 }
 
 /// What the labels of a deferred sandbox record. They have no meaning once it has been started.
@@ -115,10 +111,7 @@ impl Owner {
 
     /// The Docker API filter for this node's labels.
     pub(super) fn filter(&self) -> HashMap<&'static str, Vec<String>> {
-        let wanted = vec![
-            format!("{INSTANCE}={}", self.instance),
-            format!("{NODE}={}", self.node),
-        ];
+        let wanted = vec![format!("{INSTANCE}={}", self.instance), format!("{NODE}={}", self.node)];
         HashMap::from([("label", wanted)])
     }
 
@@ -156,11 +149,7 @@ impl Owner {
     /// contain the `_` separator.
     fn name(&self, pod: &PodRef, container: &str, attempt: u32) -> String {
         let Self { instance, node, .. } = self;
-        let PodRef {
-            namespace,
-            name,
-            uid,
-        } = pod;
+        let PodRef { namespace, name, uid } = pod;
         let uid = uid.get(..UID_DIGITS).unwrap_or(uid);
         format!("{instance}_{node}_{namespace}_{name}_{container}_{uid}_{attempt}")
     }
@@ -196,11 +185,7 @@ impl Identity {
     /// Parses labels. Returns `None` if a required one is missing or the attempt is not a number.
     pub(super) fn parse(labels: &Labels) -> Option<Self> {
         let get = |label: &str| Some(Arc::<str>::from(labels.get(label)?.as_str()));
-        let pod = PodRef {
-            namespace: get(NAMESPACE)?,
-            name: get(POD)?,
-            uid: get(UID)?,
-        };
+        let pod = PodRef { namespace: get(NAMESPACE)?, name: get(POD)?, uid: get(UID)? };
         let attempt = labels.get(ATTEMPT)?.parse().ok()?;
         let Some(name) = get(CONTAINER) else {
             return Some(Self::Sandbox { pod, attempt });
@@ -229,10 +214,7 @@ pub(super) fn devices(labels: &Labels) -> Vec<Device> {
 
 /// The agent that created the object with these labels.
 pub(super) fn agent_of(labels: &Labels) -> Option<AgentId> {
-    Some(AgentId {
-        instance: labels.get(INSTANCE)?.clone(),
-        node: labels.get(NODE)?.clone(),
-    })
+    Some(AgentId { instance: labels.get(INSTANCE)?.clone(), node: labels.get(NODE)?.clone() })
 }
 
 /// The data directory of the agent that created a network.
@@ -256,11 +238,7 @@ mod tests {
     use super::*;
 
     fn owner() -> Owner {
-        Owner {
-            instance: "skiff".into(),
-            node: "n1".into(),
-            home: Some("/data/n1".into()),
-        }
+        Owner { instance: "skiff".into(), node: "n1".into(), home: Some("/data/n1".into()) }
     }
 
     fn container(attempt: u32) -> Container {
@@ -269,24 +247,14 @@ mod tests {
             name: "front-7x2kq".into(),
             uid: "0f3a9c1d-7e52-4a86-9d0e-5b1c2d3e4f50".into(),
         };
-        Container {
-            pod,
-            name: "web".into(),
-            attempt,
-        }
+        Container { pod, name: "web".into(), attempt }
     }
 
     #[test]
     fn names_go_from_general_to_specific() {
         let web = container(3);
-        assert_eq!(
-            owner().container_name(&web),
-            "skiff_n1_shop_front-7x2kq_web_0f3a9c1d_3"
-        );
-        assert_eq!(
-            owner().sandbox_name(&web.pod, 0),
-            "skiff_n1_shop_front-7x2kq_POD_0f3a9c1d_0"
-        );
+        assert_eq!(owner().container_name(&web), "skiff_n1_shop_front-7x2kq_web_0f3a9c1d_3");
+        assert_eq!(owner().sandbox_name(&web.pod, 0), "skiff_n1_shop_front-7x2kq_POD_0f3a9c1d_0");
         assert_eq!(owner().network(), "skiff-n1");
     }
 

@@ -69,18 +69,11 @@ pub(super) async fn ensure(
     let create = docker.create_network(request(owner, wanted, &options));
     within(STEP, Subject::Daemon, PREPARE_TIMEOUT, create).await?;
     let found = list(docker, owner).await?;
-    let created = found
-        .into_iter()
-        .find(|network| fit(wanted, &options, network) == Fit::Same);
-    created
-        .and_then(|network| ready(owner, wanted, network))
-        .ok_or_else(|| RuntimeError::Refused {
-            step: STEP,
-            message: format!(
-                "the network {} is missing after it was created",
-                owner.network()
-            ),
-        })
+    let created = found.into_iter().find(|network| fit(wanted, &options, network) == Fit::Same);
+    created.and_then(|network| ready(owner, wanted, network)).ok_or_else(|| RuntimeError::Refused {
+        step: STEP,
+        message: format!("the network {} is missing after it was created", owner.network()),
+    })
 }
 
 /// Keeps the oldest of the node's Docker networks that matches `wanted`, so that every call chooses the same one, and
@@ -119,9 +112,7 @@ async fn keep_best(
 }
 
 async fn list(docker: &Docker, owner: &Owner) -> Result<Vec<Network>, RuntimeError> {
-    let options = ListNetworksOptionsBuilder::default()
-        .filters(&owner.filter())
-        .build();
+    let options = ListNetworksOptionsBuilder::default().filters(&owner.filter()).build();
     let call = docker.list_networks(Some(options));
     let mut networks = within(STEP, Subject::Daemon, PREPARE_TIMEOUT, call).await?;
     networks.sort_by(|a, b| (&a.created, &a.id).cmp(&(&b.created, &b.id)));
@@ -139,10 +130,7 @@ async fn disconnect_all(docker: &Docker, id: &str) -> Result<(), RuntimeError> {
     let call = docker.inspect_network(id, None::<InspectNetworkOptions>);
     let found = within(STEP, Subject::Existing(id), PREPARE_TIMEOUT, call).await?;
     for container in found.containers.unwrap_or_default().into_keys() {
-        let request = NetworkDisconnectRequest {
-            container,
-            force: Some(true),
-        };
+        let request = NetworkDisconnectRequest { container, force: Some(true) };
         let call = docker.disconnect_network(id, request);
         within(STEP, Subject::Existing(id), PREPARE_TIMEOUT, call).await?;
     }
@@ -219,11 +207,7 @@ mod tests {
     use super::*;
 
     fn owner() -> Owner {
-        Owner {
-            instance: "skiff-a1b2c3".into(),
-            node: "n1".into(),
-            home: None,
-        }
+        Owner { instance: "skiff-a1b2c3".into(), node: "n1".into(), home: None }
     }
 
     fn spec(subnet: &str, mtu: u32) -> NetworkSpec {
@@ -235,11 +219,7 @@ mod tests {
     fn a_network_is_kept_only_if_pods_can_live_with_it() {
         let made_on = |spec: &NetworkSpec, api_version| {
             let request = request(&owner(), spec, &options(&owner(), spec, api_version));
-            Network {
-                ipam: request.ipam,
-                options: request.options,
-                ..Network::default()
-            }
+            Network { ipam: request.ipam, options: request.options, ..Network::default() }
         };
         let created = |spec: &NetworkSpec| made_on(spec, "1.51");
         let wanted = spec("10.42.3.0/24", 1500);
@@ -247,16 +227,8 @@ mod tests {
         foreign.options = None;
         let cases = [
             ("the same", created(&wanted), Fit::Same),
-            (
-                "other packets",
-                created(&spec("10.42.3.0/24", 1450)),
-                Fit::Usable,
-            ),
-            (
-                "another range",
-                created(&spec("10.42.4.0/24", 1500)),
-                Fit::Wrong,
-            ),
+            ("other packets", created(&spec("10.42.3.0/24", 1450)), Fit::Usable),
+            ("another range", created(&spec("10.42.4.0/24", 1500)), Fit::Wrong),
             ("made on Docker 26", made_on(&wanted, "1.45"), Fit::Usable),
             ("made by an older agent", foreign, Fit::Wrong),
             ("no range at all", Network::default(), Fit::Wrong),
@@ -279,11 +251,7 @@ mod tests {
         ];
         for (api_version, expected) in cases {
             let options = options(&owner(), &spec("10.42.3.0/24", 1500), api_version);
-            assert_eq!(
-                options.contains_key(GATEWAY_MODE),
-                expected,
-                "{api_version}"
-            );
+            assert_eq!(options.contains_key(GATEWAY_MODE), expected, "{api_version}");
         }
     }
 }

@@ -18,10 +18,7 @@ pub(super) async fn is_logged(container: Arc<str>) -> bool {
     let search = move || {
         let mut options = OpenOptions::new();
         let nonblocking = OFlags::NONBLOCK.bits().cast_signed();
-        let log = options
-            .read(true)
-            .custom_flags(nonblocking)
-            .open("/dev/kmsg");
+        let log = options.read(true).custom_flags(nonblocking).open("/dev/kmsg");
         log.is_ok_and(|log| has_kill(log, &container))
     };
     tokio::task::spawn_blocking(search).await.unwrap_or(false)
@@ -40,8 +37,7 @@ fn has_kill(mut log: impl Read, container: &str) -> bool {
         };
         let record = String::from_utf8_lossy(buffer.get(..length).unwrap_or_default());
         let victim = record.split_once(";oom-kill:").and_then(|(_, rest)| {
-            rest.split(',')
-                .find_map(|field| field.strip_prefix("task_memcg="))
+            rest.split(',').find_map(|field| field.strip_prefix("task_memcg="))
         });
         if victim.is_some_and(|cgroup| cgroup.contains(container)) {
             return true;

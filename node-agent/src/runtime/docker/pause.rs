@@ -131,10 +131,7 @@ mod tests {
             std::thread::yield_now();
         }
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-        let ignored = status
-            .lines()
-            .find_map(|line| line.strip_prefix("SigIgn:\t"))
-            .unwrap();
+        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t")).unwrap();
         let ignored = u64::from_str_radix(ignored, 16).unwrap();
         assert_ne!(ignored & (1 << 16), 0, "SIGCHLD is not ignored: {status}");
     }

@@ -40,10 +40,7 @@ impl Prerequisites {
         wanted: NetworkSpec,
     ) -> Result<Ready, RuntimeError> {
         self.with_state(|known| {
-            *known = CachedState {
-                wanted: Some(wanted),
-                ..CachedState::default()
-            };
+            *known = CachedState { wanted: Some(wanted), ..CachedState::default() };
         });
         self.network(docker, owner).await
     }
@@ -113,10 +110,8 @@ async fn load_pause_image(docker: &Docker) -> Result<(), RuntimeError> {
         step,
         message: format!("no pause image is available for the architecture {arch:?}"),
     })?;
-    let archive = archive.map_err(|err| RuntimeError::Unreadable {
-        step,
-        source: Box::new(err),
-    })?;
+    let archive =
+        archive.map_err(|err| RuntimeError::Unreadable { step, source: Box::new(err) })?;
     let body = bollard::body_full(archive.into());
     let progress = docker.import_image(ImportImageOptions::default(), body, None);
     let load = progress.try_for_each(|_| std::future::ready(Ok(())));

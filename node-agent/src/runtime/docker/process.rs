@@ -52,11 +52,7 @@ pub(super) async fn open(
     command: Option<(&[String], &Overrides)>,
     mut stdio: Stdio,
 ) -> Result<Process, RuntimeError> {
-    let mut handle = Handle {
-        docker: docker.clone(),
-        container: id.clone(),
-        exec: None,
-    };
+    let mut handle = Handle { docker: docker.clone(), container: id.clone(), exec: None };
     let stream = match command {
         Some(command) => handle.start(socket, command, stdio).await?,
         None => handle.attach(socket, &mut stdio).await?,
@@ -137,12 +133,8 @@ impl Handle {
             let size = ResizeExecOptions { height, width };
             return self.call(self.docker.resize_exec(exec, size)).await;
         }
-        let size = ResizeContainerTTYOptions {
-            h: height.into(),
-            w: width.into(),
-        };
-        self.call(self.docker.resize_container_tty(&self.container.0, size))
-            .await
+        let size = ResizeContainerTTYOptions { h: height.into(), w: width.into() };
+        self.call(self.docker.resize_container_tty(&self.container.0, size)).await
     }
 
     /// Polls Docker until the exec'd command has exited or `enough` returns true. Returns `None` if this handle is
@@ -232,14 +224,9 @@ async fn upgrade(socket: &Path, path: &str, body: String) -> Result<Upgraded, Er
         return Ok(hyper::upgrade::on(response).await?);
     }
     let status_code = response.status().as_u16();
-    let body = Limited::new(response.into_body(), PIECE_MAX)
-        .collect()
-        .await;
+    let body = Limited::new(response.into_body(), PIECE_MAX).collect().await;
     let message = String::from_utf8_lossy(&body.unwrap_or_default().to_bytes()).into_owned();
-    Err(Error::DockerResponseServerError {
-        status_code,
-        message,
-    })
+    Err(Error::DockerResponseServerError { status_code, message })
 }
 
 /// Reads the output of a process: raw bytes with a terminal, otherwise Docker's multiplexed frames.

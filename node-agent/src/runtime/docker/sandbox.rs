@@ -31,11 +31,7 @@ impl DockerRuntime {
             self.prerequisites.image(&self.docker).await?;
             None
         } else {
-            Some(
-                self.prerequisites
-                    .network(&self.docker, &self.owner)
-                    .await?,
-            )
+            Some(self.prerequisites.network(&self.docker, &self.owner).await?)
         };
         let network = ready.as_ref().map(|ready| ready.network_id.as_str());
         let mut body = create::sandbox(&self.owner, spec, network);
@@ -82,10 +78,7 @@ impl DockerRuntime {
         match (found, &deferral) {
             (Some(_), None) => {}
             (Some(found), Some(deferral)) if deferral.container == name => {
-                let ready = self
-                    .prerequisites
-                    .network(&self.docker, &self.owner)
-                    .await?;
+                let ready = self.prerequisites.network(&self.docker, &self.owner).await?;
                 body.hostname = found.config.and_then(|config| config.hostname);
                 create::hold_namespaces(body, &ready.network_id, deferral.address);
             }
@@ -106,9 +99,7 @@ impl DockerRuntime {
     pub(super) async fn end_deferral(&self, id: &ContainerId) -> Result<(), RuntimeError> {
         let found = list::inspect(&self.docker, &id.0).await?;
         let identity = found.and_then(|found| Identity::parse(&found.config?.labels?));
-        if let Some(Identity::Container {
-            sandbox, container, ..
-        }) = identity
+        if let Some(Identity::Container { sandbox, container, .. }) = identity
             && let Some(found) = list::inspect(&self.docker, &sandbox.0).await?
             && let Some(deferral) = deferral(&found)
             && deferral.container == self.owner.container_name(&container)
@@ -122,9 +113,7 @@ impl DockerRuntime {
     async fn start_deferred(&self, id: &SandboxId) -> Result<(), RuntimeError> {
         self.send_remaining(id, RESTART_LINGER_MAX).await;
         // After a restart of Docker, this recreates an outdated network before a pod uses it again.
-        self.prerequisites
-            .network(&self.docker, &self.owner)
-            .await?;
+        self.prerequisites.network(&self.docker, &self.owner).await?;
         match self.start(Step::StartSandbox, &id.0).await {
             Err(error @ (RuntimeError::Refused { .. } | RuntimeError::Gone { .. })) => {
                 self.prerequisites.invalidate();
@@ -146,10 +135,7 @@ async fn await_free(ports: &[PortMapping]) -> Result<(), RuntimeError> {
     for port in ports {
         while let Err(source) = port.check_free() {
             if began.elapsed() > RELEASE_MAX {
-                return Err(RuntimeError::HostPort {
-                    port: port.host_port,
-                    source,
-                });
+                return Err(RuntimeError::HostPort { port: port.host_port, source });
             }
             tokio::time::sleep(RELEASE_POLL).await;
         }

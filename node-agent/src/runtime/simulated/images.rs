@@ -41,10 +41,7 @@ impl Images {
     #[must_use]
     pub fn here<const N: usize>(names: [&str; N]) -> Self {
         let here = names.map(|name| (name.to_owned(), String::new())).into();
-        Self::Only {
-            here,
-            registry: BTreeMap::new(),
-        }
+        Self::Only { here, registry: BTreeMap::new() }
     }
 
     /// Creates a set in which no image exists locally and the named images can be pulled.
@@ -60,10 +57,7 @@ impl Images {
     #[must_use]
     pub fn private(name: &str, password: &str) -> Self {
         let registry = [(name.to_owned(), Some(password.to_owned()))];
-        Self::Only {
-            here: BTreeMap::new(),
-            registry: registry.into(),
-        }
+        Self::Only { here: BTreeMap::new(), registry: registry.into() }
     }
 
     pub(super) fn find(&self, image: &str) -> Option<ImageInfo> {
@@ -111,10 +105,7 @@ impl Images {
         let Self::Only { here, registry } = self else {
             return Ok(info(image, ""));
         };
-        let failed = |message: String| RuntimeError::Pull {
-            image: image.to_owned(),
-            message,
-        };
+        let failed = |message: String| RuntimeError::Pull { image: image.to_owned(), message };
         let missing = || failed(format!("manifest for {image} not found: manifest unknown"));
         let wanted = registry.get(image).ok_or_else(missing)?.as_ref();
         let given = credentials.map(|credentials| &credentials.password);
@@ -136,11 +127,7 @@ fn info(image: &str, user: &str) -> ImageInfo {
 }
 
 fn summary(image: &str) -> ImageSummary {
-    ImageSummary {
-        id: id(image).into(),
-        names: vec![image.to_owned()],
-        size_bytes: SIZE,
-    }
+    ImageSummary { id: id(image).into(), names: vec![image.to_owned()], size_bytes: SIZE }
 }
 
 /// A readable image ID that is unique for each name.

@@ -38,27 +38,24 @@ pub(super) fn read(log: watch::Receiver<Log>, options: &LogOptions) -> RuntimeSt
     let tail = options.tail.and_then(|tail| usize::try_from(tail).ok());
     let tail = tail.unwrap_or(usize::MAX);
     let first = lines.saturating_sub(tail);
-    Box::pin(stream::unfold(
-        (log, first),
-        move |(mut log, mut next)| async move {
-            loop {
-                let (line, ended) = {
-                    let log = log.borrow_and_update();
-                    (log.lines.get(next).cloned(), log.ended)
-                };
-                next += 1;
-                match line {
-                    Some(line) if since.is_some_and(|since| line.at < since) => {}
-                    Some(line) => return Some((Ok(line.chunk(timestamps)), (log, next))),
-                    None if ended || !follow => return None,
-                    None => {
-                        next -= 1;
-                        log.changed().await.ok()?;
-                    }
+    Box::pin(stream::unfold((log, first), move |(mut log, mut next)| async move {
+        loop {
+            let (line, ended) = {
+                let log = log.borrow_and_update();
+                (log.lines.get(next).cloned(), log.ended)
+            };
+            next += 1;
+            match line {
+                Some(line) if since.is_some_and(|since| line.at < since) => {}
+                Some(line) => return Some((Ok(line.chunk(timestamps)), (log, next))),
+                None if ended || !follow => return None,
+                None => {
+                    next -= 1;
+                    log.changed().await.ok()?;
                 }
             }
-        },
-    ))
+        }
+    }))
 }
 
 impl Line {
@@ -70,9 +67,6 @@ impl Line {
         } else {
             self.text
         };
-        LogChunk {
-            stream: self.stream,
-            bytes,
-        }
+        LogChunk { stream: self.stream, bytes }
     }
 }

@@ -25,10 +25,7 @@ use crate::runtime::{
 /// How many wake-ups a subscriber may lag behind before its stream ends, as with Docker.
 const WAKES: usize = 64;
 /// The pod CIDR used until `prepare` sets one.
-const SUBNET: Cidr = Cidr {
-    address: IpAddr::V4(Ipv4Addr::new(10, 244, 0, 0)),
-    prefix: 16,
-};
+const SUBNET: Cidr = Cidr { address: IpAddr::V4(Ipv4Addr::new(10, 244, 0, 0)), prefix: 16 };
 /// The exit code of a container whose command is not found.
 const EXIT_NOT_FOUND: i64 = 127;
 /// The exit code after SIGTERM.
@@ -116,10 +113,7 @@ impl World {
         let images = self.images.list();
         let taken: u64 = images.iter().map(|image| image.size_bytes).sum();
         let total_bytes = u64::from(self.images_max) * images::SIZE;
-        Disk {
-            total_bytes,
-            free_bytes: total_bytes.saturating_sub(taken),
-        }
+        Disk { total_bytes, free_bytes: total_bytes.saturating_sub(taken) }
     }
 
     pub(super) fn count(&mut self, step: Step) {
@@ -138,10 +132,7 @@ impl World {
         match self.faults.get_mut(&step).and_then(VecDeque::pop_front) {
             None => Ok(()),
             Some(Fault::Unreachable) => Err(unreachable()),
-            Some(Fault::TimedOut) => Err(RuntimeError::TimedOut {
-                step,
-                after: Duration::ZERO,
-            }),
+            Some(Fault::TimedOut) => Err(RuntimeError::TimedOut { step, after: Duration::ZERO }),
             Some(Fault::Refused(message)) => Err(RuntimeError::Refused { step, message }),
         }
     }
@@ -173,10 +164,7 @@ impl World {
         let mut containers: Vec<_> = containers.collect();
         sandboxes.sort_by(|a, b| (a.created_at, &a.id).cmp(&(b.created_at, &b.id)));
         containers.sort_by(|a, b| (a.created_at, &a.id).cmp(&(b.created_at, &b.id)));
-        Observed {
-            sandboxes,
-            containers,
-        }
+        Observed { sandboxes, containers }
     }
 
     pub(super) fn run_sandbox(
@@ -187,10 +175,7 @@ impl World {
         let same = |other: &ObservedSandbox| other.pod == spec.pod && other.attempt == spec.attempt;
         if self.sandboxes.values().any(same) {
             let name = format!("{}_POD_{}", spec.pod, spec.attempt);
-            return Err(RuntimeError::NameTaken {
-                step: Step::CreateSandbox,
-                name,
-            });
+            return Err(RuntimeError::NameTaken { step: Step::CreateSandbox, name });
         }
         let ip = match spec.host_network {
             true => None,
@@ -224,9 +209,7 @@ impl World {
         now: Millis,
     ) -> Result<ContainerId, RuntimeError> {
         if self.images.find(&spec.image).is_none() {
-            return Err(RuntimeError::ImageMissing {
-                image: spec.image.clone(),
-            });
+            return Err(RuntimeError::ImageMissing { image: spec.image.clone() });
         }
         let step = Step::CreateContainer;
         let same = |other: &Entry| other.seen.container == spec.container;
@@ -417,24 +400,14 @@ impl World {
         let entry = entry.ok_or_else(|| gone(Step::Exec, id))?;
         if !matches!(entry.seen.state, ContainerState::Running { .. }) {
             let message = "the container is not running".to_owned();
-            return Err(RuntimeError::Gone {
-                step: Step::Exec,
-                id: id.to_string(),
-                message,
-            });
+            return Err(RuntimeError::Gone { step: Step::Exec, id: id.to_string(), message });
         }
         let scripted = self.execs.get(&*entry.seen.container.name).cloned();
-        Ok(scripted.unwrap_or(ExecOutcome::Exited {
-            code: 0,
-            output: Bytes::new(),
-        }))
+        Ok(scripted.unwrap_or(ExecOutcome::Exited { code: 0, output: Bytes::new() }))
     }
 
     pub(super) fn events(&mut self) -> RuntimeStream<Wake> {
-        let wakes = self
-            .wakes
-            .get_or_insert_with(|| broadcast::Sender::new(WAKES))
-            .subscribe();
+        let wakes = self.wakes.get_or_insert_with(|| broadcast::Sender::new(WAKES)).subscribe();
         // The stream ends when the daemon stops or the subscriber lags. The subscriber must then list again.
         Box::pin(stream::unfold(wakes, |mut wakes| async {
             let wake = wakes.recv().await.ok()?;
@@ -445,10 +418,7 @@ impl World {
     fn wake(&self, uid: &Arc<str>) {
         if let Some(wakes) = &self.wakes {
             // Sending fails only if there are no subscribers.
-            drop(wakes.send(Wake {
-                pod_uid: Arc::clone(uid),
-                ended: None,
-            }));
+            drop(wakes.send(Wake { pod_uid: Arc::clone(uid), ended: None }));
         }
     }
 
@@ -462,19 +432,10 @@ impl World {
 impl Entry {
     fn log(&mut self) -> &watch::Sender<Log> {
         let ended = matches!(self.seen.state, ContainerState::Exited { .. });
-        self.log.get_or_insert_with(|| {
-            watch::Sender::new(Log {
-                lines: Vec::new(),
-                ended,
-            })
-        })
+        self.log.get_or_insert_with(|| watch::Sender::new(Log { lines: Vec::new(), ended }))
     }
 }
 
 fn gone(step: Step, id: &ContainerId) -> RuntimeError {
-    RuntimeError::Gone {
-        step,
-        id: id.to_string(),
-        message: format!("No such container: {id}"),
-    }
+    RuntimeError::Gone { step, id: id.to_string(), message: format!("No such container: {id}") }
 }

@@ -8,10 +8,7 @@ use super::*;
 use crate::servers::fake;
 
 fn servers(names: &str) -> Vec<Server> {
-    names
-        .split_whitespace()
-        .map(|n| n.parse().unwrap())
-        .collect()
+    names.split_whitespace().map(|n| n.parse().unwrap()).collect()
 }
 
 fn words<'a>(servers: impl IntoIterator<Item = &'a Server>) -> String {
@@ -28,20 +25,8 @@ fn connections_are_wanted_to_every_server() {
         ("the list is longer", "a", "a b c", "a b c", "a b c"),
         ("a given one has left", "a b", "b c", "b c", "b c"),
         ("a balancer, all connected", "lb", "a b", "a b", "a b"),
-        (
-            "a balancer, one is not connected",
-            "lb",
-            "a b",
-            "a lb",
-            "a b lb",
-        ),
-        (
-            "the data directory knows more",
-            "gone",
-            "a b",
-            "",
-            "a b gone",
-        ),
+        ("a balancer, one is not connected", "lb", "a b", "a lb", "a b lb"),
+        ("the data directory knows more", "gone", "a b", "", "a b gone"),
     ];
     for (name, given, learned, connected, wanted) in cases {
         let known = KnownServers::new(servers(given), servers(learned));
@@ -60,23 +45,11 @@ fn both_kinds_are_asked() {
 #[test]
 fn answers_are_read() {
     let cases = [
-        (
-            r#"[{"id":1,"name":"a","address":"10.0.0.1:6443"}]"#,
-            Ok("10.0.0.1"),
-        ),
-        (
-            r#"[{"address":"[::1]:6443"},{"address":"b:1"}]"#,
-            Ok("::1 b"),
-        ),
+        (r#"[{"id":1,"name":"a","address":"10.0.0.1:6443"}]"#, Ok("10.0.0.1")),
+        (r#"[{"address":"[::1]:6443"},{"address":"b:1"}]"#, Ok("::1 b")),
         ("[]", Err("the server list has 0 servers: expected 1 to 64")),
-        (
-            r#"[{"address":"a b"}]"#,
-            Err("the server list contains an invalid address"),
-        ),
-        (
-            r#"[{"address":"http://a:1"}]"#,
-            Err("the server list contains an invalid address"),
-        ),
+        (r#"[{"address":"a b"}]"#, Err("the server list contains an invalid address")),
+        (r#"[{"address":"http://a:1"}]"#, Err("the server list contains an invalid address")),
     ];
     for (list, expected) in cases {
         let answer = serde_json::from_str(&format!(r#"{{"servers":{list},"leader":1}}"#)).unwrap();
@@ -103,9 +76,7 @@ async fn a_list_is_learned_and_kept() {
         servers_changed: Arc::default(),
     };
     let list = |names: &str| {
-        let named = names
-            .split_whitespace()
-            .map(|n| serde_json::json!({"address": n}));
+        let named = names.split_whitespace().map(|n| serde_json::json!({"address": n}));
         let named: Vec<_> = named.collect();
         let list = serde_json::json!({"servers": named, "leader": 1, "authorities": []});
         (200, list.to_string())

@@ -42,18 +42,11 @@ pub fn restart_due(
     now: Millis,
 ) -> Option<(Duration, Millis)> {
     let latest = observed.latest(name)?;
-    let ContainerState::Exited {
-        started_at,
-        finished_at,
-        ..
-    } = latest.state
-    else {
+    let ContainerState::Exited { started_at, finished_at, .. } = latest.state else {
         return None;
     };
     // A container that exited with its sandbox, as in a reboot, did not crash and gets no back-off.
-    observed
-        .sandbox()
-        .filter(|sandbox| sandbox.id == latest.sandbox)?;
+    observed.sandbox().filter(|sandbox| sandbox.id == latest.sandbox)?;
     if observed.was_interrupted(latest) {
         // The pause does not grow, so that the container is back soon after the fault.
         return Some((BACKOFF_FIRST, due(started_at, BACKOFF_FIRST, now)));
@@ -78,15 +71,7 @@ fn follows_interruption(pod: &DesiredPod, latest: &ObservedContainer) -> bool {
     let reason = pod
         .known_status(&latest.container.name)
         .filter(|known| u32::try_from(known.restart_count) == Ok(latest.container.attempt))
-        .and_then(|known| {
-            known
-                .last_state
-                .as_ref()?
-                .terminated
-                .as_ref()?
-                .reason
-                .as_deref()
-        });
+        .and_then(|known| known.last_state.as_ref()?.terminated.as_ref()?.reason.as_deref());
     reason == Some(skiff_api::fault::INTERRUPTED)
 }
 
@@ -116,13 +101,7 @@ mod tests {
             ("the first end costs nothing", 0, 1, 0, 0),
             ("the second end costs ten seconds", 1, 1, 0, 10),
             ("a wait of ten doubles", 2, 1, 10, 20),
-            (
-                "and doubles, though the wait took a little longer",
-                3,
-                1,
-                21,
-                40,
-            ),
+            ("and doubles, though the wait took a little longer", 3, 1, 21, 40),
             ("and doubles", 5, 1, 81, 160),
             ("up to five minutes", 6, 1, 161, 300),
             ("and no further", 7, 1, 301, 300),

@@ -46,9 +46,7 @@ pub fn is_superseded(part: &ContainerSummary, one: &ObservedContainer) -> bool {
 
 /// A container's newest attempt, unless that was removed.
 fn newest<'a>(observed: &'a ObservedPod, part: &ContainerSummary) -> Option<&'a ObservedContainer> {
-    observed
-        .latest(&part.name)
-        .filter(|one| !is_superseded(part, one))
+    observed.latest(&part.name).filter(|one| !is_superseded(part, one))
 }
 
 /// The exit code of a container's newest attempt, if it has exited. Falls back to the pod's status if the container was

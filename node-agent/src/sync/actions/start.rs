@@ -36,13 +36,7 @@ pub(super) fn containers(
     observed: &ObservedPod,
 ) -> PodActions {
     let sandbox = observed.sandbox().map(|sandbox| &sandbox.id);
-    let mut starter = Starter {
-        inputs,
-        pod,
-        observed,
-        sandbox,
-        result: PodActions::default(),
-    };
+    let mut starter = Starter { inputs, pod, observed, sandbox, result: PodActions::default() };
     starter.clear_lost();
     if sandbox.is_some() {
         starter.start_containers();
@@ -73,9 +67,8 @@ impl<'a> Starter<'a> {
             true => (!is_newest(container)).then_some(StopReason::Duplicate),
         };
         let running = self.observed.all().filter(|one| is_running(one));
-        let stops: Vec<Stop> = running
-            .filter_map(|container| Some(self.stop(container, why(container)?)))
-            .collect();
+        let stops: Vec<Stop> =
+            running.filter_map(|container| Some(self.stop(container, why(container)?))).collect();
         if !stops.is_empty() {
             self.result.actions.push(Action::Stop(stops));
         }
@@ -121,9 +114,7 @@ impl<'a> Starter<'a> {
         // Once a main container has started in this sandbox, sidecars no longer block later containers.
         let begun = self.pod.parts.iter().any(|part| {
             part.role == Role::Main
-                && self
-                    .current(part)
-                    .is_some_and(|c| c.state != ContainerState::Created)
+                && self.current(part).is_some_and(|c| c.state != ContainerState::Created)
         });
         let pod = self.pod;
         for part in &pod.parts {
@@ -243,9 +234,7 @@ impl<'a> Starter<'a> {
         let mut attempt = seen.max(part.attempts_known);
         if let Some(container) = latest.filter(|c| c.state == ContainerState::Created) {
             // This attempt was created but never started, so its number can be reused.
-            self.result
-                .actions
-                .push(Action::RemoveContainer(container.id.clone()));
+            self.result.actions.push(Action::RemoveContainer(container.id.clone()));
             attempt = container.container.attempt;
         }
         let is_renewed = self.observed.started(&part.name)[0].is_some_and(|last| {
@@ -254,10 +243,7 @@ impl<'a> Starter<'a> {
         if self.pod.runs_once(part) && (attempt > 0 || part.attempts_known > 0) && !is_renewed {
             return false;
         }
-        self.result.actions.push(Action::StartContainer {
-            name: Arc::clone(&part.name),
-            attempt,
-        });
+        self.result.actions.push(Action::StartContainer { name: Arc::clone(&part.name), attempt });
         true
     }
 
@@ -279,9 +265,7 @@ impl<'a> Starter<'a> {
 
     /// The container's newest attempt, if it belongs to the running sandbox.
     fn current(&self, part: &ContainerSummary) -> Option<&'a ObservedContainer> {
-        self.observed
-            .latest(&part.name)
-            .filter(|container| self.is_current(container))
+        self.observed.latest(&part.name).filter(|container| self.is_current(container))
     }
 
     fn is_current(&self, container: &ObservedContainer) -> bool {
@@ -298,11 +282,6 @@ impl<'a> Starter<'a> {
             | StopReason::Finished
             | StopReason::Duplicate => self.pod.grace,
         };
-        Stop {
-            id: container.id.clone(),
-            name: Arc::clone(&container.container.name),
-            grace,
-            why,
-        }
+        Stop { id: container.id.clone(), name: Arc::clone(&container.container.name), grace, why }
     }
 }

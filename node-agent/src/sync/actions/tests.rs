@@ -20,11 +20,7 @@ fn at(seconds_ago: i64) -> Millis {
 }
 
 fn pod_ref() -> PodRef {
-    PodRef {
-        namespace: "shop".into(),
-        name: "front".into(),
-        uid: "u".into(),
-    }
+    PodRef { namespace: "shop".into(), name: "front".into(), uid: "u".into() }
 }
 
 /// A pod with the given restart policy. `parts` lists its containers, as in `i:init s:sidecar web`.
@@ -86,11 +82,7 @@ fn observed(words: &str) -> ObservedPod {
             resources: None,
             created_at,
         };
-        observed
-            .containers
-            .entry(name.into())
-            .or_default()
-            .push(container);
+        observed.containers.entry(name.into()).or_default().push(container);
     }
     observed
 }
@@ -153,121 +145,25 @@ fn decided(pod: &DesiredPod, observed: &ObservedPod) -> PodActions {
 fn pods_are_brought_to_running() {
     let cases = [
         // Columns: case name, restart policy, containers, observed state, expected actions.
-        (
-            "a new pod gets its sandbox and its containers",
-            "Always",
-            "a b",
-            "",
-            "+sb0 +a0 +b0",
-        ),
-        (
-            "init containers go first",
-            "Always",
-            "i:init a",
-            "",
-            "+sb0 +i0",
-        ),
-        (
-            "and one by one",
-            "Always",
-            "i:init j:init a",
-            "sb0 i0=0",
-            "+j0",
-        ),
-        (
-            "what comes after waits for them",
-            "Always",
-            "i:init a",
-            "sb0 i0+",
-            "",
-        ),
-        (
-            "and starts after the last",
-            "Always",
-            "i:init a",
-            "sb0 i0=0",
-            "+a0",
-        ),
-        (
-            "a sidecar starts and stays",
-            "Always",
-            "s:sidecar i:init a",
-            "",
-            "+sb0 +s0 +i0",
-        ),
-        (
-            "with the main containers after it",
-            "Always",
-            "s:sidecar a",
-            "sb0 s0+",
-            "+a0",
-        ),
-        (
-            "what runs is left alone",
-            "Always",
-            "a b",
-            "sb0 a0+ b0+",
-            "",
-        ),
-        (
-            "a missing container is started",
-            "Always",
-            "a b",
-            "sb0 a0+",
-            "+b0",
-        ),
-        (
-            "one that was only created is made anew",
-            "Always",
-            "a",
-            "sb0 a0.",
-            "~a0 +a0",
-        ),
-        (
-            "one that ended is started again",
-            "Always",
-            "a",
-            "sb0 a0=0",
-            "+a1",
-        ),
+        ("a new pod gets its sandbox and its containers", "Always", "a b", "", "+sb0 +a0 +b0"),
+        ("init containers go first", "Always", "i:init a", "", "+sb0 +i0"),
+        ("and one by one", "Always", "i:init j:init a", "sb0 i0=0", "+j0"),
+        ("what comes after waits for them", "Always", "i:init a", "sb0 i0+", ""),
+        ("and starts after the last", "Always", "i:init a", "sb0 i0=0", "+a0"),
+        ("a sidecar starts and stays", "Always", "s:sidecar i:init a", "", "+sb0 +s0 +i0"),
+        ("with the main containers after it", "Always", "s:sidecar a", "sb0 s0+", "+a0"),
+        ("what runs is left alone", "Always", "a b", "sb0 a0+ b0+", ""),
+        ("a missing container is started", "Always", "a b", "sb0 a0+", "+b0"),
+        ("one that was only created is made anew", "Always", "a", "sb0 a0.", "~a0 +a0"),
+        ("one that ended is started again", "Always", "a", "sb0 a0=0", "+a1"),
         ("but not too often", "Always", "a", "sb0 a0=1@3 a1=1", ""),
-        (
-            "only until the wait is over",
-            "Always",
-            "a",
-            "sb0 a0=1@30 a1=1@11",
-            "+a2",
-        ),
-        (
-            "an end in the future is a clock set back",
-            "Always",
-            "a",
-            "sb0 a0=1 a1=1@-3600",
-            "+a2",
-        ),
-        (
-            "a failure is tried again",
-            "OnFailure",
-            "a",
-            "sb0 a0=1",
-            "+a1",
-        ),
+        ("only until the wait is over", "Always", "a", "sb0 a0=1@30 a1=1@11", "+a2"),
+        ("an end in the future is a clock set back", "Always", "a", "sb0 a0=1 a1=1@-3600", "+a2"),
+        ("a failure is tried again", "OnFailure", "a", "sb0 a0=1", "+a1"),
         ("a success is not", "OnFailure", "a b", "sb0 a0=0 b0+", ""),
         ("never means never", "Never", "a b", "sb0 a0=1 b0+", ""),
-        (
-            "a failed init container is tried again",
-            "Always",
-            "i:init a",
-            "sb0 i0=1",
-            "+i1",
-        ),
-        (
-            "old attempts are removed, two are kept",
-            "Always",
-            "a",
-            "sb0 a0=1 a1=1 a2+",
-            "~a0",
-        ),
+        ("a failed init container is tried again", "Always", "i:init a", "sb0 i0=1", "+i1"),
+        ("old attempts are removed, two are kept", "Always", "a", "sb0 a0=1 a1=1 a2+", "~a0"),
         (
             "init containers are not run again behind the main ones",
             "Always",
@@ -282,34 +178,10 @@ fn pods_are_brought_to_running() {
             "sb0 j0+",
             "",
         ),
-        (
-            "nor after it",
-            "Always",
-            "i:init j:init a",
-            "sb0 j0=0",
-            "+a0",
-        ),
-        (
-            "nor behind a sidecar that came next",
-            "Always",
-            "i:init s:sidecar a",
-            "sb0 s0+",
-            "+a0",
-        ),
-        (
-            "but one that failed and was removed is",
-            "Always",
-            "i:init a",
-            "sb0",
-            "+i0",
-        ),
-        (
-            "a sidecar that ended is started again",
-            "Always",
-            "s:sidecar a",
-            "sb0 s0=0 a0+",
-            "+s1",
-        ),
+        ("nor after it", "Always", "i:init j:init a", "sb0 j0=0", "+a0"),
+        ("nor behind a sidecar that came next", "Always", "i:init s:sidecar a", "sb0 s0+", "+a0"),
+        ("but one that failed and was removed is", "Always", "i:init a", "sb0", "+i0"),
+        ("a sidecar that ended is started again", "Always", "s:sidecar a", "sb0 s0=0 a0+", "+s1"),
     ];
     for (name, policy, parts, exists, expected) in cases {
         let decision = decided(&pod(policy, parts), &observed(exists));
@@ -321,13 +193,7 @@ fn pods_are_brought_to_running() {
 #[expect(clippy::too_many_lines, reason = "one table")]
 fn lost_sandboxes_are_replaced() {
     let cases = [
-        (
-            "all containers start anew",
-            "Always",
-            "a",
-            "sb0! a0=137",
-            "+sb1 +a1 ~sb0",
-        ),
+        ("all containers start anew", "Always", "a", "sb0! a0=137", "+sb1 +a1 ~sb0"),
         (
             "a restart of the machine is no crash loop",
             "Always",
@@ -335,20 +201,8 @@ fn lost_sandboxes_are_replaced() {
             "sb0! a3=255",
             "+sb1 +a4 ~sb0",
         ),
-        (
-            "what still runs is stopped first",
-            "Always",
-            "a",
-            "sb0! a0+",
-            "-a0 +sb1 +a1 ~sb0",
-        ),
-        (
-            "init containers run again",
-            "Always",
-            "i:init a",
-            "sb0! i0=0 a0=137",
-            "+sb1 +i1 ~sb0",
-        ),
+        ("what still runs is stopped first", "Always", "a", "sb0! a0+", "-a0 +sb1 +a1 ~sb0"),
+        ("init containers run again", "Always", "i:init a", "sb0! i0=0 a0=137", "+sb1 +i1 ~sb0"),
         (
             "those that were removed as well",
             "Always",
@@ -356,34 +210,10 @@ fn lost_sandboxes_are_replaced() {
             "sb0! j0=0 a0=137",
             "+sb1 +i0 ~sb0",
         ),
-        (
-            "what is done is not done again",
-            "OnFailure",
-            "a b",
-            "sb0! a0=0 b0=137",
-            "+sb1 +b1 ~sb0",
-        ),
-        (
-            "a pod that never restarts is over",
-            "Never",
-            "a",
-            "sb0! a0=137",
-            "~sb0",
-        ),
-        (
-            "a sandbox that went without a trace",
-            "Always",
-            "a",
-            "a0=137",
-            "+sb0 +a1",
-        ),
-        (
-            "only the newest sandbox counts",
-            "Always",
-            "a",
-            "sb0 sb1 a0+",
-            "~sb0",
-        ),
+        ("what is done is not done again", "OnFailure", "a b", "sb0! a0=0 b0=137", "+sb1 +b1 ~sb0"),
+        ("a pod that never restarts is over", "Never", "a", "sb0! a0=137", "~sb0"),
+        ("a sandbox that went without a trace", "Always", "a", "a0=137", "+sb0 +a1"),
+        ("only the newest sandbox counts", "Always", "a", "sb0 sb1 a0+", "~sb0"),
         (
             "what failed starts left goes first, but for the newest",
             "Always",
@@ -398,13 +228,7 @@ fn lost_sandboxes_are_replaced() {
             "sb0! a0+ sb1!",
             "-a0 ~sb0 +sb2 +a1 ~sb1",
         ),
-        (
-            "one that runs is older than one that failed",
-            "Always",
-            "a",
-            "sb0 a0+ sb1!",
-            "~sb1",
-        ),
+        ("one that runs is older than one that failed", "Always", "a", "sb0 a0+ sb1!", "~sb1"),
     ];
     for (name, policy, parts, exists, expected) in cases {
         let decision = decided(&pod(policy, parts), &observed(exists));
@@ -420,22 +244,8 @@ fn finished_pods_are_stopped() {
     let nothing = |_: &mut DesiredPod| {};
     type Change = fn(&mut DesiredPod);
     let cases: [(&str, &str, &str, &str, Change, &str); 7] = [
-        (
-            "its containers stay for their logs",
-            "Never",
-            "a",
-            "sb0 a0=0",
-            nothing,
-            "~sb0",
-        ),
-        (
-            "then nothing is left to do",
-            "Never",
-            "a",
-            "a0=0",
-            nothing,
-            "",
-        ),
+        ("its containers stay for their logs", "Never", "a", "sb0 a0=0", nothing, "~sb0"),
+        ("then nothing is left to do", "Never", "a", "a0=0", nothing, ""),
         (
             "sidecars end after the rest",
             "Never",
@@ -444,40 +254,15 @@ fn finished_pods_are_stopped() {
             nothing,
             "-s0 ~sb0",
         ),
-        (
-            "a failed init container is the end",
-            "Never",
-            "i:init a",
-            "sb0 i0=1",
-            nothing,
-            "~sb0",
-        ),
-        (
-            "what the servers call over is over",
-            "Always",
-            "a",
-            "sb0 a0+",
-            terminal,
-            "-a0 ~sb0",
-        ),
+        ("a failed init container is the end", "Never", "i:init a", "sb0 i0=1", nothing, "~sb0"),
+        ("what the servers call over is over", "Always", "a", "sb0 a0+", terminal, "-a0 ~sb0"),
         ("and is not started", "Always", "a", "", terminal, ""),
-        (
-            "a deadline ends it",
-            "Always",
-            "a b",
-            "sb0 a0+ b0+",
-            late,
-            "-a0,b0 ~sb0",
-        ),
+        ("a deadline ends it", "Always", "a b", "sb0 a0+ b0+", late, "-a0,b0 ~sb0"),
     ];
     for (name, policy, parts, exists, change, expected) in cases {
         let mut pod = pod(policy, parts);
         change(&mut pod);
-        assert_eq!(
-            show(&decided(&pod, &observed(exists)).actions),
-            expected,
-            "{name}"
-        );
+        assert_eq!(show(&decided(&pod, &observed(exists)).actions), expected, "{name}");
     }
 }
 
@@ -490,27 +275,13 @@ fn deleted_pods_are_ended_then_removed() {
             "sb0 s0+ r0+ a0+ b0+",
             "-a0,b0 -r0 -s0",
         ),
-        (
-            "then all is removed and confirmed",
-            "a",
-            "sb0 a0=0",
-            "~a0 ~sb0 volumes gone",
-        ),
-        (
-            "one that never ran is confirmed at once",
-            "a",
-            "",
-            "volumes gone",
-        ),
+        ("then all is removed and confirmed", "a", "sb0 a0=0", "~a0 ~sb0 volumes gone"),
+        ("one that never ran is confirmed at once", "a", "", "volumes gone"),
     ];
     for (name, parts, exists, expected) in cases {
         let mut pod = pod("Always", parts);
         pod.deletion = Some(Duration::from_secs(5));
-        assert_eq!(
-            show(&decided(&pod, &observed(exists)).actions),
-            expected,
-            "{name}"
-        );
+        assert_eq!(show(&decided(&pod, &observed(exists)).actions), expected, "{name}");
     }
 }
 
@@ -546,10 +317,7 @@ fn containers_restarted_externally_are_stopped() {
     assert_eq!(decision("Always", "sb0 a0+ a1+"), "-a0");
     assert_eq!(decision("OnFailure", "sb0 a0+ a1=1@99"), "-a0 +a2");
     let mut ended = observed("sb0 a0=0");
-    assert_eq!(
-        show(&decided(&pod("OnFailure", "a"), &ended).actions),
-        "~sb0"
-    );
+    assert_eq!(show(&decided(&pod("OnFailure", "a"), &ended).actions), "~sb0");
     ended.pending_restarts = [ContainerId("a0".into())].into();
     let renewed = decided(&pod("OnFailure", "a"), &ended);
     assert_eq!(show(&renewed.actions), "+a1", "the agent has ended it");
@@ -567,41 +335,16 @@ fn probes_and_new_images_end_containers() {
         }),
         answer: None,
     };
-    let unstarted = ProbeResults {
-        started: false,
-        ready: false,
-        failure: None,
-        answer: None,
-    };
+    let unstarted = ProbeResults { started: false, ready: false, failure: None, answer: None };
     let cases = [
-        (
-            "a condemned container is stopped",
-            "a",
-            "sb0 a0+",
-            condemned.clone(),
-            "-a0",
-        ),
-        (
-            "a condemned sidecar as well",
-            "a:sidecar b",
-            "sb0 a0+ b0+",
-            condemned,
-            "-a0",
-        ),
-        (
-            "a sidecar that has not started holds up",
-            "a:sidecar b",
-            "sb0 a0+",
-            unstarted,
-            "",
-        ),
+        ("a condemned container is stopped", "a", "sb0 a0+", condemned.clone(), "-a0"),
+        ("a condemned sidecar as well", "a:sidecar b", "sb0 a0+ b0+", condemned, "-a0"),
+        ("a sidecar that has not started holds up", "a:sidecar b", "sb0 a0+", unstarted, ""),
     ];
     for (name, parts, exists, verdict, expected) in cases {
         let (desired, sights, failures) = (Pods::new(), ObservedPods::new(), Failures::default());
-        let health = Health {
-            verdicts: [(ContainerId("a0".into()), verdict)].into(),
-            ..Health::default()
-        };
+        let health =
+            Health { verdicts: [(ContainerId("a0".into()), verdict)].into(), ..Health::default() };
         let world = ActionInputs {
             desired: &desired,
             killed: &BTreeSet::new(),
@@ -633,43 +376,13 @@ fn failed_starts_back_off() {
         failures
     };
     let cases = [
-        (
-            "a fresh failure holds its container only",
-            failures("a", 1),
-            "sb0",
-            "+b0",
-        ),
-        (
-            "after ten seconds it is tried again",
-            failures("a", 10),
-            "sb0",
-            "+a0 +b0",
-        ),
+        ("a fresh failure holds its container only", failures("a", 1), "sb0", "+b0"),
+        ("after ten seconds it is tried again", failures("a", 10), "sb0", "+a0 +b0"),
         ("a failed sandbox holds all", failures("", 1), "", ""),
-        (
-            "the newest that failed keeps the count meanwhile",
-            failures("", 1),
-            "sb0!",
-            "",
-        ),
-        (
-            "those before it go",
-            failures("", 1),
-            "sb0! a0=137 sb1! sb2!",
-            "~sb0 ~sb1",
-        ),
-        (
-            "then the count goes on",
-            failures("", 10),
-            "sb2!",
-            "+sb3 +a0 +b0 ~sb2",
-        ),
-        (
-            "a failure in the future is a clock set back",
-            failures("a", -3600),
-            "sb0",
-            "+a0 +b0",
-        ),
+        ("the newest that failed keeps the count meanwhile", failures("", 1), "sb0!", ""),
+        ("those before it go", failures("", 1), "sb0! a0=137 sb1! sb2!", "~sb0 ~sb1"),
+        ("then the count goes on", failures("", 10), "sb2!", "+sb3 +a0 +b0 ~sb2"),
+        ("a failure in the future is a clock set back", failures("a", -3600), "sb0", "+a0 +b0"),
     ];
     for (name, failures, exists, expected) in cases {
         let (desired, sights, health) = (Pods::new(), ObservedPods::new(), Health::default());
@@ -699,10 +412,7 @@ fn attempts_that_the_servers_know_are_not_counted_twice() {
     let mut pod = pod("Always", "a");
     pod.parts[0].attempts_known = 5;
     assert_eq!(show(&decided(&pod, &observed("sb0")).actions), "+a5");
-    assert_eq!(
-        show(&decided(&pod, &observed("sb0 a7=1@700")).actions),
-        "+a8"
-    );
+    assert_eq!(show(&decided(&pod, &observed("sb0 a7=1@700")).actions), "+a8");
 }
 
 #[test]
@@ -727,15 +437,9 @@ fn an_ephemeral_container_runs_once_and_waits_for_nothing() {
     let mut wire = json!(pod("Always", "i:init a").wire);
     wire["spec"]["ephemeralContainers"] = json!([{"name": "e"}]);
     let pod = DesiredPod::read(serde_json::from_value(wire).unwrap()).unwrap();
-    for (exists, expected) in [
-        ("sb0 i0+", "+e0"),
-        ("sb0 i0+ e0+", ""),
-        ("sb0 i0=0 a0+ e0=1@700", ""),
-    ] {
-        assert_eq!(
-            show(&decided(&pod, &observed(exists)).actions),
-            expected,
-            "{exists}"
-        );
+    for (exists, expected) in
+        [("sb0 i0+", "+e0"), ("sb0 i0+ e0+", ""), ("sb0 i0=0 a0+ e0=1@700", "")]
+    {
+        assert_eq!(show(&decided(&pod, &observed(exists)).actions), expected, "{exists}");
     }
 }

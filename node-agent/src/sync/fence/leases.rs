@@ -25,10 +25,7 @@ impl Leases {
 
     /// Extends the unexpired leases. Called after the servers have accepted the agent's shutdown notice.
     pub fn extend(&mut self, by: Duration, now: Duration) {
-        self.0
-            .values_mut()
-            .filter(|end| **end > now)
-            .for_each(|end| *end += by);
+        self.0.values_mut().filter(|end| **end > now).for_each(|end| *end += by);
     }
 
     /// When the pod's lease expires; `None` if this agent has no lease for it.

@@ -25,9 +25,7 @@ const LINGER: Duration = Duration::from_secs(30);
 
 /// Time since boot, including time spent suspended.
 pub(crate) fn now() -> Duration {
-    clock_gettime(ClockId::Boottime)
-        .try_into()
-        .unwrap_or_default()
+    clock_gettime(ClockId::Boottime).try_into().unwrap_or_default()
 }
 
 /// The kill deadline of each container, by container id.

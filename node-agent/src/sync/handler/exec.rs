@@ -18,10 +18,7 @@ pub(super) async fn run(
     command: &[String],
     limit: Duration,
 ) -> Result<HandlerSuccess, HandlerError> {
-    let exec = ExecSpec {
-        command: command.to_vec(),
-        timeout: limit,
-    };
+    let exec = ExecSpec { command: command.to_vec(), timeout: limit };
     let run = target.runtime.exec(&target.id, &exec);
     let outcome = tokio::time::timeout(limit.saturating_add(SLACK), run).await;
     let late = |_| HandlerError::Unknown(format!("no response within {}s", limit.as_secs()));
@@ -33,20 +30,12 @@ pub(super) async fn run(
             let message = String::from_utf8_lossy(shown).trim().to_owned();
             Err(HandlerError::Failed(
                 ProbeFault::Exit(code),
-                if message.is_empty() {
-                    format!("command exited with {code}")
-                } else {
-                    message
-                },
+                if message.is_empty() { format!("command exited with {code}") } else { message },
             ))
         }
         ExecOutcome::TimedOut => Err(HandlerError::Failed(
             ProbeFault::Timeout,
-            format!(
-                "command {:?} timed out after {}s",
-                command.join(" "),
-                limit.as_secs()
-            ),
+            format!("command {:?} timed out after {}s", command.join(" "), limit.as_secs()),
         )),
     }
 }
@@ -87,10 +76,7 @@ mod tests {
     fn a_full_disk_fails_no_probe() {
         let message =
             "OCI runtime exec failed: write /tmp/runc-process1: no space left on device".into();
-        let error = RuntimeError::Refused {
-            step: crate::runtime::Step::Exec,
-            message,
-        };
+        let error = RuntimeError::Refused { step: crate::runtime::Step::Exec, message };
         assert!(matches!(classify_error(&error), HandlerError::Unknown(_)));
     }
 }

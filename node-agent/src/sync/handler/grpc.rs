@@ -62,11 +62,7 @@ struct GrpcError {
 impl GrpcError {
     fn new(code: usize, message: impl fmt::Display) -> Self {
         let message = message.to_string();
-        Self {
-            code,
-            message,
-            is_transport: false,
-        }
+        Self { code, message, is_transport: false }
     }
 }
 
@@ -96,17 +92,11 @@ pub(super) async fn check(
         ))
     })?;
     let (mut sender, _connection) = connected.map_err(|error| {
-        error.during(&format!(
-            "error: failed to connect service at \"{address}\""
-        ))
+        error.during(&format!("error: failed to connect service at \"{address}\""))
     })?;
     let answered = timeout_at(end, call(&mut sender, address, service)).await;
     let state = answered
-        .map_err(|_| {
-            late(format!(
-                "timeout: health rpc did not complete within {limit:?}"
-            ))
-        })?
+        .map_err(|_| late(format!("timeout: health rpc did not complete within {limit:?}")))?
         .map_err(|refusal| {
             let message = match refusal.code {
                 UNIMPLEMENTED => format!(
@@ -117,11 +107,7 @@ pub(super) async fn check(
                 _ => format!("error: health rpc probe failed: {refusal}"),
             };
             let is_protocol = refusal.is_transport || refusal.code == UNIMPLEMENTED;
-            let fault = if is_protocol {
-                ProbeFault::Protocol
-            } else {
-                ProbeFault::Other
-            };
+            let fault = if is_protocol { ProbeFault::Protocol } else { ProbeFault::Other };
             HandlerError::Failed(fault, message)
         })?;
     if state == SERVING {
@@ -129,9 +115,7 @@ pub(super) async fn check(
     }
     let known = usize::try_from(state).ok().and_then(|at| STATES.get(at));
     let shown = known.map_or_else(|| state.to_string(), |name| (*name).to_owned());
-    Err(HandlerError::other(format!(
-        "service unhealthy (responded with {shown:?})"
-    )))
+    Err(HandlerError::other(format!("service unhealthy (responded with {shown:?})")))
 }
 
 /// Opens an HTTP/2 connection. It stays open until the returned task handle is dropped.
@@ -184,9 +168,7 @@ async fn receive(body: &mut Incoming) -> Result<(Bytes, HeaderMap), hyper::Error
     while let Some(frame) = body.frame().await {
         match frame?.into_data() {
             Ok(data) => {
-                let remaining = RESPONSE_BYTES_MAX
-                    .saturating_sub(message.len())
-                    .min(data.len());
+                let remaining = RESPONSE_BYTES_MAX.saturating_sub(message.len()).min(data.len());
                 message.extend_from_slice(&data.slice(..remaining));
             }
             Err(other) => trailers = other.into_trailers().unwrap_or_default(),
@@ -204,11 +186,7 @@ fn grpc_status(headers: &HeaderMap) -> Option<Result<(), GrpcError>> {
         .into_owned();
     Some(match code {
         OK => Ok(()),
-        code => Err(GrpcError {
-            is_transport: false,
-            code,
-            message,
-        }),
+        code => Err(GrpcError { is_transport: false, code, message }),
     })
 }
 

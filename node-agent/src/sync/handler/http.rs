@@ -113,14 +113,9 @@ fn redirect(from: &Url, response: &Response<Bytes>) -> Result<Option<Redirect>, 
     let shown = String::from_utf8_lossy(location.as_bytes());
     let url = from.join(&shown);
     let url = url.map_err(|error| {
-        HandlerError::other(format!(
-            "failed to parse Location header {shown:?}: {error}"
-        ))
+        HandlerError::other(format!("failed to parse Location header {shown:?}: {error}"))
     })?;
-    Ok(Some(Redirect {
-        url,
-        is_absolute: Url::parse(&shown).is_ok(),
-    }))
+    Ok(Some(Redirect { url, is_absolute: Url::parse(&shown).is_ok() }))
 }
 
 /// Sends one request on a new connection.
@@ -142,9 +137,7 @@ async fn exchange(
     let name =
         ServerName::try_from(name).map_err(|error| HandlerError::other(error.to_string()))?;
     let connected = TlsConnector::from(Arc::new(config)).connect(name, stream);
-    let stream = connected
-        .await
-        .map_err(|error| HandlerError::protocol(&error))?;
+    let stream = connected.await.map_err(|error| HandlerError::protocol(&error))?;
     let response = https::exchange(stream, request, RESPONSE_BYTES_MAX).await;
     response.map_err(|error| HandlerError::protocol(&error))
 }
@@ -156,20 +149,14 @@ fn request(url: &Url, headers: &[(String, String)]) -> Result<Request<Full<Bytes
         ("host", &url[Position::BeforeHost..Position::AfterPort]),
         ("accept", "*/*"),
     ];
-    let is_given = |name: &str| {
-        headers
-            .iter()
-            .any(|(key, _)| key.eq_ignore_ascii_case(name))
-    };
+    let is_given = |name: &str| headers.iter().any(|(key, _)| key.eq_ignore_ascii_case(name));
     for (name, value) in defaults.into_iter().filter(|(name, _)| !is_given(name)) {
         request = request.header(name, value);
     }
     for (name, value) in headers {
         request = request.header(name, value);
     }
-    request
-        .body(Full::default())
-        .map_err(|error| HandlerError::other(error.to_string()))
+    request.body(Full::default()).map_err(|error| HandlerError::other(error.to_string()))
 }
 
 #[cfg(test)]

@@ -88,10 +88,7 @@ impl KeptLogs {
             let cut = records.iter().position(|byte| *byte == b'\n');
             records.drain(..cut.map_or(0, |at| at + 1));
         }
-        let (pod, name) = (
-            &container.pod,
-            file_name(&container.name, container.attempt),
-        );
+        let (pod, name) = (&container.pod, file_name(&container.name, container.attempt));
         self.write(&pod.namespace, &pod.uid, &name, &records)
     }
 
@@ -190,10 +187,7 @@ fn runs_in(pod_dir: &Path, now: SystemTime) -> Vec<RunFile> {
         let age = now.duration_since(metadata.modified().ok()?);
         Some(RunFile {
             pod_dir: pod_dir.to_owned(),
-            run: KeptRun {
-                container: container.to_owned(),
-                restart_count: attempt.parse().ok()?,
-            },
+            run: KeptRun { container: container.to_owned(), restart_count: attempt.parse().ok()? },
             bytes: metadata.len(),
             age: age.unwrap_or_default(),
         })

@@ -50,11 +50,7 @@ impl Links {
     /// Removes the agent's links that are not wanted, and creates the missing ones. Continues after a failure.
     fn sync(&self, wanted: &Wanted) -> io::Result<()> {
         let paths = wanted.iter().flat_map(|(id, (container, _))| {
-            [
-                self.pod_dir(container),
-                self.pod_link(container),
-                self.container_link(container, id),
-            ]
+            [self.pod_dir(container), self.pod_link(container), self.container_link(container, id)]
         });
         let mut result = self.remove_except(&paths.collect());
         for (id, (container, log)) in wanted {
@@ -196,10 +192,7 @@ fn move_and_sync(
     last_used: &Path,
     wanted: &Wanted,
 ) -> io::Result<()> {
-    let links_in = |dir| Links {
-        dir,
-        agent: agent.clone(),
-    };
+    let links_in = |dir| Links { dir, agent: agent.clone() };
     let earlier = fs::read_link(last_used).ok();
     if let Some(earlier) = earlier.filter(|earlier| Some(earlier) != dir.as_ref()) {
         links_in(earlier).remove_all()?;

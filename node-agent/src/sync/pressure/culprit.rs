@@ -43,10 +43,7 @@ pub(super) struct Baseline {
 
 impl Baseline {
     pub(super) fn new(gauge: Gauge, pods: &Consumers) -> Self {
-        Self {
-            free: gauge.free,
-            pods: pods.clone(),
-        }
+        Self { free: gauge.free, pods: pods.clone() }
     }
 
     /// Whether a new one should be taken. Close to a shortage, it would hide who causes that.
@@ -61,30 +58,19 @@ pub(super) fn find<'a>(
     baseline: Option<&Baseline>,
     pods: &'a Consumers,
 ) -> Option<&'a Arc<str>> {
-    let before = |uid: &str| {
-        baseline
-            .and_then(|baseline| baseline.pods.get(uid))
-            .map_or(0, |pod| pod.used)
-    };
-    let grown = Vec::from_iter(
-        pods.iter()
-            .filter(|(uid, pod)| pod.is_evictable && pod.used > before(uid)),
-    );
+    let before =
+        |uid: &str| baseline.and_then(|baseline| baseline.pods.get(uid)).map_or(0, |pod| pod.used);
+    let grown =
+        Vec::from_iter(pods.iter().filter(|(uid, pod)| pod.is_evictable && pod.used > before(uid)));
     let held: u64 = grown.iter().map(|(_, pod)| pod.used).sum();
     let growth: u64 = grown.iter().map(|(uid, pod)| pod.used - before(uid)).sum();
     // A pod that replaces another has not grown by its whole size.
     let earlier = baseline.into_iter().flat_map(|baseline| &baseline.pods);
-    let freed = earlier.map(|(uid, old)| {
-        old.used
-            .saturating_sub(pods.get(uid).map_or(0, |pod| pod.used))
-    });
+    let freed =
+        earlier.map(|(uid, old)| old.used.saturating_sub(pods.get(uid).map_or(0, |pod| pod.used)));
     let growth = growth.saturating_sub(freed.sum());
-    let loss = baseline
-        .map_or(now.total, |baseline| baseline.free)
-        .saturating_sub(now.free);
-    let (largest, _) = grown
-        .into_iter()
-        .max_by_key(|(uid, pod)| pod.used - before(uid))?;
+    let loss = baseline.map_or(now.total, |baseline| baseline.free).saturating_sub(now.free);
+    let (largest, _) = grown.into_iter().max_by_key(|(uid, pod)| pod.used - before(uid))?;
     (growth >= loss.max(now.step()) / 2 && now.free + held >= now.floor).then_some(largest)
 }
 
@@ -93,25 +79,13 @@ mod tests {
     use super::*;
 
     fn gauge(free: u64) -> Gauge {
-        Gauge {
-            total: 1000,
-            free,
-            floor: 50,
-        }
+        Gauge { total: 1000, free, floor: 50 }
     }
 
     fn pods(used: [u64; 3]) -> Consumers {
         let named = ["a", "b", "critical"].into_iter().zip(used);
         named
-            .map(|(name, used)| {
-                (
-                    name.into(),
-                    Consumer {
-                        used,
-                        is_evictable: name != "critical",
-                    },
-                )
-            })
+            .map(|(name, used)| (name.into(), Consumer { used, is_evictable: name != "critical" }))
             .collect()
     }
 

@@ -142,12 +142,7 @@ impl FileSystem {
             if let Some(observed) = view.observed_pods.get(uid).filter(|_| !is_docker_down) {
                 let found = self.pod_usages(runtime, volumes, pod, observed).await;
                 is_docker_down = found.is_none();
-                usages.extend(
-                    found
-                        .into_iter()
-                        .flatten()
-                        .map(|usage| (pod_consumer(pod), usage)),
-                );
+                usages.extend(found.into_iter().flatten().map(|usage| (pod_consumer(pod), usage)));
             }
         }
         let mut image_bytes = 0;
@@ -193,23 +188,10 @@ mod tests {
 
     #[test]
     fn the_consumers_never_add_up_to_more_than_is_used() {
-        let pod = |bytes| {
-            (
-                DiskConsumer::Pod("d/p".into()),
-                DiskUsage { bytes, inodes: 1 },
-            )
-        };
+        let pod = |bytes| (DiskConsumer::Pod("d/p".into()), DiskUsage { bytes, inodes: 1 });
         let cases = [
-            (
-                "a rest",
-                10,
-                "pod d/p 60, the host's other files 30, Docker's images 10",
-            ),
-            (
-                "images that share layers",
-                400,
-                "pod d/p 60, Docker's images 40",
-            ),
+            ("a rest", 10, "pod d/p 60, the host's other files 30, Docker's images 10"),
+            ("images that share layers", 400, "pod d/p 60, Docker's images 40"),
         ];
         for (name, images, expected) in cases {
             let found = largest(vec![pod(20), pod(40)], images, 100);

@@ -57,14 +57,12 @@ impl Resource {
     pub(super) fn shortage(&self) -> String {
         match self {
             Self::Memory => "Memory is running out.".into(),
-            Self::Space(disk) => format!(
-                "The disk of {} is running out of space.",
-                disk.path.display()
-            ),
-            Self::Inodes(disk) => format!(
-                "The disk of {} is running out of inodes.",
-                disk.path.display()
-            ),
+            Self::Space(disk) => {
+                format!("The disk of {} is running out of space.", disk.path.display())
+            }
+            Self::Inodes(disk) => {
+                format!("The disk of {} is running out of inodes.", disk.path.display())
+            }
         }
     }
 
@@ -87,9 +85,7 @@ impl Resource {
         let amount = |of: Option<&ResourceRequirements>| {
             quantity::units(&of?.requests.as_ref()?.get(self.name())?.0).ok()
         };
-        let each = pod
-            .containers()
-            .filter_map(|one| amount(one.resources.as_ref()));
+        let each = pod.containers().filter_map(|one| amount(one.resources.as_ref()));
         let whole = amount(pod.spec().resources.as_ref()).unwrap_or(0);
         each.fold(0, i64::saturating_add).max(whole).unsigned_abs()
     }
@@ -175,10 +171,7 @@ impl HostMonitor {
     ) -> String {
         let mut users = BTreeMap::new();
         for (uid, pod) in &view.desired.pods {
-            users.insert(
-                disks::pod_consumer(pod),
-                pods.get(uid).map_or(0, |pod| pod.used),
-            );
+            users.insert(disks::pod_consumer(pod), pods.get(uid).map_or(0, |pod| pod.used));
         }
         let mut rest = "processes outside pods";
         if let Some(disk) = resource.disk() {
@@ -187,26 +180,16 @@ impl HostMonitor {
                 *users.entry(consumer).or_default() += resource.amount(usage);
             }
         }
-        let rest_used = gauge
-            .total
-            .saturating_sub(gauge.free)
-            .saturating_sub(users.values().sum());
-        let named = users
-            .into_iter()
-            .map(|(consumer, used)| (consumer.to_string(), used));
+        let rest_used = gauge.total.saturating_sub(gauge.free).saturating_sub(users.values().sum());
+        let named = users.into_iter().map(|(consumer, used)| (consumer.to_string(), used));
         let mut users = Vec::from_iter(named.chain([(rest.into(), rest_used)]));
         users.sort_by_key(|(_, used)| Reverse(*used));
-        let shares = users
-            .iter()
-            .map(|(name, used)| (name, used.saturating_mul(100) / gauge.total.max(1)));
+        let shares =
+            users.iter().map(|(name, used)| (name, used.saturating_mul(100) / gauge.total.max(1)));
         let named = shares
             .filter(|(_, percent)| *percent > 0)
             .take(NAMED_MAX)
             .map(|(name, percent)| format!("{percent}% by {name}"));
-        format!(
-            "{} Used: {}.",
-            resource.shortage(),
-            Vec::from_iter(named).join("; ")
-        )
+        format!("{} Used: {}.", resource.shortage(), Vec::from_iter(named).join("; "))
     }
 }

@@ -53,23 +53,15 @@ impl Prober {
     }
 
     fn report(&self, grade: Grade, has_passed: bool, message: String) {
-        let answer = Answer {
-            grade,
-            has_passed,
-            message,
-        };
-        self.results
-            .change(&self.target.id, |results| results.answer = Some(answer));
+        let answer = Answer { grade, has_passed, message };
+        self.results.change(&self.target.id, |results| results.answer = Some(answer));
     }
 
     /// Where the container receives requests; `None` if another container of the pod does.
     fn http_address(&self) -> Option<SocketAddr> {
         let mut ports = self.container.ports.iter().flatten();
         let port = ports.find(|port| port.name.as_deref() == Some(PORT))?;
-        Some(SocketAddr::new(
-            self.target.ip?,
-            port.container_port.try_into().ok()?,
-        ))
+        Some(SocketAddr::new(self.target.ip?, port.container_port.try_into().ok()?))
     }
 
     /// The addresses of the pods that serve now. Adds their Service's protocol to the check.

@@ -36,8 +36,7 @@ impl Prober {
             if wanted == ImageHealth::Required {
                 let message = "another service waits for this one to be healthy, but its image has no HEALTHCHECK; \
                     add a healthcheck to the Compose file";
-                self.events
-                    .warn(&self.pod.pod, NO_HEALTH_CHECK, message.to_owned());
+                self.events.warn(&self.pod.pod, NO_HEALTH_CHECK, message.to_owned());
             }
             return wanted == ImageHealth::Optional;
         };
@@ -48,9 +47,7 @@ impl Prober {
         };
         let timing = options.health.or(of_image).or(HealthTiming::DOCKER);
         self.container.readiness_probe = Some(Probe {
-            exec: Some(ExecAction {
-                command: Some(check.command),
-            }),
+            exec: Some(ExecAction { command: Some(check.command) }),
             period_seconds: timing.interval,
             timeout_seconds: timing.timeout,
             failure_threshold: timing.retries,

@@ -88,10 +88,7 @@ impl Hooks {
     #[must_use]
     pub fn begin(&self, id: &ContainerId) -> HookGuard {
         self.0.lock().hooked.insert(id.clone());
-        HookGuard {
-            results: Arc::clone(&self.0),
-            id: id.clone(),
-        }
+        HookGuard { results: Arc::clone(&self.0), id: id.clone() }
     }
 }
 
@@ -142,13 +139,7 @@ impl Probes {
             ends: AtomicBool::new(false),
             broken: AtomicBool::new(false),
         });
-        Self {
-            runtime,
-            events,
-            catalog,
-            results,
-            tasks: BTreeMap::new(),
-        }
+        Self { runtime, events, catalog, results, tasks: BTreeMap::new() }
     }
 
     /// The handle for reporting container exits. A reported container immediately stops being ready.
@@ -210,12 +201,9 @@ impl Probes {
                 }
                 let task = match self.tasks.remove(&container.id) {
                     Some(task) => Some(task),
-                    None => self.begin(
-                        pod,
-                        part,
-                        (observed_pod, container),
-                        (node_ip, started_at, now),
-                    ),
+                    None => {
+                        self.begin(pod, part, (observed_pod, container), (node_ip, started_at, now))
+                    }
                 };
                 if let Some(mut task) = task {
                     if pod.deletion.is_some() {
@@ -231,9 +219,7 @@ impl Probes {
         self.tasks = running;
         let mut health = self.results.lock();
         health.verdicts.retain(|id, _| kept.contains(id));
-        health
-            .ended
-            .retain(|id, at| kept.contains(id) && at.elapsed() < LIST_LAG_MAX);
+        health.ended.retain(|id, at| kept.contains(id) && at.elapsed() < LIST_LAG_MAX);
     }
 
     /// Marks a container unready until it passes its readiness probe again. Happens at most once per `resourceVersion`
@@ -270,11 +256,7 @@ impl Probes {
             target: Target {
                 runtime: Arc::clone(&self.runtime),
                 id: observed.id.clone(),
-                ip: if pod.host_network() {
-                    node_ip
-                } else {
-                    sandbox_ip
-                },
+                ip: if pod.host_network() { node_ip } else { sandbox_ip },
             },
             image_id: Arc::clone(&observed.image_id),
             age: now.since(started_at),

@@ -20,26 +20,16 @@ impl Tally {
     /// The state of a probe that has been passing, so that one more success confirms it.
     #[must_use]
     pub const fn passing() -> Self {
-        Self {
-            last: Some(true),
-            in_a_row: u32::MAX,
-        }
+        Self { last: Some(true), in_a_row: u32::MAX }
     }
 
     /// Counts one result. Returns the outcome whenever the consecutive results have reached their threshold.
     #[must_use]
     pub fn count(&mut self, success: bool, thresholds: ProbeThresholds) -> Option<bool> {
-        self.in_a_row = if self.last == Some(success) {
-            self.in_a_row.saturating_add(1)
-        } else {
-            1
-        };
+        self.in_a_row =
+            if self.last == Some(success) { self.in_a_row.saturating_add(1) } else { 1 };
         self.last = Some(success);
-        let enough = if success {
-            thresholds.success
-        } else {
-            thresholds.failure
-        };
+        let enough = if success { thresholds.success } else { thresholds.failure };
         (self.in_a_row >= enough).then_some(success)
     }
 }

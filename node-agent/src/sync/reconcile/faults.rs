@@ -53,11 +53,8 @@ impl Reconciler {
             let pod = desired.pods.get(uid);
             let can_complete = pod.is_some_and(|pod| pod.ends_with_success() && !pod.terminal);
             let sandbox = observed.sandbox().map(|sandbox| sandbox.id.clone());
-            let ended = observed
-                .containers
-                .values()
-                .flatten()
-                .filter(|one| exit_code(one).is_some());
+            let ended =
+                observed.containers.values().flatten().filter(|one| exit_code(one).is_some());
             for one in ended {
                 // A program that exits with 0 on the stop signal of a shutdown has not completed.
                 let was_shut_down = desired.is_halting || sandbox.as_ref() != Some(&one.sandbox);
@@ -69,9 +66,7 @@ impl Reconciler {
                 };
                 let is_interrupted = before.get(&one.id).copied().unwrap_or_else(is_new_fault);
                 state.faults.exits.insert(one.id.clone(), is_interrupted);
-                observed
-                    .interrupted
-                    .extend(is_interrupted.then(|| one.id.clone()));
+                observed.interrupted.extend(is_interrupted.then(|| one.id.clone()));
             }
         }
         for pod in desired.pods.values_mut().filter(|_| desired.is_halting) {

@@ -54,10 +54,7 @@ impl PodTasks {
         longest_grace: Option<Duration>,
         work: impl Future<Output = Outcome> + Send + 'static,
     ) {
-        let running = PodTask {
-            task: self.tasks.spawn(work),
-            longest_grace,
-        };
+        let running = PodTask { task: self.tasks.spawn(work), longest_grace };
         self.pods.insert(uid, running);
     }
 
@@ -68,9 +65,7 @@ impl PodTasks {
 
     /// Whether the pod has a running task that starts containers.
     pub(super) fn is_starting(&self, uid: &str) -> bool {
-        self.pods
-            .get(uid)
-            .is_some_and(|task| task.longest_grace.is_none())
+        self.pods.get(uid).is_some_and(|task| task.longest_grace.is_none())
     }
 
     /// Whether any pod has a running task that starts containers.

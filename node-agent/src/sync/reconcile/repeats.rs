@@ -30,11 +30,8 @@ struct LastRun {
 impl LastRun {
     /// After a failure, the same steps with other containers are a repeat too.
     fn is_repeated_by(&self, actions: &[Action]) -> bool {
-        let has_same_steps = self
-            .actions
-            .iter()
-            .map(discriminant)
-            .eq(actions.iter().map(discriminant));
+        let has_same_steps =
+            self.actions.iter().map(discriminant).eq(actions.iter().map(discriminant));
         self.actions == actions || (self.is_stuck && has_same_steps)
     }
 }
@@ -42,10 +39,7 @@ impl LastRun {
 impl RepeatBackoff {
     /// When these actions may run again; `None` if they may run now.
     pub(super) fn due(&self, uid: &str, actions: &[Action], now: Instant) -> Option<Instant> {
-        let last = self
-            .0
-            .get(uid)
-            .filter(|last| last.is_repeated_by(actions))?;
+        let last = self.0.get(uid).filter(|last| last.is_repeated_by(actions))?;
         Some(last.ended + last.wait).filter(|due| *due > now)
     }
 
@@ -53,12 +47,7 @@ impl RepeatBackoff {
     pub(super) fn begun(&mut self, uid: &Arc<str>, actions: &[Action], now: Instant) {
         let last = self.0.get(uid).filter(|last| last.is_repeated_by(actions));
         let wait = last.map_or(WAIT_MIN, |last| (last.wait * 2).min(WAIT_MAX));
-        let last = LastRun {
-            actions: actions.to_vec(),
-            ended: now,
-            wait,
-            is_stuck: false,
-        };
+        let last = LastRun { actions: actions.to_vec(), ended: now, wait, is_stuck: false };
         self.0.insert(Arc::clone(uid), last);
     }
 

@@ -69,22 +69,15 @@ impl TerminationCache {
 
 async fn read(tools: &PodServices, container: &ObservedContainer) -> TerminationMessage {
     let id = &container.container;
-    let file = tools
-        .volumes
-        .message_file(&id.pod.uid, &id.name, id.attempt);
+    let file = tools.volumes.message_file(&id.pod.uid, &id.name, id.attempt);
     let left = tokio::time::timeout(READ_TIMEOUT, message(file)).await;
     let message = left.ok().and_then(Result::ok).unwrap_or_default();
     let mut log = String::new();
     if message.is_empty() && exit_code(container) != Some(0) {
         let tail = tail(&*tools.runtime, &container.id);
-        log = tokio::time::timeout(READ_TIMEOUT, tail)
-            .await
-            .unwrap_or_default();
+        log = tokio::time::timeout(READ_TIMEOUT, tail).await.unwrap_or_default();
     }
-    TerminationMessage {
-        message: message.into(),
-        log: log.into(),
-    }
+    TerminationMessage { message: message.into(), log: log.into() }
 }
 
 /// Reads a termination message file. The container controls its size, so at most `MESSAGE_MAX` bytes are read.
@@ -96,19 +89,14 @@ async fn message(path: PathBuf) -> io::Result<String> {
 }
 
 async fn tail(runtime: &dyn Runtime, id: &ContainerId) -> String {
-    let options = LogOptions {
-        tail: Some(LINES),
-        ..LogOptions::default()
-    };
+    let options = LogOptions { tail: Some(LINES), ..LogOptions::default() };
     let mut chunks = runtime.logs(id, options);
     let mut bytes = Vec::new();
     while let Some(Ok(chunk)) = chunks.next().await {
         bytes.extend_from_slice(&chunk.bytes);
     }
     let start = bytes.len().saturating_sub(LOG_MAX);
-    String::from_utf8_lossy(bytes.get(start..).unwrap_or_default())
-        .trim_end()
-        .to_owned()
+    String::from_utf8_lossy(bytes.get(start..).unwrap_or_default()).trim_end().to_owned()
 }
 
 /// Records a `BackOff` Event, with the container's last output line, if the crash leads to a back-off.
@@ -127,9 +115,7 @@ fn record_back_off(
     let (Some(part), Some(observed)) = (pod.part(&id.name), observed_pods.get(&id.pod.uid)) else {
         return;
     };
-    let is_latest = observed
-        .latest(&id.name)
-        .is_some_and(|latest| latest.id == container.id);
+    let is_latest = observed.latest(&id.name).is_some_and(|latest| latest.id == container.id);
     let Some((_, due)) = restart_due(pod, observed, &id.name, now) else {
         return;
     };
@@ -138,17 +124,12 @@ fn record_back_off(
         return;
     }
     let mut lines = output.message.lines().chain(output.log.lines());
-    let last = lines
-        .next_back()
-        .map(|line| format!(": {line}"))
-        .unwrap_or_default();
+    let last = lines.next_back().map(|line| format!(": {line}")).unwrap_or_default();
     let message = format!(
         "Back-off restarting failed container {} in pod {}_{}({}), exit code {code}{last}",
         id.name, id.pod.name, id.pod.namespace, id.pod.uid
     );
-    tools
-        .events
-        .container((pod, &id.name), EventType::Warning, "BackOff", message);
+    tools.events.container((pod, &id.name), EventType::Warning, "BackOff", message);
 }
 
 #[cfg(test)]

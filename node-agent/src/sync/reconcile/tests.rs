@@ -22,21 +22,15 @@ use crate::runtime::{ExecOutcome, Runtime as _, Step};
 use rig::{Rig, pod};
 
 fn exit(code: i64, log: &str) -> Program {
-    Program::Exit {
-        after: Duration::from_millis(100),
-        code,
-        log: log.into(),
-    }
+    Program::Exit { after: Duration::from_millis(100), code, log: log.into() }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_runs_and_is_reported() {
     let rig = Rig::new(Images::All);
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
-    rig.until_status("web", "Running", |status| {
-        status["containerStatuses"][0]["ready"] == true
-    })
-    .await;
+    rig.until_status("web", "Running", |status| status["containerStatuses"][0]["ready"] == true)
+        .await;
     let status = rig.status("web");
     assert_eq!(status["conditions"][1]["type"], "Ready");
     assert_eq!(status["conditions"][1]["status"], "True");
@@ -92,9 +86,7 @@ async fn a_missing_image_is_named() {
     rig.until_status("web", "Pending", |status| {
         let waiting = &status["containerStatuses"][0]["state"]["waiting"];
         waiting["reason"] == "ImagePullBackOff"
-            && waiting["message"]
-                .as_str()
-                .is_some_and(|words| words.contains("manifest unknown"))
+            && waiting["message"].as_str().is_some_and(|words| words.contains("manifest unknown"))
             && status["containerStatuses"][1]["state"]["running"].is_object()
     })
     .await;
@@ -105,18 +97,14 @@ async fn a_missing_image_is_named() {
 async fn a_missing_object_holds_a_container_until_it_is_there() {
     let rig = Rig::new(Images::All);
     let env = json!([{"configMapRef": {"name": "settings"}}]);
-    rig.apply(pod(
-        "web",
-        json!([{"name": "a", "image": "shop:1", "envFrom": env}]),
-    ));
+    rig.apply(pod("web", json!([{"name": "a", "image": "shop:1", "envFrom": env}])));
     rig.until_status("web", "Pending", |status| {
         let waiting = &status["containerStatuses"][0]["state"]["waiting"];
         waiting["reason"] == "CreateContainerConfigError"
             && waiting["message"] == "configmap \"settings\" not found"
     })
     .await;
-    rig.servers
-        .put("configmaps/shop/settings", json!({"data": {"a": "b"}}));
+    rig.servers.put("configmaps/shop/settings", json!({"data": {"a": "b"}}));
     rig.until_status("web", "Running", |_| true).await;
 }
 
@@ -127,8 +115,7 @@ async fn unsupported_features_are_refused_by_name() {
     pod["spec"]["resourceClaims"] = json!([{"name": "gpu"}]);
     rig.apply(pod);
     rig.until_event("Unsupported", "spec.resourceClaims").await;
-    rig.until_status("web", "Failed", |status| status["reason"] == "Unsupported")
-        .await;
+    rig.until_status("web", "Failed", |status| status["reason"] == "Unsupported").await;
     assert_eq!(rig.sim.calls(Step::CreateSandbox), 0);
 }
 
@@ -138,8 +125,7 @@ async fn a_deleted_pod_ends_and_is_confirmed() {
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
     rig.until_status("web", "Running", |_| true).await;
     rig.delete("web");
-    rig.until("the pod is gone", || !rig.servers.has("web"))
-        .await;
+    rig.until("the pod is gone", || !rig.servers.has("web")).await;
     rig.until_nothing_exists().await;
     rig.until_event("Killing", "Stopping container a").await;
 }
@@ -149,13 +135,9 @@ async fn a_deletion_does_not_wait_for_a_pull() {
     let rig = Rig::new(Images::remote(["shop:1"]));
     rig.sim.hold(Step::PullImage);
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
-    rig.until("the pull is under way", || {
-        rig.sim.calls(Step::PullImage) > 0
-    })
-    .await;
+    rig.until("the pull is under way", || rig.sim.calls(Step::PullImage) > 0).await;
     rig.delete("web");
-    rig.until("the pod is gone", || !rig.servers.has("web"))
-        .await;
+    rig.until("the pod is gone", || !rig.servers.has("web")).await;
     rig.until_nothing_exists().await;
 }
 
@@ -166,20 +148,13 @@ async fn a_deadline_does_not_wait_for_a_pull() {
     let mut pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
     pod["spec"]["activeDeadlineSeconds"] = json!(5);
     rig.apply(pod);
-    rig.until_status("web", "Failed", |status| {
-        status["reason"] == "DeadlineExceeded"
-    })
-    .await;
+    rig.until_status("web", "Failed", |status| status["reason"] == "DeadlineExceeded").await;
     rig.until_nothing_exists().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_missing_executable_is_an_ordinary_container_exit() {
-    for (policy, phase) in [
-        ("Never", "Failed"),
-        ("Always", "Running"),
-        ("OnFailure", "Running"),
-    ] {
+    for (policy, phase) in [("Never", "Failed"), ("Always", "Running"), ("OnFailure", "Running")] {
         let rig = Rig::new(Images::All);
         let missing = Program::Unstartable("no such file".into());
         rig.sim.program("shop:1", missing);
@@ -247,15 +222,11 @@ async fn a_docker_restart_loses_no_state() {
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
     rig.until_status("web", "Running", |_| true).await;
     rig.sim.stop_daemon();
-    rig.until("the engine is known to be away", || {
-        rig.docker_is_up() == Some(false)
-    })
-    .await;
+    rig.until("the engine is known to be away", || rig.docker_is_up() == Some(false)).await;
     rig.apply(pod("new", json!([{"name": "a", "image": "shop:1"}])));
     rig.after(Duration::from_secs(20)).await;
     rig.sim.start_daemon();
-    rig.until("the engine is back", || rig.docker_is_up() == Some(true))
-        .await;
+    rig.until("the engine is back", || rig.docker_is_up() == Some(true)).await;
     rig.until_status("new", "Running", |_| true).await;
     assert_eq!(rig.status("web")["containerStatuses"][0]["restartCount"], 0);
 }
@@ -267,10 +238,7 @@ async fn work_continues_without_servers_and_is_reported_later() {
     rig.until_status("web", "Running", |_| true).await;
     rig.servers.go_away();
     rig.kill("a", 1).await;
-    rig.until("it is started again", || {
-        rig.sim.calls(Step::StartContainer) == 2
-    })
-    .await;
+    rig.until("it is started again", || rig.sim.calls(Step::StartContainer) == 2).await;
     rig.after(Duration::from_secs(10)).await;
     assert_eq!(rig.status("web")["containerStatuses"][0]["restartCount"], 0);
     rig.servers.come_back();
@@ -286,10 +254,7 @@ async fn a_lost_sandbox_is_replaced() {
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
     rig.until_status("web", "Running", |_| true).await;
     rig.kill_sandbox().await;
-    rig.until("a second sandbox", || {
-        rig.sim.calls(Step::CreateSandbox) == 2
-    })
-    .await;
+    rig.until("a second sandbox", || rig.sim.calls(Step::CreateSandbox) == 2).await;
     rig.until_status("web", "Running", |status| {
         let container = &status["containerStatuses"][0];
         container["restartCount"] == 1 && container["state"]["running"].is_object()
@@ -303,11 +268,7 @@ async fn a_node_without_a_range_says_why_a_pod_waits() {
     rig.network.send_replace(NetworkState::default());
     rig.resolver.send_replace(None);
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
-    rig.until_event(
-        "NetworkNotReady",
-        "not yet assigned this node a pod address range",
-    )
-    .await;
+    rig.until_event("NetworkNotReady", "not yet assigned this node a pod address range").await;
     rig.network.send_replace(rig::network());
     rig.resolver.send_replace(Some(rig::resolver()));
     rig.until_status("web", "Running", |_| true).await;
@@ -322,18 +283,14 @@ async fn sandboxes_that_fail_do_not_pile_up() {
     }
     rig.sim.fail_next(Step::RemoveSandbox, fault());
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
-    rig.until("the third try", || rig.sim.calls(Step::CreateSandbox) == 3)
-        .await;
+    rig.until("the third try", || rig.sim.calls(Step::CreateSandbox) == 3).await;
     rig.until("the first two are removed, one at the second try", || {
         rig.sim.calls(Step::RemoveSandbox) == 3
     })
     .await;
     assert_eq!(rig.sim.calls(Step::CreateSandbox), 3);
     rig.until_status("web", "Running", |_| true).await;
-    rig.until("the third is removed", || {
-        rig.sim.calls(Step::RemoveSandbox) == 4
-    })
-    .await;
+    rig.until("the third is removed", || rig.sim.calls(Step::RemoveSandbox) == 4).await;
     let left = rig.sim.list().await.unwrap().sandboxes;
     assert!(left.len() == 1 && left[0].attempt == 3, "{left:#?}");
 }
@@ -341,23 +298,12 @@ async fn sandboxes_that_fail_do_not_pile_up() {
 #[tokio::test(start_paused = true)]
 async fn a_failing_liveness_probe_restarts_its_container() {
     let rig = Rig::new(Images::All);
-    let failed = ExecOutcome::Exited {
-        code: 1,
-        output: "sick".into(),
-    };
+    let failed = ExecOutcome::Exited { code: 1, output: "sick".into() };
     rig.sim.set_exec_outcome("a", failed);
     let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 1, "failureThreshold": 2});
-    rig.apply(pod(
-        "web",
-        json!([{"name": "a", "image": "shop:1", "livenessProbe": probe}]),
-    ));
-    rig.until_event("Unhealthy", "Liveness probe failed: sick")
-        .await;
-    rig.until_event(
-        "Killing",
-        "Container a failed liveness probe, will be restarted",
-    )
-    .await;
+    rig.apply(pod("web", json!([{"name": "a", "image": "shop:1", "livenessProbe": probe}])));
+    rig.until_event("Unhealthy", "Liveness probe failed: sick").await;
+    rig.until_event("Killing", "Container a failed liveness probe, will be restarted").await;
     rig.until_status("web", "Running", |status| {
         status["containerStatuses"][0]["restartCount"] == 1
     })
@@ -378,8 +324,7 @@ async fn an_unreachable_docker_fails_no_probe() {
             "name": "a", "image": "shop:1", "livenessProbe": probe, "readinessProbe": probe,
         });
         rig.apply(pod("web", json!([container])));
-        rig.until("probes go on", || rig.sim.calls(Step::Exec) > 10)
-            .await;
+        rig.until("probes go on", || rig.sim.calls(Step::Exec) > 10).await;
         rig.until_status("web", "Running", |status| {
             let container = &status["containerStatuses"][0];
             container["restartCount"] == 0 && container["ready"] == true
@@ -394,34 +339,18 @@ async fn readiness_follows_its_probe() {
     let rig = Rig::new(Images::All);
     rig.sim.set_exec_outcome("a", ExecOutcome::TimedOut);
     let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 1});
-    rig.apply(pod(
-        "web",
-        json!([{"name": "a", "image": "shop:1", "readinessProbe": probe}]),
-    ));
-    rig.until_status("web", "Running", |status| {
-        status["containerStatuses"][0]["ready"] == false
-    })
-    .await;
-    rig.sim.set_exec_outcome(
-        "a",
-        ExecOutcome::Exited {
-            code: 0,
-            output: "".into(),
-        },
-    );
-    rig.until_status("web", "Running", |status| {
-        status["containerStatuses"][0]["ready"] == true
-    })
-    .await;
+    rig.apply(pod("web", json!([{"name": "a", "image": "shop:1", "readinessProbe": probe}])));
+    rig.until_status("web", "Running", |status| status["containerStatuses"][0]["ready"] == false)
+        .await;
+    rig.sim.set_exec_outcome("a", ExecOutcome::Exited { code: 0, output: "".into() });
+    rig.until_status("web", "Running", |status| status["containerStatuses"][0]["ready"] == true)
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_start_is_tried_again() {
     let rig = Rig::new(Images::All);
-    rig.sim.fail_next(
-        Step::StartContainer,
-        Fault::Refused("exec format error".into()),
-    );
+    rig.sim.fail_next(Step::StartContainer, Fault::Refused("exec format error".into()));
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
     rig.until_event("Failed", "Error: exec format error").await;
     rig.until_status("web", "Running", |status| {
@@ -433,10 +362,7 @@ async fn a_failed_start_is_tried_again() {
 #[tokio::test(start_paused = true)]
 async fn a_container_is_neither_ready_nor_probed_before_its_post_start_hook_has_ended() {
     let rig = Rig::new(Images::All);
-    let failed = ExecOutcome::Exited {
-        code: 1,
-        output: "too early".into(),
-    };
+    let failed = ExecOutcome::Exited { code: 1, output: "too early".into() };
     rig.sim.set_exec_outcome("a", failed);
     let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 1, "failureThreshold": 1});
     rig.apply(pod(
@@ -451,21 +377,13 @@ async fn a_container_is_neither_ready_nor_probed_before_its_post_start_hook_has_
     })
     .await;
     let one = |rig: &Rig| rig.status("web")["containerStatuses"][0].clone();
-    assert_eq!(
-        (&one(&rig)["ready"], &one(&rig)["started"]),
-        (&json!(false), &json!(false))
-    );
+    assert_eq!((&one(&rig)["ready"], &one(&rig)["started"]), (&json!(false), &json!(false)));
     rig.after(Duration::from_secs(30)).await;
     assert_eq!(one(&rig)["ready"], false);
     assert_eq!(rig.sim.calls(Step::Exec), 0);
-    let well = ExecOutcome::Exited {
-        code: 0,
-        output: "".into(),
-    };
+    let well = ExecOutcome::Exited { code: 0, output: "".into() };
     rig.sim.set_exec_outcome("a", well);
-    rig.until_status("web", "Running", |status| {
-        status["containerStatuses"][0]["ready"] == true
-    })
-    .await;
+    rig.until_status("web", "Running", |status| status["containerStatuses"][0]["ready"] == true)
+        .await;
     assert_eq!(one(&rig)["restartCount"], 0);
 }

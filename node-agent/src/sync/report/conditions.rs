@@ -34,9 +34,7 @@ pub(super) fn conditions(
     progress: PodProgress<'_>,
 ) -> Vec<PodCondition> {
     let status = inputs.pod.wire.status.as_ref();
-    let mut conditions = status
-        .and_then(|status| status.conditions.clone())
-        .unwrap_or_default();
+    let mut conditions = status.and_then(|status| status.conditions.clone()).unwrap_or_default();
     let temporary: Vec<DesiredPodCondition> =
         resize_conditions(inputs, progress.resizing).collect();
     conditions.retain(|one| {
@@ -64,35 +62,18 @@ fn permanent(
     let of = |kind, problem: Option<(&'static str, String)>| {
         let holds = problem.is_none();
         let (reason, message) = problem.unwrap_or_default();
-        DesiredPodCondition {
-            kind,
-            holds,
-            reason,
-            message,
-        }
+        DesiredPodCondition { kind, holds, reason, message }
     };
     let listed = |reason, status: &str, names: &str| {
-        (!names.is_empty()).then(|| {
-            (
-                reason,
-                format!("containers with {status} status: [{names}]"),
-            )
-        })
+        (!names.is_empty()).then(|| (reason, format!("containers with {status} status: [{names}]")))
     };
     let unready = over.map(|reason| (reason, String::new()));
     let unready = unready.or_else(|| listed("ContainersNotReady", "unready", progress.unready));
     let closed = closed_gates(spec, known);
     let gated = (!closed.is_empty()).then(|| ("ReadinessGatesNotReady", closed.join(", ")));
-    let incomplete = listed(
-        "ContainersNotInitialized",
-        "incomplete",
-        progress.incomplete,
-    );
+    let incomplete = listed("ContainersNotInitialized", "incomplete", progress.incomplete);
     [
-        of(
-            "Initialized",
-            incomplete.filter(|_| progress.phase != "Succeeded"),
-        ),
+        of("Initialized", incomplete.filter(|_| progress.phase != "Succeeded")),
         of("Ready", unready.clone().or(gated)),
         of("ContainersReady", unready),
         of("PodScheduled", None),
@@ -101,10 +82,8 @@ fn permanent(
 
 /// The result of the check in the running container. Without one, the condition stays as it is.
 fn first_answer(inputs: &StatusInputs<'_>) -> Option<DesiredPodCondition> {
-    let mut results = inputs
-        .observed
-        .all()
-        .filter_map(|container| inputs.health.verdicts.get(&container.id));
+    let mut results =
+        inputs.observed.all().filter_map(|container| inputs.health.verdicts.get(&container.id));
     let answer = results.find_map(|results| results.answer.as_ref())?;
     Some(DesiredPodCondition {
         kind: FIRST_ANSWER,

@@ -115,11 +115,7 @@ fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
         container_id: Some(wire_id(inputs, latest)),
         ..ContainerStatus::default()
     };
-    ContainerReport {
-        role: part.role,
-        status,
-        awaits_restart,
-    }
+    ContainerReport { role: part.role, status, awaits_restart }
 }
 
 /// The previous attempt's final state: observed, or else taken from the pod's stored status.
@@ -136,10 +132,7 @@ fn last_state(
         }
     };
     let seen = dead.and_then(|dead| terminated(inputs, dead));
-    let seen = seen.map(|ended| WireState {
-        terminated: Some(ended),
-        ..WireState::default()
-    });
+    let seen = seen.map(|ended| WireState { terminated: Some(ended), ..WireState::default() });
     seen.or_else(known)
 }
 
@@ -161,10 +154,7 @@ fn removed_run(known: &ContainerStatus) -> Option<WireState> {
     if ended.exit_code == actions::LOST && ended.reason.as_deref() != Some("OOMKilled") {
         ended.reason = Some(skiff_api::fault::INTERRUPTED.into());
     }
-    Some(WireState {
-        terminated: Some(ended),
-        ..WireState::default()
-    })
+    Some(WireState { terminated: Some(ended), ..WireState::default() })
 }
 
 /// The status of a container with no started attempt: it is waiting, or it has exited and was removed.
@@ -191,9 +181,7 @@ fn status_without_container(
     ContainerStatus {
         name: part.name.to_string(),
         image: known.map_or(image, |known| known.image.clone()),
-        image_id: known
-            .map(|known| known.image_id.clone())
-            .unwrap_or_default(),
+        image_id: known.map(|known| known.image_id.clone()).unwrap_or_default(),
         container_id: known.and_then(|known| known.container_id.clone()),
         restart_count: known.map_or(0, |known| known.restart_count),
         last_state,
@@ -295,37 +283,25 @@ fn waiting(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> Option<WireSta
 
 fn waiting_state(reason: &str, message: Option<String>) -> WireState {
     let reason = Some(reason.to_owned());
-    WireState {
-        waiting: Some(ContainerStateWaiting { reason, message }),
-        ..WireState::default()
-    }
+    WireState { waiting: Some(ContainerStateWaiting { reason, message }), ..WireState::default() }
 }
 
 fn state(inputs: &StatusInputs<'_>, container: &ObservedContainer) -> WireState {
     let running = match container.state {
-        ContainerState::Running { started_at } => Some(ContainerStateRunning {
-            started_at: Some(time(started_at)),
-        }),
+        ContainerState::Running { started_at } => {
+            Some(ContainerStateRunning { started_at: Some(time(started_at)) })
+        }
         ContainerState::Created | ContainerState::Exited { .. } => None,
     };
-    WireState {
-        running,
-        terminated: terminated(inputs, container),
-        waiting: None,
-    }
+    WireState { running, terminated: terminated(inputs, container), waiting: None }
 }
 
 fn terminated(
     inputs: &StatusInputs<'_>,
     container: &ObservedContainer,
 ) -> Option<ContainerStateTerminated> {
-    let ContainerState::Exited {
-        code,
-        oom_killed,
-        started_at,
-        finished_at,
-        error,
-    } = &container.state
+    let ContainerState::Exited { code, oom_killed, started_at, finished_at, error } =
+        &container.state
     else {
         return None;
     };
@@ -346,9 +322,7 @@ fn terminated(
         exit_code: i32::try_from(*code).unwrap_or(i32::MAX),
         finished_at: Some(time(*finished_at)),
         started_at: Some(time(*started_at)),
-        message: message
-            .map(|message| message.to_string())
-            .filter(|text| !text.is_empty()),
+        message: message.map(|message| message.to_string()).filter(|text| !text.is_empty()),
         reason: Some(reason.to_owned()),
         signal: None,
     })
@@ -356,22 +330,17 @@ fn terminated(
 
 /// Whether the host has ended a run that is repeated. The stored status remembers that for a later agent.
 fn is_interrupted(inputs: &StatusInputs<'_>, ended: &ObservedContainer) -> bool {
-    let StatusInputs {
-        pod, observed, now, ..
-    } = *inputs;
+    let StatusInputs { pod, observed, now, .. } = *inputs;
     let name = &ended.container.name;
-    let known = pod
-        .known_status(name)
-        .and_then(|known| known.last_state.as_ref()?.terminated.as_ref());
+    let known =
+        pod.known_status(name).and_then(|known| known.last_state.as_ref()?.terminated.as_ref());
     if let Some(known) = known.filter(|known| known.container_id == Some(wire_id(inputs, ended))) {
         return known.reason.as_deref() == Some(skiff_api::fault::INTERRUPTED);
     }
     observed.was_interrupted(ended)
         && pod.deletion.is_none()
         && !is_terminated(pod, observed, now)
-        && pod
-            .part(name)
-            .is_some_and(|part| actions::awaits_restart(pod, observed, part, ended))
+        && pod.part(name).is_some_and(|part| actions::awaits_restart(pod, observed, part, ended))
 }
 
 /// A container's termination message. With `FallbackToLogsOnError`, the end of the log is used if the container failed
@@ -381,11 +350,7 @@ fn termination_message(inputs: &StatusInputs<'_>, ended: &ObservedContainer) -> 
     let wire = inputs.pod.container(&ended.container.name)?;
     let policy = wire.termination_message_policy.as_deref();
     let is_log = output.message.is_empty() && policy == Some("FallbackToLogsOnError");
-    Some(Arc::clone(if is_log {
-        &output.log
-    } else {
-        &output.message
-    }))
+    Some(Arc::clone(if is_log { &output.log } else { &output.message }))
 }
 
 fn wire_id(inputs: &StatusInputs<'_>, container: &ObservedContainer) -> String {

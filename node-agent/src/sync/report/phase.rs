@@ -40,17 +40,11 @@ pub(super) fn of(inputs: &StatusInputs<'_>, reported: &[ContainerReport]) -> (&'
         return ("Running", Cause::default());
     }
     if let Some(why) = &inputs.pod.evicted {
-        let cause = Cause {
-            reason: Some(EVICTED.into()),
-            message: Some(why.to_string()),
-        };
+        let cause = Cause { reason: Some(EVICTED.into()), message: Some(why.to_string()) };
         return ("Failed", cause);
     }
     if is_overdue {
-        let cause = Cause {
-            reason: Some(DEADLINE_EXCEEDED.into()),
-            message: Some(OVERDUE.into()),
-        };
+        let cause = Cause { reason: Some(DEADLINE_EXCEEDED.into()), message: Some(OVERDUE.into()) };
         return ("Failed", cause);
     }
     if let Some(cause) = rejection(inputs) {

@@ -13,11 +13,7 @@ use crate::servers::statuses::patch;
 const NOW: Millis = Millis(1_000_000_000);
 
 fn pod_ref() -> PodRef {
-    PodRef {
-        namespace: "shop".into(),
-        name: "front".into(),
-        uid: "u".into(),
-    }
+    PodRef { namespace: "shop".into(), name: "front".into(), uid: "u".into() }
 }
 
 fn pod(spec: Value, status: Value) -> DesiredPod {
@@ -50,9 +46,7 @@ fn observed(words: &str) -> ObservedPod {
         let (name, attempt) = id.split_at(id.len() - 1);
         let ago = |seconds: i64| Millis(NOW.0 - seconds * 1000);
         let state = match state.strip_prefix('=') {
-            None => ContainerState::Running {
-                started_at: ago(50),
-            },
+            None => ContainerState::Running { started_at: ago(50) },
             Some(code) => ContainerState::Exited {
                 code: code.trim_end_matches('!').parse().expect("a code"),
                 oom_killed: code.ends_with('!'),
@@ -77,11 +71,7 @@ fn observed(words: &str) -> ObservedPod {
             resources: None,
             created_at: ago(2),
         };
-        observed
-            .containers
-            .entry(name.into())
-            .or_default()
-            .push(container);
+        observed.containers.entry(name.into()).or_default().push(container);
     }
     observed
 }
@@ -96,10 +86,8 @@ fn judged(
     failures: &Failures,
     health: &Health,
 ) -> PodStatus {
-    let word = |message: &str, log: &str| TerminationMessage {
-        message: message.into(),
-        log: log.into(),
-    };
+    let word =
+        |message: &str, log: &str| TerminationMessage { message: message.into(), log: log.into() };
     let words = TerminationMessages::from([
         (ContainerId("a0".into()), word("done", "")),
         (ContainerId("a1".into()), word("", "no database")),
@@ -153,17 +141,12 @@ fn show(status: &PodStatus) -> String {
 #[test]
 fn an_exited_container_is_not_ready_though_still_listed_as_running() {
     let plain = json!({"containers": [{"name": "a", "image": "shop:1"}]});
-    let health = Health {
-        ended: [(ContainerId("a0".into()), Instant::now())].into(),
-        ..Health::default()
-    };
+    let health =
+        Health { ended: [(ContainerId("a0".into()), Instant::now())].into(), ..Health::default() };
     let (pod, failures) = (pod(plain, json!({})), Failures::default());
     for (exists, expected) in [
         ("sb0 a0+", "Running [Initialized] a#0 running"),
-        (
-            "sb0 a0=1 a1+",
-            "Running [Initialized Ready ContainersReady] a#1 running",
-        ),
+        ("sb0 a0=1 a1+", "Running [Initialized Ready ContainersReady] a#1 running"),
     ] {
         let status = judged(&pod, &observed(exists), &failures, &health);
         assert_eq!(show(&status), expected);
@@ -180,48 +163,23 @@ fn observed_state_becomes_a_status() {
         || json!({"containers": [{"name": "a", "readinessProbe": {"tcpSocket": {"port": 1}}}]});
     let all = "Initialized Ready ContainersReady";
     let cases = [
-        (
-            "nothing yet",
-            plain(),
-            "",
-            "Pending [Initialized] a#0 ContainerCreating".to_owned(),
-        ),
-        (
-            "it runs",
-            plain(),
-            "sb0 a0+",
-            format!("Running [{all}] a#0 running"),
-        ),
+        ("nothing yet", plain(), "", "Pending [Initialized] a#0 ContainerCreating".to_owned()),
+        ("it runs", plain(), "sb0 a0+", format!("Running [{all}] a#0 running")),
         (
             "it runs, and is not ready",
             probed(),
             "sb0 a0+",
             "Running [Initialized] a#0 running".into(),
         ),
-        (
-            "the first crash",
-            plain(),
-            "sb0 a0=1",
-            "Running [Initialized] a#0 Error 1".into(),
-        ),
+        ("the first crash", plain(), "sb0 a0=1", "Running [Initialized] a#0 Error 1".into()),
         (
             "the second crash",
             plain(),
             "sb0 a0=1 a1=1",
             "Running [Initialized] a#1 CrashLoopBackOff".into(),
         ),
-        (
-            "started again",
-            plain(),
-            "sb0 a0=1 a1+",
-            format!("Running [{all}] a#1 running"),
-        ),
-        (
-            "out of memory",
-            plain(),
-            "sb0 a0=137!",
-            "Running [Initialized] a#0 OOMKilled 137".into(),
-        ),
+        ("started again", plain(), "sb0 a0=1 a1+", format!("Running [{all}] a#1 running")),
+        ("out of memory", plain(), "sb0 a0=137!", "Running [Initialized] a#0 OOMKilled 137".into()),
         (
             "one of two is done",
             never(),
@@ -279,11 +237,7 @@ fn observed_state_becomes_a_status() {
         ),
     ];
     for (name, spec, exists, expected) in cases {
-        let status = reported(
-            &pod(spec, json!({})),
-            &observed(exists),
-            &Failures::default(),
-        );
+        let status = reported(&pod(spec, json!({})), &observed(exists), &Failures::default());
         assert_eq!(show(&status), expected, "{name}");
     }
 }
@@ -303,48 +257,13 @@ fn a_container_that_the_agent_ends_to_start_it_anew_ends_no_pod() {
 fn failures_are_shown_in_kubernetes_words() {
     let cases = [
         ("just failed to pull", FailureKind::Image, 1, "ErrImagePull"),
-        (
-            "waits to pull again",
-            FailureKind::Image,
-            5,
-            "ImagePullBackOff",
-        ),
-        (
-            "no such name",
-            FailureKind::ImageName,
-            5,
-            "InvalidImageName",
-        ),
-        (
-            "may not be pulled",
-            FailureKind::ImageNever,
-            5,
-            "ErrImageNeverPull",
-        ),
-        (
-            "a missing object",
-            FailureKind::Config,
-            5,
-            "CreateContainerConfigError",
-        ),
-        (
-            "cannot be created",
-            FailureKind::Create,
-            5,
-            "CreateContainerError",
-        ),
-        (
-            "cannot be started",
-            FailureKind::Run,
-            1,
-            "RunContainerError",
-        ),
-        (
-            "cannot be started, again",
-            FailureKind::Run,
-            5,
-            "CrashLoopBackOff",
-        ),
+        ("waits to pull again", FailureKind::Image, 5, "ImagePullBackOff"),
+        ("no such name", FailureKind::ImageName, 5, "InvalidImageName"),
+        ("may not be pulled", FailureKind::ImageNever, 5, "ErrImageNeverPull"),
+        ("a missing object", FailureKind::Config, 5, "CreateContainerConfigError"),
+        ("cannot be created", FailureKind::Create, 5, "CreateContainerError"),
+        ("cannot be started", FailureKind::Run, 1, "RunContainerError"),
+        ("cannot be started, again", FailureKind::Run, 5, "CrashLoopBackOff"),
         (
             "the whole pod",
             FailureKind::Unsupported(skiff_objects::Rejection::Field),
@@ -354,26 +273,13 @@ fn failures_are_shown_in_kubernetes_words() {
     ];
     for (name, kind, seconds_ago, expected) in cases {
         let at = Millis(NOW.0 - seconds_ago * 1000);
-        let whose = if matches!(kind, FailureKind::Unsupported(_)) {
-            ""
-        } else {
-            "a"
-        };
+        let whose = if matches!(kind, FailureKind::Unsupported(_)) { "" } else { "a" };
         let mut failures = Failures::default();
-        let failure = Failure {
-            kind,
-            message: "because".into(),
-            at,
-            count: 1,
-        };
+        let failure = Failure { kind, message: "because".into(), at, count: 1 };
         failures.record(&"u".into(), &whose.into(), failure);
         let pod = pod(json!({"containers": [{"name": "a"}]}), json!({}));
         let status = reported(&pod, &observed("sb0"), &failures);
-        assert_eq!(
-            show(&status),
-            format!("Pending [Initialized] a#0 {expected}"),
-            "{name}"
-        );
+        assert_eq!(show(&status), format!("Pending [Initialized] a#0 {expected}"), "{name}");
         let shown = json!(status)["containerStatuses"][0]["state"]["waiting"]["message"].clone();
         assert_eq!(shown, "because", "{name}");
     }
@@ -386,18 +292,11 @@ fn details_are_complete() {
         json!({"containers": [{"name": "a", "image": "shop:1", "terminationMessagePolicy": policy}]}),
         json!({}),
     );
-    let status = json!(reported(
-        &pod,
-        &observed("sb0 a0=1 a1=1"),
-        &Failures::default()
-    ));
+    let status = json!(reported(&pod, &observed("sb0 a0=1 a1=1"), &Failures::default()));
     let container = &status["containerStatuses"][0];
     assert_eq!(container["containerID"], "docker://a1");
     assert_eq!(container["imageID"], "sha256:1");
-    assert_eq!(
-        container["lastState"]["terminated"]["message"],
-        "no database"
-    );
+    assert_eq!(container["lastState"]["terminated"]["message"], "no database");
     assert_eq!(
         container["state"]["waiting"]["message"],
         "back-off 10s restarting failed container=a pod=front_shop(u)"
@@ -413,11 +312,7 @@ fn details_are_complete() {
 fn a_status_that_was_sent_comes_back_as_the_same() {
     let spec = || json!({"containers": [{"name": "a", "image": "shop:1"}]});
     for exists in ["", "sb0", "sb0 a0+", "sb0 a0=1 a1=1", "sb0 a0=1 a1+"] {
-        let first = reported(
-            &pod(spec(), json!({})),
-            &observed(exists),
-            &Failures::default(),
-        );
+        let first = reported(&pod(spec(), json!({})), &observed(exists), &Failures::default());
         let sent = json!(first);
         let second = reported(&pod(spec(), sent), &observed(exists), &Failures::default());
         assert_eq!(first, second, "{exists}");
@@ -436,11 +331,7 @@ fn fields_written_by_others_stay_and_a_terminal_phase_is_final() {
     let status = reported(&pod, &observed("sb0 a0+"), &Failures::default());
     assert_eq!(status.phase.as_deref(), Some("Failed"));
     assert_eq!(status.reason.as_deref(), Some("Evicted"));
-    let custom = status
-        .conditions
-        .iter()
-        .flatten()
-        .find(|c| c.type_ == "Custom");
+    let custom = status.conditions.iter().flatten().find(|c| c.type_ == "Custom");
     assert!(custom.is_some_and(|condition| condition.status == "True"));
 }
 
@@ -459,17 +350,9 @@ fn a_pod_is_ready_once_all_its_gates_are_true() {
         (
             "",
             "a0+",
-            format!(
-                "False ReadinessGatesNotReady {}, {}",
-                missing("lb/up"),
-                missing("warm")
-            ),
+            format!("False ReadinessGatesNotReady {}, {}", missing("lb/up"), missing("warm")),
         ),
-        (
-            "lb/up=True",
-            "a0+",
-            format!("False ReadinessGatesNotReady {}", missing("warm")),
-        ),
+        ("lb/up=True", "a0+", format!("False ReadinessGatesNotReady {}", missing("warm"))),
         (
             "lb/up=True warm=Unknown",
             "a0+",
@@ -481,32 +364,18 @@ fn a_pod_is_ready_once_all_its_gates_are_true() {
             "",
             "False ContainersNotReady containers with unready status: [a]".into(),
         ),
-        (
-            "",
-            "a0=1",
-            "False ContainersNotReady containers with unready status: [a]".into(),
-        ),
+        ("", "a0=1", "False ContainersNotReady containers with unready status: [a]".into()),
     ];
     for (others, exists, expected) in cases {
-        let others = others
-            .split_whitespace()
-            .filter_map(|word| word.split_once('='));
-        let others: Vec<Value> = others
-            .map(|(kind, status)| json!({"type": kind, "status": status}))
-            .collect();
+        let others = others.split_whitespace().filter_map(|word| word.split_once('='));
+        let others: Vec<Value> =
+            others.map(|(kind, status)| json!({"type": kind, "status": status})).collect();
         let pod = pod(spec.clone(), json!({"conditions": others}));
         let status = reported(&pod, &observed(exists), &Failures::default());
         let mut conditions = status.conditions.into_iter().flatten();
-        let ready = conditions
-            .find(|one| one.type_ == "Ready")
-            .expect("always there");
+        let ready = conditions.find(|one| one.type_ == "Ready").expect("always there");
         let text = |text: Option<String>| text.unwrap_or_default();
-        let said = format!(
-            "{} {} {}",
-            ready.status,
-            text(ready.reason),
-            text(ready.message)
-        );
+        let said = format!("{} {} {}", ready.status, text(ready.reason), text(ready.message));
         assert_eq!(said, expected, "{others:?} {exists}");
     }
 }
@@ -541,16 +410,8 @@ fn the_quality_of_service_follows_requests_and_limits() {
         ("nothing asked", json!({}), "BestEffort"),
         ("a request", json!({"requests": {"cpu": "1"}}), "Burstable"),
         ("limits only", json!({"limits": both}), "Guaranteed"),
-        (
-            "limits as requests",
-            json!({"limits": both, "requests": both}),
-            "Guaranteed",
-        ),
-        (
-            "limits above",
-            json!({"limits": both, "requests": {"cpu": "500m"}}),
-            "Burstable",
-        ),
+        ("limits as requests", json!({"limits": both, "requests": both}), "Guaranteed"),
+        ("limits above", json!({"limits": both, "requests": {"cpu": "500m"}}), "Burstable"),
     ];
     for (name, resources, expected) in cases {
         let spec = json!({"containers": [{"name": "a", "resources": resources}]});
@@ -564,35 +425,16 @@ fn a_termination_message_is_what_the_policy_says() {
     let cases = [
         // Columns: case name, `terminationMessagePolicy`, observed state, expected termination message.
         ("a success may leave one", "File", "sb0 a0=0", json!("done")),
-        (
-            "under either policy",
-            "FallbackToLogsOnError",
-            "sb0 a0=0",
-            json!("done"),
-        ),
+        ("under either policy", "FallbackToLogsOnError", "sb0 a0=0", json!("done")),
         ("a failure may", "File", "sb0 a0=3", json!("done")),
         ("a log is none", "File", "sb0 a1=3", json!(null)),
-        (
-            "unless it is asked for",
-            "FallbackToLogsOnError",
-            "sb0 a1=3",
-            json!("no database"),
-        ),
-        (
-            "and there is nothing better",
-            "FallbackToLogsOnError",
-            "sb0 a0=3",
-            json!("done"),
-        ),
+        ("unless it is asked for", "FallbackToLogsOnError", "sb0 a1=3", json!("no database")),
+        ("and there is nothing better", "FallbackToLogsOnError", "sb0 a0=3", json!("done")),
     ];
     for (name, policy, exists, expected) in cases {
         let container = json!({"name": "a", "terminationMessagePolicy": policy});
         let spec = json!({"restartPolicy": "Never", "containers": [container]});
-        let status = reported(
-            &pod(spec, json!({})),
-            &observed(exists),
-            &Failures::default(),
-        );
+        let status = reported(&pod(spec, json!({})), &observed(exists), &Failures::default());
         let shown = &json!(status)["containerStatuses"][0]["state"]["terminated"]["message"];
         assert_eq!(*shown, expected, "{name}");
     }
@@ -602,16 +444,8 @@ fn a_termination_message_is_what_the_policy_says() {
 fn an_end_stays_known_when_its_container_was_removed() {
     let spec =
         || json!({"restartPolicy": "OnFailure", "containers": [{"name": "a"}, {"name": "b"}]});
-    let before = reported(
-        &pod(spec(), json!({})),
-        &observed("sb0 a0=0 b0+"),
-        &Failures::default(),
-    );
-    let after = reported(
-        &pod(spec(), json!(before)),
-        &observed("sb0 b0+"),
-        &Failures::default(),
-    );
+    let before = reported(&pod(spec(), json!({})), &observed("sb0 a0=0 b0+"), &Failures::default());
+    let after = reported(&pod(spec(), json!(before)), &observed("sb0 b0+"), &Failures::default());
     assert_eq!(before, after);
 }
 
@@ -630,26 +464,17 @@ fn a_resize_is_shown_until_the_container_has_what_it_asks_for() {
         let resizes =
             resizes.map(|one| format!("{} {} {}", one["type"], one["reason"], one["message"]));
         let container = &status["containerStatuses"][0];
-        let (has, granted) = (
-            &container["resources"]["limits"]["cpu"],
-            &container["allocatedResources"]["cpu"],
-        );
-        format!(
-            "{has} of {granted} {}",
-            resizes.collect::<Vec<_>>().join(", ")
-        )
+        let (has, granted) =
+            (&container["resources"]["limits"]["cpu"], &container["allocatedResources"]["cpu"]);
+        format!("{has} of {granted} {}", resizes.collect::<Vec<_>>().join(", "))
     };
     let mut failures = Failures::default();
     assert_eq!(
         shown(&pod, &observed, &failures),
         r#""500m" of "1" "PodResizeInProgress" null null"#
     );
-    let failure = Failure {
-        kind: FailureKind::Run,
-        message: "too little".into(),
-        at: NOW,
-        count: 1,
-    };
+    let failure =
+        Failure { kind: FailureKind::Run, message: "too little".into(), at: NOW, count: 1 };
     failures.record(&"u".into(), &crate::pod::resize::RESIZE.into(), failure);
     assert_eq!(
         shown(&pod, &observed, &failures),
@@ -668,10 +493,8 @@ fn a_resize_is_shown_until_the_container_has_what_it_asks_for() {
     );
     observed.containers.get_mut("a").expect("there")[0].spec_hash = pod.parts[0].hash.clone();
     assert_eq!(shown(&pod, &observed, &failures), r#""1" of "1" "#);
-    pod.pending = Some(crate::pod::resize::PendingResize {
-        reason: "Deferred",
-        message: "no room".into(),
-    });
+    pod.pending =
+        Some(crate::pod::resize::PendingResize { reason: "Deferred", message: "no room".into() });
     assert_eq!(
         shown(&pod, &observed, &failures),
         r#""1" of "1" "PodResizePending" "Deferred" "no room""#
@@ -686,10 +509,7 @@ fn the_status_and_the_agents_conditions_name_the_observed_generation() {
     for generation in [2, 3] {
         pod.wire.metadata.generation = Some(generation);
         let status = reported(&pod, &observed("sb0 a0+"), &Failures::default());
-        assert_eq!(
-            patch("u", &status)["status"]["observedGeneration"],
-            generation
-        );
+        assert_eq!(patch("u", &status)["status"]["observedGeneration"], generation);
         let conditions = status.conditions.iter().flatten();
         let seen = Vec::from_iter(conditions.filter_map(|one| one.observed_generation));
         assert_eq!(seen, [1, generation, generation, generation, generation]);

@@ -21,11 +21,7 @@ pub(crate) async fn directories(
     observed: Option<&ObservedPod>,
 ) -> Result<BTreeMap<String, PathBuf>, RuntimeError> {
     let mut all = volumes.anonymous_dirs(pod);
-    let first = pod
-        .wire
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.containers.first());
+    let first = pod.wire.spec.as_ref().and_then(|spec| spec.containers.first());
     if let Some(container) = first.and_then(|first| observed?.latest(&first.name)) {
         all.extend(runtime.anonymous_volumes(&container.id).await?);
     }
@@ -45,9 +41,7 @@ impl PodWorker {
         let named = Vec::from_iter(named.filter(|(_, name)| is_directory_name(name)));
         let now = (self.tools.clock)();
         let keep = move || {
-            let mut moves = named
-                .iter()
-                .filter_map(|(path, name)| Some((found.get(path)?, name)));
+            let mut moves = named.iter().filter_map(|(path, name)| Some((found.get(path)?, name)));
             moves.try_for_each(|(from, name)| volumes.keep(from, name, now))
         };
         let space = runtime.mount_space().await?;

@@ -90,10 +90,7 @@ impl PodServices {
         };
         let space = self.runtime.mount_space().await?;
         let replicated = self.volumes.replicated().map_err(failed)?;
-        replicated
-            .attach(name, &pod.pod.uid, &space)
-            .await
-            .map_err(failed)
+        replicated.attach(name, &pod.pod.uid, &space).await.map_err(failed)
     }
 
     async fn await_claim(

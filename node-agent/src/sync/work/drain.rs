@@ -131,8 +131,7 @@ mod tests {
             Box::pin(async move {
                 sleep(self.1).await;
                 let status = || Status::failure(Reason::ServiceUnavailable, "away");
-                self.0
-                    .ok_or_else(|| ClientError::Status(Box::new(status())))
+                self.0.ok_or_else(|| ClientError::Status(Box::new(status())))
             })
         }
 
@@ -179,32 +178,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     #[expect(clippy::too_many_lines, reason = "one table")]
     async fn a_pod_is_waited_for_as_long_as_somebody_may_send_to_it() {
-        let pod = PodRef {
-            namespace: "d".into(),
-            name: "p".into(),
-            uid: "u".into(),
-        };
+        let pod = PodRef { namespace: "d".into(), name: "p".into(), uid: "u".into() };
         let at_once = Duration::ZERO;
         let unsynced = || Arc::new(Catalog::default());
         let cases = [
             // Columns: case name, initial catalog, catalog after 500 ms, fake server, grace period in seconds,
             // expected wait in milliseconds.
-            (
-                "nobody's endpoint",
-                catalog(None),
-                None,
-                Fixed(Some(true), at_once),
-                30,
-                0,
-            ),
-            (
-                "all have seen it",
-                catalog(Some(false)),
-                None,
-                Fixed(Some(true), at_once),
-                30,
-                0,
-            ),
+            ("nobody's endpoint", catalog(None), None, Fixed(Some(true), at_once), 30, 0),
+            ("all have seen it", catalog(Some(false)), None, Fixed(Some(true), at_once), 30, 0),
             (
                 "the news come, the others take a while",
                 catalog(Some(true)),
@@ -213,22 +194,8 @@ mod tests {
                 30,
                 800,
             ),
-            (
-                "no news",
-                catalog(Some(true)),
-                None,
-                Fixed(Some(true), at_once),
-                30,
-                2000,
-            ),
-            (
-                "nothing known yet",
-                unsynced(),
-                None,
-                Fixed(Some(true), at_once),
-                30,
-                2000,
-            ),
+            ("no news", catalog(Some(true)), None, Fixed(Some(true), at_once), 30, 2000),
+            ("nothing known yet", unsynced(), None, Fixed(Some(true), at_once), 30, 2000),
             (
                 "somebody does not follow",
                 catalog(Some(false)),
@@ -237,22 +204,8 @@ mod tests {
                 30,
                 3000,
             ),
-            (
-                "no server answers",
-                catalog(Some(false)),
-                None,
-                Fixed(None, at_once),
-                30,
-                3000,
-            ),
-            (
-                "little grace",
-                catalog(Some(true)),
-                None,
-                Fixed(Some(true), at_once),
-                1,
-                500,
-            ),
+            ("no server answers", catalog(Some(false)), None, Fixed(None, at_once), 30, 3000),
+            ("little grace", catalog(Some(true)), None, Fixed(Some(true), at_once), 1, 500),
         ];
         for (name, first, then, servers, grace, expected) in cases {
             let (tell, told) = watch::channel(first);

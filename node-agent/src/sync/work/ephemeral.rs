@@ -25,10 +25,7 @@ impl PodWorker {
         let Some((index, own)) = all.find(|(_, one)| one.name == wire.name) else {
             return Ok(());
         };
-        let alone = PodSpec {
-            containers: vec![wire.clone()],
-            ..PodSpec::default()
-        };
+        let alone = PodSpec { containers: vec![wire.clone()], ..PodSpec::default() };
         let mut unmet = pod.unmet.iter().map(ToString::to_string);
         let unmet = unmet.find(|why| why.starts_with(&format!("{FIELD}[{index}]")));
         let refusal = self.tools.policy.refusal(&alone).map(|(_, why)| why);

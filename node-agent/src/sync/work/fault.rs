@@ -62,9 +62,7 @@ pub(super) fn of_volume(error: &VolumeError) -> Option<Fault> {
             ..
         } => Some(Fault::ConfigMissing { name: name.clone() }),
         VolumeError::Disk { volume, source, .. } if Unusable::is(source) => {
-            Some(Fault::DataUnusable {
-                volume: volume.clone(),
-            })
+            Some(Fault::DataUnusable { volume: volume.clone() })
         }
         VolumeError::Content { volume, .. }
         | VolumeError::Disk { volume, .. }
@@ -73,9 +71,7 @@ pub(super) fn of_volume(error: &VolumeError) -> Option<Fault> {
         | VolumeError::Unknown { volume }
         | VolumeError::Outside { volume, .. }
         | VolumeError::Driver { volume }
-        | VolumeError::Propagation { volume } => Some(Fault::Mount {
-            volume: volume.clone(),
-        }),
+        | VolumeError::Propagation { volume } => Some(Fault::Mount { volume: volume.clone() }),
         VolumeError::NoValue { .. }
         | VolumeError::Absolute { .. }
         | VolumeError::Backsteps { .. } => None,

@@ -81,14 +81,10 @@ impl PodWorker {
             return Ok(());
         };
         let message = format!("Loading image {image:?} from the cluster's copies");
-        self.tools
-            .events
-            .container(subject, EventType::Normal, "Pulling", message);
+        self.tools.events.container(subject, EventType::Normal, "Pulling", message);
         Box::pin(copies.install(&record)).await.map_err(|error| {
-            let message = format!(
-                "cannot get the loaded image {image:?}: {}",
-                skiff_util::Chain(&error)
-            );
+            let message =
+                format!("cannot get the loaded image {image:?}: {}", skiff_util::Chain(&error));
             ActionError::failed(FailureKind::Image, message)
         })
     }
@@ -165,9 +161,7 @@ impl PodWorker {
             }
             delay *= 2;
             let message = format!("Pulling image {image:?}: {}", describe_progress(&progress));
-            self.tools
-                .events
-                .container(subject, EventType::Normal, "Pulling", message);
+            self.tools.events.container(subject, EventType::Normal, "Pulling", message);
         }
     }
 }

@@ -47,11 +47,7 @@ impl PodWorker {
             }
             let image = source.image.as_deref().unwrap_or_default();
             let to = Mount::new(draft.path.clone(), &mount.mount_path);
-            let copied = self
-                .tools
-                .runtime
-                .copy_image_files(&container, image, &to)
-                .await;
+            let copied = self.tools.runtime.copy_image_files(&container, image, &to).await;
             let is_complete = copied.is_ok();
             on_disk(move || draft.finish(is_complete)).await?;
             copied.map_err(|error| classify_error(error, FailureKind::Create))?;

@@ -69,14 +69,13 @@ impl PodServices {
             }
             let host = read(&host_file);
             match of_pod(&pod.spec(), &pod.pod.namespace, &host, cluster.as_ref()) {
-                Ok(file) => volumes
-                    .write_shared_file(&pod.pod.uid, RESOLV_CONF, &file.to_string())
-                    .map(Ok),
+                Ok(file) => {
+                    volumes.write_shared_file(&pod.pod.uid, RESOLV_CONF, &file.to_string()).map(Ok)
+                }
                 Err(none) => Ok(Err(none)),
             }
         });
-        made.await?
-            .map_err(|none| ActionError::Retry(none.to_string()))
+        made.await?.map_err(|none| ActionError::Retry(none.to_string()))
     }
 
     fn derive_hostname(&self, pod: &DesiredPod) -> Result<Hostname, ActionError> {
@@ -171,6 +170,5 @@ impl PodServices {
 /// Reads the host's `resolv.conf`. A missing file means no name servers.
 fn read(path: &Path) -> ResolvConf {
     let text = std::fs::read_to_string(path);
-    text.map(|text| ResolvConf::parse(&text))
-        .unwrap_or_default()
+    text.map(|text| ResolvConf::parse(&text)).unwrap_or_default()
 }

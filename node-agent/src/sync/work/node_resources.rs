@@ -56,9 +56,6 @@ impl PodWorker {
         let taken: Vec<Device> = holders.flat_map(|one| one.devices).collect();
         let devices = devices::choose(&policy.grants.devices, &taken, &wanted)
             .map_err(|why| ActionError::failed(FailureKind::Create, why))?;
-        Ok(DeviceAllocation {
-            devices,
-            _lock: Some(lock),
-        })
+        Ok(DeviceAllocation { devices, _lock: Some(lock) })
     }
 }

@@ -28,9 +28,7 @@ const NETWORK_WAIT: Duration = Duration::from_secs(3);
 
 impl PodWorker {
     fn wanted(&self) -> Result<Arc<DesiredPod>, ActionError> {
-        self.desired
-            .clone()
-            .ok_or_else(|| ActionError::Retry("the pod was deleted".into()))
+        self.desired.clone().ok_or_else(|| ActionError::Retry("the pod was deleted".into()))
     }
 
     fn check_support(&self, pod: &DesiredPod) -> Result<(), ActionError> {
@@ -40,10 +38,7 @@ impl PodWorker {
             true => Rejection::OperatingSystem,
             false => Rejection::Field,
         };
-        let unmet = pod
-            .unmet
-            .iter()
-            .filter(|one| !one.path.starts_with(ephemeral::FIELD));
+        let unmet = pod.unmet.iter().filter(|one| !one.path.starts_with(ephemeral::FIELD));
         let (rejections, messages): (Vec<Rejection>, Vec<String>) = unmet
             .map(ToString::to_string)
             .chain(compose::Options::read(&pod.wire).err())
@@ -73,9 +68,7 @@ impl PodWorker {
         }
         // Write `resolv.conf` only after the wait for the pod network, because it contains the DNS server's address on
         // that network.
-        self.tools
-            .write_resolv_conf(&pod, IfExists::Overwrite)
-            .await?;
+        self.tools.write_resolv_conf(&pod, IfExists::Overwrite).await?;
         let permit = self.tools.starts.acquire().await;
         let made = self.tools.runtime.run_sandbox(&spec).await;
         drop(permit);
@@ -219,11 +212,7 @@ impl PodWorker {
         found: ContainerInputs<'_>,
     ) -> Result<(ContainerId, Option<HookGuard>), ActionError> {
         let mut spec = container_config::container(pod, wire, attempt, found).map_err(|error| {
-            ActionError::Failed(
-                FailureKind::Config,
-                fault::of_security(&error),
-                error.to_string(),
-            )
+            ActionError::Failed(FailureKind::Config, fault::of_security(&error), error.to_string())
         })?;
         self.complete_ephemeral(pod, wire, &mut spec)?;
         let name = wire.name.as_str();
@@ -259,9 +248,7 @@ impl PodWorker {
         container: &crate::runtime::Container,
         id: &ContainerId,
     ) -> Result<(), ActionError> {
-        let runs_once = pod
-            .part(&container.name)
-            .is_some_and(|part| pod.runs_once(part));
+        let runs_once = pod.part(&container.name).is_some_and(|part| pod.runs_once(part));
         if runs_once && let Err(error) = self.tools.runs.begin(container).await {
             let message = format!("cannot record the start in the agent's data directory: {error}");
             return Err(ActionError::failed(FailureKind::Create, message));
@@ -269,10 +256,7 @@ impl PodWorker {
         self.tools.runs.note_start(container, id);
         let started = self.tools.runtime.start_container(id).await;
         if runs_once
-            && matches!(
-                started,
-                Err(RuntimeError::Refused { .. } | RuntimeError::Gone { .. })
-            )
+            && matches!(started, Err(RuntimeError::Refused { .. } | RuntimeError::Gone { .. }))
         {
             self.tools.runs.cancel(container).await;
         }
@@ -290,11 +274,7 @@ impl PodWorker {
             return Ok(());
         };
         let ip = self.pod_ip(pod).await?;
-        let target = Target {
-            runtime: Arc::clone(&self.tools.runtime),
-            id: id.clone(),
-            ip,
-        };
+        let target = Target { runtime: Arc::clone(&self.tools.runtime), id: id.clone(), ip };
         let handler = Handler::of_hook(hook, wire);
         let Err(why) = handler.run(&target, HOOK_TIMEOUT).await else {
             return Ok(());

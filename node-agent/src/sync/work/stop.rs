@@ -70,8 +70,7 @@ impl PodWorker {
     pub(super) async fn remove_sandbox(&self, id: &SandboxId) -> Result<(), ActionError> {
         let mut limit = self.remaining_grace();
         let has_claim = self.desired.as_ref().is_some_and(|pod| {
-            pod.volumes()
-                .any(|volume| volume.persistent_volume_claim.is_some())
+            pod.volumes().any(|volume| volume.persistent_volume_claim.is_some())
         });
         if has_claim {
             limit = limit.min(CLAIM_LINGER_MAX);
@@ -198,17 +197,11 @@ impl PodWorker {
             true => self.tools.node.host_ip,
             false => self.observed.sandbox().and_then(|sandbox| sandbox.ip),
         };
-        let target = Target {
-            runtime: Arc::clone(&self.tools.runtime),
-            id: stop.id.clone(),
-            ip,
-        };
+        let target = Target { runtime: Arc::clone(&self.tools.runtime), id: stop.id.clone(), ip };
         if let Err(why) = Handler::of_hook(hook, wire).run(&target, within).await {
             let message = format!("PreStopHook failed: {why}");
             let subject = (&**pod, &*stop.name);
-            self.tools
-                .events
-                .container(subject, EventType::Warning, "FailedPreStopHook", message);
+            self.tools.events.container(subject, EventType::Warning, "FailedPreStopHook", message);
         }
     }
 }

@@ -53,11 +53,7 @@ impl PodServices {
             let issued = match known {
                 Some(known) if known.trust == trust && !token_spec.is_due(known.at, at) => known,
                 known => match self.servers.token(pod, &token_spec).await {
-                    Ok(text) => Issued {
-                        at: issued_at(&text).unwrap_or(at),
-                        text,
-                        trust,
-                    },
+                    Ok(text) => Issued { at: issued_at(&text).unwrap_or(at), text, trust },
                     Err(error) => known.ok_or_else(|| {
                         let message = format!("failed to fetch token: {}", Chain(&error));
                         ActionError::failed(FailureKind::Volume, message)
@@ -85,10 +81,7 @@ mod tests {
     #[test]
     fn a_token_is_dated_by_its_issuer() {
         let claims = URL_SAFE_NO_PAD.encode(r#"{"iat":7200}"#);
-        assert_eq!(
-            issued_at(&format!("header.{claims}.signature")),
-            Some(Millis(7_200_000))
-        );
+        assert_eq!(issued_at(&format!("header.{claims}.signature")), Some(Millis(7_200_000)));
         assert_eq!(issued_at("opaque"), None);
     }
 }

@@ -43,9 +43,7 @@ impl End {
                 }
             }
         };
-        tokio::time::timeout(SOON, accepted)
-            .await
-            .expect("a connection")
+        tokio::time::timeout(SOON, accepted).await.expect("a connection")
     }
 
     /// Accepts a connection from the agent and waits for a heartbeat on it.
@@ -60,11 +58,7 @@ impl End {
         let mut beats = sender.send_request(request).await.unwrap().into_body();
         let beat = beats.frame().await.unwrap().unwrap().into_data().unwrap();
         assert!(beat.ends_with(b"\n"));
-        Accepted {
-            connection: task,
-            _sender: sender,
-            _beats: beats,
-        }
+        Accepted { connection: task, _sender: sender, _beats: beats }
     }
 }
 
@@ -133,14 +127,7 @@ async fn rig(ends: usize, given: usize) -> (Rig, Vec<End>) {
     let servers = all.iter().take(given).map(End::server).collect();
     let (known, told) = watch::channel(Arc::new(KnownServers::new(servers, Vec::new())));
     let task = tokio::spawn(Arc::clone(&tunnel).maintain_all(told));
-    (
-        Rig {
-            tunnel,
-            known,
-            task,
-        },
-        all,
-    )
+    (Rig { tunnel, known, task }, all)
 }
 
 fn acceptor(certificate: &CertificateDer<'static>, key: &[u8]) -> TlsAcceptor {
@@ -172,20 +159,13 @@ impl Rig {
 async fn a_server_that_answers_nothing_holds_up_no_other() {
     // The first server's kernel accepts connections but the server never responds, like a suspended process.
     let (rig, ends) = rig(3, 3).await;
-    let [mute, second, third] = &ends[..] else {
-        panic!("three ends")
-    };
+    let [mute, second, third] = &ends[..] else { panic!("three ends") };
     let began = tokio::time::Instant::now();
     let (_second, _third) = tokio::join!(second.hear(), third.hear());
-    assert!(
-        began.elapsed() < Duration::from_secs(2),
-        "{:?}",
-        began.elapsed()
-    );
+    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
     rig.until("two are connected", |all| all.len() == 2).await;
     let _mute = mute.hear().await;
-    rig.until("it goes on, and is connected", |all| all.len() == 3)
-        .await;
+    rig.until("it goes on, and is connected", |all| all.len() == 3).await;
 }
 
 #[tokio::test]
@@ -196,11 +176,7 @@ async fn a_server_that_breaks_is_dialled_again_at_once() {
         drop(end.hear().await);
         let began = tokio::time::Instant::now();
         let stream = end.accept().await;
-        assert!(
-            began.elapsed() < Duration::from_secs(1),
-            "{:?}",
-            began.elapsed()
-        );
+        assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
         drop(stream);
     }
 }
@@ -219,8 +195,7 @@ async fn connections_follow_the_list() {
     let _third = ends[2].hear().await;
     rig.until("all are connected", |all| all.len() == 3).await;
     learn(&servers[2..]);
-    rig.until("one is left", |all| all.iter().eq(&servers[2..]))
-        .await;
+    rig.until("one is left", |all| all.iter().eq(&servers[2..])).await;
     for ended in [&mut first, &mut second] {
         let ended = tokio::time::timeout(SOON, ended.connection.join_next()).await;
         assert!(ended.is_ok(), "it was closed");

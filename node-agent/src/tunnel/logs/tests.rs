@@ -18,27 +18,16 @@ fn queries_are_read() {
     assert!(options.follow && !options.timestamps);
     assert_eq!(options.tail, Some(5));
     assert_eq!(options.since, Some(Millis(1_795_398_409_000)));
-    let ago = asked("sinceSeconds=60")
-        .expect("seconds")
-        .options(Millis(100_000));
+    let ago = asked("sinceSeconds=60").expect("seconds").options(Millis(100_000));
     assert_eq!(ago.since, Some(Millis(40_000)));
-    for wrong in [
-        "tailLines=many",
-        "follow=perhaps",
-        "sinceTime=yesterday",
-        "limitBytes=-1",
-    ] {
+    for wrong in ["tailLines=many", "follow=perhaps", "sinceTime=yesterday", "limitBytes=-1"] {
         assert_eq!(asked(wrong).expect_err(wrong).code, 400, "{wrong}");
     }
 }
 
 /// Builds a pod's observed state from a description: `web0+` is running, `web0.` is created, and `web0=1` has exited.
 fn observed(words: &str) -> ObservedPod {
-    let pod = PodRef {
-        namespace: "shop".into(),
-        name: "front".into(),
-        uid: "u".into(),
-    };
+    let pod = PodRef { namespace: "shop".into(), name: "front".into(), uid: "u".into() };
     let mut observed = ObservedPod::empty(pod.clone());
     for word in words.split_whitespace() {
         let (id, state) = word.split_at(word.find(['+', '=', '.']).expect("a state"));
@@ -61,9 +50,7 @@ fn observed(words: &str) -> ObservedPod {
             image: "".into(),
             image_id: "".into(),
             state: match state {
-                "+" => ContainerState::Running {
-                    started_at: Millis(0),
-                },
+                "+" => ContainerState::Running { started_at: Millis(0) },
                 "." => ContainerState::Created,
                 code => ended(code.trim_start_matches('=')),
             },
@@ -72,11 +59,7 @@ fn observed(words: &str) -> ObservedPod {
             resources: None,
             created_at: Millis(0),
         };
-        observed
-            .containers
-            .entry(name.into())
-            .or_default()
-            .push(container);
+        observed.containers.entry(name.into()).or_default().push(container);
     }
     observed
 }
@@ -110,13 +93,7 @@ fn the_container_that_is_meant_is_found() {
         ("the newest attempt", "a", "", "a0=1 a1+", Ok("a1")),
         ("the newest that was started", "a", "", "a0=1 a1.", Ok("a0")),
         ("the one before", "a", "previous=true", "a0=1 a1+", Ok("a0")),
-        (
-            "the newest while it waits for its restart",
-            "a",
-            "previous=true",
-            "a0=1 a1=1",
-            Ok("a1"),
-        ),
+        ("the newest while it waits for its restart", "a", "previous=true", "a0=1 a1=1", Ok("a1")),
         (
             "none before",
             "a",
@@ -126,10 +103,8 @@ fn the_container_that_is_meant_is_found() {
         ),
     ];
     for (case, containers, query, exists, expected) in cases {
-        let containers: Vec<_> = containers
-            .split(' ')
-            .map(|name| json!({ "name": name }))
-            .collect();
+        let containers: Vec<_> =
+            containers.split(' ').map(|name| json!({ "name": name })).collect();
         let pod = json!({
             "metadata": {"namespace": "shop", "name": "front", "uid": "u"},
             "spec": {"containers": containers},
@@ -137,9 +112,7 @@ fn the_container_that_is_meant_is_found() {
         let pod = DesiredPod::read(serde_json::from_value(pod).expect("a pod")).expect("complete");
         let asked = LogRequest::parse("front", "u", query).expect("known");
         let found = asked.choose(&pod, &observed(exists));
-        let found = found
-            .map(|id| id.to_string())
-            .map_err(|status| status.message);
+        let found = found.map(|id| id.to_string()).map_err(|status| status.message);
         assert_eq!(found.as_deref().map_err(String::as_str), expected, "{case}");
     }
 }
@@ -148,28 +121,10 @@ fn the_container_that_is_meant_is_found() {
 fn a_run_is_found_or_awaited_or_gone() {
     // Columns: case, the pod's phase if it exists, its containers, the query, the container or the status code.
     let cases = [
-        (
-            "an earlier run",
-            Some("Running"),
-            "a0=1 a1+",
-            "restartCount=0",
-            "a0",
-        ),
+        ("an earlier run", Some("Running"), "a0=1 a1+", "restartCount=0", "a0"),
         ("of a deleted pod", None, "a0+", "restartCount=0", "a0"),
-        (
-            "about to start",
-            Some("Running"),
-            "a0=1 a1.",
-            "restartCount=1",
-            "503",
-        ),
-        (
-            "replaced",
-            Some("Running"),
-            "a1=1 a2+",
-            "restartCount=0",
-            "404",
-        ),
+        ("about to start", Some("Running"), "a0=1 a1.", "restartCount=1", "503"),
+        ("replaced", Some("Running"), "a1=1 a2+", "restartCount=0", "404"),
         ("removed with its pod", None, "", "restartCount=0", "404"),
         ("of an evicted pod", Some("Failed"), "", "", "404"),
     ];
@@ -227,10 +182,7 @@ fn a_pruned_container_of_a_running_pod_is_no_longer_kept() {
         view.observed_pods =
             std::sync::Arc::new(std::iter::once(("u".into(), observed(exists))).collect());
         let request = LogRequest::parse("front", "u", &format!("container=a&{query}")).unwrap();
-        let run = |restart_count| KeptRun {
-            container: "a".into(),
-            restart_count,
-        };
+        let run = |restart_count| KeptRun { container: "a".into(), restart_count };
         let found = match request.attempt.or(request.removed_attempt(&view)) {
             Some(attempt) => request.choose_run(&view, &run(attempt)),
             None => request.choose(&read(), &observed(exists)),

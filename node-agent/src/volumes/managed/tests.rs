@@ -77,9 +77,7 @@ fn a_whole_archive_gives_the_same_volume_and_a_part_gives_none() {
 fn a_changed_content_or_a_lost_checksum_gives_no_volume() {
     let ((_dir, managed), mut archive) = (node(), Vec::new());
     archive::pack(&managed.dir("a"), Millis(7000), &mut archive).unwrap();
-    let content = archive
-        .chunks(512)
-        .position(|block| block.starts_with(b"data"));
+    let content = archive.chunks(512).position(|block| block.starts_with(b"data"));
     let mut changed = archive.clone();
     changed[content.unwrap() * 512] ^= 1;
     let error = managed.import("b", &*changed).unwrap_err().to_string();
@@ -98,25 +96,14 @@ fn a_changed_content_or_a_lost_checksum_gives_no_volume() {
 fn tar_reads_a_backup_and_what_it_packs_is_restored() {
     let (dir, managed) = node();
     let (file, unpacked) = (dir.path().join("a.tar"), dir.path().join("unpacked"));
-    archive::pack(
-        &managed.dir("a"),
-        Millis(7000),
-        fs::File::create(&file).unwrap(),
-    )
-    .unwrap();
+    archive::pack(&managed.dir("a"), Millis(7000), fs::File::create(&file).unwrap()).unwrap();
     fs::create_dir(&unpacked).unwrap();
     for words in [&["xf", "../a.tar"][..], &["cf", "../a.tar", "."]] {
-        let tar = std::process::Command::new("tar")
-            .args(words)
-            .current_dir(&unpacked)
-            .output()
-            .unwrap();
+        let tar =
+            std::process::Command::new("tar").args(words).current_dir(&unpacked).output().unwrap();
         assert!(tar.status.success() && tar.stderr.is_empty(), "{tar:?}");
     }
-    assert_eq!(
-        managed.import("b", fs::File::open(file).unwrap()).unwrap(),
-        None
-    );
+    assert_eq!(managed.import("b", fs::File::open(file).unwrap()).unwrap(), None);
     assert_eq!(fs::read(managed.dir("b").join("d/file")).unwrap(), b"data");
 }
 
@@ -142,10 +129,7 @@ impl Write for Truncating {
 fn an_archive_names_the_files_that_shrank_and_is_still_restored() {
     let cases = [
         (0, None),
-        (
-            1,
-            Some("1 file shrank while it was read, and is padded with zeros: \"log-ü0\""),
-        ),
+        (1, Some("1 file shrank while it was read, and is padded with zeros: \"log-ü0\"")),
         (99, Some("99 files shrank while they were read")),
     ];
     for (count, expected) in cases {
@@ -159,22 +143,14 @@ fn an_archive_names_the_files_that_shrank_and_is_still_restored() {
         archive.chunks(700).for_each(|piece| trailer.push(piece));
         let warning = trailer.warning();
         assert_eq!(warning.is_some(), expected.is_some());
-        assert!(
-            warning
-                .unwrap_or_default()
-                .starts_with(expected.unwrap_or_default())
-        );
+        assert!(warning.unwrap_or_default().starts_with(expected.unwrap_or_default()));
         assert_eq!(managed.import("b", &*archive).unwrap(), Some(Millis(7000)));
         if count > 0 {
             assert_eq!(fs::read(managed.dir("b").join("log-ü0")).unwrap(), b"x\0\0");
         }
         fs::write(dir.path().join("a.tar"), archive).unwrap();
         let mut tar = std::process::Command::new("tar");
-        let tar = tar
-            .args(["tf", "a.tar"])
-            .current_dir(&dir)
-            .output()
-            .unwrap();
+        let tar = tar.args(["tf", "a.tar"]).current_dir(&dir).output().unwrap();
         assert!(tar.status.success() && tar.stderr.is_empty(), "{tar:?}");
     }
 }
@@ -211,23 +187,15 @@ fn no_archive_reaches_out_of_its_volume() {
             header.set_cksum();
             archive.append(&header, io::empty()).unwrap();
         }
-        let error = managed
-            .import("b", &*archive.into_inner().unwrap())
-            .unwrap_err();
-        assert!(
-            error.to_string().contains("leads out"),
-            "{entries:?}: {error}"
-        );
+        let error = managed.import("b", &*archive.into_inner().unwrap()).unwrap_err();
+        assert!(error.to_string().contains("leads out"), "{entries:?}: {error}");
         assert_eq!(fs::read(dir.path().join("secret")).unwrap(), b"hidden");
     }
 }
 
 #[test]
 fn an_archive_with_damaged_entries_changes_nothing_outside_its_volume() {
-    let cases = Cases {
-        count: 150,
-        deep_percent: 70,
-    };
+    let cases = Cases { count: 150, deep_percent: 70 };
     assert_confined(cases, |bytes, to| archive::unpack(bytes, to).map(drop));
 }
 
@@ -240,9 +208,7 @@ fn entries_after_the_checksum_are_rejected() {
     bytes.truncate(bytes.len() - 1024);
     let (mut appended, mut header) = (tar::Builder::new(bytes), tar::Header::new_gnu());
     header.set_metadata(&fs::metadata(from.path()).unwrap());
-    appended
-        .append_data(&mut header, "added", std::io::empty())
-        .unwrap();
+    appended.append_data(&mut header, "added", std::io::empty()).unwrap();
     let error = archive::unpack(&*appended.into_inner().unwrap(), to.path()).unwrap_err();
     assert!(error.to_string().contains("after its checksum"), "{error}");
     assert!(!to.path().join("added").exists());
@@ -256,10 +222,7 @@ fn a_damaged_backup_is_rejected_or_restores_the_original_volume() {
     fs::create_dir_all(from.join("d")).unwrap();
     fs::write(from.join("d/file"), "data".repeat(200)).unwrap();
     archive::pack(&from, Millis(7000), &mut valid).unwrap();
-    let cases = Cases {
-        count: 300,
-        deep_percent: 40,
-    };
+    let cases = Cases { count: 300, deep_percent: 40 };
     cases.blocks(&valid, 512, |damaged| {
         fs::create_dir(&to).unwrap();
         let (outcome, found) = (archive::unpack(damaged, &to), describe(&to, None));

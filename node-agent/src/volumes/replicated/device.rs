@@ -40,9 +40,7 @@ pub fn missing_prerequisite() -> Option<String> {
         return Some(format!("{path} is missing; run `modprobe {module}`"));
     }
     let (program, package) = PROGRAMS.iter().find(|(name, _)| find(name).is_none())?;
-    Some(format!(
-        "{program} is missing; run `apt-get install {package}`"
-    ))
+    Some(format!("{program} is missing; run `apt-get install {package}`"))
 }
 
 /// A program with the options in `line`. It has its own process group, so that Ctrl-C does not interrupt it.
@@ -51,11 +49,7 @@ pub(super) fn command(line: &str) -> Command {
     let name = words.next().unwrap_or_default();
     let mut command =
         skiff_util::systemd::command(find(name).unwrap_or_else(|| name.into())).into_std();
-    command
-        .args(words)
-        .env("LC_ALL", "C")
-        .stdin(Stdio::null())
-        .process_group(0);
+    command.args(words).env("LC_ALL", "C").stdin(Stdio::null()).process_group(0);
     command
 }
 
@@ -68,10 +62,7 @@ pub(super) fn run(command: &mut Command) -> io::Result<String> {
         Ok(output) => quote(&output),
         Err(error) => error.to_string(),
     };
-    Err(io::Error::other(format!(
-        "{} failed: {why}",
-        command.get_program().display()
-    )))
+    Err(io::Error::other(format!("{} failed: {why}", command.get_program().display())))
 }
 
 /// The start of what a program printed, in one line.
@@ -93,9 +84,7 @@ impl Device {
         release(file)?;
         // Refreshes the cached size; see `grow`.
         fs::metadata(file)?;
-        let path = PathBuf::from(run(
-            command("losetup --find --show --direct-io=on").arg(file)
-        )?);
+        let path = PathBuf::from(run(command("losetup --find --show --direct-io=on").arg(file))?);
         let open = File::open(&path);
         // For a device that is open, this only requests the removal.
         run(command("losetup --detach").arg(&path))?;
@@ -116,10 +105,7 @@ impl Device {
 pub(super) fn backing_file(device: &Path) -> Option<PathBuf> {
     let attributes = Path::new("/sys/block").join(device.file_name()?);
     let text = fs::read_to_string(attributes.join("loop/backing_file")).ok()?;
-    let path = text
-        .trim_end()
-        .trim_end_matches(" (deleted)")
-        .trim_end_matches("//deleted");
+    let path = text.trim_end().trim_end_matches(" (deleted)").trim_end_matches("//deleted");
     Path::new(path).file_name().map(PathBuf::from)
 }
 
@@ -142,15 +128,9 @@ pub(super) fn release(file: &Path) -> io::Result<()> {
         let began = Instant::now();
         while presents(&device, file) {
             if began.elapsed() > RELEASE_TIMEOUT {
-                return Err(io::Error::other(format!(
-                    "{} is still in use",
-                    device.display()
-                )));
+                return Err(io::Error::other(format!("{} is still in use", device.display())));
             }
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "sysfs does not notify of this change"
-            )]
+            #[expect(clippy::disallowed_methods, reason = "sysfs does not notify of this change")]
             std::thread::sleep(RELEASE_POLL);
         }
     }
@@ -167,10 +147,7 @@ pub(super) fn grow(device: &Path, file: &Path, size_bytes: u64) -> io::Result<()
             return Ok(());
         }
     }
-    Err(io::Error::other(format!(
-        "{} keeps its old size",
-        device.display()
-    )))
+    Err(io::Error::other(format!("{} keeps its old size", device.display())))
 }
 
 /// The device that is mounted at a path without white space. Never touches the file system.

@@ -46,11 +46,7 @@ pub(super) fn format_if_new(device: &Path, scratch: &Path) -> io::Result<()> {
     File::create(&template)?.set_len(size_bytes)?;
     // To see whether a file is mounted, `mke2fs` queries every mounted loop device, which blocks while another volume's
     // process hangs. This variable replaces that check with a fixed result, which the second `-F` overrides.
-    run(command(MKFS)
-        .env("EXT2FS_PRETEND_RO_MOUNT", "1")
-        .arg("-d")
-        .arg(&content)
-        .arg(&template))?;
+    run(command(MKFS).env("EXT2FS_PRETEND_RO_MOUNT", "1").arg("-d").arg(&content).arg(&template))?;
     let image = File::options().write(true).open(device)?;
     image.write_all_at(&INCOMPLETE, 0)?;
     image.sync_all()?;
@@ -120,10 +116,9 @@ fn fsck(line: &str, device: &Path) -> io::Result<()> {
     let output = command(line).arg(device).output()?;
     match output.status.code() {
         Some(0) => {}
-        Some(1..=3) => tracing::warn!(
-            output = quote(&output),
-            "e2fsck repaired a replicated volume"
-        ),
+        Some(1..=3) => {
+            tracing::warn!(output = quote(&output), "e2fsck repaired a replicated volume")
+        }
         _ => {
             return Err(io::Error::other(format!(
                 "the file system check failed: {}",
@@ -195,12 +190,7 @@ mod tests {
             ("intact", 64, Vec::new(), false),
             ("the superblock is erased", 64, vec![0; 4096], false),
             ("the superblock is overwritten", 64, vec![7; 4096], false),
-            (
-                "the first groups are erased",
-                512,
-                vec![0; 130 << 20],
-                false,
-            ),
+            ("the first groups are erased", 512, vec![0; 130 << 20], false),
             ("formatting was interrupted", 64, interrupted, true),
         ];
         for (name, size_mib, start, is_formatted) in cases {
@@ -223,13 +213,7 @@ mod tests {
     fn growth_is_not_repeated_for_space_that_cannot_be_used() {
         let dir = tempfile::tempdir().unwrap();
         let (path, image) = formatted(dir.path(), 64);
-        for (size_mib, grows) in [
-            (64, false),
-            (65, true),
-            (129, true),
-            (130, false),
-            (136, true),
-        ] {
+        for (size_mib, grows) in [(64, false), (65, true), (129, true), (130, false), (136, true)] {
             image.set_len(size_mib * MIB).unwrap();
             assert_eq!(has_room(&path).unwrap(), grows, "{size_mib}");
             grow_offline(&path).unwrap();

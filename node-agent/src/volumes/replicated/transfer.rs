@@ -56,9 +56,7 @@ impl Replicated {
     ) -> io::Result<(u64, Option<FileSystem>)> {
         let at = mount_root(&self.data_dir).join(name);
         let measure = move || Ok(device::mounted_at(&at)?.and_then(|device| examine(&device, &at)));
-        let (bytes, file_system) = bounded(on_thread(move || space.enter(measure)))
-            .await?
-            .unzip();
+        let (bytes, file_system) = bounded(on_thread(move || space.enter(measure))).await?.unzip();
         let mut known = locked(&self.used_bytes);
         known.extend(bytes.map(|bytes| (name.to_owned(), bytes)));
         let bytes = known
@@ -71,11 +69,7 @@ impl Replicated {
     pub(crate) fn mount_snapshot(&self, name: &str) -> io::Result<(PathBuf, TemporaryMount)> {
         let snapshot = Handle::current().block_on(async {
             // A former primary may still have its old mount, which returns only errors.
-            if self
-                .supervisor
-                .status(name)
-                .is_none_or(|status| status.opened.is_some())
-            {
+            if self.supervisor.status(name).is_none_or(|status| status.opened.is_some()) {
                 self.sync(name, MountNamespace::own()).await?;
             }
             self.supervisor.snapshot(name).await
@@ -111,10 +105,7 @@ impl Replicated {
         ext4::grow_online(&device.path).ok();
         let (data, draft) = (ext4::data_dir(&mount.at)?, mount.at.join("draft"));
         if fs::read_dir(&data)?.next().is_some() {
-            return Err(io::Error::new(
-                io::ErrorKind::AlreadyExists,
-                "the volume is not empty",
-            ));
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the volume is not empty"));
         }
         ignore_not_found(fs::remove_dir_all(&draft))?;
         ext4::create_shared_dir(&draft)?;

@@ -46,25 +46,16 @@ impl Scope {
             return Err(Invalid::NoName);
         }
         if kind == "project" && !name.is_empty() {
-            let project = Self::Project {
-                namespace: namespace.into(),
-                name: name.into(),
-            };
+            let project = Self::Project { namespace: namespace.into(), name: name.into() };
             return new_name.map_or(Ok(project), |_| Err(Invalid::RenamedProject));
         }
         match Kind::by_alias(if kind == "claim" { "pvc" } else { kind })
             .filter(|_| !name.is_empty())
         {
-            Some(Kind::Namespace) => Ok(Self::Namespace {
-                from: name.into(),
-                to: to.into(),
-            }),
+            Some(Kind::Namespace) => Ok(Self::Namespace { from: name.into(), to: to.into() }),
             Some(Kind::PersistentVolumeClaim) => {
                 let from = claim(name, namespace);
-                Ok(Self::Claim {
-                    to: claim(to, &from.namespace),
-                    from,
-                })
+                Ok(Self::Claim { to: claim(to, &from.namespace), from })
             }
             _ => Err(Invalid::Scope(what.to_owned())),
         }
@@ -92,10 +83,9 @@ impl Scope {
         backup.objects.is_some()
             && match self {
                 Self::All => !backup.namespaces.is_empty(),
-                Self::Namespace { from, .. }
-                | Self::Project {
-                    namespace: from, ..
-                } => backup.namespaces.contains(from),
+                Self::Namespace { from, .. } | Self::Project { namespace: from, .. } => {
+                    backup.namespaces.contains(from)
+                }
                 Self::Claim { from, .. } => backup.data_of(&claim_name(from)).is_some(),
             }
     }
@@ -125,30 +115,19 @@ pub(super) fn newest<'a>(
             && schedule.is_none_or(|name| one.schedule == name)
     };
     let origin = |one: &'a Backup| (&one.cluster, is_all.then_some(&one.schedule));
-    let latest: BTreeMap<_, _> = catalog
-        .items
-        .iter()
-        .filter(fits)
-        .map(|one| (origin(one), one))
-        .collect();
+    let latest: BTreeMap<_, _> =
+        catalog.items.iter().filter(fits).map(|one| (origin(one), one)).collect();
     match Vec::from_iter(latest.into_values()).as_slice() {
         [only] => Ok(only),
         [] => {
-            let when = at
-                .map(|at| format!(" up to {}", at.rfc3339()))
-                .unwrap_or_default();
-            let whose = schedule
-                .map(|name| format!(" of the schedule {name}"))
-                .unwrap_or_default();
+            let when = at.map(|at| format!(" up to {}", at.rfc3339())).unwrap_or_default();
+            let whose = schedule.map(|name| format!(" of the schedule {name}")).unwrap_or_default();
             Err(Failure::NoBackup(whose + &when, scope.describe()))
         }
         several => {
             let describe = |one: &&Backup| {
-                let cluster = if one.cluster == catalog.cluster {
-                    "this cluster"
-                } else {
-                    &one.cluster
-                };
+                let cluster =
+                    if one.cluster == catalog.cluster { "this cluster" } else { &one.cluster };
                 format!("{} (schedule {} of {cluster})", one.id, one.schedule)
             };
             let choices = Vec::from_iter(several.iter().map(describe)).join(", ");
@@ -171,16 +150,13 @@ pub(super) fn place(
     map: &mut BTreeMap<String, String>,
 ) {
     for name in old.iter().filter(|name| usable.contains(**name)) {
-        map.entry((*name).to_owned())
-            .or_insert_with(|| (*name).to_owned());
+        map.entry((*name).to_owned()).or_insert_with(|| (*name).to_owned());
     }
     for name in old {
-        if let Some(emptiest) = usable
-            .iter()
-            .min_by_key(|node| map.values().filter(|taken| taken == node).count())
+        if let Some(emptiest) =
+            usable.iter().min_by_key(|node| map.values().filter(|taken| taken == node).count())
         {
-            map.entry((*name).to_owned())
-                .or_insert_with(|| emptiest.clone());
+            map.entry((*name).to_owned()).or_insert_with(|| emptiest.clone());
         }
     }
 }

@@ -96,33 +96,16 @@ impl Request {
         self.check(session).await?;
         let network = Key::new(Kind::ConfigMap, CONFIG_NAMESPACE, CONFIG_NAME);
         let network: ConfigMap = client.get_opt(&network).await?.unwrap_or_default();
-        let confinement = Confinement {
-            args: self,
-            purpose,
-            pod_range: Settings::of(network.data()).pods,
-        };
-        let scope = Scope::Namespace {
-            from: self.original.clone(),
-            to: self.new.clone(),
-        };
-        let options = Options {
-            at: self.at,
-            takes_newest: true,
-            ..Options::default()
-        };
+        let confinement =
+            Confinement { args: self, purpose, pod_range: Settings::of(network.data()).pods };
+        let scope = Scope::Namespace { from: self.original.clone(), to: self.new.clone() };
+        let options = Options { at: self.at, takes_newest: true, ..Options::default() };
         let repository = match self.at.is_some() || purpose == Purpose::Drill {
             true => Some(Repository::of(session, self.schedule.as_deref(), None).await?),
             false => None,
         };
         let repository = repository.as_ref();
-        Box::pin(super::restore(
-            session,
-            repository,
-            &options,
-            &scope,
-            Some(&confinement),
-        ))
-        .await
+        Box::pin(super::restore(session, repository, &options, &scope, Some(&confinement))).await
     }
 
     /// Starts to delete the namespace, if it is marked as a temporary clone of the original. Returns its key then.
@@ -136,10 +119,7 @@ impl Request {
             return Ok(None);
         }
         if !namespace.metadata().has_deletion_timestamp() {
-            session
-                .client
-                .delete(&key, &DeleteOptions::default())
-                .await?;
+            session.client.delete(&key, &DeleteOptions::default()).await?;
         }
         Ok(Some(key))
     }

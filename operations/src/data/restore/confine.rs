@@ -86,10 +86,8 @@ impl Confinement<'_> {
             true
         });
         objects.push(self.network_policy());
-        objects.push(
-            json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
-            "metadata": {"name": NAME}, "value": PRIORITY, "preemptionPolicy": "Never"}),
-        );
+        objects.push(json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
+            "metadata": {"name": NAME}, "value": PRIORITY, "preemptionPolicy": "Never"}));
         warnings
     }
 
@@ -97,22 +95,11 @@ impl Confinement<'_> {
         let original = self.args.original.as_str();
         namespace.metadata_mut().remove_finalizers();
         namespace.metadata_mut().labels_mut().remove(DRILL_OF);
-        namespace
-            .metadata_mut()
-            .labels_mut()
-            .insert(CLONE_OF, original);
+        namespace.metadata_mut().labels_mut().insert(CLONE_OF, original);
         if self.purpose != Purpose::Use {
-            namespace
-                .metadata_mut()
-                .labels_mut()
-                .insert(DRILL_OF, original);
+            namespace.metadata_mut().labels_mut().insert(DRILL_OF, original);
         }
-        set(
-            namespace,
-            ANNOTATIONS,
-            TTL,
-            format!("{}s", self.args.ttl.as_secs()),
-        );
+        set(namespace, ANNOTATIONS, TTL, format!("{}s", self.args.ttl.as_secs()));
     }
 
     /// `kind` is `None` for a custom resource.
@@ -132,19 +119,12 @@ impl Confinement<'_> {
                 "it would serve all hosts"
             }
             Kind::Pod
-                if matches!(
-                    Pod::of(object).spec().restart_policy(),
-                    "Never" | "OnFailure"
-                ) =>
+                if matches!(Pod::of(object).spec().restart_policy(), "Never" | "OnFailure") =>
             {
                 "it would repeat its task"
             }
             Kind::NetworkPolicy
-                if NetworkPolicy::of(object)
-                    .spec()
-                    .policy_types()
-                    .iter()
-                    .eq(["Egress"]) =>
+                if NetworkPolicy::of(object).spec().policy_types().iter().eq(["Egress"]) =>
             {
                 "a clone has its own egress policy"
             }
@@ -168,16 +148,11 @@ impl Confinement<'_> {
             }
             Kind::StatefulSet => {
                 let spec = Workload::of_mut(object).spec_mut();
-                spec.volume_claim_templates_mut()
-                    .iter_mut()
-                    .for_each(make_local);
+                spec.volume_claim_templates_mut().iter_mut().for_each(make_local);
             }
             Kind::PersistentVolumeClaim => {
                 make_local(PersistentVolumeClaim::of_mut(object));
-                object
-                    .metadata_mut()
-                    .annotations_mut()
-                    .insert(RETENTION, "0");
+                object.metadata_mut().annotations_mut().insert(RETENTION, "0");
             }
             // Policies add up, so any other egress rule would open the clone.
             Kind::NetworkPolicy => {
@@ -190,10 +165,7 @@ impl Confinement<'_> {
                 return Some("is suspended".into());
             }
             Kind::Service
-                if matches!(
-                    Service::of(object).spec().type_(),
-                    "NodePort" | "LoadBalancer"
-                ) =>
+                if matches!(Service::of(object).spec().type_(), "NodePort" | "LoadBalancer") =>
             {
                 isolate::make_internal(object);
                 return Some("is of type ClusterIP".into());
@@ -203,10 +175,7 @@ impl Confinement<'_> {
                 return Some(format!("serves {}, without TLS", hosts.join(", ")));
             }
             Kind::RoleBinding => {
-                object
-                    .metadata_mut()
-                    .labels_mut()
-                    .insert(CLONE_OF, &*self.args.original);
+                object.metadata_mut().labels_mut().insert(CLONE_OF, &*self.args.original);
             }
             _ => {}
         }
@@ -233,18 +202,13 @@ impl Confinement<'_> {
                 }
             }
             Value::String(text) => *text = renamed(text),
-            Value::Array(all) => all
-                .iter_mut()
-                .for_each(|one| self.redirect_value(kind, one)),
+            Value::Array(all) => all.iter_mut().for_each(|one| self.redirect_value(kind, one)),
             Value::Object(all) => {
-                if let Some(name) = all
-                    .get_mut(NAMESPACE_LABEL)
-                    .filter(|name| **name == **original)
+                if let Some(name) = all.get_mut(NAMESPACE_LABEL).filter(|name| **name == **original)
                 {
                     *name = json!(new);
                 }
-                all.values_mut()
-                    .for_each(|one| self.redirect_value(kind, one));
+                all.values_mut().for_each(|one| self.redirect_value(kind, one));
             }
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
@@ -338,11 +302,8 @@ mod tests {
             ttl: std::time::Duration::from_secs(1),
             allow_egress: false,
         };
-        let confinement = Confinement {
-            args,
-            purpose: Purpose::Use,
-            pod_range: "10.42.0.0/16".parse().unwrap(),
-        };
+        let confinement =
+            Confinement { args, purpose: Purpose::Use, pod_range: "10.42.0.0/16".parse().unwrap() };
         let cases: Vec<(String, Value, Value)> = serde_json::from_str(CASES).unwrap();
         for (name, mut object, expected) in cases {
             let (version, kind) = name.split_once(' ').unwrap();
@@ -352,11 +313,7 @@ mod tests {
             object["metadata"]["name"] = "one".into();
             let mut objects = vec![object];
             confinement.apply(&mut objects);
-            assert_eq!(
-                json::name(&objects[0]) == NAME,
-                expected.is_null(),
-                "{name}"
-            );
+            assert_eq!(json::name(&objects[0]) == NAME, expected.is_null(), "{name}");
             for (pointer, value) in expected.as_object().into_iter().flatten() {
                 assert_eq!(
                     objects[0].pointer(pointer).unwrap_or(&Value::Null),

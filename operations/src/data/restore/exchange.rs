@@ -32,10 +32,7 @@ pub(in crate::data) async fn check_users(
 ) -> Result<(), Error> {
     let all = ListOptions::default();
     let namespace = Some(&*claim.namespace);
-    let pods = session
-        .client
-        .list::<Pod>(Kind::Pod, namespace, &all)
-        .await?;
+    let pods = session.client.list::<Pod>(Kind::Pod, namespace, &all).await?;
     let nodes = Nodes::read(&session.client, &[]).await?;
     let bound = Claim::at(session, claim.clone()).await?.volume;
     for pod in &pods.items {
@@ -44,19 +41,13 @@ pub(in crate::data) async fn check_users(
             .volumes()
             .iter()
             .any(|volume| volume::claim_name(pod, volume).as_deref() == Some(&claim.name));
-        let is_on_ready_node = nodes
-            .ready
-            .iter()
-            .any(|node| node == pod.spec().node_name());
+        let is_on_ready_node = nodes.ready.iter().any(|node| node == pod.spec().node_name());
         if !mounts || pod.has_ended() || !is_on_ready_node || awaits_restore(pod, &bound) {
             continue;
         }
         let key = json::key(Kind::Pod, pod);
-        let has_controller = pod
-            .metadata()
-            .owner_references()
-            .iter()
-            .any(|owner| owner.controller());
+        let has_controller =
+            pod.metadata().owner_references().iter().any(|owner| owner.controller());
         if !restarts_pods {
             return Err(Failure::InUse(label(claim), key.name.to_string()).into());
         } else if !has_controller && !planned.contains(&&key) {
@@ -122,29 +113,20 @@ impl Restore<'_> {
         let namespaces = BTreeSet::from_iter(staged.iter().map(|one| one.claim.namespace.clone()));
         let mut all = Vec::new();
         for namespace in namespaces {
-            let mut exchange = Exchange {
-                namespace: namespace.to_string(),
-                ..Exchange::default()
-            };
+            let mut exchange = Exchange { namespace: namespace.to_string(), ..Exchange::default() };
             if let Scope::Project { name, .. } = self.scope {
                 exchange.project = Some(name.clone());
             }
             for one in staged.iter().filter(|one| one.claim.namespace == namespace) {
-                exchange
-                    .copies
-                    .insert(one.claim.name.to_string(), one.held.clone());
+                exchange.copies.insert(one.claim.name.to_string(), one.held.clone());
             }
             all.push((namespace, self.session.exchange(exchange).await?));
         }
-        self.report
-            .claims
-            .extend(staged.into_iter().map(|one| one.filled));
+        self.report.claims.extend(staged.into_iter().map(|one| one.filled));
         self.settle_staged().await?;
         self.save().await?;
         for (namespace, replaced) in all {
-            let waiting = self
-                .session
-                .until_replaced(&namespace, &replaced, self.args.timeout);
+            let waiting = self.session.until_replaced(&namespace, &replaced, self.args.timeout);
             self.report.awaited.extend(waiting.await?);
         }
         Ok(())

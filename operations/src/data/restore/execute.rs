@@ -53,18 +53,15 @@ impl Restore<'_> {
                 return self.abandon_staged().await;
             }
             let planned = all.iter().map(|item| uid(item.original));
-            let absent: BTreeSet<&str> = planned
-                .filter(|old| !written.uids.contains_key(*old))
-                .collect();
+            let absent: BTreeSet<&str> =
+                planned.filter(|old| !written.uids.contains_key(*old)).collect();
             for item in all {
                 let mut owners = item.original.metadata().owner_references().iter();
                 if !owners.any(|owner| absent.contains(owner.uid()))
                     && written.unfinished.remove(&item.key)
                     && let Err(error) = self.complete(item, &written.uids).await
                 {
-                    self.report
-                        .errors
-                        .push(format!("{}: {error}", label(&item.key)));
+                    self.report.errors.push(format!("{}: {error}", label(&item.key)));
                 }
             }
         }
@@ -125,10 +122,8 @@ impl Restore<'_> {
                 let is_new_kind = |error: &skiff_client::ClientError| {
                     item.key.kind.is_custom() && error.is_not_found()
                 };
-                if matches!(
-                    &error,
-                    Error::Data(Failure::NoBackend(_) | Failure::StillDeleted)
-                ) || matches!(&error, Error::Request(error) if is_temporary(error) || is_new_kind(error))
+                if matches!(&error, Error::Data(Failure::NoBackend(_) | Failure::StillDeleted))
+                    || matches!(&error, Error::Request(error) if is_temporary(error) || is_new_kind(error))
                 {
                     awaited = Some(message.clone());
                 }
@@ -154,10 +149,8 @@ impl Restore<'_> {
     async fn write(&mut self, item: &Item<'_>, written: &mut Written) -> Result<(), Error> {
         let key = &item.key;
         if matches!(item.stage, Stage::Custom | Stage::Workload)
-            && let Some(blocker) = written
-                .blockers
-                .iter()
-                .find(|one| one.namespace == key.namespace)
+            && let Some(blocker) =
+                written.blockers.iter().find(|one| one.namespace == key.namespace)
         {
             return Err(Failure::Blocked(label(blocker)).into());
         }
@@ -169,9 +162,7 @@ impl Restore<'_> {
             None => self.create(item).await?,
         };
         let live = PersistentVolumeClaim::of(&live);
-        written
-            .uids
-            .insert(uid(item.original).to_owned(), uid(live).to_owned());
+        written.uids.insert(uid(item.original).to_owned(), uid(live).to_owned());
         if !self.args.dry_run && !annotation(live, rewrite::UNFINISHED).is_empty() {
             written.unfinished.insert(key.clone());
         }
@@ -179,9 +170,7 @@ impl Restore<'_> {
         if filled.is_ok() || fill::awaits_data(live) {
             written.blockers.remove(key);
         }
-        self.report
-            .errors
-            .extend(filled.err().map(|error| format!("{}: {error}", label(key))));
+        self.report.errors.extend(filled.err().map(|error| format!("{}: {error}", label(key))));
         Ok(())
     }
 
@@ -192,12 +181,7 @@ impl Restore<'_> {
             object = loop {
                 match self
                     .client
-                    .create(
-                        key.kind,
-                        Some(&key.namespace),
-                        &object,
-                        &WriteOptions::default(),
-                    )
+                    .create(key.kind, Some(&key.namespace), &object, &WriteOptions::default())
                     .await
                 {
                     Err(error) if self.reallocates(key, Service::of_mut(&mut object), &error) => {}
@@ -211,9 +195,7 @@ impl Restore<'_> {
             ));
         }
         if !self.scope.is_renamed() {
-            self.report
-                .warnings
-                .extend(rights::warning(key, RoleBinding::of(&object)));
+            self.report.warnings.extend(rights::warning(key, RoleBinding::of(&object)));
         }
         self.report.created.insert(label(key));
         Ok(object)
@@ -226,9 +208,8 @@ impl Restore<'_> {
         service: &mut Service,
         error: &skiff_client::ClientError,
     ) -> bool {
-        let refusal = error
-            .status()
-            .filter(|status| key.kind == Kind::Service && status.is(Reason::Invalid));
+        let refusal =
+            error.status().filter(|status| key.kind == Kind::Service && status.is(Reason::Invalid));
         let Some(refusal) = refusal.filter(|status| rewrite::release(service, &status.message))
         else {
             return false;
@@ -238,9 +219,7 @@ impl Restore<'_> {
         } else {
             "new node ports"
         };
-        self.report
-            .warnings
-            .push(format!("{} gets {what}: {}", label(key), refusal.message));
+        self.report.warnings.push(format!("{} gets {what}: {}", label(key), refusal.message));
         true
     }
 
@@ -248,15 +227,9 @@ impl Restore<'_> {
     async fn check_backends(&self, item: &Item<'_>) -> Result<(), Error> {
         for key in plan::backends(item) {
             let endpoints: Endpoints = self.client.get_opt(&key).await?.unwrap_or_default();
-            let service = Key {
-                kind: Kind::Service,
-                ..key
-            };
+            let service = Key { kind: Kind::Service, ..key };
             let found: Service = self.client.get_opt(&service).await?.unwrap_or_default();
-            let is_ready = endpoints
-                .subsets()
-                .iter()
-                .any(|one| !one.addresses().is_empty());
+            let is_ready = endpoints.subsets().iter().any(|one| !one.addresses().is_empty());
             if !is_ready && found.spec().type_() != "ExternalName" {
                 return Err(Failure::NoBackend(label(&service)).into());
             }
@@ -274,10 +247,7 @@ impl Restore<'_> {
         let mut is_changed = false;
         let replacement = rewrite::replacement(&item.key, &item.object, &live, overwrite);
         if let Some(mut new) = replacement.or_else(|| host_names::updated(&item.object, &live)) {
-            let options = WriteOptions {
-                dry_run: self.args.dry_run,
-                ..WriteOptions::default()
-            };
+            let options = WriteOptions { dry_run: self.args.dry_run, ..WriteOptions::default() };
             let replaced: Value = loop {
                 match self.client.replace(&item.key, None, &new, &options).await {
                     Err(error)
@@ -287,12 +257,8 @@ impl Restore<'_> {
             };
             is_changed = replaced != live;
         }
-        if is_changed {
-            &mut self.report.replaced
-        } else {
-            &mut self.report.kept
-        }
-        .insert(label(&item.key));
+        if is_changed { &mut self.report.replaced } else { &mut self.report.kept }
+            .insert(label(&item.key));
         Ok(live)
     }
 
@@ -304,16 +270,10 @@ impl Restore<'_> {
         let (key, options) = (&item.key, WriteOptions::default());
         if rewrite::is_finished_job(key.kind, item.original) {
             let status = Patch::Merge(json!({"status": json::at(item.original, "/status")}));
-            self.client
-                .patch::<Value>(key, Some(Subresource::Status), &status, &options)
-                .await?;
+            self.client.patch::<Value>(key, Some(Subresource::Status), &status, &options).await?;
         }
         let patch = Patch::Merge(rewrite::completion(key.kind, item.original, uids));
-        match self
-            .client
-            .patch::<Value>(key, None, &patch, &options)
-            .await
-        {
+        match self.client.patch::<Value>(key, None, &patch, &options).await {
             // A finished Job may have expired at once.
             Err(error) if error.is_not_found() => Ok(()),
             patched => Ok(patched.map(drop)?),

@@ -46,10 +46,7 @@ impl<'a> Workload<'a> {
         let pod = item.original.pod(key.kind)?;
         let mut claims: BTreeSet<_> = pod.spec().claim_names().map(str::to_owned).collect();
         let spec = skiff_objects::Workload::of(item.original).spec();
-        let replicas = spec
-            .replicas_opt()
-            .and_then(|count| u16::try_from(count).ok())
-            .unwrap_or(1);
+        let replicas = spec.replicas_opt().and_then(|count| u16::try_from(count).ok()).unwrap_or(1);
         for template in spec.volume_claim_templates() {
             let name = template.metadata().name();
             claims.extend((0..replicas).map(|number| format!("{name}-{}-{number}", key.name)));
@@ -88,9 +85,7 @@ pub(super) fn of(
             }
             Coverage::Excluded => {
                 excluded.insert(name.to_owned());
-                expected
-                    .untested
-                    .push(format!("claim {name}, which is excluded"));
+                expected.untested.push(format!("claim {name}, which is excluded"));
             }
             Coverage::Saved if claim.data.as_ref().is_some_and(|data| data.bytes > 0) => {
                 expected.add_claim(name, &workloads)?;
@@ -122,8 +117,7 @@ impl Expectation {
         if !openers.is_empty() {
             self.openers.push(openers);
         } else if !users.is_empty() && users.iter().all(|one| one.role == Role::Job) {
-            self.untested
-                .push(format!("claim {name}, which only a job uses"));
+            self.untested.push(format!("claim {name}, which only a job uses"));
         } else {
             return Err(Failure::Unopened(name.to_owned()));
         }

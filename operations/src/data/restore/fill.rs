@@ -51,13 +51,8 @@ impl Restore<'_> {
         }
         let Some(live) = self.client.get_opt::<Value>(key).await? else {
             if key.kind == Kind::Namespace && self.scope.is_renamed() {
-                let options = WriteOptions {
-                    dry_run: true,
-                    ..WriteOptions::default()
-                };
-                self.client
-                    .create::<Value>(key.kind, None, &item.object, &options)
-                    .await?;
+                let options = WriteOptions { dry_run: true, ..WriteOptions::default() };
+                self.client.create::<Value>(key.kind, None, &item.object, &options).await?;
             }
             return Ok(());
         };
@@ -69,11 +64,7 @@ impl Restore<'_> {
         }
         if !self.replaces_data() {
             let is_only_claim = matches!(self.scope, Scope::Claim { .. });
-            return if is_only_claim {
-                Err(Failure::Exists(label(key)).into())
-            } else {
-                Ok(())
-            };
+            return if is_only_claim { Err(Failure::Exists(label(key)).into()) } else { Ok(()) };
         }
         let planned = Vec::from_iter(plan.items.iter().map(|one| &one.key));
         check_users(self.session, key, self.args.restarts_pods, &planned).await
@@ -102,12 +93,8 @@ impl Restore<'_> {
             return Ok(());
         }
         let (backup, data) = fill.source.ok_or(Failure::NoData)?;
-        let mut filled = Filled {
-            claim,
-            backup: backup.to_owned(),
-            bytes: data.bytes,
-            previous_data: None,
-        };
+        let mut filled =
+            Filled { claim, backup: backup.to_owned(), bytes: data.bytes, previous_data: None };
         if !self.args.dry_run {
             let note = format!("Restoring the data of claim {}", filled.claim);
             self.session.note(note);
@@ -122,11 +109,7 @@ impl Restore<'_> {
                 self.record.copy = None;
                 self.record.staged.insert(uid, held.volume.clone());
                 let claim = claim.key;
-                self.staged.push(Staged {
-                    claim,
-                    held,
-                    filled,
-                });
+                self.staged.push(Staged { claim, held, filled });
                 return self.save().await;
             }
             let copy = claim.reserve(node, Purpose::Restore).await?;

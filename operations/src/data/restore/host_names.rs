@@ -22,10 +22,7 @@ impl Restore<'_> {
         if !self.scope.is_renamed() {
             all = at_the_time(objects);
             let everything = skiff_client::ListOptions::default();
-            let today = self
-                .client
-                .list::<Namespace>(Kind::Namespace, None, &everything)
-                .await?;
+            let today = self.client.list::<Namespace>(Kind::Namespace, None, &everything).await?;
             let owners = Owners::read(today.items.iter().map(|one| &one.metadata));
             all.extend(owners.all().clone());
         }
@@ -44,9 +41,7 @@ fn is(object: &Value, kind: Kind) -> bool {
 
 fn all_of<T: WireType>(objects: &[Value], kind: Kind) -> Vec<T> {
     let chosen = objects.iter().filter(|one| is(one, kind));
-    chosen
-        .filter_map(|one| skiff_api::typed(one).ok())
-        .collect()
+    chosen.filter_map(|one| skiff_api::typed(one).ok()).collect()
 }
 
 /// The record of a backup. One of Skiff 0.2.0 has none, so the names that several namespaces use are found from its

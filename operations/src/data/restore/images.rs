@@ -34,28 +34,16 @@ fn never_pulled(item: &Item<'_>) -> Vec<String> {
 fn unsaved_of(source: &Source, plan: &Plan<'_>, loaded: &BTreeSet<String>) -> Vec<Unsaved> {
     let mut images = loaded.clone();
     images.extend(plan.items.iter().flat_map(never_pulled));
-    let named = source
-        .backup
-        .unsaved
-        .iter()
-        .filter(|one| one.what == What::Image);
+    let named = source.backup.unsaved.iter().filter(|one| one.what == What::Image);
     images.extend(named.map(|one| one.name.clone()));
-    let listed = source
-        .list
-        .get("images")
-        .filter(|_| source.backup.images.is_some());
+    let listed = source.list.get("images").filter(|_| source.backup.images.is_some());
     let saved = listed.and_then(|listed| Vec::<Record>::deserialize(listed).ok());
     for record in saved.unwrap_or_default() {
         images.remove(&record.canonical());
     }
     let of = |item: &Item<'_>| {
         let key = json::key(item.key.kind, item.original);
-        Some(unsaved::of(
-            &key,
-            item.original,
-            pod_template(key.kind)?,
-            &images,
-        ))
+        Some(unsaved::of(&key, item.original, pod_template(key.kind)?, &images))
     };
     plan.items.iter().filter_map(of).flatten().collect()
 }
@@ -120,16 +108,11 @@ impl Restore<'_> {
         }
         let snapshot = backup.images.clone().ok_or(Failure::NoImages)?.snapshot;
         if !self.args.dry_run {
-            let operation = Operation::Images {
-                snapshot,
-                records: records.clone(),
-            };
+            let operation = Operation::Images { snapshot, records: records.clone() };
             repository.call::<()>(operation).await?;
             for record in &records {
                 let request = Request::new(Method::POST, protocol::IMAGE_RECORDS);
-                self.client
-                    .bytes(request.json("application/json", record)?)
-                    .await?;
+                self.client.bytes(request.json("application/json", record)?).await?;
             }
         }
         self.report.images = records.into_iter().map(|record| record.name).collect();
@@ -142,9 +125,8 @@ impl Restore<'_> {
             let is_namesake = |record: &Record| {
                 record.platform == own.platform && record.canonical() == own.canonical()
             };
-            let differs = records
-                .iter()
-                .any(|record| is_namesake(record) && record.config != own.config);
+            let differs =
+                records.iter().any(|record| is_namesake(record) && record.config != own.config);
             if differs {
                 self.report.warnings.push(format!("the cluster has another image named {}, which stays; `skiff image rm` removes it", own.name));
             }

@@ -68,10 +68,7 @@ pub(super) fn separate(old: &Key, new: &Key, original: &Value, copy: &mut Value)
             warnings.push(format!(
                 "is left stopped, because {cause}, like the original; change that, and then {setting}"
             ));
-        } else if copy
-            .pod_mut(old.kind)
-            .is_some_and(|pod| remove_host_ports(pod.spec_mut()))
-        {
+        } else if copy.pod_mut(old.kind).is_some_and(|pod| remove_host_ports(pod.spec_mut())) {
             warnings.push("has no host ports, because it would compete for them".to_owned());
         }
     }
@@ -190,11 +187,7 @@ mod tests {
             ("the node's network", json!({"hostNetwork": true}), true),
         ];
         for (name, spec, expected) in cases {
-            assert_eq!(
-                shared(skiff_objects::PodSpec::of(&spec)).is_some(),
-                expected,
-                "{name}"
-            );
+            assert_eq!(shared(skiff_objects::PodSpec::of(&spec)).is_some(), expected, "{name}");
             let omitted = reason_to_omit(&key(Kind::Pod, "prod"), &json!({"spec": spec}));
             assert_eq!(omitted.is_some(), expected, "{name}");
         }
@@ -212,12 +205,7 @@ mod tests {
             (Kind::ReplicaSet, &workload, "/spec/replicas", json!(0)),
             (Kind::Job, &workload, "/spec/suspend", json!(true)),
             (Kind::CronJob, &cron_job, "/spec/suspend", json!(true)),
-            (
-                Kind::DaemonSet,
-                &workload,
-                selector,
-                json!({NO_NODE: "true"}),
-            ),
+            (Kind::DaemonSet, &workload, selector, json!({NO_NODE: "true"})),
         ];
         for (kind, original, pointer, expected) in cases {
             let (copy, warning) = copy_of(kind, original);

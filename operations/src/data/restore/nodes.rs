@@ -27,11 +27,7 @@ pub(super) struct Nodes {
 impl Nodes {
     pub(super) async fn read(client: &Client, mappings: &[String]) -> Result<Self, Error> {
         let mut nodes = Self::default();
-        for node in client
-            .list::<Value>(Kind::Node, None, &ListOptions::default())
-            .await?
-            .items
-        {
+        for node in client.list::<Value>(Kind::Node, None, &ListOptions::default()).await?.items {
             let node = Node::of(&node);
             let name = || json::name(node).to_owned();
             let is_ready = node.is("Ready");
@@ -44,9 +40,7 @@ impl Nodes {
             nodes.open.extend(is_open.then(name));
         }
         for mapping in mappings {
-            let pair = mapping
-                .split_once('=')
-                .filter(|(_, new)| nodes.ready.contains(*new));
+            let pair = mapping.split_once('=').filter(|(_, new)| nodes.ready.contains(*new));
             let (old, new) = pair.ok_or_else(|| Invalid::NodeMapping(mapping.clone()))?;
             nodes.map.insert(old.to_owned(), new.to_owned());
         }

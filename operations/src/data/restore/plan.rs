@@ -95,11 +95,7 @@ impl Plan<'_> {
         let is_lasting = |item: &&Item<'_>| {
             item.stage == Stage::Workload && !matches!(item.key.kind, Kind::Job | Kind::CronJob)
         };
-        self.items
-            .iter()
-            .filter(is_lasting)
-            .map(|item| item.key.clone())
-            .collect()
+        self.items.iter().filter(is_lasting).map(|item| item.key.clone()).collect()
     }
 }
 
@@ -134,19 +130,14 @@ pub(super) fn kind_of(object: &Value, definitions: &[&Value]) -> Option<Kind> {
         let defines = |one: &&CustomResourceDefinition| {
             one.spec().group() == group && one.spec().names().kind() == name
         };
-        let mut all = definitions
-            .iter()
-            .map(|one| CustomResourceDefinition::of(one));
+        let mut all = definitions.iter().map(|one| CustomResourceDefinition::of(one));
         let plural = all.find(defines)?.spec().names().plural();
         let scope = if json::namespace(object).is_empty() {
             skiff_api::Scope::Cluster
         } else {
             skiff_api::Scope::Namespaced
         };
-        Kind::custom(&CustomKind {
-            version,
-            ..CustomKind::new(group, plural, name, scope)
-        })
+        Kind::custom(&CustomKind { version, ..CustomKind::new(group, plural, name, scope) })
     })
 }
 
@@ -167,10 +158,7 @@ fn needs(key: &Key, object: &Value) -> Vec<Key> {
     if role.kind() == "ClusterRole" {
         add(Kind::ClusterRole, role.name());
     }
-    all.push(Key::cluster(
-        Kind::CustomResourceDefinition,
-        &key.kind.info().qualified(),
-    ));
+    all.push(Key::cluster(Kind::CustomResourceDefinition, &key.kind.info().qualified()));
     all
 }
 
@@ -179,9 +167,7 @@ impl<'a> Inputs<'a> {
         let mut plan = Plan::default();
         let all = self.index(&mut plan);
         let selected = all.iter().filter(|(key, object)| self.covers(key, object));
-        let needed: BTreeSet<Key> = selected
-            .flat_map(|(key, object)| needs(key, object))
-            .collect();
+        let needed: BTreeSet<Key> = selected.flat_map(|(key, object)| needs(key, object)).collect();
         for (old, &original) in all.iter().filter(|(key, one)| {
             self.covers(key, one) || needed.contains(key) || self.is_record(key, one)
         }) {
@@ -207,9 +193,7 @@ impl<'a> Inputs<'a> {
                 let volume = volume::volume_ref(original).and_then(|key| all.get(&key).copied());
                 let warnings = self.prepare_claim(&claim_name(old), volume, &mut item);
                 plan.warnings.extend(
-                    warnings
-                        .iter()
-                        .map(|text| format!("claim {}: {text}", claim_name(&item.key))),
+                    warnings.iter().map(|text| format!("claim {}: {text}", claim_name(&item.key))),
                 );
             }
             for node in
@@ -251,9 +235,7 @@ impl<'a> Inputs<'a> {
 
     fn index(&self, plan: &mut Plan<'_>) -> BTreeMap<Key, &'a Value> {
         let definitions = Vec::from_iter(
-            self.objects
-                .iter()
-                .filter(|one| one.kind() == "CustomResourceDefinition"),
+            self.objects.iter().filter(|one| one.kind() == "CustomResourceDefinition"),
         );
         let mut all = BTreeMap::new();
         for object in self.objects {
@@ -315,11 +297,7 @@ impl<'a> Inputs<'a> {
         volume: Option<&'a Value>,
         item: &mut Item<'a>,
     ) -> Vec<String> {
-        let state = self
-            .backup
-            .claims
-            .get(name)
-            .map_or(Coverage::Missing, |claim| claim.state);
+        let state = self.backup.claims.get(name).map_or(Coverage::Missing, |claim| claim.state);
         let spec = PersistentVolumeClaim::of_mut(&mut item.object).spec_mut();
         if volume.is_some_and(|volume| !is_managed(PersistentVolume::of(volume))) {
             if !self.scope.is_renamed() {
@@ -343,11 +321,7 @@ impl<'a> Inputs<'a> {
         let found = choose::source_of(self.backups, self.backup, name);
         let source = found.and_then(|found| Some((found.id.as_str(), found.data_of(name)?)));
         let is_replicated = !self.is_clone && volume.and_then(Record::of).is_some();
-        item.fill = Some(Fill {
-            source,
-            node: volume.and_then(node_of),
-            is_replicated,
-        });
+        item.fill = Some(Fill { source, node: volume.and_then(node_of), is_replicated });
         let Some((id, data)) = source else {
             return Vec::new();
         };
@@ -358,12 +332,7 @@ impl<'a> Inputs<'a> {
             "it was backed up after a hook, without a pause; trust only what the hook wrote"
                 .to_owned()
         });
-        data.warnings
-            .iter()
-            .cloned()
-            .chain(earlier)
-            .chain(hook)
-            .collect()
+        data.warnings.iter().cloned().chain(earlier).chain(hook).collect()
     }
 }
 

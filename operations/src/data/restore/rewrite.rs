@@ -34,11 +34,7 @@ pub(super) fn each<'a>(
     value: &'a mut Value,
     pointer: &str,
 ) -> impl Iterator<Item = &'a mut Value> + use<'a> {
-    value
-        .pointer_mut(pointer)
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten()
+    value.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten()
 }
 
 /// Whether an object has a name, and maps wherever a restore writes a field.
@@ -69,14 +65,8 @@ fn stripped(new: &Key, original: &Value) -> Value {
     }
     let meta = original.metadata();
     object["metadata"] = json!({"name": new.name, "annotations": meta.annotations()});
-    object
-        .metadata_mut()
-        .annotations_mut()
-        .insert(UNFINISHED, "true");
-    for field in ["labels", "finalizers"]
-        .into_iter()
-        .filter(|field| !meta[field].is_null())
-    {
+    object.metadata_mut().annotations_mut().insert(UNFINISHED, "true");
+    for field in ["labels", "finalizers"].into_iter().filter(|field| !meta[field].is_null()) {
         object.metadata_mut()[field] = meta[field].clone();
     }
     let assigned = [
@@ -85,16 +75,8 @@ fn stripped(new: &Key, original: &Value) -> Value {
         "kubernetes.io/service-account.uid",
     ];
     remove(&mut object, ANNOTATIONS, &assigned);
-    remove(
-        &mut object,
-        "/metadata/labels",
-        &["kubernetes.io/metadata.name"],
-    );
-    remove(
-        &mut object,
-        "/spec/template/metadata/annotations",
-        &["skiff.io/config-copies"],
-    );
+    remove(&mut object, "/metadata/labels", &["kubernetes.io/metadata.name"]);
+    remove(&mut object, "/spec/template/metadata/annotations", &["skiff.io/config-copies"]);
     object
 }
 
@@ -107,9 +89,7 @@ pub(super) fn for_creation(old: &Key, new: &Key, original: &Value) -> Value {
         }
         // A cluster that only rehearses a restore must not write to the repository.
         Kind::ConfigMap if schedule_name(new).is_some() => {
-            ConfigMap::of_mut(&mut object)
-                .data_mut()
-                .insert("suspend", "true");
+            ConfigMap::of_mut(&mut object).data_mut().insert("suspend", "true");
         }
         Kind::Service if old != new => {
             let service = Service::of_mut(&mut object);
@@ -141,11 +121,9 @@ pub(super) fn for_creation(old: &Key, new: &Key, original: &Value) -> Value {
             }
         }
         Kind::Job if !Workload::of(original).spec().manual_selector() => {
-            for labels in [
-                "/metadata/labels",
-                "/spec/selector/matchLabels",
-                "/spec/template/metadata/labels",
-            ] {
+            for labels in
+                ["/metadata/labels", "/spec/selector/matchLabels", "/spec/template/metadata/labels"]
+            {
                 remove(&mut object, labels, &JOB_UID);
             }
         }
@@ -192,10 +170,7 @@ pub(super) fn map_nodes(
         Some(pod) => {
             let spec = format!("{pod}/spec");
             for field in ["nodeName", "nodeSelector/kubernetes.io~1hostname"] {
-                object
-                    .pointer_mut(&format!("{spec}/{field}"))
-                    .into_iter()
-                    .for_each(&mut rename);
+                object.pointer_mut(&format!("{spec}/{field}")).into_iter().for_each(&mut rename);
             }
             format!("{spec}/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution")
         }
@@ -203,14 +178,9 @@ pub(super) fn map_nodes(
         None => return named,
     };
     for term in each(object, &format!("{required}/nodeSelectorTerms")) {
-        for (list, key) in [
-            ("/matchFields", "metadata.name"),
-            ("/matchExpressions", HOSTNAME),
-        ] {
+        for (list, key) in [("/matchFields", "metadata.name"), ("/matchExpressions", HOSTNAME)] {
             let rules = each(term, list).filter(|rule| rule["key"] == key);
-            rules
-                .flat_map(|rule| each(rule, "/values"))
-                .for_each(&mut rename);
+            rules.flat_map(|rule| each(rule, "/values")).for_each(&mut rename);
         }
     }
     named
@@ -230,11 +200,7 @@ pub(super) fn replacement(
         let one = ServiceAccount::of(one);
         let mut labels = one.metadata().labels().entries();
         labels.any(|(key, _)| key != "kubernetes.io/metadata.name")
-            || one
-                .metadata()
-                .annotations()
-                .entries()
-                .any(|(key, _)| key != HOST_NAMES)
+            || one.metadata().annotations().entries().any(|(key, _)| key != HOST_NAMES)
             || !one.image_pull_secrets().is_empty()
             || one.has_automount_service_account_token()
     };
@@ -273,21 +239,14 @@ pub(super) fn replacement(
 /// The merge patch that completes a created object. `uids` maps the UIDs of the backup to the new ones; owners that
 /// are not in it are dropped.
 pub(super) fn completion(kind: Kind, original: &Value, uids: &BTreeMap<String, String>) -> Value {
-    let owners = original
-        .metadata()
-        .owner_references()
-        .iter()
-        .filter_map(|owner| {
-            let uid = uids.get(owner.uid_opt()?)?;
-            let mut owner = owner.clone();
-            owner.set_uid(uid);
-            Some(owner.0)
-        });
-    let managers = original
-        .metadata()
-        .managed_fields()
-        .iter()
-        .filter(|one| one.subresource() != "status");
+    let owners = original.metadata().owner_references().iter().filter_map(|owner| {
+        let uid = uids.get(owner.uid_opt()?)?;
+        let mut owner = owner.clone();
+        owner.set_uid(uid);
+        Some(owner.0)
+    });
+    let managers =
+        original.metadata().managed_fields().iter().filter(|one| one.subresource() != "status");
     let mut patch = json!({"metadata": {"annotations": {UNFINISHED: null}}});
     for (field, list) in [
         ("ownerReferences", Vec::from_iter(owners)),

@@ -26,10 +26,7 @@ impl Restore<'_> {
             return Ok(());
         }
         let mut today = Vec::new();
-        if self
-            .clone
-            .is_none_or(|clone| clone.purpose != Purpose::Drill)
-        {
+        if self.clone.is_none_or(|clone| clone.purpose != Purpose::Drill) {
             for kind in KINDS {
                 let all = ListOptions::default();
                 let listed = self.client.list::<Value>(kind, Some(from), &all).await?;
@@ -116,15 +113,10 @@ mod tests {
             binding("shop", "accounts", &["bob", "ci/runner", "shop/app"]),
             binding("blog", "removed", &["bob"]),
         ];
-        let today = [
-            binding("shop", "changed", &["ann"]),
-            binding("shop", "new", &["eve"]),
-        ];
+        let today = [binding("shop", "changed", &["ann"]), binding("shop", "new", &["eve"])];
         replace(&mut objects, "shop", today.to_vec());
-        let kept = [
-            binding("shop", "accounts", &["shop/app"]),
-            binding("blog", "removed", &["bob"]),
-        ];
+        let kept =
+            [binding("shop", "accounts", &["shop/app"]), binding("blog", "removed", &["bob"])];
         assert_eq!(objects, [kept, today].concat());
     }
 
@@ -137,10 +129,7 @@ mod tests {
         );
         assert!(told.unwrap().contains(" gives bob the rights"));
         assert_eq!(
-            warning(
-                &key,
-                skiff_objects::RoleBinding::of(&binding("shop", "team", &["shop/app"]))
-            ),
+            warning(&key, skiff_objects::RoleBinding::of(&binding("shop", "team", &["shop/app"]))),
             None
         );
     }

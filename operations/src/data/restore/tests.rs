@@ -29,10 +29,7 @@ fn the_newest_backup_with_the_scope_is_chosen() {
         backup(3, "a", "x", false),
         backup(4, "b", "x", false),
     ];
-    let catalog = Catalog {
-        cluster: "b".into(),
-        items,
-    };
+    let catalog = Catalog { cluster: "b".into(), items };
     let cases = [
         ("a deleted namespace", Some("ns/shop"), 9, Ok("2")),
         ("at the backup's time", Some("ns/shop"), 1, Ok("1")),
@@ -83,10 +80,8 @@ fn a_plan_orders_objects_and_reports_what_it_cannot_restore() {
         json!("text"),
     ];
     let backups = &[backup(1, "a", "shop", false)];
-    let (nodes, node_map) = (
-        &["new".to_owned()].into(),
-        &[("old".to_owned(), "new".to_owned())].into(),
-    );
+    let (nodes, node_map) =
+        (&["new".to_owned()].into(), &[("old".to_owned(), "new".to_owned())].into());
     let plan = Inputs {
         scope: &Scope::All,
         backup: &backups[0],
@@ -102,9 +97,7 @@ fn a_plan_orders_objects_and_reports_what_it_cannot_restore() {
         ["db", "secret", "mapped", "unmapped", "quota"]
     );
     assert!(
-        fill::awaits_data(skiff_objects::PersistentVolumeClaim::of(
-            &plan.items[0].object
-        )),
+        fill::awaits_data(skiff_objects::PersistentVolumeClaim::of(&plan.items[0].object)),
         "a claim without data must not start empty"
     );
     assert_eq!(plan.items[2].object["spec"], pinned("new"));
@@ -117,9 +110,7 @@ fn a_drill_needs_an_opener_for_each_claim_with_data() {
     let claim = json!({"name": "d", "persistentVolumeClaim": {"claimName": "db"}});
     let pod = |fields: Value| {
         let mut spec = json!({"containers": [], "volumes": [claim]});
-        spec.as_object_mut()
-            .unwrap()
-            .extend(fields.as_object().cloned().unwrap());
+        spec.as_object_mut().unwrap().extend(fields.as_object().cloned().unwrap());
         json!({"template": {"spec": spec}})
     };
     let with = |mut spec: Value, field: &str, value: Value| {
@@ -151,22 +142,13 @@ fn a_drill_needs_an_opener_for_each_claim_with_data() {
 fn verdict_of(kind: &str, spec: &Value, name: &str, state: Coverage) -> String {
     let nodes = &BTreeSet::new();
     let node_map = &BTreeMap::new();
-    let version = if kind == "CronJob" {
-        "batch/v1"
-    } else {
-        "apps/v1"
-    };
+    let version = if kind == "CronJob" { "batch/v1" } else { "apps/v1" };
     let objects = &[
         json!({"apiVersion": version, "kind": kind, "metadata": {"name": "app", "namespace": "shop"}, "spec": spec}),
     ];
     let mut backup = backup(1, "a", "shop", false);
-    let data = Some(Data {
-        bytes: 1,
-        ..Data::default()
-    });
-    backup
-        .claims
-        .insert(format!("shop/{name}"), Claim { state, data });
+    let data = Some(Data { bytes: 1, ..Data::default() });
+    backup.claims.insert(format!("shop/{name}"), Claim { state, data });
     let plan = Inputs {
         scope: &Scope::All,
         backup: &backup,

@@ -35,11 +35,7 @@ fn the_last_applied_annotation_matches_kubectl() {
     assert_eq!(last_applied(&manifest), expected);
     let sent = with_last_applied(&manifest, "");
     assert_eq!(json::annotation(&sent, LAST_APPLIED), expected);
-    assert_eq!(
-        last_applied(&sent),
-        expected,
-        "a memory does not remember itself"
-    );
+    assert_eq!(last_applied(&sent), expected, "a memory does not remember itself");
 }
 
 #[test]
@@ -53,11 +49,7 @@ fn skiff_and_kubectl_write_identical_last_applied_text() {
             "{ \"metadata\": {\"annotations\": {}}, \"data\": {\"url\": \"<a>&\u{2028}\"} }",
             true,
         ),
-        (
-            "another manifest goes",
-            "{\"data\":{\"url\":\"<b>\"}}",
-            false,
-        ),
+        ("another manifest goes", "{\"data\":{\"url\":\"<b>\"}}", false),
         ("what is no JSON goes", "<a>", false),
     ];
     for (name, last, stays) in cases {
@@ -69,10 +61,7 @@ fn skiff_and_kubectl_write_identical_last_applied_text() {
 
 /// Generates nested JSON maps without nulls, like those in stored objects.
 fn any_map() -> impl Strategy<Value = Value> {
-    let scalar = prop_oneof![
-        (0..3i64).prop_map(Value::from),
-        "[xy]".prop_map(Value::from)
-    ];
+    let scalar = prop_oneof![(0..3i64).prop_map(Value::from), "[xy]".prop_map(Value::from)];
     let any = scalar.prop_recursive(3, 24, 4, |inner| {
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..3).prop_map(Value::from),

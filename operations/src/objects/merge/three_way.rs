@@ -33,11 +33,7 @@ pub fn patch(of: Type<'_>, original: Option<&Value>, modified: &Value, current: 
 
 /// The patch for an object of type `of`. `field` is the schema field that holds the object or its list.
 fn change_fields(field: Option<&Field>, of: Type<'_>, versions: &Versions<'_, Fields>) -> Fields {
-    let Versions {
-        original,
-        modified,
-        current,
-    } = versions;
+    let Versions { original, modified, current } = versions;
     let is_gone = |key: &&String| !modified.contains_key(*key) && current.contains_key(*key);
     let gone = original.keys().filter(is_gone);
     let mut patch: Fields = gone.map(|key| (key.clone(), Value::Null)).collect();
@@ -49,11 +45,8 @@ fn change_fields(field: Option<&Field>, of: Type<'_>, versions: &Versions<'_, Fi
             {
                 let none = Fields::new();
                 let original = original.get(key).and_then(Value::as_object);
-                let versions = Versions {
-                    original: original.unwrap_or(&none),
-                    modified: wanted,
-                    current,
-                };
+                let versions =
+                    Versions { original: original.unwrap_or(&none), modified: wanted, current };
                 let change = change_fields(field, of, &versions);
                 if !change.is_empty() {
                     patch.insert(key.clone(), change.into());
@@ -118,11 +111,7 @@ fn merge_list(
     of: Type<'_>,
     versions: &Versions<'_, [Value]>,
 ) -> Fields {
-    let Versions {
-        original,
-        modified,
-        current,
-    } = versions;
+    let Versions { original, modified, current } = versions;
     let changed = modified.iter().filter_map(|item| {
         let Some(now) = identity.find(current, item) else {
             return Some(item.clone());
@@ -194,9 +183,7 @@ impl Identity<'_> {
 
     /// The identities of the `items` that also occur in `others`, in order.
     fn common<'i>(self, items: &'i [Value], others: &[Value]) -> Vec<&'i Value> {
-        let both = items
-            .iter()
-            .filter(|item| self.find(others, item).is_some());
+        let both = items.iter().filter(|item| self.find(others, item).is_some());
         both.filter_map(|item| self.of(item)).collect()
     }
 }

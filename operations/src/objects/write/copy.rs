@@ -20,26 +20,19 @@ pub(crate) fn copy(kind: Kind, live: &Value) -> Value {
         fields.insert("kind".into(), json!(kind.info().name));
     }
     retain(&mut object, "", |name| name != "status");
-    retain(&mut object, "/metadata", |name| {
-        matches!(name, "name" | "labels" | "annotations")
-    });
+    retain(&mut object, "/metadata", |name| matches!(name, "name" | "labels" | "annotations"));
     retain(&mut object, "/metadata/annotations", |name| {
         ![REVISION, FIRST_ANSWER, STOPPED, replicas::ADDRESSES].contains(&name)
     });
     retain(&mut object, "/spec", |name| {
-        !matches!(
-            name,
-            "replicas" | "suspend" | "nodeName" | "ephemeralContainers"
-        )
+        !matches!(name, "replicas" | "suspend" | "nodeName" | "ephemeralContainers")
     });
     if kind == Kind::Service && Service::of(live).spec().cluster_ip() != "None" {
         let spec = Service::of_mut(&mut object).spec_mut();
         spec.remove_cluster_ip();
         spec.remove_cluster_ips();
     }
-    retain(&mut object, "/spec/template/metadata/annotations", |name| {
-        name != RESTARTED_AT
-    });
+    retain(&mut object, "/spec/template/metadata/annotations", |name| name != RESTARTED_AT);
     object
 }
 

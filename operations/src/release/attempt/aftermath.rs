@@ -61,27 +61,23 @@ impl Failure {
     /// What runs now, and what the user can do, in sentences.
     #[must_use]
     pub fn advice(&self) -> Vec<String> {
-        let Self {
-            number, rollback, ..
-        } = self;
+        let Self { number, rollback, .. } = self;
         let mut lines = match &self.aftermath {
             Aftermath::Unchanged | Aftermath::Unknown => Vec::new(),
             Aftermath::First => vec![format!(
                 "Release {number} stays for inspection, because nothing ran before it."
             )],
-            Aftermath::TakenBack {
-                to,
-                broken: Some(service),
-                ..
-            } => vec![format!(
+            Aftermath::TakenBack { to, broken: Some(service), .. } => vec![format!(
                 "Release {number} was taken back, but {service} of release {to} FAILS since the migration. Deploy a fix, or restore the data: {rollback} --with-data --data-before {number}"
             )],
-            Aftermath::TakenBack {
-                to, kept, stopped, ..
-            } if kept.is_empty() && !stopped.is_empty() => vec![format!(
-                "Release {number} was taken back. The previous version keeps serving: release {to}. Down meanwhile: {}.",
-                stopped.join(", ")
-            )],
+            Aftermath::TakenBack { to, kept, stopped, .. }
+                if kept.is_empty() && !stopped.is_empty() =>
+            {
+                vec![format!(
+                    "Release {number} was taken back. The previous version keeps serving: release {to}. Down meanwhile: {}.",
+                    stopped.join(", ")
+                )]
+            }
             Aftermath::TakenBack { to, kept, .. } if kept.is_empty() => vec![format!(
                 "Release {number} was taken back. The previous version keeps serving: release {to}."
             )],

@@ -17,10 +17,8 @@ impl<'a> Switch<'a> {
     }
 
     fn recorded_answer(&self, service: &Service) -> Option<Grade> {
-        let answers = self
-            .observed
-            .all_pods(&service.name)
-            .filter_map(crate::release::view::answer);
+        let answers =
+            self.observed.all_pods(&service.name).filter_map(crate::release::view::answer);
         let grades = answers.filter(|one| one.has_passed).map(|one| one.grade);
         grades.filter(|grade| *grade != Grade::HealthCheck).max()
     }

@@ -54,18 +54,14 @@ impl Switch<'_> {
             let due = due.or_insert(Some(Instant::now()));
             let is_due = due.is_some_and(|due| Instant::now() >= due);
             let has_pods = !self.observed.pods(name).is_empty();
-            let Some(workload) = service
-                .workload()
-                .filter(|_| is_awaited && is_due && has_pods)
+            let Some(workload) = service.workload().filter(|_| is_awaited && is_due && has_pods)
             else {
                 continue;
             };
             let problem = blocking::first(&self.project.client, &workload.key).await;
             let problem = problem.filter(|one| one.is_alarming());
             let was_suspect = self.reports.suspects.remove(name);
-            self.reports
-                .suspects
-                .extend(problem.as_ref().map(|_| name.clone()));
+            self.reports.suspects.extend(problem.as_ref().map(|_| name.clone()));
             let Some(problem) = problem.filter(|_| was_suspect) else {
                 *due = Some(Instant::now() + blocking::INTERVAL);
                 continue;
@@ -88,10 +84,7 @@ impl Switch<'_> {
         self.reports.watching_since.get_or_insert_with(Instant::now);
         let is_over = self.reports.watched_for() >= time;
         let is_suspect = self.reports.failing_since.is_some();
-        let is_due = self
-            .reports
-            .routes_due
-            .is_none_or(|due| Instant::now() >= due);
+        let is_due = self.reports.routes_due.is_none_or(|due| Instant::now() >= due);
         if is_due || is_over && !is_suspect {
             self.reports.routes_due = Some(Instant::now() + blocking::INTERVAL);
             self.check_routes().await?;
@@ -143,11 +136,7 @@ impl Switch<'_> {
         let cause = problems.flat_map(|found| &found.problems).next();
         let cause = cause.map(blocking::line);
         self.project.tell(Progress::Failing(Box::new(diagnosis)));
-        Error::Service {
-            service: service.name.clone(),
-            fault,
-            cause,
-        }
+        Error::Service { service: service.name.clone(), fault, cause }
     }
 
     /// The services after the release. Fails if one that has become ready is not the one that was written.
@@ -196,10 +185,9 @@ impl Switch<'_> {
         }
         match self.observed.see(service).answer {
             Some(answer) if answer.grade >= Grade::Answered => {}
-            Some(answer) => self.project.tell(Progress::BadAnswer {
-                service: name.clone(),
-                message: answer.message,
-            }),
+            Some(answer) => self
+                .project
+                .tell(Progress::BadAnswer { service: name.clone(), message: answer.message }),
             None => self.project.tell(Progress::Unchecked(format!(
                 "the first answer of {name} was not checked: its node has not reported it"
             ))),

@@ -9,11 +9,7 @@ use crate::objects::rollout::State;
 use crate::release::judge::{Judge, Seen, Verdict};
 
 fn seen(word: &str) -> Seen {
-    let answer = |grade| Answer {
-        grade,
-        has_passed: false,
-        message: String::new(),
-    };
+    let answer = |grade| Answer { grade, has_passed: false, message: String::new() };
     let is_ready = matches!(word, "ready" | "restarted");
     Seen {
         state: match is_ready {
@@ -42,44 +38,21 @@ fn a_version_fails_only_if_nothing_else_explains_it() {
         ("a slow start", "0 web 503, 200 web 503", None),
         ("no boot", "9 web crashing", Some(Fault::KeepsExiting)),
         ("a first start", "9 new crashing", None),
-        (
-            "the worker is no excuse",
-            "0 worker ready, 9 web crashing",
-            Some(Fault::KeepsExiting),
-        ),
+        ("the worker is no excuse", "0 worker ready, 9 web crashing", Some(Fault::KeepsExiting)),
         ("the database starts", "0 db ready, 9 web crashing", None),
-        (
-            "it has started",
-            "0 db ready, 70 web crashing",
-            Some(Fault::KeepsExiting),
-        ),
-        (
-            "an exit",
-            "0 web ready, 9 web restarted",
-            Some(Fault::Restarted),
-        ),
+        ("it has started", "0 db ready, 70 web crashing", Some(Fault::KeepsExiting)),
+        ("an exit", "0 web ready, 9 web restarted", Some(Fault::Restarted)),
         (
             "an exit with the database",
             "0 web ready, 1 db ready, 9 web restarted, 70 web restarted",
             None,
         ),
-        (
-            "it has always exited",
-            "0 worker ready, 9 worker restarted",
-            None,
-        ),
+        ("it has always exited", "0 worker ready, 9 worker restarted", None),
     ];
     for (name, steps, expected) in cases {
         let mut judge = Judge::default();
-        let images = [
-            ("web", "app"),
-            ("worker", "app"),
-            ("new", "app"),
-            ("db", "pg"),
-        ];
-        judge.changed = images
-            .map(|(name, image)| (name.into(), image.into()))
-            .into();
+        let images = [("web", "app"), ("worker", "app"), ("new", "app"), ("db", "pg")];
+        judge.changed = images.map(|(name, image)| (name.into(), image.into())).into();
         judge.replaced = ["web", "worker", "db"].map(str::to_owned).into();
         judge.unstable.insert("worker".into());
         judge.is_patient = true;

@@ -85,25 +85,15 @@ impl World {
 
 /// Two nodes of four CPUs, with nothing but the two teams' queues.
 fn two_teams(seed: u64) -> World {
-    let mut world = World::new(&Options {
-        servers: 1,
-        nodes: 2,
-        ..Options::short(seed)
-    });
+    let mut world = World::new(&Options { servers: 1, nodes: 2, ..Options::short(seed) });
     world.fault_schedule.clear();
     world.context.calm = true;
     world.settle(Vec::new());
     let state = world.state();
-    let deletions = state.list(Kind::Deployment, None).map(|one| Call::Delete {
-        key: one.key().clone(),
-        at_once: None,
-    });
-    world.settle(
-        deletions
-            .chain(team("small"))
-            .chain(team("large"))
-            .collect(),
-    );
+    let deletions = state
+        .list(Kind::Deployment, None)
+        .map(|one| Call::Delete { key: one.key().clone(), at_once: None });
+    world.settle(deletions.chain(team("small")).chain(team("large")).collect());
     world
 }
 
@@ -125,29 +115,19 @@ fn gangs_run_in_time(seed: u64) {
         deadline = deadline + WAIT_MAX;
         while condition(&world.job(name), "Complete").is_none() {
             let status = &world.job(name)["status"];
-            assert!(
-                world.context.now < deadline,
-                "seed {seed}: {name}: {status}"
-            );
+            assert!(world.context.now < deadline, "seed {seed}: {name}: {status}");
             world.stream(numbers.next().unwrap());
         }
     }
     for name in ["over-quota", "over-nodes"] {
-        assert_eq!(
-            int(&world.job(name), "/status/active"),
-            0,
-            "seed {seed}: {name}"
-        );
+        assert_eq!(int(&world.job(name), "/status/active"), 0, "seed {seed}: {name}");
     }
     let before = world.state().revision();
     numbers.take(15).for_each(|n| world.stream(n));
     let has_run_since =
         |job: &Object| job.revision() > before && condition(&job.to_value(), "Complete").is_some();
     let state = world.state();
-    assert!(
-        state.list(Kind::Job, Some("small")).any(has_run_since),
-        "seed {seed}"
-    );
+    assert!(state.list(Kind::Job, Some("small")).any(has_run_since), "seed {seed}");
     let violation = world.context.checker.violation();
     assert!(violation.is_none(), "seed {seed}: {violation:?}");
 }
@@ -168,10 +148,7 @@ fn gangs_of_several_jobs_run_in_time(seed: u64) {
     for name in names {
         while condition(&world.job(name), "Complete").is_none() {
             let status = &world.job(name)["status"];
-            assert!(
-                world.context.now < deadline,
-                "seed {seed}: {name}: {status}"
-            );
+            assert!(world.context.now < deadline, "seed {seed}: {name}: {status}");
             let number = numbers.next().unwrap();
             let own = create(Kind::Job, "large", &format!("job-{number:03}"), job(1, 2));
             world.submit(vec![own]);

@@ -59,22 +59,12 @@ impl Members {
                 let address = free_address();
                 let data = folder.path().join(format!("m{number}"));
                 let args = args(number, &data, [&address, peer], &group.join(","));
-                Member {
-                    process: run(number, &args, folder.path()),
-                    address,
-                    args,
-                }
+                Member { process: run(number, &args, folder.path()), address, args }
             })
             .collect();
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
-        let group = Self {
-            members,
-            runtime,
-            folder,
-        };
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let group = Self { members, runtime, folder };
         group.leader();
         Some(group)
     }
@@ -85,11 +75,7 @@ impl Members {
             let mut connection = Connection::plain(address).await?;
             connection.send(&Call::post(path, body)).await
         })?;
-        if answer.status == 200 {
-            Ok(answer.json())
-        } else {
-            Err(answer.text())
-        }
+        if answer.status == 200 { Ok(answer.json()) } else { Err(answer.text()) }
     }
 
     fn status(&self, member: usize) -> Result<Value, String> {
@@ -124,9 +110,7 @@ fn run(number: usize, args: &[String], folder: &Path) -> Process {
 impl Group for Members {
     fn endpoints(&self) -> Vec<Endpoint> {
         let members = self.members.iter();
-        members
-            .map(|member| Endpoint::Etcd(member.address.clone()))
-            .collect()
+        members.map(|member| Endpoint::Etcd(member.address.clone())).collect()
     }
 
     fn leader(&self) -> usize {
@@ -158,11 +142,7 @@ impl Group for Members {
                 Some(goal) => goal,
                 None => *goal.insert(number(&self.status(leader)?, "raftIndex")?),
             };
-            if own >= goal {
-                Ok(())
-            } else {
-                Err(format!("{own} of {goal}"))
-            }
+            if own >= goal { Ok(()) } else { Err(format!("{own} of {goal}")) }
         });
     }
 
@@ -189,6 +169,5 @@ fn leads(status: &Value) -> bool {
 /// Parses a 64-bit field, which etcd's JSON gateway encodes as a string.
 fn number(status: &Value, field: &str) -> Result<u64, String> {
     let text = status[field].as_str();
-    text.and_then(|text| text.parse().ok())
-        .ok_or_else(|| status.to_string())
+    text.and_then(|text| text.parse().ok()).ok_or_else(|| status.to_string())
 }

@@ -21,9 +21,7 @@ impl Servers {
 
 impl Group for Servers {
     fn endpoints(&self) -> Vec<Endpoint> {
-        (0..self.0.count())
-            .map(|number| Endpoint::Skiff(self.0.identity_of(number)))
-            .collect()
+        (0..self.0.count()).map(|number| Endpoint::Skiff(self.0.identity_of(number))).collect()
     }
 
     fn leader(&self) -> usize {

@@ -70,11 +70,7 @@ impl Stream {
     pub(super) fn first_acknowledged(&self, since: Instant) -> Vec<Option<Instant>> {
         let log = locked(&self.log);
         // Acknowledgments are in time order, so scan backwards only as far as `since`.
-        let young = log
-            .acks
-            .iter()
-            .rev()
-            .take_while(|ack| ack.acknowledged_at > since);
+        let young = log.acks.iter().rev().take_while(|ack| ack.acknowledged_at > since);
         first_acknowledged(young, since)
     }
 
@@ -119,12 +115,7 @@ struct Client {
 impl Client {
     fn new(number: usize, endpoints: Vec<Endpoint>) -> Self {
         let at = number % endpoints.len().max(1);
-        Self {
-            number,
-            endpoints,
-            at,
-            open: None,
-        }
+        Self { number, endpoints, at, open: None }
     }
 
     async fn write(mut self, stop: Arc<AtomicBool>, log: Arc<Mutex<Log>>) {

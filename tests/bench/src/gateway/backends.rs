@@ -38,10 +38,7 @@ impl Backends {
             (name, servers.collect())
         };
         let services = SERVICES.into_iter().map(service).collect();
-        Self {
-            services,
-            _runtime: runtime,
-        }
+        Self { services, _runtime: runtime }
     }
 
     /// The backend addresses of each service.
@@ -67,9 +64,7 @@ fn response_body(service: &str) -> Bytes {
 fn listen(runtime: &Runtime, host: IpAddr, body: Bytes) -> SocketAddr {
     let listener = TcpListener::bind((host, 0)).expect("a free port");
     let address = listener.local_addr().expect("the port's address");
-    listener
-        .set_nonblocking(true)
-        .expect("a listener for tokio");
+    listener.set_nonblocking(true).expect("a listener for tokio");
     runtime.spawn(async move {
         let listener = tokio::net::TcpListener::from_std(listener).expect("a listener for tokio");
         loop {

@@ -36,9 +36,7 @@ pub(super) fn start(backends: &Backends, tls: &Tls) -> Option<Proxy> {
         });
         let file = folder.join("caddy.json");
         fs::write(&file, config.to_string()).expect("write caddy.json");
-        ["run", "--config", &file.display().to_string()]
-            .map(str::to_owned)
-            .to_vec()
+        ["run", "--config", &file.display().to_string()].map(str::to_owned).to_vec()
     })?;
     Some(Proxy::program(program, address))
 }

@@ -107,24 +107,14 @@ fn request(service: &'static str) -> PreparedRequest {
     let request = format!(
         "GET /{service}/42 HTTP/1.1\r\nHost: shop.test\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n"
     );
-    PreparedRequest {
-        request: request.into_bytes(),
-        service,
-    }
+    PreparedRequest { request: request.into_bytes(), service }
 }
 
 impl Client {
     async fn connect(address: SocketAddr, requests: Arc<[PreparedRequest]>, next: usize) -> Self {
-        let stream = TcpStream::connect(address)
-            .await
-            .expect("the proxy accepts the connection");
+        let stream = TcpStream::connect(address).await.expect("the proxy accepts the connection");
         stream.set_nodelay(true).expect("set TCP_NODELAY");
-        Self {
-            stream,
-            requests,
-            next,
-            buffer: Box::new([0; RESPONSE_MAX]),
-        }
+        Self { stream, requests, next, buffer: Box::new([0; RESPONSE_MAX]) }
     }
 
     async fn request_until(mut self, end: Instant) -> (Self, Vec<Duration>) {

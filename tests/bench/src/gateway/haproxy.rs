@@ -18,9 +18,7 @@ pub(super) fn start(backends: &Backends, connections: usize) -> Option<Proxy> {
         let services: Vec<_> = backends.services().collect();
         let file = folder.join("haproxy.cfg");
         fs::write(&file, config((address, connections), &services)).expect("write haproxy.cfg");
-        ["-db", "-f", &file.display().to_string()]
-            .map(str::to_owned)
-            .to_vec()
+        ["-db", "-f", &file.display().to_string()].map(str::to_owned).to_vec()
     })?;
     Some(Proxy::program(program, address))
 }

@@ -25,10 +25,7 @@ const PROXIES: [(&str, Start, f64); 4] = [
 /// h2load's arguments for each kind of client.
 const CLIENTS: [(&str, &str); 3] = [
     ("HTTP/2, 64 connections", "--clients=64"),
-    (
-        "HTTP/2, 16 connections of 16 streams",
-        "--clients=16 --max-concurrent-streams=16",
-    ),
+    ("HTTP/2, 16 connections of 16 streams", "--clients=16 --max-concurrent-streams=16"),
     ("HTTP/1.1, 64 connections", "--clients=64 --h1"),
 ];
 const ROUND_SECONDS: f64 = 3.0;
@@ -91,13 +88,8 @@ impl Rounds {
 
 /// The number of responses in h2load's report; `None` if there are none, or if any is not a success.
 fn successes(report: &str) -> Option<f64> {
-    let codes = report
-        .lines()
-        .find_map(|line| line.strip_prefix("status codes: "))?;
-    let count: u32 = codes
-        .strip_suffix(" 2xx, 0 3xx, 0 4xx, 0 5xx")?
-        .parse()
-        .ok()?;
+    let codes = report.lines().find_map(|line| line.strip_prefix("status codes: "))?;
+    let count: u32 = codes.strip_suffix(" 2xx, 0 3xx, 0 4xx, 0 5xx")?.parse().ok()?;
     (count > 0 && report.contains(" 0 failed, 0 errored")).then(|| count.into())
 }
 
@@ -108,26 +100,10 @@ mod tests {
     #[test]
     fn a_round_counts_only_if_every_request_succeeds() {
         let cases = [
-            (
-                "9 succeeded, 0 failed, 0 errored",
-                "9 2xx, 0 3xx, 0 4xx, 0 5xx",
-                Some(9.0),
-            ),
-            (
-                "9 succeeded, 0 failed, 0 errored",
-                "8 2xx, 1 3xx, 0 4xx, 0 5xx",
-                None,
-            ),
-            (
-                "9 succeeded, 10 failed, 0 errored",
-                "9 2xx, 0 3xx, 0 4xx, 0 5xx",
-                None,
-            ),
-            (
-                "0 succeeded, 0 failed, 0 errored",
-                "0 2xx, 0 3xx, 0 4xx, 0 5xx",
-                None,
-            ),
+            ("9 succeeded, 0 failed, 0 errored", "9 2xx, 0 3xx, 0 4xx, 0 5xx", Some(9.0)),
+            ("9 succeeded, 0 failed, 0 errored", "8 2xx, 1 3xx, 0 4xx, 0 5xx", None),
+            ("9 succeeded, 10 failed, 0 errored", "9 2xx, 0 3xx, 0 4xx, 0 5xx", None),
+            ("0 succeeded, 0 failed, 0 errored", "0 2xx, 0 3xx, 0 4xx, 0 5xx", None),
         ];
         for (requests, codes, expected) in cases {
             let report = format!("requests: {requests}\nstatus codes: {codes}\n");

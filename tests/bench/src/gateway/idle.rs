@@ -50,16 +50,8 @@ fn result_rows(name: &str, count: usize, measured: &[[f64; 2]]) -> Vec<Row> {
     let each = u32::try_from(count).map_or(f64::NAN, f64::from);
     let each: Vec<f64> = grown.iter().map(|grown| grown * 1000.0 / each).collect();
     vec![
-        Row::new(
-            &format!("{name}, no connection"),
-            "MB",
-            &of(|[before, _]| *before),
-        ),
-        if name == "skiff" {
-            with.at_most(GOAL_MB)
-        } else {
-            with
-        },
+        Row::new(&format!("{name}, no connection"), "MB", &of(|[before, _]| *before)),
+        if name == "skiff" { with.at_most(GOAL_MB) } else { with },
         Row::new(&format!("{idle}: growth"), "MB", &grown),
         Row::new(&format!("{idle}: growth for each"), "KB", &each),
     ]

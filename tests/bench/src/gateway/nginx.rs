@@ -21,10 +21,7 @@ pub(super) fn start(backends: &Backends, connections: usize) -> Option<Proxy> {
 pub(super) fn start_with_tls(backends: &Backends, tls: &Tls) -> Option<Proxy> {
     start_listening(backends, 0, |folder| {
         let pem = tls.write(folder);
-        let listen = format!(
-            "listen {} ssl http2 reuseport; ssl_protocols TLSv1.3;",
-            tls.address
-        );
+        let listen = format!("listen {} ssl http2 reuseport; ssl_protocols TLSv1.3;", tls.address);
         format!("{listen} ssl_certificate {pem}; ssl_certificate_key {pem};")
     })
 }
@@ -39,17 +36,10 @@ fn start_listening(
     let program = Program::start(PROGRAM, |folder| {
         let services: Vec<_> = backends.services().collect();
         let file = folder.join("nginx.conf");
-        let text = config(
-            folder,
-            (address, connections),
-            &listeners(folder),
-            &services,
-        );
+        let text = config(folder, (address, connections), &listeners(folder), &services);
         fs::write(&file, text).expect("write nginx.conf");
         let [file, folder] = [&file, folder].map(|path| path.display().to_string());
-        ["-e", "stderr", "-p", &folder, "-c", &file]
-            .map(str::to_owned)
-            .to_vec()
+        ["-e", "stderr", "-p", &folder, "-c", &file].map(str::to_owned).to_vec()
     })?;
     Some(Proxy::program(program, address))
 }
@@ -67,10 +57,8 @@ fn config(
     let most = connections + 2048;
     let (mut upstreams, mut locations) = (String::new(), String::new());
     for (name, servers) in services {
-        let servers: String = servers
-            .iter()
-            .map(|server| format!("    server {server};\n"))
-            .collect();
+        let servers: String =
+            servers.iter().map(|server| format!("    server {server};\n")).collect();
         write!(
             upstreams,
             "  upstream {name} {{\n    least_conn;\n{servers}    keepalive 256;\n    \

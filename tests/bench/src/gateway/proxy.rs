@@ -52,10 +52,7 @@ impl Program {
         let mut command = Command::new(path);
         command.args(args).env("HOME", folder.path());
         let process = Process::start(&name, &mut command, folder.path());
-        Some(Self {
-            process,
-            _folder: folder,
-        })
+        Some(Self { process, _folder: folder })
     }
 }
 
@@ -83,10 +80,8 @@ impl Proxy {
 
     /// Waits until the proxy routes to every service.
     fn up(self) -> Self {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let address = self.address.to_string();
         wait::until("the proxy routes to every service", UP_MAX, || {
             runtime.block_on(async {

@@ -49,12 +49,7 @@ pub(super) fn rows(backends: &Backends, most: usize, rounds: u32) -> Vec<Row> {
     let started = PROXIES.map(|(name, start)| (name, start(backends, most)));
     let proxies = started.iter().filter_map(|(name, proxy)| {
         let proxy = proxy.as_ref()?;
-        Some(Target {
-            name,
-            address: proxy.address,
-            services: &SERVICES,
-            family: proxy.family(),
-        })
+        Some(Target { name, address: proxy.address, services: &SERVICES, family: proxy.family() })
     });
     let mut targets: Vec<Target> = proxies.collect();
     targets.push(Target {
@@ -64,9 +59,7 @@ pub(super) fn rows(backends: &Backends, most: usize, rounds: u32) -> Vec<Row> {
         family: Vec::new(),
     });
     let absent = started.iter().filter(|(_, proxy)| proxy.is_none());
-    let mut rows: Vec<Row> = absent
-        .map(|(name, _)| Row::absent(name, "not installed"))
-        .collect();
+    let mut rows: Vec<Row> = absent.map(|(name, _)| Row::absent(name, "not installed")).collect();
     for connections in CONNECTIONS {
         let taken = alternate(&targets, connections, rounds);
         for (target, taken) in targets.iter().zip(&taken) {
@@ -131,19 +124,13 @@ fn ratios(
     }
     let row = |what: &str, figure: &dyn Fn(&RoundSample) -> f64| {
         let pairs = ours.iter().zip(theirs);
-        let shares: Vec<f64> = pairs
-            .map(|(our, their)| figure(our) / figure(their))
-            .collect();
+        let shares: Vec<f64> = pairs.map(|(our, their)| figure(our) / figure(their)).collect();
         let name = format!("skiff, {connections} connections: {what}, of {other}'s");
         Row::new(&name, "×", &shares)
     };
     let rate = row("requests/s", &|taken| taken.round.rate);
     vec![
-        if other == "nginx" {
-            rate.at_least(NGINX_RATIO_MIN)
-        } else {
-            rate
-        },
+        if other == "nginx" { rate.at_least(NGINX_RATIO_MIN) } else { rate },
         row("p99", &|taken| taken.round.p99_ms),
         row("CPU", &RoundSample::cpu_ms),
     ]
@@ -155,12 +142,7 @@ mod tests {
 
     fn taken(rate: f64, p99_ms: f64, count: usize, cpu_ms: u64) -> RoundSample {
         RoundSample {
-            round: Round {
-                rate,
-                p50_ms: 1.0,
-                p99_ms,
-                count,
-            },
+            round: Round { rate, p50_ms: 1.0, p99_ms, count },
             cpu: Duration::from_millis(cpu_ms),
         }
     }

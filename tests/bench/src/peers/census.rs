@@ -52,9 +52,7 @@ impl Census {
     /// Makes one replica fail, by closing its connection.
     pub(super) fn crash_one(&self) {
         let (_, stream) = lock(&self.connections).pop_first().expect("a replica runs");
-        stream
-            .shutdown(Shutdown::Both)
-            .expect("close the connection");
+        stream.shutdown(Shutdown::Both).expect("close the connection");
     }
 
     /// Stops counting the replicas of a machine that loses power, and returns their number.

@@ -69,9 +69,7 @@ impl Contestant {
             contestant.prepare(machines, number);
         }
         for (index, number) in contestant.numbers.clone().enumerate() {
-            contestant
-                .call(machines, number, &format!("install {index}"))
-                .ok();
+            contestant.call(machines, number, &format!("install {index}")).ok();
         }
         contestant.wait_until_ready(machines);
         contestant
@@ -109,11 +107,9 @@ impl Contestant {
     }
 
     pub(super) fn wait_until_ready(&self, machines: &Machines) {
-        wait::until(
-            &format!("{} is ready", self.orchestrator),
-            CHANGE_MAX,
-            || self.call_first(machines, "ready").result(),
-        );
+        wait::until(&format!("{} is ready", self.orchestrator), CHANGE_MAX, || {
+            self.call_first(machines, "ready").result()
+        });
     }
 
     /// The number of the leader's machine.
@@ -126,11 +122,7 @@ impl Contestant {
     /// Asks for a new version of the service, and does not wait for it.
     pub(super) fn deploy(&self, machines: &Machines, replicas: usize) -> Census {
         let census = Census::start(&machines.hosts().own_address());
-        let line = format!(
-            "deploy {replicas} {} {}",
-            census.address.ip(),
-            census.address.port()
-        );
+        let line = format!("deploy {replicas} {} {}", census.address.ip(), census.address.port());
         self.call_first(machines, &line).ok();
         census
     }
@@ -150,12 +142,8 @@ impl Contestant {
     }
 
     pub(super) fn wait_until_quiet(&self, machines: &Machines) {
-        let used = || -> Duration {
-            self.numbers
-                .clone()
-                .map(|n| machines.processor_time(n))
-                .sum()
-        };
+        let used =
+            || -> Duration { self.numbers.clone().map(|n| machines.processor_time(n)).sum() };
         wait::closely("the machines are quiet", CHANGE_MAX, || {
             let before = used();
             wait::pause(Duration::from_secs(1));
@@ -167,12 +155,7 @@ impl Contestant {
     /// Records a result, and logs it as progress.
     pub(super) fn sample(&self, what: &str, unit: &'static str, value: f64) -> Sample {
         eprintln!("{what}: {}: {value:.2} {unit}", self.orchestrator);
-        Sample {
-            orchestrator: self.orchestrator,
-            what: what.to_owned(),
-            unit,
-            value,
-        }
+        Sample { orchestrator: self.orchestrator, what: what.to_owned(), unit, value }
     }
 }
 
@@ -184,8 +167,5 @@ fn functions(orchestrator: Orchestrator, settings: Settings, addresses: &[String
         Settings::Defaults => "",
         Settings::Tuned => "yes",
     };
-    format!(
-        "ADDRESSES='{}' TUNED={tuned}\n{common}{own}",
-        addresses.join(" ")
-    )
+    format!("ADDRESSES='{}' TUNED={tuned}\n{common}{own}", addresses.join(" "))
 }

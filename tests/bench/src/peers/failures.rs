@@ -36,9 +36,7 @@ fn cut(machines: &mut Machines, contestant: &Contestant, is_leader: bool) -> Vec
     let census = contestant.deploy_and_settle(machines, REPLICAS);
     let leader = contestant.leader(machines);
     let mut numbers = contestant.numbers.clone();
-    let entry = numbers
-        .find(|number| *number != leader)
-        .expect("a follower");
+    let entry = numbers.find(|number| *number != leader).expect("a follower");
     let other = numbers.find(|number| *number != leader).expect("another");
     let lost = if is_leader { leader } else { other };
     let has_gateway = contestant.settings == Settings::Tuned;
@@ -78,20 +76,12 @@ fn open_gateway(machines: &Machines, contestant: &Contestant, number: usize) -> 
         host: None,
     }];
     let visit = || {
-        Steady::start(
-            |program: &Path| Command::new(program),
-            &streams,
-            CLIENTS,
-            REQUEST_INTERVAL,
-        )
+        Steady::start(|program: &Path| Command::new(program), &streams, CLIENTS, REQUEST_INTERVAL)
     };
     wait::until("the gateway serves", CHANGE_MAX, || {
         let visitor = visit();
         wait::pause(Duration::from_secs(1));
-        stop(visitor)
-            .failures
-            .pop()
-            .map_or(Ok(()), |failure| Err(failure.why))
+        stop(visitor).failures.pop().map_or(Ok(()), |failure| Err(failure.why))
     });
     visit()
 }

@@ -23,11 +23,7 @@ pub(super) fn samples(machines: &Machines, all: &[Contestant]) -> Vec<Sample> {
     let mut samples = measure(machines, all, "empty");
     let deploy = |one: &Contestant| one.deploy_and_settle(machines, REPLICAS_EACH * MACHINES_EACH);
     let services = Vec::from_iter(all.iter().map(deploy));
-    samples.extend(measure(
-        machines,
-        all,
-        &format!("{REPLICAS_EACH} replicas a machine"),
-    ));
+    samples.extend(measure(machines, all, &format!("{REPLICAS_EACH} replicas a machine")));
     for (contestant, census) in all.iter().zip(&services) {
         contestant.remove(machines, census);
     }
@@ -49,15 +45,9 @@ fn measure(machines: &Machines, all: &[Contestant], state: &str) -> Vec<Sample> 
             samples.push(contestant.sample(&format!("{what}, {state}"), unit, mean));
         };
         let without_docker = [&OPERATING_SYSTEM[..], &DOCKER].concat();
-        add("processor", "% of a core", &|n| {
-            100.0 * (after[n] - before[n]).div_duration_f64(IDLE)
-        });
-        add("memory", "MiB", &|n| {
-            memory_mib(machines, n, "Pss:", &OPERATING_SYSTEM)
-        });
-        add("memory outside Docker", "MiB", &|n| {
-            memory_mib(machines, n, "Pss:", &without_docker)
-        });
+        add("processor", "% of a core", &|n| 100.0 * (after[n] - before[n]).div_duration_f64(IDLE));
+        add("memory", "MiB", &|n| memory_mib(machines, n, "Pss:", &OPERATING_SYSTEM));
+        add("memory outside Docker", "MiB", &|n| memory_mib(machines, n, "Pss:", &without_docker));
         add("anonymous memory", "MiB", &|n| {
             memory_mib(machines, n, "Pss_Anon:", &OPERATING_SYSTEM)
         });

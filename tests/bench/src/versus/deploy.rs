@@ -39,10 +39,7 @@ pub(super) fn deploy(server: &Identity, name: &str, replicas: u32, goal: Goal) -
     deployment["spec"]["template"]["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
     let call = Call::post(DEPLOYMENTS, &deployment);
     crate::load::runtime().block_on(async {
-        let mut seen = Seen {
-            reached: BTreeSet::new(),
-            version: "0".to_owned(),
-        };
+        let mut seen = Seen { reached: BTreeSet::new(), version: "0".to_owned() };
         let mut events = watch_bound_pods(server, name, &seen.version).await;
         let mut connection = server.connect().await.expect("the server accepts");
         let began = Instant::now();

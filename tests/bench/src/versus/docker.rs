@@ -35,12 +35,8 @@ pub(crate) fn rows() -> Vec<Row> {
         row("1 pod ready", "s", |round| round.pod),
         row("docker run -d", "s", |round| round.command),
         row("pod / command", "×", |round| round.pod / round.command).at_most(0.8),
-        row("its API calls / command", "×", |round| {
-            round.calls / round.command
-        }),
-        row("those without a network / command", "×", |round| {
-            round.detached / round.command
-        }),
+        row("its API calls / command", "×", |round| round.calls / round.command),
+        row("those without a network / command", "×", |round| round.detached / round.command),
     ]
 }
 
@@ -63,25 +59,13 @@ fn measure(server: &Identity, docker: &DockerCli) -> Vec<Round> {
 
 fn by_command(docker: &DockerCli) -> f64 {
     let began = Instant::now();
-    let run = [
-        "run",
-        "-d",
-        "--network",
-        BRIDGE,
-        BUSYBOX,
-        "/bin/sh",
-        "-c",
-        FOREVER,
-    ];
+    let run = ["run", "-d", "--network", BRIDGE, BUSYBOX, "/bin/sh", "-c", FOREVER];
     docker.invoke(&run).ok();
     began.elapsed().as_secs_f64()
 }
 
 fn by_api(docker: &DockerCli, network: &str) -> f64 {
-    let socket = docker
-        .host
-        .as_deref()
-        .expect("a daemon of the benchmark's own");
+    let socket = docker.host.as_deref().expect("a daemon of the benchmark's own");
     crate::load::runtime().block_on(async {
         let docker = Docker::connect_with_unix(socket, 60, bollard::API_DEFAULT_VERSION);
         let docker = docker.expect("connect to Docker");

@@ -60,11 +60,7 @@ struct Metadata {
 
 impl Client {
     pub(crate) fn new(servers: Vec<Identity>, token: Option<String>) -> Self {
-        Self {
-            servers: servers.into(),
-            token,
-            connection: Mutex::default(),
-        }
+        Self { servers: servers.into(), token, connection: Mutex::default() }
     }
 
     pub(crate) fn add_server(&self, server: Identity) {
@@ -98,30 +94,21 @@ impl Client {
 
     /// `None` after a failure that is worth a retry. A request that the protocol does not allow ends the process.
     async fn open(&self, call: &Call) -> Option<Incoming> {
-        let mut request = Request::builder()
-            .method(&call.method)
-            .uri(format!("https://skiff{}", call.path));
+        let mut request =
+            Request::builder().method(&call.method).uri(format!("https://skiff{}", call.path));
         if let Some(token) = &self.token {
             request = request.header("authorization", format!("Bearer {token}"));
         }
-        let request = request
-            .header("content-type", call.content_type)
-            .body(Full::new(call.body.clone()));
-        let response = self
-            .sender()
-            .await?
-            .send_request(request.expect("a request"))
-            .await
-            .ok()?;
+        let request =
+            request.header("content-type", call.content_type).body(Full::new(call.body.clone()));
+        let response = self.sender().await?.send_request(request.expect("a request")).await.ok()?;
         match response.status().as_u16() {
             // The pod is gone, or the request was sent twice.
             200 | 201 | 404 | 409 => Some(response.into_body()),
             429 | 500.. => None,
-            status => panic!(
-                "{}: {status} {:?}",
-                call.path,
-                response.collect().await.ok()?.to_bytes()
-            ),
+            status => {
+                panic!("{}: {status} {:?}", call.path, response.collect().await.ok()?.to_bytes())
+            }
         }
     }
 
@@ -169,13 +156,7 @@ fn list_revision(list: &[u8]) -> Option<String> {
     let mut ends = list.chunks(64).take(1).chain(list.rchunks(64).take(1));
     ends.find_map(|end| {
         let end = String::from_utf8_lossy(end);
-        Some(
-            end.split_once(r#""resourceVersion":""#)?
-                .1
-                .split_once('"')?
-                .0
-                .to_owned(),
-        )
+        Some(end.split_once(r#""resourceVersion":""#)?.1.split_once('"')?.0.to_owned())
     })
 }
 
@@ -192,10 +173,7 @@ async fn read_events(
             continue;
         };
         take(&unread[..end]);
-        let last = unread[..end]
-            .rsplit(|byte| *byte == b'\n')
-            .next()
-            .unwrap_or_default();
+        let last = unread[..end].rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
         match serde_json::from_slice::<Event>(last) {
             Ok(Event { object }) if object.code.is_none() => {
                 *revision = object.metadata.resource_version.or(revision.take())

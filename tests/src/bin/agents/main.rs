@@ -38,11 +38,8 @@ fn main() {
     let [first, count] = [first, count].map(|text| text.parse::<u16>().expect("a number"));
     let [ca, token] = ["ca.crt", "agent.token"]
         .map(|name| std::fs::read_to_string(Path::new(directory).join(name)).expect(name));
-    let tunnels = Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .expect("a runtime");
+    let tunnels =
+        Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
     let anonymous = vec![Identity::of_pem(server, ca.as_bytes(), None)];
     let cluster = Arc::new(Cluster {
         joining: Client::new(anonymous, Some(token.trim().to_owned())),
@@ -56,10 +53,7 @@ fn main() {
         report(panic);
         std::process::exit(1);
     }));
-    let runtime = Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime");
+    let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
     for number in first..first + count {
         runtime.spawn(start(Arc::clone(&cluster), number));
     }
@@ -70,26 +64,18 @@ async fn start(cluster: Arc<Cluster>, number: u16) {
     let turn = cluster.joins.acquire().await;
     let name = format!("node-{number:05}");
     let key = rcgen::KeyPair::generate().expect("a key");
-    let csr = rcgen::CertificateParams::default()
-        .serialize_request(&key)
-        .and_then(|csr| csr.pem());
+    let csr = rcgen::CertificateParams::default().serialize_request(&key).and_then(|csr| csr.pem());
     let request =
         json!({"node": name, "csr": csr.expect("a certificate request"), "keepsInstance": true});
     let call = Call::post("/skiff/v1/join", &request);
     let pair = text(&cluster.joining.json(&call).await["certificate"]) + &key.serialize_pem();
-    let agent = Arc::new(node::Agent::new(
-        name,
-        number,
-        Client::new(Vec::new(), None),
-    ));
+    let agent = Arc::new(node::Agent::new(name, number, Client::new(Vec::new(), None)));
     let mut known = BTreeSet::new();
     let mut connect = |address: String| {
         if known.insert(address.clone()) {
             let server = Identity::of_pem(&address, cluster.ca.as_bytes(), Some(pair.as_bytes()));
             agent.client.add_server(server.clone());
-            cluster
-                .tunnels
-                .spawn(tunnel::maintain(Arc::clone(&agent), server));
+            cluster.tunnels.spawn(tunnel::maintain(Arc::clone(&agent), server));
         }
     };
     connect(cluster.server.clone());

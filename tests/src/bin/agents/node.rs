@@ -70,12 +70,7 @@ impl Agent {
             tokio::spawn(async move { agent.client.follow(path, |_| drop(listed.take())).await });
             is_listed.await.unwrap_or_default();
         }
-        drop(
-            self.range
-                .subscribe()
-                .wait_for(|range| !range.is_empty())
-                .await,
-        );
+        drop(self.range.subscribe().wait_for(|range| !range.is_empty()).await);
     }
 
     /// Passes the address of each server to `connect`, again and again.
@@ -87,9 +82,7 @@ impl Agent {
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
             let interval = Duration::from_secs(30).mul_f64(0.75 + random() / 2.0);
-            timeout(interval, self.servers_changed.notified())
-                .await
-                .unwrap_or_default();
+            timeout(interval, self.servers_changed.notified()).await.unwrap_or_default();
         }
     }
 
@@ -101,16 +94,12 @@ impl Agent {
             "annotations": {"network.skiff.io/mode": "auto", "network.skiff.io/vtep": format!("02:00:00:00:{high:02x}:{low:02x}")},
         }});
         self.client
-            .send(&Call::merge(
-                &format!("{path}?fieldManager=skiff-agent"),
-                &metadata,
-            ))
+            .send(&Call::merge(&format!("{path}?fieldManager=skiff-agent"), &metadata))
             .await;
         loop {
             let node = self.client.json(&Call::get(&path)).await;
-            if let Some(range) = node["spec"]["podCIDR"]
-                .as_str()
-                .and_then(|range| range.strip_suffix(".0/24"))
+            if let Some(range) =
+                node["spec"]["podCIDR"].as_str().and_then(|range| range.strip_suffix(".0/24"))
                 && condition(&node, "Ready") != "True"
             {
                 self.range.send_replace(range.to_owned());

@@ -52,11 +52,7 @@ impl Agent {
     }
 
     async fn start_pod(self: Arc<Self>, pod: Metadata, ip: String) {
-        let Metadata {
-            namespace,
-            name,
-            uid,
-        } = &pod;
+        let Metadata { namespace, name, uid } = &pod;
         let base = format!("/api/v1/namespaces/{namespace}");
         let report = |ip: Option<&str>| {
             let path = format!("{base}/pods/{name}/status?fieldManager=skiff-agent");
@@ -85,11 +81,7 @@ impl Agent {
             report(None),
             Call::post(&format!("{base}/serviceaccounts/default/token"), &token),
             Call::get(&format!("{base}/configmaps/kube-root-ca.crt")),
-            event(
-                1,
-                "Pulled",
-                &format!("Container image {BUSYBOX:?} already present on machine"),
-            ),
+            event(1, "Pulled", &format!("Container image {BUSYBOX:?} already present on machine")),
             event(2, "Created", "Created container: main"),
             event(3, "Started", "Started container main"),
             report(Some(&ip)),
@@ -132,11 +124,8 @@ impl Agent {
         const USAGE: &str =
             r#"{"cpuNanocores":1000000,"cpuTotalNanos":1000000000,"memoryBytes":10000000}"#;
         let pods = self.pods.lock().expect("a lock");
-        let pods = Vec::from_iter(
-            pods.iter()
-                .map(|uid| format!(r#""{uid}":{{"main":{USAGE}}}"#)),
-        )
-        .join(",");
+        let pods = Vec::from_iter(pods.iter().map(|uid| format!(r#""{uid}":{{"main":{USAGE}}}"#)))
+            .join(",");
         format!(r#"{{"windowMillis":15000,"node":{USAGE},"pods":{{{pods}}}}}"#)
     }
 }

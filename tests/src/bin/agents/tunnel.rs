@@ -50,11 +50,7 @@ async fn respond(
             let mut ticker = tokio::time::interval(Duration::from_secs(1));
             ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
             let began = Instant::now();
-            return Ok(Response::new(Either::Left(Heartbeats {
-                agent,
-                ticker,
-                began,
-            })));
+            return Ok(Response::new(Either::Left(Heartbeats { agent, ticker, began })));
         }
         "/welcome" => agent.welcomed.notify_one(),
         "/news" => agent.servers_changed.notify_one(),
@@ -84,10 +80,8 @@ impl Body for Heartbeats {
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         ready!(self.ticker.poll_tick(context));
         let (id, sent) = (&self.agent.name, self.began.elapsed().as_millis());
-        let line = format!(
-            "{{\"agentId\":\"{id}\",\"seq\":{},\"sentMillis\":{sent}}}\n",
-            sent / 1000
-        );
+        let line =
+            format!("{{\"agentId\":\"{id}\",\"seq\":{},\"sentMillis\":{sent}}}\n", sent / 1000);
         Poll::Ready(Some(Ok(Frame::data(line.into()))))
     }
 }

@@ -67,24 +67,13 @@ impl Options {
             turns.extend(steps::random(seed, &stacks).take(count).map(Turn::Both));
             turns.push(Turn::Loss);
         }
-        Ok(Self {
-            seed,
-            stacks,
-            turns,
-        })
+        Ok(Self { seed, stacks, turns })
     }
 }
 
 fn list<T>(names: &str, find: fn(&str) -> Option<T>) -> Result<Vec<T>, Usage> {
-    let unknown = |name| {
-        Usage(format!(
-            "there is no `{name}`; --compose --list shows all steps"
-        ))
-    };
-    names
-        .split(',')
-        .map(|name| find(name).ok_or_else(|| unknown(name)))
-        .collect()
+    let unknown = |name| Usage(format!("there is no `{name}`; --compose --list shows all steps"));
+    names.split(',').map(|name| find(name).ok_or_else(|| unknown(name))).collect()
 }
 
 fn stack(name: &str) -> Option<&'static Stack> {

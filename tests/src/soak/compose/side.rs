@@ -63,10 +63,7 @@ impl Side {
             variables: vec![
                 ("BASH_ENV", directory.join("functions.bash")),
                 ("CLIENTS", target_dir().join("clients")),
-                (
-                    "DOCKER_COMPOSE",
-                    installed("docker-compose/bin/docker-compose"),
-                ),
+                ("DOCKER_COMPOSE", installed("docker-compose/bin/docker-compose")),
                 ("DOCKER_HOST", daemon(HOST).into()),
                 ("HOME", directory.clone()),
                 ("KUBECONFIG", world.cluster.kubeconfig()),
@@ -134,10 +131,7 @@ impl Side {
             .env("STACK", stack.name);
         let output = run(&mut shell);
         let (code, out, err) = (output.code, &output.out, &output.err);
-        let entry = format!(
-            "--- {} {}: {script}: exit {code}\n{err}{out}",
-            self.mark, stack.name
-        );
+        let entry = format!("--- {} {}: {script}: exit {code}\n{err}{out}", self.mark, stack.name);
         fs::File::options()
             .create(true)
             .append(true)

@@ -27,21 +27,13 @@ fn variants(stack: &'static Stack, action: &'static Action) -> Vec<Step> {
         Scope::AllOrOne => [None].into_iter().chain(each).collect(),
         Scope::Scalable => stack.scalable.map(Some).into_iter().collect(),
     };
-    let step = |service| Step {
-        stack,
-        action,
-        service,
-    };
+    let step = |service| Step { stack, action, service };
     services.into_iter().map(step).collect()
 }
 
 /// Every possible step.
 pub(super) fn all() -> impl Iterator<Item = Step> {
-    STACKS.iter().flat_map(|stack| {
-        ACTIONS
-            .iter()
-            .flat_map(move |action| variants(stack, action))
-    })
+    STACKS.iter().flat_map(|stack| ACTIONS.iter().flat_map(move |action| variants(stack, action)))
 }
 
 /// Endless steps. Each stack gets each action once before any is repeated.
@@ -64,8 +56,7 @@ pub(super) fn random(seed: u64, stacks: &[&'static Stack]) -> impl Iterator<Item
 impl Step {
     /// Whether a fact is about a service that this step concerns.
     fn concerns(self, fact: &str) -> bool {
-        self.service
-            .is_none_or(|service| fact.split(' ').next() == Some(service))
+        self.service.is_none_or(|service| fact.split(' ').next() == Some(service))
     }
 
     /// The differences that this step must show.
@@ -89,10 +80,7 @@ impl Step {
             .iter()
             .filter(|(_, listed)| !missing.iter().any(|fact| fact.starts_with(listed)))
             .map(|(row, fact)| {
-                format!(
-                    "the manual lists \"{}\", but `{fact}` does not differ",
-                    row.what
-                )
+                format!("the manual lists \"{}\", but `{fact}` does not differ", row.what)
             });
         unlisted.chain(outdated).collect()
     }
@@ -111,8 +99,7 @@ pub(super) fn judge_loss(docker: &Facts, skiff: &Facts) -> Vec<String> {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.stack.name, self.action.name)?;
-        self.service
-            .map_or(Ok(()), |service| write!(f, "/{service}"))
+        self.service.map_or(Ok(()), |service| write!(f, "/{service}"))
     }
 }
 

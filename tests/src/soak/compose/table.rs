@@ -32,10 +32,7 @@ pub(super) struct Probe {
 }
 
 const fn probe(script: &'static str) -> Probe {
-    Probe {
-        script,
-        remedy: None,
-    }
+    Probe { script, remedy: None }
 }
 
 pub(super) const STACKS: &[Stack] = &[
@@ -60,10 +57,7 @@ pub(super) const STACKS: &[Stack] = &[
         call: "wget -qO- http://app:3000/name",
         write: "",
         probes: &[
-            Probe {
-                script: "visit plain 8081",
-                remedy: Some("compose restart plain"),
-            },
+            Probe { script: "visit plain 8081", remedy: Some("compose restart plain") },
             probe("visit resolving 8082; reaches_each_replica"),
         ],
     },
@@ -123,11 +117,7 @@ pub(super) struct Action {
     pub script: &'static str,
 }
 
-pub(super) const UP: Action = Action {
-    name: "up",
-    scope: Scope::All,
-    script: "compose up",
-};
+pub(super) const UP: Action = Action { name: "up", scope: Scope::All, script: "compose up" };
 
 #[rustfmt::skip]
 pub(super) const ACTIONS: &[Action] = &[
@@ -172,9 +162,7 @@ mod tests {
     #[test]
     fn the_manual_lists_exactly_the_allowed_differences() {
         let manual = std::fs::read_to_string(crate::skiff::root().join("docs/compose.md")).unwrap();
-        let (_, table) = manual
-            .split_once("| What | After | Docker | Skiff |\n")
-            .unwrap();
+        let (_, table) = manual.split_once("| What | After | Docker | Skiff |\n").unwrap();
         let listed: Vec<_> = table
             .lines()
             .skip(1)

@@ -80,11 +80,7 @@ pub(super) struct Model {
 
 impl Release {
     const fn of(program: Program, after: u32) -> Self {
-        Self {
-            web: program,
-            worker: program,
-            after,
-        }
+        Self { web: program, worker: program, after }
     }
 
     fn runs_like(&self, other: &Self) -> bool {
@@ -235,17 +231,11 @@ impl Model {
     }
 
     const fn new_version(&mut self) -> Program {
-        Program {
-            version: Version(self.next_number()),
-            setting: self.setting,
-        }
+        Program { version: Version(self.next_number()), setting: self.setting }
     }
 
     fn with_setting(&self, setting: Setting) -> Program {
-        Program {
-            version: self.current().web.version,
-            setting,
-        }
+        Program { version: self.current().web.version, setting }
     }
 
     /// Checks all invariants after a step, and returns the model for the next one.
@@ -256,13 +246,7 @@ impl Model {
         seen: &Observation,
     ) -> Result<Self, Violation> {
         let mut next = self.after(intent, report, &seen.record);
-        let case = invariants::Case {
-            before: self,
-            after: &next,
-            intent,
-            report,
-            seen,
-        };
+        let case = invariants::Case { before: self, after: &next, intent, report, seen };
         case.check()?;
         next.account(report, seen);
         let is_clean = report.endings == [Ending::Succeeded] && !report.had_fault;
@@ -391,8 +375,7 @@ impl Model {
             return self.settle(Standing::Current);
         }
         let former = self.history.iter().rev().nth(1).copied();
-        self.leftovers
-            .extend(former.iter().flat_map(|one| [one.web, one.worker]));
+        self.leftovers.extend(former.iter().flat_map(|one| [one.web, one.worker]));
         self.standing = Standing::Unfinished;
         self.may_fail = true;
         self.repair = Some(Step::DataBack(None));
@@ -404,11 +387,7 @@ impl Model {
     }
 
     fn edit(&mut self, web: Program) {
-        let edited = Release {
-            web,
-            after: self.last_number,
-            ..self.current()
-        };
+        let edited = Release { web, after: self.last_number, ..self.current() };
         // Of successive edits, only the last is adopted.
         if self.standing == Standing::Edited {
             self.history.pop();
@@ -438,8 +417,7 @@ impl Model {
             let known = known.chain(self.undo.iter().flat_map(|(history, _)| history));
             let returns = known.filter(|_| matches!(step, Step::Undo | Step::Rollback));
             let returns = returns.flat_map(|one| [one.web, one.worker]);
-            self.leftovers
-                .extend(returns.chain(intent.programs.clone()));
+            self.leftovers.extend(returns.chain(intent.programs.clone()));
         }
         if state == State::Current {
             self.leftovers.clear();

@@ -104,12 +104,7 @@ pub(super) const STEPS: &[(&str, Step)] = &[
 ];
 
 /// One of these follows each `down`, and a third of the other steps.
-const REACTIONS: [Step; 4] = [
-    Step::Undo,
-    Step::Rollback,
-    Step::Variable,
-    Step::ForgottenNamespace,
-];
+const REACTIONS: [Step; 4] = [Step::Undo, Step::Rollback, Step::Variable, Step::ForgottenNamespace];
 /// One of this many steps gets a fault.
 const STEPS_PER_FAULT: u16 = 4;
 
@@ -176,9 +171,7 @@ fn random_steps(seed: u64) -> impl Iterator<Item = Step> {
     deck.enumerate().flat_map(move |(index, (_, step))| {
         let reacts = step == Step::Down || draw(seed, "reacts", index, 3) == 0;
         let reaction = REACTIONS[usize::from(draw(seed, "reaction", index, 4))];
-        [Some(step), reacts.then_some(reaction)]
-            .into_iter()
-            .flatten()
+        [Some(step), reacts.then_some(reaction)].into_iter().flatten()
     })
 }
 
@@ -205,11 +198,7 @@ fn disturbance(seed: u64, index: usize, fault: &'static Fault) -> Disturbance {
     };
     Disturbance {
         delay: seconds("delay", 12),
-        plan: Plan {
-            faults: vec![(fault, target)],
-            length,
-            is_flapping: false,
-        },
+        plan: Plan { faults: vec![(fault, target)], length, is_flapping: false },
     }
 }
 

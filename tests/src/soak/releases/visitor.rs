@@ -57,10 +57,7 @@ struct Orders {
 
 impl Visitor {
     pub(super) fn start(namespace: &Path, gateway: SocketAddr) -> Self {
-        let site = Site {
-            namespace: namespace.to_owned(),
-            gateway,
-        };
+        let site = Site { namespace: namespace.to_owned(), gateway };
         let log = Arc::default();
         let shared = Arc::downgrade(&log);
         let visited = site.clone();

@@ -18,22 +18,9 @@ fn build_image(cluster: &Cluster) {
         return;
     }
     let script = "echo app:x:70:71::/: >/etc/passwd; mkdir -m 700 /data; echo seed >/data/seed; busybox chown -R 70 /data";
-    docker
-        .invoke(&[
-            "run",
-            "--network=none",
-            "--name",
-            &name,
-            BUSYBOX,
-            "sh",
-            "-c",
-            script,
-        ])
-        .ok();
+    docker.invoke(&["run", "--network=none", "--name", &name, BUSYBOX, "sh", "-c", script]).ok();
     let check = "HEALTHCHECK --interval=1s CMD cat /data/healthy";
-    docker
-        .invoke(&["commit", "--change", check, &name, IMAGE])
-        .ok();
+    docker.invoke(&["commit", "--change", check, &name, IMAGE]).ok();
     docker.invoke(&["rm", &name]).ok();
 }
 
@@ -82,11 +69,7 @@ volumes: {data: }
 fn wait_for_log(cluster: &Cluster, pod: &str, expected: &str) {
     wait::until(expected, PODS_MAX, || {
         let log = cluster.skiff(&format!("logs {pod}")).result()?;
-        if log.trim() == expected {
-            Ok(())
-        } else {
-            Err(log)
-        }
+        if log.trim() == expected { Ok(()) } else { Err(log) }
     });
 }
 
@@ -103,10 +86,7 @@ fn names_ports_health_and_data_are_as_in_docker() {
     fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
     let file = cluster.file("compose.yaml", &PROJECT.replace("IMAGE", IMAGE));
     let compose = |line: &str| cluster.skiff(&format!("compose {line} --timeout 2m -f {file}"));
-    let (start, mounts) = (
-        "70:71 db.shop.test\n",
-        "/s 700 1000\n/key 600 1000\n/data 700 70\n1",
-    );
+    let (start, mounts) = ("70:71 db.shop.test\n", "/s 700 1000\n/key 600 1000\n/data 700 70\n1");
     let node = last_node(&cluster);
 
     compose(&format!("up --node {node}")).ok();
@@ -149,23 +129,13 @@ fn directories_of_an_earlier_version_stay_in_use() {
             "name: {former}\nvolumes: {{data: }}\nservices:
   {service}: {{image: {BUSYBOX}, restart: 'no', command: cat /d/rows, volumes: ['data:/d']}}"
         );
-        cluster.skiff(&format!(
-            "compose {line} -f {}",
-            cluster.file("compose.yaml", &project)
-        ))
+        cluster.skiff(&format!("compose {line} -f {}", cluster.file("compose.yaml", &project)))
     };
 
     compose("one", &format!("up --node {node}")).ok();
     let said = compose("two", "up").err;
-    assert!(
-        said.contains("service one is no longer in the Compose file"),
-        "{said}"
-    );
-    assert!(
-        compose("two", "up --remove-orphans")
-            .ok()
-            .contains("pod/one deleted")
-    );
+    assert!(said.contains("service one is no longer in the Compose file"), "{said}");
+    assert!(compose("two", "up --remove-orphans").ok().contains("pod/one deleted"));
     compose("two", "down --volumes").ok();
     compose("two", "up").ok();
     wait_for_log(&cluster, "two", "old rows");
@@ -182,13 +152,9 @@ fn what_keeps_a_service_from_starting_is_named() {
     let cluster = Cluster::dev(1);
     cluster.docker.busybox_image(BUSYBOX);
     let up = |services: &str, timeout: &str| {
-        let file = cluster.file(
-            "compose.yaml",
-            &format!("services: {{{}}}", services.replace("IMAGE", BUSYBOX)),
-        );
-        cluster
-            .skiff(&format!("compose up -f {file} --timeout {timeout}"))
-            .refused()
+        let file = cluster
+            .file("compose.yaml", &format!("services: {{{}}}", services.replace("IMAGE", BUSYBOX)));
+        cluster.skiff(&format!("compose up -f {file} --timeout {timeout}")).refused()
     };
     let said = up(
         "a: {image: IMAGE}, b: {image: IMAGE, depends_on: {a: {condition: service_healthy}}}",
@@ -198,10 +164,7 @@ fn what_keeps_a_service_from_starting_is_named() {
     cluster.skiff("get deploy b").refused();
 
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let service = format!(
-        "c: {{image: IMAGE, ports: ['{}:80']}}",
-        taken.local_addr().unwrap()
-    );
+    let service = format!("c: {{image: IMAGE, ports: ['{}:80']}}", taken.local_addr().unwrap());
     wait::until("the port is named", PODS_MAX, || match up(&service, "1s") {
         said if said.contains("HostPortTaken") => Ok(()),
         said => Err(said),
@@ -211,9 +174,7 @@ fn what_keeps_a_service_from_starting_is_named() {
     let mut pod = skiff_tests::given::pod("root", "id");
     pod["metadata"]["annotations"]["compose.skiff.io/options"] = r#"{"user": "admin"}"#.into();
     pod["spec"]["securityContext"]["runAsNonRoot"] = true.into();
-    cluster
-        .api()
-        .create("/api/v1/namespaces/default/pods", &pod);
+    cluster.api().create("/api/v1/namespaces/default/pods", &pod);
     wait::until("the user is refused", PODS_MAX, || {
         match cluster.skiff("get pod root -o json").ok() {
             said if said.contains("non-numeric user (admin)") => Ok(()),

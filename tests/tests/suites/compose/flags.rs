@@ -17,22 +17,16 @@ fn help(words: &[&str]) -> String {
 
 /// Both spellings of each flag.
 fn flags(help: &str) -> impl Iterator<Item = &str> {
-    let lines = help
-        .lines()
-        .filter(|line| line.starts_with("  -") || line.starts_with("      --"));
-    let words = lines.flat_map(|line| {
-        line.split_whitespace()
-            .take_while(|word| word.starts_with('-'))
-    });
+    let lines = help.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
+    let words =
+        lines.flat_map(|line| line.split_whitespace().take_while(|word| word.starts_with('-')));
     words.map(|word| word.trim_end_matches(','))
 }
 
 /// Nothing runs, because there is neither a project nor a cluster.
 fn complaint(words: &[&str]) -> String {
     let mut skiff = Command::new(binary());
-    skiff
-        .current_dir("/")
-        .args(["--kubeconfig=/nonexistent", "compose"]);
+    skiff.current_dir("/").args(["--kubeconfig=/nonexistent", "compose"]);
     run(skiff.args(words).arg("1")).err
 }
 

@@ -34,9 +34,7 @@ const NEWER_THAN_COMPOSE_2: [&str; 3] = ["commands", "include-with-override", "s
 fn projects_mean_the_same_as_in_docker_compose() {
     let cluster = Cluster::server();
     let given = std::env::var_os("SKIFF_COMPOSE_PROJECTS").map(PathBuf::from);
-    let mut projects = given
-        .as_deref()
-        .map_or_else(|| unpack(cluster.temp_dir()), find);
+    let mut projects = given.as_deref().map_or_else(|| unpack(cluster.temp_dir()), find);
     let mut compose = Command::new(installed("docker-compose/bin/docker-compose"));
     let version = run(compose.args(["version", "--short"])).ok();
     if version.starts_with("2.") {
@@ -50,29 +48,17 @@ fn projects_mean_the_same_as_in_docker_compose() {
             "",
             "config --format json",
         );
-        let ours = invoke(
-            dir,
-            &binary(),
-            "compose convert --node n1 --namespace kube-public",
-            "",
-        );
+        let ours = invoke(dir, &binary(), "compose convert --node n1 --namespace kube-public", "");
         let is_invalid = dir.to_string_lossy().contains("/invalid-");
         let found = match (theirs.code, ours.code) {
             (0, 0) if !is_invalid => {
                 let config: Value = serde_json::from_str(&theirs.out.replace("$$", "$")).unwrap();
-                (compared, services) = (
-                    compared + 1,
-                    services + entries(&config["services"]).count(),
-                );
+                (compared, services) =
+                    (compared + 1, services + entries(&config["services"]).count());
                 let file = cluster.file("manifests.yaml", &ours.out);
-                let checked = cluster
-                    .skiff(&format!("apply --dry-run=server -f {file}"))
-                    .result();
+                let checked = cluster.skiff(&format!("apply --dry-run=server -f {file}")).result();
                 let refusal = checked.err().filter(|_| !ours.out.is_empty());
-                differences(&config, &ours)
-                    .into_iter()
-                    .chain(refusal)
-                    .collect()
+                differences(&config, &ours).into_iter().chain(refusal).collect()
             }
             (1.., 1) if is_invalid => Vec::new(),
             (1.., 0 | 1) if given.is_some() => {
@@ -85,21 +71,10 @@ fn projects_mean_the_same_as_in_docker_compose() {
             }
             codes => vec![format!("exit codes {codes:?}\n{}{}", theirs.err, ours.err)],
         };
-        problems.extend(
-            found
-                .iter()
-                .map(|problem| format!("{}: {problem}", dir.display())),
-        );
+        problems.extend(found.iter().map(|problem| format!("{}: {problem}", dir.display())));
     }
-    println!(
-        "compared {services} services in {compared} of {} projects",
-        projects.len()
-    );
-    assert!(
-        compared > 0 && problems.is_empty(),
-        "{}",
-        problems.join("\n")
-    );
+    println!("compared {services} services in {compared} of {} projects", projects.len());
+    assert!(compared > 0 && problems.is_empty(), "{}", problems.join("\n"));
 }
 
 /// Writes the projects of `projects.txt`: `== NAME` begins a project, and `-- PATH` one of its files.
@@ -114,11 +89,7 @@ fn unpack(root: &Path) -> Vec<PathBuf> {
         }
         dir
     };
-    include_str!("projects.txt")
-        .split("\n== ")
-        .skip(1)
-        .map(project)
-        .collect()
+    include_str!("projects.txt").split("\n== ").skip(1).map(project).collect()
 }
 
 fn find(dir: &Path) -> Vec<PathBuf> {
@@ -128,19 +99,13 @@ fn find(dir: &Path) -> Vec<PathBuf> {
         .expect("a directory")
         .flatten()
         .filter(|entry| entry.file_type().expect("a file type").is_dir());
-    below
-        .flat_map(|entry| find(&entry.path()))
-        .chain(is_project.then(|| dir.to_owned()))
-        .collect()
+    below.flat_map(|entry| find(&entry.path())).chain(is_project.then(|| dir.to_owned())).collect()
 }
 
 fn invoke(dir: &Path, program: &Path, before: &str, after: &str) -> CommandOutput {
     let invocation = fs::read_to_string(dir.join("invocation")).unwrap_or_default();
     let mut command = Command::new(program);
-    command
-        .current_dir(dir)
-        .env_clear()
-        .envs([("HOME", dir), ("PWD", dir)]);
+    command.current_dir(dir).env_clear().envs([("HOME", dir), ("PWD", dir)]);
     for word in format!("{before} {invocation} {after}").split_whitespace() {
         match word.split_once('=') {
             Some((name, value)) => command.env(name, value),
@@ -161,18 +126,15 @@ fn list(items: &Value) -> impl Iterator<Item = &Value> {
 fn differences(config: &Value, ours: &CommandOutput) -> Vec<String> {
     let documents = serde_yaml::Deserializer::from_str(&ours.out);
     let objects = Vec::from_iter(documents.map(|one| Value::deserialize(one).expect("YAML")));
-    let workloads = objects
-        .iter()
-        .filter(|one| one["kind"] == "Pod" || one["kind"] == "Deployment");
+    let workloads =
+        objects.iter().filter(|one| one["kind"] == "Pod" || one["kind"] == "Deployment");
     let mut workloads =
         BTreeMap::from_iter(workloads.map(|one| (text(&one["metadata"]["name"]), one)));
     let mut found = Vec::new();
     for (name, service) in entries(&config["services"]) {
-        let Some(workload) = workloads.remove(
-            name.to_lowercase()
-                .replace(['_', '.'], "-")
-                .trim_matches('-'),
-        ) else {
+        let Some(workload) =
+            workloads.remove(name.to_lowercase().replace(['_', '.'], "-").trim_matches('-'))
+        else {
             found.push(format!("{name} is missing"));
             continue;
         };
@@ -193,17 +155,11 @@ fn differences(config: &Value, ours: &CommandOutput) -> Vec<String> {
                         .iter()
                         .any(|(fact, warning)| key.starts_with(fact) && warned(warning));
             if !agrees {
-                found.push(format!(
-                    "{name}: {key} is {own}, in Docker Compose {theirs}"
-                ));
+                found.push(format!("{name}: {key} is {own}, in Docker Compose {theirs}"));
             }
         }
     }
-    found.extend(
-        workloads
-            .keys()
-            .map(|name| format!("{name} is not in Docker Compose")),
-    );
+    found.extend(workloads.keys().map(|name| format!("{name} is not in Docker Compose")));
     found
 }
 
@@ -212,12 +168,7 @@ fn is_copy(source: &Value, files: &Value) -> bool {
     let path = PathBuf::from(source["path"].as_str().unwrap_or_default());
     let content = |name: &str| match source["content"].as_str() {
         Some(content) => Some(content.into()),
-        None => fs::read(if path.is_dir() {
-            path.join(name)
-        } else {
-            path.clone()
-        })
-        .ok(),
+        None => fs::read(if path.is_dir() { path.join(name) } else { path.clone() }).ok(),
     };
     source["external"] == true
         || entries(files).count() == fs::read_dir(&path).map_or(1, Iterator::count)
@@ -229,12 +180,7 @@ fn expected(config: &Value, name: &str, service: &Value) -> Facts {
     let project = text(&config["name"]);
     let mut facts = expected_mounts(config, service);
     let mut add = |key: String, value: &Value| _ = facts.insert(key, value.clone());
-    add(
-        "image".into(),
-        service
-            .get("image")
-            .unwrap_or(&json!(format!("{project}-{name}"))),
-    );
+    add("image".into(), service.get("image").unwrap_or(&json!(format!("{project}-{name}"))));
     add(
         "command".into(),
         &list(&service["entrypoint"])
@@ -245,27 +191,14 @@ fn expected(config: &Value, name: &str, service: &Value) -> Facts {
     );
     add(
         "hostname".into(),
-        if service["network_mode"] == "host" {
-            &Value::Null
-        } else {
-            &service["hostname"]
-        },
+        if service["network_mode"] == "host" { &Value::Null } else { &service["hostname"] },
     );
     add("user".into(), &service["user"]);
-    let limit = service
-        .pointer("/deploy/resources/limits/memory")
-        .unwrap_or(&service["mem_limit"]);
+    let limit = service.pointer("/deploy/resources/limits/memory").unwrap_or(&service["mem_limit"]);
     add("memory".into(), limit);
     let test = list(&service["healthcheck"]["test"]).skip(1).last();
-    add(
-        "health".into(),
-        &json!(test.filter(|_| service["healthcheck"]["disable"] != true)),
-    );
-    for (field, fact) in [
-        ("environment", "env"),
-        ("labels", "label"),
-        ("annotations", "label"),
-    ] {
+    add("health".into(), &json!(test.filter(|_| service["healthcheck"]["disable"] != true)));
+    for (field, fact) in [("environment", "env"), ("labels", "label"), ("annotations", "label")] {
         entries(&service[field]).for_each(|(key, value)| add(format!("{fact} {key}"), value));
     }
     if service["network_mode"] == "host" || service["network_mode"] == "none" {
@@ -274,43 +207,27 @@ fn expected(config: &Value, name: &str, service: &Value) -> Facts {
     for port in list(&service["ports"])
         .filter(|port| port["published"].is_string() && port["published"] != "0")
     {
-        let (published, protocol) = (
-            text(&port["published"]),
-            text(&port["protocol"]).to_uppercase(),
-        );
+        let (published, protocol) =
+            (text(&port["published"]), text(&port["protocol"]).to_uppercase());
         let (ip, first) = (
             port["host_ip"].as_str().unwrap_or("0.0.0.0"),
             published.split('-').next().expect("a port"),
         );
-        add(
-            format!("port {ip}:{first}:{}/{protocol}", port["target"]),
-            &json!(true),
-        );
+        add(format!("port {ip}:{first}:{}/{protocol}", port["target"]), &json!(true));
     }
-    let container = service
-        .get("container_name")
-        .map_or(format!("{project}-{name}-1"), text);
+    let container = service.get("container_name").map_or(format!("{project}-{name}-1"), text);
     let mut names = vec![name.to_owned(), container];
     names.extend(service.get("hostname").map(text));
     for (network, settings) in entries(&service["networks"]) {
         names.extend(list(&settings["aliases"]).map(text));
-        names.push(format!(
-            "{name}.{}",
-            text(&config["networks"][network]["name"])
-        ));
+        names.push(format!("{name}.{}", text(&config["networks"][network]["name"])));
     }
     let links = entries(&config["services"]).flat_map(|(_, other)| list(&other["links"]));
     names.extend(
         links.filter_map(|link| Some(link.as_str()?.strip_prefix(&format!("{name}:"))?.to_owned())),
     );
-    for name in names
-        .iter()
-        .filter(|name| name.split('.').all(|label| label.len() < 64))
-    {
-        add(
-            format!("name {}", name.trim_end_matches('.').to_lowercase()),
-            &json!(true),
-        );
+    for name in names.iter().filter(|name| name.split('.').all(|label| label.len() < 64)) {
+        add(format!("name {}", name.trim_end_matches('.').to_lowercase()), &json!(true));
     }
     facts
 }
@@ -331,30 +248,18 @@ fn expected_mounts(config: &Value, service: &Value) -> Facts {
         }
     }
     let mut add = |dir: &str, target: &str, value| {
-        _ = facts.insert(
-            format!("mount {}", clean(&Path::new(dir).join(target))),
-            value,
-        )
+        _ = facts.insert(format!("mount {}", clean(&Path::new(dir).join(target))), value)
     };
-    for tmpfs in list(&service["tmpfs"])
-        .map(text)
-        .chain(service.get("shm_size").map(|_| "/dev/shm".into()))
+    for tmpfs in
+        list(&service["tmpfs"]).map(text).chain(service.get("shm_size").map(|_| "/dev/shm".into()))
     {
-        add(
-            "/",
-            tmpfs.split(':').next().expect("a path"),
-            json!("tmpfs"),
-        );
+        add("/", tmpfs.split(':').next().expect("a path"), json!("tmpfs"));
     }
     for mount in list(&service["volumes"]) {
-        let (source, ro) = (
-            mount["source"].as_str().unwrap_or_default(),
-            mount["read_only"] == true,
-        );
+        let (source, ro) =
+            (mount["source"].as_str().unwrap_or_default(), mount["read_only"] == true);
         let volume = &config["volumes"][source];
-        let device = volume["driver_opts"]["device"]
-            .as_str()
-            .filter(|path| path.starts_with('/'));
+        let device = volume["driver_opts"]["device"].as_str().filter(|path| path.starts_with('/'));
         let value = match (text(&mount["type"]).as_str(), device) {
             ("tmpfs", _) => json!("tmpfs"),
             ("bind", _) | (_, Some(_)) => {
@@ -374,11 +279,7 @@ fn expected_mounts(config: &Value, service: &Value) -> Facts {
                 // Docker Compose does not print content that comes from a variable either.
                 _ => json!({"external": true}),
             };
-            add(
-                dir,
-                &text(used.get("target").unwrap_or(&used["source"])),
-                value,
-            );
+            add(dir, &text(used.get("target").unwrap_or(&used["source"])), value);
         }
     }
     facts
@@ -396,48 +297,21 @@ fn actual(objects: &[Value], workload: &Value) -> Facts {
     add("image".into(), &container["image"]);
     add(
         "command".into(),
-        &list(&container["command"])
-            .chain(list(&container["args"]))
-            .map(expand)
-            .collect(),
+        &list(&container["command"]).chain(list(&container["args"])).map(expand).collect(),
     );
     // Docker makes one up too.
-    if annotations["compose.skiff.io/default-hostname"]
-        .take()
-        .is_null()
-    {
+    if annotations["compose.skiff.io/default-hostname"].take().is_null() {
         let hostname = options.get("hostname").unwrap_or(&pod["spec"]["hostname"]);
         add("hostname".into(), hostname);
     }
-    let ids = ["runAsUser", "runAsGroup"].map(|field| {
-        container["securityContext"]
-            .get(field)
-            .map(Value::to_string)
-    });
-    let ids = json!(
-        ids.into_iter()
-            .flatten()
-            .reduce(|user, group| format!("{user}:{group}"))
-    );
+    let ids = ["runAsUser", "runAsGroup"]
+        .map(|field| container["securityContext"].get(field).map(Value::to_string));
+    let ids = json!(ids.into_iter().flatten().reduce(|user, group| format!("{user}:{group}")));
     add("user".into(), options.get("user").unwrap_or(&ids));
-    add(
-        "memory".into(),
-        &json!(
-            container["resources"]["limits"]["memory"]
-                .as_str()
-                .map(bytes)
-        ),
-    );
-    add(
-        "health".into(),
-        &json!(list(&container["readinessProbe"]["exec"]["command"]).last()),
-    );
-    list(&container["env"]).for_each(|one| {
-        add(
-            format!("env {}", text(&one["name"])),
-            &expand(&one["value"]),
-        )
-    });
+    add("memory".into(), &json!(container["resources"]["limits"]["memory"].as_str().map(bytes)));
+    add("health".into(), &json!(list(&container["readinessProbe"]["exec"]["command"]).last()));
+    list(&container["env"])
+        .for_each(|one| add(format!("env {}", text(&one["name"])), &expand(&one["value"])));
     entries(&annotations).for_each(|(key, value)| add(format!("label {key}"), value));
     for port in list(&container["ports"]).filter(|port| port["hostPort"].is_number()) {
         let (ip, protocol) = (
@@ -445,10 +319,7 @@ fn actual(objects: &[Value], workload: &Value) -> Facts {
             port["protocol"].as_str().unwrap_or("TCP"),
         );
         add(
-            format!(
-                "port {ip}:{}:{}/{protocol}",
-                port["hostPort"], port["containerPort"]
-            ),
+            format!("port {ip}:{}:{}/{protocol}", port["hostPort"], port["containerPort"]),
             &json!(true),
         );
     }
@@ -457,9 +328,7 @@ fn actual(objects: &[Value], workload: &Value) -> Facts {
         .filter(|one| one["spec"]["selector"]["app"] == pod["metadata"]["labels"]["app"])
     {
         let (meta, spec) = (&service["metadata"], &service["spec"]);
-        let aliases = meta["annotations"]["skiff.io/dns-aliases"]
-            .as_str()
-            .unwrap_or_default();
+        let aliases = meta["annotations"]["skiff.io/dns-aliases"].as_str().unwrap_or_default();
         let reaches_all = json!(
             spec["clusterIP"] == "None"
                 && meta["annotations"]["compose.skiff.io/replicas"].is_string()
@@ -473,10 +342,7 @@ fn actual(objects: &[Value], workload: &Value) -> Facts {
         let volume = list(&pod["spec"]["volumes"])
             .find(|one| one["name"] == mount["name"])
             .expect("the volume of a mount");
-        add(
-            format!("mount {}", text(&mount["mountPath"])),
-            &actual_mount(objects, volume, mount),
-        );
+        add(format!("mount {}", text(&mount["mountPath"])), &actual_mount(objects, volume, mount));
     }
     facts
 }
@@ -490,26 +356,19 @@ fn bytes(quantity: &str) -> String {
 
 fn actual_mount(objects: &[Value], volume: &Value, mount: &Value) -> Value {
     let object = |kind: &str, name: &Value| {
-        objects
-            .iter()
-            .find(|one| one["kind"] == kind && one["metadata"]["name"] == *name)
+        objects.iter().find(|one| one["kind"] == kind && one["metadata"]["name"] == *name)
     };
     let ro = mount["readOnly"] == true;
-    if let Some(claim) = object(
-        "PersistentVolumeClaim",
-        &volume["persistentVolumeClaim"]["claimName"],
-    ) {
+    if let Some(claim) =
+        object("PersistentVolumeClaim", &volume["persistentVolumeClaim"]["claimName"])
+    {
         return json!({"volume": claim["metadata"]["annotations"]["compose.skiff.io/volume"], "ro": ro, "below": mount["subPath"]});
     }
     if let Some(source) = volume.get("hostPath") {
         return json!({"path": source["path"], "ro": ro});
     }
     if let Some(source) = volume.get("emptyDir") {
-        return json!(if source["medium"] == "Memory" {
-            "tmpfs"
-        } else {
-            "anonymous"
-        });
+        return json!(if source["medium"] == "Memory" { "tmpfs" } else { "anonymous" });
     }
     let (texts, encoded) = match (
         object("ConfigMap", &volume["configMap"]["name"]),

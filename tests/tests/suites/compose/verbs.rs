@@ -127,12 +127,8 @@ fn in_project(cluster: &Cluster, project: &str, script: &str) {
     let script = format!(r#"ln -sf "$SKIFF_BIN" ~/bin/skiff; {}"#, script.trim());
     let mut shell = Command::new("bash");
     shell.args(["-exc", &script]).stdin(Stdio::null());
-    shell
-        .env("BASH_ENV", fixture("developer.sh"))
-        .env("HOME", home);
-    shell
-        .env("KUBECONFIG", cluster.kubeconfig())
-        .env("SKIFF_BIN", binary());
+    shell.env("BASH_ENV", fixture("developer.sh")).env("HOME", home);
+    shell.env("KUBECONFIG", cluster.kubeconfig()).env("SKIFF_BIN", binary());
     run(&mut shell).ok();
 }
 
@@ -142,26 +138,7 @@ fn image_with_volumes(cluster: &Cluster, image: &str, text: &str) {
     docker.busybox_image(BUSYBOX);
     let name = format!("{}-image", cluster.prefix);
     let script = format!("echo {text} >/version");
-    docker
-        .invoke(&[
-            "run",
-            "--network=none",
-            "--name",
-            &name,
-            BUSYBOX,
-            "sh",
-            "-c",
-            &script,
-        ])
-        .ok();
-    docker
-        .invoke(&[
-            "commit",
-            "--change",
-            "VOLUME /image /parent/child",
-            &name,
-            image,
-        ])
-        .ok();
+    docker.invoke(&["run", "--network=none", "--name", &name, BUSYBOX, "sh", "-c", &script]).ok();
+    docker.invoke(&["commit", "--change", "VOLUME /image /parent/child", &name, image]).ok();
     docker.invoke(&["rm", &name]).ok();
 }

@@ -49,10 +49,9 @@ impl Extension {
         let groups: Vec<_> = header("group-headers").split(',').collect();
         let spec = json!({"user": header("username-headers"), "groups": groups,
             "resourceAttributes": {"verb": "list", "namespace": "default", "group": group, "resource": resource}});
-        let review = self.api().create(
-            "/apis/authorization.k8s.io/v1/subjectaccessreviews",
-            &json!({"spec": spec}),
-        );
+        let review = self
+            .api()
+            .create("/apis/authorization.k8s.io/v1/subjectaccessreviews", &json!({"spec": spec}));
         review["status"]["allowed"] == true
     }
 }
@@ -120,28 +119,15 @@ fn start(cluster: &Cluster, names: &[&str]) -> Server {
     let (trust, cows) = Default::default();
     let server = Server::start(
         &cluster.api(),
-        Arc::new(Extension {
-            kubeconfig: cluster.kubeconfig(),
-            trust,
-            cows,
-        }),
+        Arc::new(Extension { kubeconfig: cluster.kubeconfig(), trust, cows }),
     );
-    cluster
-        .api()
-        .create("/api/v1/namespaces", &json!({"metadata": {"name": "farm"}}));
+    cluster.api().create("/api/v1/namespaces", &json!({"metadata": {"name": "farm"}}));
     for name in names {
         let (version, group) = name.split_once('.').expect("VERSION.GROUP");
         let spec = json!({"group": group, "version": version, "groupPriorityMinimum": 100, "versionPriority": 100,
             "service": server.client_config["service"], "caBundle": server.client_config["caBundle"]});
-        cluster.api().create(
-            API_SERVICES,
-            &json!({"metadata": {"name": name}, "spec": spec}),
-        );
-        wait_for(
-            cluster,
-            &format!("{API_SERVICES}/{name}"),
-            "\"status\":\"True\"",
-        );
+        cluster.api().create(API_SERVICES, &json!({"metadata": {"name": name}, "spec": spec}));
+        wait_for(cluster, &format!("{API_SERVICES}/{name}"), "\"status\":\"True\"");
     }
     server
 }
@@ -149,14 +135,8 @@ fn start(cluster: &Cluster, names: &[&str]) -> Server {
 /// Stops the server, and changes the APIService so that the leader checks it at once.
 fn kill(cluster: &Cluster, server: &Server, name: &str) {
     server.set_alive(false);
-    cluster
-        .skiff(&format!("label apiservice {name} changed=yes"))
-        .ok();
-    wait_for(
-        cluster,
-        &format!("{API_SERVICES}/{name}"),
-        "FailedDiscoveryCheck",
-    );
+    cluster.skiff(&format!("label apiservice {name} changed=yes")).ok();
+    wait_for(cluster, &format!("{API_SERVICES}/{name}"), "FailedDiscoveryCheck");
 }
 
 fn wait_until_prints(cluster: &Cluster, line: &str, words: &str) {
@@ -170,28 +150,15 @@ fn wait_until_prints(cluster: &Cluster, line: &str, words: &str) {
 fn an_autoscaler_scales_on_an_external_metric() {
     let cluster = Cluster::server();
     let external = "v1beta1.external.metrics.k8s.io";
-    let server = start(
-        &cluster,
-        &[
-            external,
-            "v1beta2.custom.metrics.k8s.io",
-            "v1beta1.metrics.k8s.io",
-        ],
-    );
-    assert_prints(
-        &cluster,
-        "kubectl create deployment web --image none",
-        "created",
-    );
+    let server =
+        start(&cluster, &[external, "v1beta2.custom.metrics.k8s.io", "v1beta1.metrics.k8s.io"]);
+    assert_prints(&cluster, "kubectl create deployment web --image none", "created");
     let target = json!({"type": "AverageValue", "averageValue": "10"});
     let spec = json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "maxReplicas": 9, "metrics": [
         {"type": "External", "external": {"target": target, "metric": {"name": "queue", "selector": {"matchLabels": {"name": "milk"}}}}},
         {"type": "Object", "object": {"target": target, "metric": {"name": "jobs"}, "describedObject": {"kind": "Service", "name": "extension"}}}]});
     let autoscalers = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers";
-    cluster.api().create(
-        autoscalers,
-        &json!({"metadata": {"name": "web"}, "spec": spec}),
-    );
+    cluster.api().create(autoscalers, &json!({"metadata": {"name": "web"}, "spec": spec}));
     wait_for(
         &cluster,
         "/apis/apps/v1/namespaces/default/deployments/web/scale",
@@ -203,23 +170,13 @@ fn an_autoscaler_scales_on_an_external_metric() {
     kill(&cluster, &server, external);
     let changed = json!({"spec": {"metrics": [spec["metrics"][0]]}});
     assert_eq!(
-        cluster
-            .api()
-            .send(&Call::merge(&format!("{autoscalers}/web"), &changed))
-            .status,
+        cluster.api().send(&Call::merge(&format!("{autoscalers}/web"), &changed)).status,
         200
     );
     assert_eq!(cluster.api().send(&Call::delete(NAMESPACE)).status, 200);
-    wait_for(
-        &cluster,
-        autoscalers,
-        &format!("APIService {external} is not available"),
-    );
+    wait_for(&cluster, autoscalers, &format!("APIService {external} is not available"));
     wait_for(&cluster, NAMESPACE, "NotFound");
-    assert_eq!(
-        cluster.api().get("/apis/metrics.k8s.io/v1beta1/nodes")["kind"],
-        "NodeMetricsList"
-    );
+    assert_eq!(cluster.api().get("/apis/metrics.k8s.io/v1beta1/nodes")["kind"], "NodeMetricsList");
 }
 
 #[test]
@@ -230,27 +187,16 @@ fn requests_are_authorized_and_forwarded_across_a_ca_rotation() {
     cluster.api().create(COWS, &cow);
     wait_until_prints(&cluster, "kubectl get cows -n farm", "bella");
     wait_until_prints(&cluster, "$SKIFF_BIN get cows -n farm", "bella");
-    assert_eq!(
-        cluster.api().get("/apis/farm.test")["preferredVersion"]["version"],
-        "v1"
-    );
+    assert_eq!(cluster.api().get("/apis/farm.test")["preferredVersion"]["version"], "v1");
     assert!(
-        cluster
-            .api()
-            .send(&Call::get(&format!("{COWS}/moved")))
-            .message()
-            .contains("redirect")
+        cluster.api().send(&Call::get(&format!("{COWS}/moved"))).message().contains("redirect")
     );
     let nobody = Api::new(Identity::anonymous(&cluster.kubeconfig()));
     assert_eq!(nobody.send(&Call::get(COWS)).status, 401);
 
     let as_ann =
         format!("kubectl --as ann --as-group vets --token secret get --raw {COWS}/headers");
-    assert_prints(
-        &cluster,
-        &as_ann,
-        "cannot get resource \"cows\" in API group \"farm.test\"",
-    );
+    assert_prints(&cluster, &as_ann, "cannot get resource \"cows\" in API group \"farm.test\"");
     assert_prints(
         &cluster,
         "kubectl -n farm create rolebinding ann --user ann --clusterrole cluster-admin",
@@ -261,10 +207,7 @@ fn requests_are_authorized_and_forwarded_across_a_ca_rotation() {
         headers.contains(r#""x-remote-group":"vets,system:authenticated","x-remote-user":"ann""#),
         "{headers}"
     );
-    assert!(
-        !headers.contains("secret") && !headers.contains("impersonate"),
-        "{headers}"
-    );
+    assert!(!headers.contains("secret") && !headers.contains("impersonate"), "{headers}");
     let reader = "kubectl -n kube-system create rolebinding ann --user ann --role extension-apiserver-authentication-reader";
     assert_prints(
         &cluster,
@@ -281,11 +224,7 @@ fn requests_are_authorized_and_forwarded_across_a_ca_rotation() {
     ]);
     let mut watch = Process::start("watch", &mut kubectl, cluster.temp_dir());
     wait::until("the event is streamed", SETTLED_MAX, || {
-        watch
-            .log()
-            .contains("bella")
-            .then_some(())
-            .ok_or_else(|| watch.log())
+        watch.log().contains("bella").then_some(()).ok_or_else(|| watch.log())
     });
     assert!(watch.runs());
     cluster.skiff("delete rolebinding ann -n farm").ok();
@@ -302,9 +241,7 @@ fn requests_are_authorized_and_forwarded_across_a_ca_rotation() {
         wait::until(line, SETTLED_MAX, || cluster.skiff(line).result());
         wait::until("the CAs are published", SETTLED_MAX, || {
             let bundle = trusted()?;
-            (bundle != old && bundle.matches("BEGIN ").count() == count)
-                .then_some(())
-                .ok_or(bundle)
+            (bundle != old && bundle.matches("BEGIN ").count() == count).then_some(()).ok_or(bundle)
         });
         wait_for(&cluster, COWS, "bella");
     }
@@ -320,16 +257,8 @@ fn requests_are_authorized_and_forwarded_across_a_ca_rotation() {
     assert_prints(&cluster, "kubectl api-resources", "deployments");
     // At this level, kubectl logs the aggregated discovery document.
     assert_prints(&cluster, "kubectl api-versions -v=10", "Stale");
-    wait_until_prints(
-        &cluster,
-        "$SKIFF_BIN status",
-        "skiff delete apiservice/v1.farm.test",
-    );
-    wait_for(
-        &cluster,
-        NAMESPACE,
-        "APIService v1.farm.test is not available",
-    );
+    wait_until_prints(&cluster, "$SKIFF_BIN status", "skiff delete apiservice/v1.farm.test");
+    wait_for(&cluster, NAMESPACE, "APIService v1.farm.test is not available");
     wait_for(&cluster, NAMESPACE, "ContentRemoved");
     server.set_alive(true);
     wait_for(&cluster, NAMESPACE, "NotFound");

@@ -27,20 +27,15 @@ impl Handler for Webhook {
         let mut review = request.json();
         let request = review["request"].take();
         if review["kind"] == "AdmissionReview" {
-            let doubled = request["object"]["spec"]["count"]
-                .as_i64()
-                .map(|count| count * 2);
+            let doubled = request["object"]["spec"]["count"].as_i64().map(|count| count * 2);
             let patch =
                 json!([{"op": "replace", "path": "/spec/count", "value": doubled}]).to_string();
             review["response"] = json!({"uid": request["uid"], "allowed": true, "patchType": "JSONPatch", "patch": STANDARD.encode(patch)});
             return (200, review);
         }
         let wanted = &request["desiredAPIVersion"];
-        let (from, to) = if wanted == "farm.test/v1" {
-            ("size", "count")
-        } else {
-            ("count", "size")
-        };
+        let (from, to) =
+            if wanted == "farm.test/v1" { ("size", "count") } else { ("count", "size") };
         let (mut objects, mut result) = (request["objects"].clone(), json!({"status": "Success"}));
         for object in objects.as_array_mut().expect("a list of objects") {
             object["apiVersion"] = wanted.clone();
@@ -78,10 +73,7 @@ fn start() -> (Cluster, Api, Server) {
     let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": server.client_config});
     let spec = json!({"group": "farm.test", "scope": "Namespaced", "names": {"plural": "herds", "kind": "Herd"},
         "versions": versions("v1"), "conversion": {"strategy": "Webhook", "webhook": webhook}});
-    api.create(
-        DEFINITIONS,
-        &json!({"metadata": {"name": "herds.farm.test"}, "spec": spec}),
-    );
+    api.create(DEFINITIONS, &json!({"metadata": {"name": "herds.farm.test"}, "spec": spec}));
     (cluster, api, server)
 }
 
@@ -122,42 +114,27 @@ fn every_verb_converts() {
                 herd("a", 4).to_string(),
             ),
         ),
-        (
-            5,
-            Call::merge(&format!("{a}/scale"), &json!({"spec": {"replicas": 5}})),
-        ),
+        (5, Call::merge(&format!("{a}/scale"), &json!({"spec": {"replicas": 5}}))),
     ] {
         let spec = &ok(&api, &call)["spec"];
         assert!(spec["size"] == count || spec["replicas"] == count, "{spec}");
         assert_eq!(stored()["spec"], json!({"count": count}));
         assert_eq!(stored()["metadata"]["generation"], count);
     }
-    ok(
-        &api,
-        &Call::merge(&format!("{a}/status"), &json!({"status": {"size": 9}})),
-    );
+    ok(&api, &Call::merge(&format!("{a}/status"), &json!({"status": {"size": 9}})));
     assert_eq!(stored()["status"], json!({"count": 9}));
     assert_eq!(api.get(&format!("{a}/scale"))["status"]["replicas"], 9);
     let refused = api.send(&Call::post(V2, &herd("b", 13))).message();
-    assert_eq!(
-        refused,
-        "conversion webhook for farm.test/v2, Kind=Herd failed: unlucky"
-    );
+    assert_eq!(refused, "conversion webhook for farm.test/v2, Kind=Herd failed: unlucky");
 
     let hook = json!({"name": "double.farm.test", "sideEffects": "None", "admissionReviewVersions": ["v1"], "clientConfig": server.client_config,
         "rules": [{"apiGroups": ["farm.test"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["herds"]}]});
     let hooks = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
-    api.create(
-        hooks,
-        &json!({"metadata": {"name": "double"}, "webhooks": [hook]}),
-    );
+    api.create(hooks, &json!({"metadata": {"name": "double"}, "webhooks": [hook]}));
     assert_eq!(api.create(V2, &herd("b", 21))["spec"], json!({"size": 42}));
 
     let page = api.get(&format!("{V2}?limit=1"));
-    let rest = api.get(&format!(
-        "{V2}?limit=1&continue={}",
-        text(&page["metadata"]["continue"])
-    ));
+    let rest = api.get(&format!("{V2}?limit=1&continue={}", text(&page["metadata"]["continue"])));
     assert_eq!([sizes(&page), sizes(&rest)], [json!([5]), json!([42])]);
     assert_prints(
         &cluster,
@@ -168,21 +145,11 @@ fn every_verb_converts() {
     wait_for(&cluster, &watch, r#""spec":{"size":42}"#);
     let since = text(&object["metadata"]["resourceVersion"]);
     let selected = format!("{watch}&resourceVersion={since}&fieldSelector=spec.size%3D2");
-    wait_for(
-        &cluster,
-        &selected,
-        "\"spec\":{\"size\":2}}}\n{\"type\":\"DELETED\"",
-    );
+    wait_for(&cluster, &selected, "\"spec\":{\"size\":2}}}\n{\"type\":\"DELETED\"");
 
-    let deleted = ok(
-        &api,
-        &Call::delete(&format!("{V2}?fieldSelector=spec.size%3D42")),
-    );
+    let deleted = ok(&api, &Call::delete(&format!("{V2}?fieldSelector=spec.size%3D42")));
     assert_eq!(sizes(&deleted), json!([42]));
-    ok(
-        &api,
-        &Call::merge(&a, &json!({"metadata": {"finalizers": ["farm.test/vet"]}})),
-    );
+    ok(&api, &Call::merge(&a, &json!({"metadata": {"finalizers": ["farm.test/vet"]}})));
     assert_eq!(ok(&api, &Call::delete(&a))["spec"], json!({"size": 5}));
     server.set_alive(false);
     assert!(stored()["metadata"]["deletionTimestamp"].is_string());
@@ -190,10 +157,7 @@ fn every_verb_converts() {
     // After the storage version has changed, any write migrates an object.
     server.set_alive(true);
     let definition = format!("{DEFINITIONS}/herds.farm.test");
-    ok(
-        &api,
-        &Call::merge(&definition, &json!({"spec": {"versions": versions("v2")}})),
-    );
+    ok(&api, &Call::merge(&definition, &json!({"spec": {"versions": versions("v2")}})));
     ok(&api, &Call::merge(&a, &json!({})));
     server.set_alive(false);
     assert_eq!(sizes(&api.get(V2)), json!([5]));
@@ -225,42 +189,23 @@ fn a_dead_webhook_fails_only_the_requests_that_need_it() {
         api.create(V2, &object);
     }
     server.set_alive(false);
-    for call in [
-        Call::get(V2),
-        Call::post(V2, &herd("new", 1)),
-        Call::delete(&format!("{V2}/plain")),
-    ] {
+    for call in
+        [Call::get(V2), Call::post(V2, &herd("new", 1)), Call::delete(&format!("{V2}/plain"))]
+    {
         let response = api.send(&call);
         assert_eq!(response.status, 500);
-        assert!(
-            response.message().contains("?timeout=10s\": "),
-            "{}",
-            response.text()
-        );
+        assert!(response.message().contains("?timeout=10s\": "), "{}", response.text());
     }
-    let watch = format!(
-        "{V2}?watch=true&resourceVersion={}",
-        text(&owner["resourceVersion"])
-    );
+    let watch = format!("{V2}?watch=true&resourceVersion={}", text(&owner["resourceVersion"]));
     let event = api.get(&watch);
-    assert!(
-        event["type"] == "ERROR" && event["object"]["code"] == 500,
-        "{event}"
-    );
+    assert!(event["type"] == "ERROR" && event["object"]["code"] == 500, "{event}");
     assert_eq!(items(&api.get(V1)).count(), 3);
-    ok(
-        &api,
-        &Call::merge(&format!("{V1}/plain"), &json!({"spec": {"count": 4}})),
-    );
+    ok(&api, &Call::merge(&format!("{V1}/plain"), &json!({"spec": {"count": 4}})));
 
     ok(&api, &Call::delete(&format!("{maps}/owner")));
     wait_for(&cluster, &format!("{V1}/owned"), "NotFound");
     ok(&api, &Call::delete(NAMESPACE));
-    wait_for(
-        &cluster,
-        NAMESPACE,
-        "remaining: herds.farm.test has 1 resource instances\"",
-    );
+    wait_for(&cluster, NAMESPACE, "remaining: herds.farm.test has 1 resource instances\"");
     wait_for(&cluster, NAMESPACE, "farm.test/vet in 1 resource instances");
 
     let finalize = format!(

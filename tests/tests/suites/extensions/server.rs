@@ -49,10 +49,7 @@ impl Server {
         };
         let is_alive = Arc::clone(&server.is_alive);
         thread::spawn(move || {
-            for stream in listener
-                .incoming()
-                .flatten()
-                .filter(|_| is_alive.load(Ordering::SeqCst))
+            for stream in listener.incoming().flatten().filter(|_| is_alive.load(Ordering::SeqCst))
             {
                 let Some(verifier) = handler.verifier() else {
                     continue;
@@ -80,10 +77,8 @@ fn serve(stream: TcpStream, tls: ServerConfig, handler: &dyn Handler) -> io::Res
     let mut reader = BufReader::new(StreamOwned::new(session, stream));
     let request = Received::read(&mut reader)?;
     let stream = reader.get_mut();
-    let (status, body) = handler.respond(
-        &request,
-        stream.conn.peer_certificates().unwrap_or_default(),
-    );
+    let (status, body) =
+        handler.respond(&request, stream.conn.peer_certificates().unwrap_or_default());
     let body = format!("{body}\n");
     let length = match request.path.contains("watch=true") {
         true => String::new(),

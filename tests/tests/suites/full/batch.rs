@@ -53,9 +53,7 @@ fn spark_finishes_through_the_loss_of_a_host() {
 fn finishes_through_the_loss_of_a_host(example: &Example) {
     let world = world_with_image(example);
     let cluster = &world.cluster;
-    let Example {
-        name, namespace, ..
-    } = example;
+    let Example { name, namespace, .. } = example;
     let files = format!("-f manifests/batch/00-queues.yaml -f manifests/batch/{name}.yaml");
     cluster.skiff(&format!("apply {files}")).ok();
     let master = wait_for_output(cluster, example, "The workers are computing");

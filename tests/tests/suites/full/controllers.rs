@@ -23,47 +23,30 @@ fn traefik_routes_ingresses_and_its_own_kinds() {
 #[test]
 fn coredns_answers_for_services() {
     operate(&Cluster::server(), "coredns", "coredns");
-    let steps = [
-        "answers for Services and their endpoints",
-        "follows changes",
-    ];
+    let steps = ["answers for Services and their endpoints", "follows changes"];
     assert_working("CoreDNS 1.8", &steps);
 }
 
 #[test]
 fn kube_scheduler_is_a_second_scheduler() {
     operate(&with_a_node(), "kube-apiserver", "kube-scheduler");
-    let steps = [
-        "leads",
-        "binds the pods with its `schedulerName`",
-        "reports those that do not fit",
-    ];
+    let steps =
+        ["leads", "binds the pods with its `schedulerName`", "reports those that do not fit"];
     assert_working("kube-scheduler 1.34", &steps);
 }
 
 #[test]
 fn kube_controller_manager_runs_controllers_that_skiff_lacks() {
-    operate(
-        &Cluster::server(),
-        "kube-apiserver",
-        "kube-controller-manager",
-    );
-    let steps = [
-        "leads",
-        "annotates nodes (`ttl`)",
-        "deletes expired bootstrap tokens (`tokencleaner`)",
-    ];
+    operate(&Cluster::server(), "kube-apiserver", "kube-controller-manager");
+    let steps =
+        ["leads", "annotates nodes (`ttl`)", "deletes expired bootstrap tokens (`tokencleaner`)"];
     assert_working("kube-controller-manager 1.34", &steps);
 }
 
 #[test]
 fn the_dask_operator_runs_a_job() {
     operate(&with_a_node(), "dask-operator", "dask-operator");
-    let steps = [
-        "creates a DaskJob's cluster",
-        "runs the job",
-        "removes the cluster",
-    ];
+    let steps = ["creates a DaskJob's cluster", "runs the job", "removes the cluster"];
     assert_working("Dask operator 2026.3", &steps);
 }
 

@@ -44,22 +44,15 @@ fn skiff_accepts_and_stores_what_kubernetes_does() {
     };
     let seeds = read(&root().join("tests/differential/seeds"));
     let mut published = read(&root().join("manifests"));
-    published.extend(
-        std::env::var_os(PUBLISHED)
-            .iter()
-            .flat_map(|dir| read(Path::new(dir))),
-    );
+    published.extend(std::env::var_os(PUBLISHED).iter().flat_map(|dir| read(Path::new(dir))));
     // The reference is older than PodGroups.
     published.retain(|one| one.object["spec"]["template"]["spec"]["schedulingGroup"].is_null());
     published.sort_by_key(|one| !one.is_definition());
     let (mut servers, mut report) = (Servers::start(), Report::new(Intended::read()));
     for (index, seed) in seeds.iter().enumerate() {
         // Events about cluster-scoped objects belong in `default`.
-        let namespace = if seed.object["kind"] == "Event" {
-            "default"
-        } else {
-            &format!("seed-{index}")
-        };
+        let namespace =
+            if seed.object["kind"] == "Event" { "default" } else { &format!("seed-{index}") };
         send_seed(&mut servers, &mut report, seed, namespace);
     }
     read_derived(&mut servers, &mut report);
@@ -81,18 +74,13 @@ fn skiff_accepts_and_stores_what_kubernetes_does() {
 
 #[test]
 fn the_manual_lists_the_intended_differences() {
-    assert_section(
-        "Differences from kube-apiserver",
-        &Intended::read().markdown(),
-    );
+    assert_section("Differences from kube-apiserver", &Intended::read().markdown());
 }
 
 /// Sends each mutation as a new object, and then as a change to the stored seed.
 fn send_seed(servers: &mut Servers, report: &mut Report, seed: &Manifest, namespace: &str) {
     servers.add_namespace(namespace);
-    let collection = servers
-        .collection(&seed.object, namespace)
-        .expect(&seed.label);
+    let collection = servers.collection(&seed.object, namespace).expect(&seed.label);
     let responses = servers.send(&dry_create(&collection, &seed.object));
     report.add(Case::Manifest, &seed.label, &responses);
     // Mutations of a refused seed would only count that refusal many times.
@@ -105,15 +93,9 @@ fn send_seed(servers: &mut Servers, report: &mut Report, seed: &Manifest, namesp
     }
     servers.store(&collection, seed);
     let path = format!("{collection}/{}", text(&seed.object["metadata"]["name"]));
-    let scale = seed.object["spec"]
-        .get("replicas")
-        .map(|_| format!("{path}/scale"));
+    let scale = seed.object["spec"].get("replicas").map(|_| format!("{path}/scale"));
     for path in scale.iter().chain([&path]) {
-        report.add(
-            Case::Manifest,
-            &format!("{} table", seed.label),
-            &servers.columns(path),
-        );
+        report.add(Case::Manifest, &format!("{} table", seed.label), &servers.columns(path));
     }
     for mutation in &mutations {
         let mut verb = "";
@@ -122,11 +104,7 @@ fn send_seed(servers: &mut Servers, report: &mut Report, seed: &Manifest, namesp
             verb = name;
             call
         });
-        report.add(
-            Case::Change,
-            &format!("{} {verb} {mutation}", seed.label),
-            &responses,
-        );
+        report.add(Case::Change, &format!("{} {verb} {mutation}", seed.label), &responses);
     }
     let responses = servers.send(&Call::delete(&format!("{path}?dryRun=All")));
     report.add(Case::Change, &format!("{} delete", seed.label), &responses);
@@ -141,11 +119,7 @@ fn read_derived(servers: &mut Servers, report: &mut Report) {
         let responses = servers.send(&Call::get(&path));
         assert_eq!(responses[0].status, 200, "{name}");
         report.add(Case::Manifest, name, &responses);
-        report.add(
-            Case::Manifest,
-            &format!("{name} table"),
-            &servers.columns(&path),
-        );
+        report.add(Case::Manifest, &format!("{name} table"), &servers.columns(&path));
     }
 }
 
@@ -180,15 +154,8 @@ fn send_create(
     collection: &str,
     mutation: &Mutation,
 ) {
-    let responses = servers.send(&dry_create(
-        collection,
-        &mutation.applied_to(&manifest.object),
-    ));
-    report.add(
-        Case::Create,
-        &format!("{} create {mutation}", manifest.label),
-        &responses,
-    );
+    let responses = servers.send(&dry_create(collection, &mutation.applied_to(&manifest.object)));
+    report.add(Case::Create, &format!("{} create {mutation}", manifest.label), &responses);
 }
 
 fn dry_create(collection: &str, object: &Value) -> Call {
@@ -201,10 +168,7 @@ fn change(path: &str, seed: &Value, stored: &Value, mutation: &Mutation) -> (&'s
     if mutation.is_of_status() {
         let mut object = stored.clone();
         object["status"] = mutated["status"].take();
-        return (
-            "status",
-            Call::put(&format!("{path}/status?{DRY_RUN}"), &object),
-        );
+        return ("status", Call::put(&format!("{path}/status?{DRY_RUN}"), &object));
     }
     let path = format!("{path}?{DRY_RUN}");
     let patch = |path: &str, media_type, body: Value| {
@@ -218,31 +182,15 @@ fn change(path: &str, seed: &Value, stored: &Value, mutation: &Mutation) -> (&'s
         }
         2 => (
             "json-patch",
-            patch(
-                &path,
-                "application/json-patch+json",
-                json!([mutation.operation()]),
-            ),
+            patch(&path, "application/json-patch+json", json!([mutation.operation()])),
         ),
-        3 => (
-            "merge-patch",
-            Call::merge(&path, &mutation.merge_patch(seed)),
-        ),
+        3 => ("merge-patch", Call::merge(&path, &mutation.merge_patch(seed))),
         4 => (
             "strategic-patch",
-            patch(
-                &path,
-                "application/strategic-merge-patch+json",
-                mutation.merge_patch(seed),
-            ),
+            patch(&path, "application/strategic-merge-patch+json", mutation.merge_patch(seed)),
         ),
-        _ => (
-            "apply",
-            patch(
-                &format!("{path}&force=true"),
-                "application/apply-patch+yaml",
-                mutated,
-            ),
-        ),
+        _ => {
+            ("apply", patch(&format!("{path}&force=true"), "application/apply-patch+yaml", mutated))
+        }
     }
 }

@@ -30,9 +30,7 @@ fn a_standby_finishes_the_job_after_the_leaders_host_loses_power() {
     let mut world = world_with_image();
     let shared = world.cluster.temp_dir().join("shared");
     submit(&world.cluster, &shared);
-    let managers = world
-        .cluster
-        .wait_for_pods("default", "component=jobmanager", 2);
+    let managers = world.cluster.wait_for_pods("default", "component=jobmanager", 2);
     let first = wait_for_leader(&world.cluster, &managers);
     let saved = wait_for_checkpoint(&world.cluster, &first, "Completed checkpoint ", CHECKPOINTS);
 

@@ -126,10 +126,7 @@ fn boot(cluster: &Cluster, number: usize, debian: Debian) -> Guest {
 fn join(cluster: &Cluster, guest: &Guest, flags: &str) {
     guest.download_skiff();
     let args = cluster.agent_args("");
-    let own = args
-        .iter()
-        .position(|arg| arg == "--data-dir")
-        .expect("the flag");
+    let own = args.iter().position(|arg| arg == "--data-dir").expect("the flag");
     let install = format!("sudo ./skiff install {} {flags}", args[..own].join(" "));
     guest.admin(&install).ok();
 }

@@ -8,10 +8,7 @@ use skiff_tests::given::BUSYBOX;
 #[test]
 fn fabric8_applies_watches_and_connects_to_pods() {
     let jars = installed("spark/pyspark/jars");
-    let line = format!(
-        "java -XX:TieredStopAtLevel=1 -cp '{}/*' Fabric8.java",
-        jars.display()
-    );
+    let line = format!("java -XX:TieredStopAtLevel=1 -cp '{}/*' Fabric8.java", jars.display());
     let cluster = Cluster::dev(1);
     cluster.docker.busybox_image(BUSYBOX);
     let rows = shell(&cluster, "spark", &line).ok();

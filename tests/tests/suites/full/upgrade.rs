@@ -32,10 +32,7 @@ fn a_live_cluster_is_upgraded_from_version_0_3_while_a_replicated_volume_takes_w
     with_binary(&previous, || world.cluster.skiff(&load).ok());
     let counter = given::stateful_set("db", COUNTER, "replicated", "64Mi");
     world.cluster.apply(&[counter]);
-    let before = world
-        .cluster
-        .wait_for_pods("default", "app=db", 1)
-        .remove(0);
+    let before = world.cluster.wait_for_pods("default", "app=db", 1).remove(0);
     wait_until_in_sync(&world.cluster);
     upgrade(&mut world, &previous, |cluster| {
         wait_for_a_write(cluster);
@@ -67,9 +64,7 @@ fn wait_for_a_write(cluster: &Cluster) -> u64 {
     wait::until("the volume takes a write", PODS_MAX, || {
         let last = cluster.skiff("logs db-0 --tail 1").result()?;
         let count: u64 = last.trim().parse().map_err(|_| last.clone())?;
-        (count > *first.get_or_insert(count))
-            .then_some(count)
-            .ok_or(last)
+        (count > *first.get_or_insert(count)).then_some(count).ok_or(last)
     })
 }
 
@@ -104,12 +99,7 @@ fn upgrade(world: &mut World, previous: &Path, check: impl Fn(&Cluster)) {
     }
 
     world.cluster.wait_until_all_agree(&writers.stop());
-    with_binary(previous, || {
-        world
-            .cluster
-            .skiff("scale deployment/web --replicas 6")
-            .ok()
-    });
+    with_binary(previous, || world.cluster.skiff("scale deployment/web --replicas 6").ok());
     world.cluster.wait_for_pods("default", "app=web", 6);
     assert!(running(world).is_superset(&containers));
     let pod = world.pod("default", "p0");
@@ -141,9 +131,7 @@ fn old_cluster() -> World {
     api.create(&format!("{core}/services"), &service);
     api.create(DEPLOYMENTS, &given::deployment("web", 3, given::FOREVER));
     world.cluster.wait_for_pods("default", "app=web", 3);
-    world.pods()[0]
-        .shell("echo kept >/data/word")
-        .expect("a write");
+    world.pods()[0].shell("echo kept >/data/word").expect("a write");
     world
 }
 
@@ -167,9 +155,7 @@ fn assert_works(world: &World, writers: &Writers) {
         });
         for host in [to.address.as_str(), "echo"] {
             let url = format!("http://{host}:{PORT}/cgi-bin/name");
-            wait::until(&url, PODS_MAX, || {
-                world.curl(RequestSource::Pod(from), &url).output()
-            });
+            wait::until(&url, PODS_MAX, || world.curl(RequestSource::Pod(from), &url).output());
         }
     }
 }

@@ -39,9 +39,7 @@ fn listen_on_hosts(world: &World, port: u16) -> [Process; 2] {
     let _page = world.cluster.file("index.html", "host");
     NODES.map(|host| {
         let mut httpd = world.hosts().command(host, Path::new("busybox"));
-        httpd
-            .args(["httpd", "-f", "-p", &port.to_string(), "-h"])
-            .arg(folder);
+        httpd.args(["httpd", "-f", "-p", &port.to_string(), "-h"]).arg(folder);
         Process::start(&format!("httpd-{host}-{port}"), &mut httpd, folder)
     })
 }
@@ -59,11 +57,8 @@ fn wait_for_addresses(world: &World, name: &str, expected: &[String]) {
     wait::until(&format!("{name} is at {expected:?}"), SOON, || {
         let service = world.cluster.api().get(&format!("{SERVICES}/{name}"));
         let ingress = service["status"]["loadBalancer"]["ingress"].as_array();
-        let found: Vec<String> = ingress
-            .into_iter()
-            .flatten()
-            .map(|one| text(&one["ip"]))
-            .collect();
+        let found: Vec<String> =
+            ingress.into_iter().flatten().map(|one| text(&one["ip"])).collect();
         (found == expected)
             .then_some(())
             .ok_or_else(|| world.cluster.skiff(&format!("describe service {name}")).out)
@@ -82,43 +77,18 @@ fn a_chart_installs_beside_the_gateway(world: &World) {
     let free = world.hosts().address(1);
     wait_for_addresses(world, "edge", std::slice::from_ref(&free));
     answers(&format!("http://{free}/"), "edge");
-    wait_for_event(
-        &world.cluster,
-        "edge",
-        "Port 80/TCP is used by Skiff's gateway on n0",
-    );
+    wait_for_event(&world.cluster, "edge", "Port 80/TCP is used by Skiff's gateway on n0");
     let gateway = fetch(&[&format!("http://{}/", world.hosts().address(0))]);
-    assert!(
-        matches!(&gateway, CurlOutcome::Else(said) if said.contains("404")),
-        "{gateway:?}"
-    );
+    assert!(matches!(&gateway, CurlOutcome::Else(said) if said.contains("404")), "{gateway:?}");
 }
 
 fn policies_and_source_ranges_apply(world: &World) {
     let hosts = world.hosts();
     let nodes = NODES.map(|node| hosts.address(node));
-    let ranges = [
-        format!("{}/32", hosts.own_address()),
-        format!("{}/31", spare(hosts, 0)),
-    ];
-    create(
-        world,
-        "foreign",
-        7000,
-        json!({"loadBalancerClass": "example.com/lb"}),
-    );
-    create(
-        world,
-        "local",
-        7001,
-        json!({"externalTrafficPolicy": "Local"}),
-    );
-    create(
-        world,
-        "closed",
-        7002,
-        json!({"loadBalancerSourceRanges": ranges}),
-    );
+    let ranges = [format!("{}/32", hosts.own_address()), format!("{}/31", spare(hosts, 0))];
+    create(world, "foreign", 7000, json!({"loadBalancerClass": "example.com/lb"}));
+    create(world, "local", 7001, json!({"externalTrafficPolicy": "Local"}));
+    create(world, "closed", 7002, json!({"loadBalancerSourceRanges": ranges}));
     wait_for_addresses(world, "closed", &nodes);
     wait_for_addresses(world, "local", &nodes[1..]);
     wait_for_addresses(world, "foreign", &[]);
@@ -153,10 +123,7 @@ fn used_ports_are_not_taken(world: &World) {
     create(world, "last", 7003, json!({}));
     answers(&format!("http://{node}:7003/cgi-bin/name"), "web");
     for port in [22, 2222] {
-        assert_eq!(
-            fetch(&[&format!("http://{node}:{port}/")]),
-            CurlOutcome::Said("host".into())
-        );
+        assert_eq!(fetch(&[&format!("http://{node}:{port}/")]), CurlOutcome::Said("host".into()));
     }
     let names = "port-22 port-2222 port-6443 port-7002 last local closed edge";
     world.cluster.skiff(&format!("delete service {names}")).ok();
@@ -166,21 +133,14 @@ fn pools_give_addresses(world: &World) {
     let (cluster, hosts) = (&world.cluster, world.hosts());
     let [first, second] = [101, 102].map(|octet| spare(hosts, octet));
     let kubectl = newest_kubectl(cluster);
-    let refused = kubectl.run(&format!(
-        "create {POOLS} --from-literal=default={second}-{first}"
-    ));
+    let refused = kubectl.run(&format!("create {POOLS} --from-literal=default={second}-{first}"));
     assert!(refused.refused().contains("ends before it starts"));
     let used = hosts.address(CLIENT);
     let pools = format!("--from-literal=default={first}-{second} --from-literal=other={used}");
     kubectl.run(&format!("create {POOLS} {pools}")).ok();
 
     create(world, "used", 80, json!({"loadBalancerIP": used}));
-    create(
-        world,
-        "asked",
-        22,
-        json!({"loadBalancerIP": first, "externalTrafficPolicy": "Local"}),
-    );
+    create(world, "asked", 22, json!({"loadBalancerIP": first, "externalTrafficPolicy": "Local"}));
     create(world, "any", 80, json!({}));
     wait_for_addresses(world, "asked", std::slice::from_ref(&first));
     wait_for_addresses(world, "any", std::slice::from_ref(&second));
@@ -194,12 +154,8 @@ fn pools_give_addresses(world: &World) {
 
     cluster.skiff("delete service late any asked used").ok();
     wait::until("the addresses are given up", SOON, || {
-        let left = [&first, &second]
-            .map(|address| holders(hosts, &NODES, address))
-            .concat();
-        left.is_empty()
-            .then_some(())
-            .ok_or_else(|| format!("{left:?}"))
+        let left = [&first, &second].map(|address| holders(hosts, &NODES, address)).concat();
+        left.is_empty().then_some(()).ok_or_else(|| format!("{left:?}"))
     });
 }
 
@@ -214,30 +170,19 @@ fn a_hook_replaces_arp(world: &mut World) {
     // An address for documentation, in no host's subnet. Only the client routes it.
     let address = "198.51.100.7";
     let patch = json!({"data": {"cloud": address}});
-    world
-        .cluster
-        .skiff(&format!("patch {POOLS} --type merge -p {patch}"))
-        .ok();
+    world.cluster.skiff(&format!("patch {POOLS} --type merge -p {patch}")).ok();
     create(world, "cloud", 80, json!({"loadBalancerIP": address}));
-    wait_for_event(
-        &world.cluster,
-        "cloud",
-        "--address-hook failed with exit status: 3",
-    );
+    wait_for_event(&world.cluster, "cloud", "--address-hook failed with exit status: 3");
     let ran = wait::until("the hook succeeds", SOON, || {
         let ran = fs::read_to_string(format!("{hook}.ran")).unwrap_or_default();
-        Some(ran)
-            .filter(|ran| !ran.is_empty())
-            .ok_or_else(String::new)
+        Some(ran).filter(|ran| !ran.is_empty()).ok_or_else(String::new)
     });
     assert_eq!(ran, format!("{address} n1\n"));
     let route = format!("ip route add {address} via {}", world.hosts().address(1));
     let _nothing = world.hosts().run_on(CLIENT, &route);
     wait::until("the routed address answers", SOON, || {
-        let said = world.curl(
-            RequestSource::Host(CLIENT),
-            &format!("http://{address}/cgi-bin/name"),
-        );
+        let said =
+            world.curl(RequestSource::Host(CLIENT), &format!("http://{address}/cgi-bin/name"));
         said.expect(&CurlOutcome::Said("web".into()))
     });
 }

@@ -41,9 +41,7 @@ fn the_virtual_ip_of_an_installed_cluster_survives_a_power_cut() {
             is_gateway.then_some(()).ok_or_else(|| format!("{said:?}"))
         });
         let line = format!("--server https://{address}:6443 --request-timeout 5s get nodes");
-        wait::until("kubectl works at the virtual IP", SOON, || {
-            kubectl.run(&line).result()
-        });
+        wait::until("kubectl works at the virtual IP", SOON, || kubectl.run(&line).result());
     };
     answers();
     let first = wait_for_holder(machines.hosts(), &all, &all, &address);
@@ -63,12 +61,7 @@ fn the_virtual_ip_of_an_installed_cluster_survives_a_power_cut() {
     assert!(took < FAILOVER_MAX, "the failover took {took:?}");
 
     machines.power_on(first);
-    machines
-        .shell(
-            first,
-            "skiff wait node --all --for condition=Ready --timeout 60s",
-        )
-        .ok();
+    machines.shell(first, "skiff wait node --all --for condition=Ready --timeout 60s").ok();
     assert_ne!(
         wait_for_holder(machines.hosts(), &all, &all, &address),
         first,

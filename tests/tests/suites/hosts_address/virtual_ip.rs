@@ -48,26 +48,18 @@ impl Site {
         cluster.join_server();
         cluster.wait_for_voters(3);
         let kubectl = newest_kubectl(&cluster);
-        let mut site = Self {
-            world: World::without_nodes(cluster, 3),
-            address,
-            kubectl,
-        };
+        let mut site = Self { world: World::without_nodes(cluster, 3), address, kubectl };
         ALL.into_iter().for_each(|host| site.start_agent(host));
         let (cluster, api) = (&site.world.cluster, site.world.cluster.api());
         cluster.wait_for_nodes(3);
         for host in ALL {
             let approve = format!("label node n{host} node-restriction.kubernetes.io/gateway=true");
             cluster.skiff(&approve).ok();
-            site.world
-                .create_pod("default", host, echo(&format!("p{host}")));
+            site.world.create_pod("default", host, echo(&format!("p{host}")));
         }
         let meta = json!({"name": "web"});
         let spec = json!({"selector": {EVERYWHERE.0: EVERYWHERE.1}, "ports": [{"port": 80, "targetPort": PORT}]});
-        api.create(
-            "/api/v1/namespaces/default/services",
-            &json!({"metadata": meta, "spec": spec}),
-        );
+        api.create("/api/v1/namespaces/default/services", &json!({"metadata": meta, "spec": spec}));
         let spec = json!({"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}});
         let ingresses = "/apis/networking.k8s.io/v1/namespaces/default/ingresses";
         api.create(ingresses, &json!({"metadata": meta, "spec": spec}));
@@ -88,25 +80,13 @@ impl Site {
         *url.expect("a server's URL") = format!("https://{}:6443", self.address);
         let docker = self.world.docker(host).host.expect("the host's Docker");
         let mut command = self.world.hosts().command(host, &skiff::binary());
-        command
-            .args(args)
-            .args(["--gateway", "--docker-host", &docker]);
+        command.args(args).args(["--gateway", "--docker-host", &docker]);
         command.env("SKIFF_IMAGE_GC_HIGH_THRESHOLD", "100");
         self.world.cluster.start_agent(&name, &mut command);
-        wait::until("the site answers without a server", SOON, || {
-            self.get_page()
-        });
-        let (own, log) = (
-            self.world.hosts().address(host),
-            self.world.cluster.agent(&name).log(),
-        );
-        let start = log
-            .lines()
-            .rfind(|line| line.contains("starting the agent"));
-        assert!(
-            start.is_some_and(|line| line.contains(&format!("({own})"))),
-            "{start:?}"
-        );
+        wait::until("the site answers without a server", SOON, || self.get_page());
+        let (own, log) = (self.world.hosts().address(host), self.world.cluster.agent(&name).log());
+        let start = log.lines().rfind(|line| line.contains("starting the agent"));
+        assert!(start.is_some_and(|line| line.contains(&format!("({own})"))), "{start:?}");
     }
 
     fn holder(&self, reachable: &[usize], wanted: &[usize]) -> usize {
@@ -117,46 +97,28 @@ impl Site {
         // A short connect timeout, so that an attempt from before a move does not hide the time of the recovery. The
         // response may take longer: the gateway waits a second for a pod of the lost host before it tries another.
         let url = format!("http://{}/cgi-bin/name", self.address);
-        fetch(&["--connect-timeout", "0.2", "--max-time", "3", &url])
-            .output()
-            .map(drop)
+        fetch(&["--connect-timeout", "0.2", "--max-time", "3", &url]).output().map(drop)
     }
 
     /// Waits until the site and the API answer at the virtual IP.
     fn answers(&self) {
-        wait::closely("the site answers at the virtual IP", SOON, || {
-            self.get_page()
-        });
-        let line = format!(
-            "--server https://{}:6443 --request-timeout 5s get nodes",
-            self.address
-        );
-        wait::until("kubectl works at the virtual IP", SOON, || {
-            self.kubectl.run(&line).result()
-        });
+        wait::closely("the site answers at the virtual IP", SOON, || self.get_page());
+        let line = format!("--server https://{}:6443 --request-timeout 5s get nodes", self.address);
+        wait::until("kubectl works at the virtual IP", SOON, || self.kubectl.run(&line).result());
     }
 
     fn stays_on(&self, host: usize, when: &str, time: Duration) {
-        wait::throughout(
-            &format!("only host {host} has the address {when}"),
-            time,
-            || {
-                let found = holders(self.world.hosts(), &ALL, &self.address);
-                (found == [host])
-                    .then_some(())
-                    .ok_or_else(|| format!("it is on {found:?}"))
-            },
-        );
+        wait::throughout(&format!("only host {host} has the address {when}"), time, || {
+            let found = holders(self.world.hosts(), &ALL, &self.address);
+            (found == [host]).then_some(()).ok_or_else(|| format!("it is on {found:?}"))
+        });
     }
 
     fn a_frozen_agent_loses_it(&mut self) {
         let before = self.holder(&ALL, &ALL);
         self.world.cluster.agent(&format!("n{before}")).freeze();
         self.holder(&ALL, &others(before));
-        self.world
-            .cluster
-            .agent(&format!("n{before}"))
-            .signal(Signal::CONT);
+        self.world.cluster.agent(&format!("n{before}")).signal(Signal::CONT);
         self.never_two("after the agent continues");
         self.answers();
     }
@@ -167,9 +129,7 @@ impl Site {
             Duration::from_secs(2),
             || {
                 let found = holders(self.world.hosts(), &ALL, &self.address);
-                (found.len() < 2)
-                    .then_some(())
-                    .ok_or_else(|| format!("it is on {found:?}"))
+                (found.len() < 2).then_some(()).ok_or_else(|| format!("it is on {found:?}"))
             },
         );
     }
@@ -221,9 +181,7 @@ impl Site {
             if server["role"] == "leader" {
                 return Ok(host);
             }
-            Err(cluster
-                .skiff(&format!("cluster transfer --to {}", text(&server["name"])))
-                .err)
+            Err(cluster.skiff(&format!("cluster transfer --to {}", text(&server["name"]))).err)
         });
         self.answers();
         self.world.hosts().plug(host, "down");
@@ -260,16 +218,11 @@ impl Site {
         }
         self.start_agent_with_the_virtual_ip(host);
         self.stays_on(host, "without a server", OUTLASTS);
-        let lifetime = self
-            .world
-            .hosts()
-            .run_on(host, &format!("ip -o address show to {}", self.address));
+        let lifetime =
+            self.world.hosts().run_on(host, &format!("ip -o address show to {}", self.address));
         let is_short = ["1sec", "2sec", "3sec"]
             .iter()
             .any(|left| lifetime.contains(&format!("valid_lft {left}")));
-        assert!(
-            is_short,
-            "the new agent has not adopted the address: {lifetime}"
-        );
+        assert!(is_short, "the new agent has not adopted the address: {lifetime}");
     }
 }

@@ -49,9 +49,7 @@ mod full {
         supersede_and_restore_the_cluster(&mut world, "volume restore data-db-0");
         let cluster = &world.cluster;
         let volume = field(cluster, "pvc/data-db-0", ".spec.volumeName");
-        cluster
-            .skiff(&format!("annotate pv {volume} skiff.io/held-"))
-            .ok();
+        cluster.skiff(&format!("annotate pv {volume} skiff.io/held-")).ok();
         stop(cluster);
         follow(cluster, "status -o json", "data-db-0", "DataAmbiguous");
         cluster.skiff("scale statefulset/db --replicas 1").ok();
@@ -79,9 +77,7 @@ mod full {
         }
         for (name, ..) in cases {
             write_in(cluster, &format!("deployment/{name}"), "first");
-            cluster
-                .skiff(&format!("volume backup {name} --to node/n0"))
-                .ok();
+            cluster.skiff(&format!("volume backup {name} --to node/n0")).ok();
             write_in(cluster, &format!("deployment/{name}"), "newest");
         }
         wait::pause(std::time::Duration::from_secs(1));
@@ -94,11 +90,7 @@ mod full {
         cluster.skiff("uncordon n0").ok();
         for (name, _, question) in cases {
             follow(cluster, question, name, "for the backup of");
-            shows(
-                cluster,
-                &format!("exec deployment/{name} -- busybox ls /data"),
-                "newest",
-            );
+            shows(cluster, &format!("exec deployment/{name} -- busybox ls /data"), "newest");
         }
     }
 
@@ -128,9 +120,7 @@ mod full {
             let record = text(&volume["metadata"]["annotations"]["skiff.io/replication"]);
             let parsed: Value = serde_json::from_str(&record).expect("a record");
             let is_closed = parsed["placement"]["writer"].is_null();
-            is_closed
-                .then(|| text(&volume["spec"]["csi"]["volumeHandle"]))
-                .ok_or(record)
+            is_closed.then(|| text(&volume["spec"]["csi"]["volumeHandle"])).ok_or(record)
         });
         let path = format!("{node}/replicated/{handle}/image");
         cluster.temp_dir().join(path)
@@ -191,10 +181,7 @@ mod full {
         let mut world = World::without_nodes(Cluster::server_on(Hosts::new(2)), 2);
         start(&mut world, "replicated");
         let warned = world.cluster.skiff("drain n1 --dry-run=client").err;
-        assert!(
-            warned.contains("only in-sync copy of claim default/data-db-0"),
-            "{warned}"
-        );
+        assert!(warned.contains("only in-sync copy of claim default/data-db-0"), "{warned}");
         world.cluster.skiff("backup now").ok();
         world.cluster.agent("n1").kill();
         shows(&world.cluster, "volume ls", "unavailable");
@@ -209,9 +196,7 @@ mod full {
         let mut world = World::without_nodes(Cluster::server_on(Hosts::new(2)), 2);
         start(&mut world, "local");
         let cluster = &world.cluster;
-        cluster
-            .skiff("volume backup data-db-0 --to node/n0 --every 24h")
-            .ok();
+        cluster.skiff("volume backup data-db-0 --to node/n0 --every 24h").ok();
         write(cluster, "scheduled");
         // Restore points have times in whole seconds.
         wait::pause(std::time::Duration::from_secs(1));
@@ -219,22 +204,10 @@ mod full {
         shows(cluster, "volume ls", "every 24h to node/n0, schedule/main");
 
         world.cluster.agent("n1").kill();
-        follow(
-            &world.cluster,
-            "why statefulset/db",
-            "data-db-0",
-            "for the backup of",
-        );
+        follow(&world.cluster, "why statefulset/db", "data-db-0", "for the backup of");
         expect(&world.cluster, "scheduled");
-        shows(
-            &world.cluster,
-            "status --all",
-            "go to the node that has its data",
-        );
-        world
-            .cluster
-            .skiff("volume backup data-db-0 --unschedule")
-            .ok();
+        shows(&world.cluster, "status --all", "go to the node that has its data");
+        world.cluster.skiff("volume backup data-db-0 --unschedule").ok();
         shows(&world.cluster, "volume ls", "schedule/main");
 
         supersede_and_restore_the_cluster(&mut world, "volume restore data-db-0");
@@ -281,9 +254,7 @@ fn supersede_and_restore_the_cluster(world: &mut World, command: &str) {
     write(cluster, "newest");
     wait::until("the node knows of the change", PODS_MAX, || {
         let label = fs::read_to_string(&label).unwrap_or_default();
-        (label.contains("copy") && !pod.exists())
-            .then_some(())
-            .ok_or(label)
+        (label.contains("copy") && !pod.exists()).then_some(()).ok_or(label)
     });
 
     cluster.server.kill();
@@ -317,37 +288,23 @@ fn follow_advice(cluster: &Cluster, words: &str) {
 /// Waits until the command `question` says these words, and runs the restore that it prints for the claim.
 fn follow(cluster: &Cluster, question: &str, claim: &str, words: &str) {
     let start = format!("volume restore {claim} ");
-    cluster
-        .skiff(&printed(cluster, question, &start, words))
-        .ok();
+    cluster.skiff(&printed(cluster, question, &start, words)).ok();
 }
 
 /// Waits until the command `question` says these words, and returns the command that it prints with this start.
 fn printed(cluster: &Cluster, question: &str, start: &str, words: &str) -> String {
     wait::until("a command is advised", 3 * PODS_MAX, || {
         let said = cluster.skiff(question);
-        let said = Vec::from_iter(
-            said.out
-                .split_whitespace()
-                .chain(said.err.split_whitespace()),
-        )
-        .join(" ");
-        let mut commands = said
-            .split('`')
-            .filter_map(|part| part.strip_prefix("skiff "));
+        let said = Vec::from_iter(said.out.split_whitespace().chain(said.err.split_whitespace()))
+            .join(" ");
+        let mut commands = said.split('`').filter_map(|part| part.strip_prefix("skiff "));
         let command = commands.find(|command| command.starts_with(start));
-        command
-            .filter(|_| said.contains(words))
-            .map(str::to_owned)
-            .ok_or(said.clone())
+        command.filter(|_| said.contains(words)).map(str::to_owned).ok_or(said.clone())
     })
 }
 
 fn live_directory(cluster: &Cluster, node: &str) -> std::path::PathBuf {
-    let link = cluster
-        .temp_dir()
-        .join(node)
-        .join("volumes/live.default.data-db-0");
+    let link = cluster.temp_dir().join(node).join("volumes/live.default.data-db-0");
     wait::until("the claim has a link", PODS_MAX, || {
         link.canonicalize().map_err(|error| error.to_string())
     })

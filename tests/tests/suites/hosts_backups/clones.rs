@@ -15,20 +15,11 @@ fn with_argument(cluster: &Cluster, line: &str, last: &str) -> CommandOutput {
 
 fn in_server(cluster: &Cluster, namespace: &str, script: &str) -> CommandOutput {
     cluster.wait_for_pods(namespace, "app=files", 1);
-    with_argument(
-        cluster,
-        &format!("exec files-0 -n {namespace} -- sh -c"),
-        script,
-    )
+    with_argument(cluster, &format!("exec files-0 -n {namespace} -- sh -c"), script)
 }
 
 fn start_server(cluster: &Cluster, namespace: &str) {
-    apply(
-        cluster,
-        namespace,
-        &given::stateful_set("files", SERVER, "local", "1Gi"),
-    )
-    .ok();
+    apply(cluster, namespace, &given::stateful_set("files", SERVER, "local", "1Gi")).ok();
     let patient = format!("annotate pvc/data-files-0 -n {namespace} skiff.io/backup-max-pause=2m");
     in_server(cluster, namespace, "echo first >/data/rows").ok();
     cluster.skiff(&patient).ok();
@@ -48,12 +39,7 @@ fn a_clone_has_its_own_data_and_a_drill_checks_a_backup() {
     let cluster = &world.cluster;
     start_server(cluster, "prod");
     cluster.skiff("clone prod trial").ok();
-    in_server(
-        cluster,
-        "trial",
-        "busybox grep first /data/rows && echo changed >/data/rows",
-    )
-    .ok();
+    in_server(cluster, "trial", "busybox grep first /data/rows && echo changed >/data/rows").ok();
     refuses(cluster.skiff("clone trial prod"), "exists");
 
     schedule_on_node(cluster);
@@ -87,12 +73,7 @@ mod full {
         let world = database_hosts(Cluster::server_on(Hosts::new(nodes)), nodes, "n");
         let cluster = &world.cluster;
         create_namespace(cluster, "shop");
-        apply(
-            cluster,
-            "shop",
-            &postgres::stateful_set("db", class, "256Mi"),
-        )
-        .ok();
+        apply(cluster, "shop", &postgres::stateful_set("db", class, "256Mi")).ok();
         database(cluster, "shop")
             .sql("create table orders as select generate_series(1, 1000) id")
             .expect("create the orders");
@@ -114,11 +95,7 @@ mod full {
         let helm = |line: &str| clients::shell(cluster, "helm-4.3", line).ok();
         helm(&INSTALL_CHART.replace("-n prod", "-n shop"));
         cluster.skiff(&format!("image load {}", given::SHOP)).ok();
-        cluster
-            .skiff(&format!(
-                "apply -n shop -f manifests/shop -f {OBJECTS} --wait"
-            ))
-            .ok();
+        cluster.skiff(&format!("apply -n shop -f manifests/shop -f {OBJECTS} --wait")).ok();
         cluster.skiff("backup now").ok();
         let original = database(cluster, "shop");
         original.sql("insert into orders values (1001)").unwrap();
@@ -138,19 +115,12 @@ mod full {
         assert_eq!(clone.sql(ORDERS).unwrap(), "1001");
         cluster.wait_for_pods("trial", "app=front", 1);
         for (object, path, expected) in [
-            (
-                "ingress/shop",
-                ".spec.rules[0].host",
-                "trial.clone.localhost",
-            ),
+            ("ingress/shop", ".spec.rules[0].host", "trial.clone.localhost"),
             ("cronjob/invoices", ".spec.suspend", "true"),
             ("service/files", ".spec.type", "ClusterIP"),
             ("pod/db-0", ".spec.priority", "-1000"),
         ] {
-            assert_eq!(
-                field(cluster, &format!("{object} -n trial"), path),
-                expected
-            );
+            assert_eq!(field(cluster, &format!("{object} -n trial"), path), expected);
         }
         clone.sql("drop table orders").unwrap();
         helm("helm uninstall shop -n trial --ignore-not-found");
@@ -160,9 +130,7 @@ mod full {
 
         cluster.skiff("clone shop earlier --at 0s").ok();
         assert_eq!(database(cluster, "earlier").sql(ORDERS).unwrap(), "1000");
-        cluster
-            .skiff("annotate namespace earlier skiff.io/clone-ttl=1s --overwrite")
-            .ok();
+        cluster.skiff("annotate namespace earlier skiff.io/clone-ttl=1s --overwrite").ok();
         wait_until_gone(cluster, "earlier");
         assert_eq!(original.sql(ORDERS).unwrap(), "1001");
         assert_eq!(objects(), before);
@@ -184,15 +152,10 @@ mod full {
             )
             .result()
         };
-        for (from, to) in [
-            ("prod", "prod"),
-            ("closed", "closed"),
-            ("open", "open"),
-            ("open", "closed"),
-        ] {
-            wait::until(&format!("{from} reaches {to}"), PODS_MAX, || {
-                fetch(from, to)
-            });
+        for (from, to) in
+            [("prod", "prod"), ("closed", "closed"), ("open", "open"), ("open", "closed")]
+        {
+            wait::until(&format!("{from} reaches {to}"), PODS_MAX, || fetch(from, to));
         }
         for (from, to) in [("closed", "prod"), ("closed", "open"), ("open", "prod")] {
             assert!(fetch(from, to).is_err(), "{from} reaches {to}");
@@ -203,9 +166,7 @@ mod full {
         let volume = field(cluster, "pvc/data-files-0 -n prod", ".spec.volumeName");
         // The next measurement corrects the size, and may come first.
         wait::until("a huge claim is refused", PODS_MAX, || {
-            cluster
-                .skiff("delete namespace huge --ignore-not-found")
-                .ok();
+            cluster.skiff("delete namespace huge --ignore-not-found").ok();
             cluster
                 .skiff(&format!(
                     "annotate pv/{volume} skiff.io/used-bytes={} --overwrite",
@@ -213,9 +174,7 @@ mod full {
                 ))
                 .ok();
             let said = cluster.skiff("clone prod huge").err;
-            said.contains("not enough space on node n0")
-                .then_some(())
-                .ok_or(said)
+            said.contains("not enough space on node n0").then_some(()).ok_or(said)
         });
         refuses(cluster.skiff("get namespace huge"), "not found");
     }
@@ -238,10 +197,7 @@ mod full {
         refuses(said, "node n0 cannot read the volume");
 
         refuses(cluster.skiff("backup now"), "prod/data-files-0");
-        refuses(
-            cluster.skiff("backup drill prod"),
-            "is partial: it lacks claim prod/data-files-0",
-        );
+        refuses(cluster.skiff("backup drill prod"), "is partial: it lacks claim prod/data-files-0");
     }
 
     #[test]
@@ -254,12 +210,8 @@ mod full {
         start_server(cluster, "prod");
         schedule_on_node(cluster);
         cluster.skiff("backup now").ok();
-        with_argument(
-            cluster,
-            "backup drill prod --every 7d --check",
-            "files-0: cat /data/go",
-        )
-        .ok();
+        with_argument(cluster, "backup drill prod --every 7d --check", "files-0: cat /data/go")
+            .ok();
         cluster.wait_for_pods(CLONE, "app=files", 1);
         let uid = || cluster.skiff(&format!("get ns/{CLONE} -o jsonpath={{.metadata.uid}}"));
         let first = uid().ok();
@@ -282,9 +234,7 @@ mod full {
         // Afterwards, neither the running database nor its recovery writes the table again.
         original.sql("vacuum freeze analyze orders").unwrap();
         original.sql("checkpoint").unwrap();
-        let file = original
-            .sql("select pg_relation_filepath('orders')")
-            .unwrap();
+        let file = original.sql("select pg_relation_filepath('orders')").unwrap();
         let damage =
             format!("echo damaged | busybox dd of=/data/pg/{file} bs=1 seek=4000 conv=notrunc");
         with_argument(cluster, "exec db-0 -n shop -- sh -c", &damage).ok();
@@ -293,19 +243,10 @@ mod full {
         create_namespace(cluster, "drill-shop");
         refuses(cluster.skiff("backup drill shop"), "exists");
         cluster.skiff("delete namespace drill-shop").ok();
-        assert_eq!(
-            parsed(cluster, "backup drill shop")["failure"],
-            Value::Null,
-            "the pod starts"
-        );
+        assert_eq!(parsed(cluster, "backup drill shop")["failure"], Value::Null, "the pod starts");
 
         let check = format!("sts/db: psql -c '{ORDERS}'");
-        with_argument(
-            cluster,
-            "backup drill shop --every 7d --timeout 90s --check",
-            &check,
-        )
-        .ok();
+        with_argument(cluster, "backup drill shop --every 7d --timeout 90s --check", &check).ok();
         refuses(cluster.skiff("backup drill shop"), "invalid page");
         shows(cluster, "status -o json", "DrillFailed");
         wait_until_gone(cluster, "drill-shop");
@@ -317,9 +258,6 @@ mod full {
             let status = cluster.skiff("status -o json").out;
             (!status.contains("Drill")).then_some(()).ok_or(status)
         });
-        assert_eq!(
-            parsed(cluster, "backup drill shop --remove")["items"],
-            json!([])
-        );
+        assert_eq!(parsed(cluster, "backup drill shop --remove")["items"], json!([]));
     }
 }

@@ -43,12 +43,7 @@ fn a_copy_does_not_write_to_the_original_s_host_path() {
     spec["volumes"] = json!([{"name": "v", "hostPath": {"path": data}}]);
     spec["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
     apply(cluster, "prod", &writer).ok();
-    apply(
-        cluster,
-        "prod",
-        &given::deployment("zeta", 1, given::FOREVER),
-    )
-    .ok();
+    apply(cluster, "prod", &given::deployment("zeta", 1, given::FOREVER)).ok();
     let external = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "external"},
         "spec": {"externalIPs": ["192.0.2.50"], "ports": [{"port": 80}]}});
     apply(cluster, "prod", &external).ok();
@@ -60,10 +55,7 @@ fn a_copy_does_not_write_to_the_original_s_host_path() {
     assert_eq!(cluster.pods("staging", "app=writer"), Vec::<Value>::new());
     let log = fs::read_to_string(data.join("log")).expect("the original's file");
     assert_eq!(log.lines().count(), 1, "{log}");
-    assert!(
-        warnings.contains("staging/writer is left stopped"),
-        "{warnings}"
-    );
+    assert!(warnings.contains("staging/writer is left stopped"), "{warnings}");
     let mistaken = cluster.skiff("backup restore ns/prod -n staging --overwrite");
     refuses(mistaken, "outside namespace staging");
 }
@@ -85,10 +77,7 @@ mod full {
 
         helm("helm upgrade --install shop ./chart -n staging && helm uninstall shop -n staging")
             .ok();
-        refuses(
-            cluster.skiff("get configmap/settings -n staging"),
-            "not found",
-        );
+        refuses(cluster.skiff("get configmap/settings -n staging"), "not found");
         cluster.skiff("get configmap/settings -n prod").ok();
     }
 }

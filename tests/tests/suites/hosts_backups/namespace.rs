@@ -25,11 +25,7 @@ fn a_namespace_is_backed_up_and_restored() {
     existing_data_is_never_lost(cluster, &older);
     a_webhook_waits_for_its_backend(cluster);
     a_slow_hook_neither_holds_up_nor_fails_a_limited_run(cluster);
-    check_repository(
-        cluster,
-        &repository(cluster).display().to_string(),
-        &json!({}),
-    );
+    check_repository(cluster, &repository(cluster).display().to_string(), &json!({}));
     damage_is_reported(cluster);
     cluster.skiff("backup schedule main --remove").ok();
     refuses(cluster.skiff("backup now"), "no backup schedule");
@@ -46,13 +42,9 @@ fn create_objects(cluster: &Cluster) {
     database["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
         json!([{"configMapRef": {"name": "owned"}}]);
     shows(cluster, "get serviceaccounts -n app", "default");
-    cluster
-        .skiff("apply -n app -f tests/tests/suites/hosts_backups/objects.yaml")
-        .ok();
+    cluster.skiff("apply -n app -f tests/tests/suites/hosts_backups/objects.yaml").ok();
     let widget = json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}, "status": {"level": 7}});
-    let widget = cluster
-        .api()
-        .create("/apis/example.com/v1/namespaces/app/widgets", &widget);
+    let widget = cluster.api().create("/apis/example.com/v1/namespaces/app/widgets", &widget);
     let gauges = "/apis/example.com/v1/namespaces/app/gauges";
     let gauge = json!({"apiVersion": "example.com/v1", "kind": "Gauge", "metadata": {"name": "g"}});
     cluster.api().create(gauges, &gauge);
@@ -63,10 +55,7 @@ fn create_objects(cluster: &Cluster) {
     assert_eq!(cluster.api().send(&report).json()["status"]["level"], 7);
     let mut owned = given::config_map("owned", "a", "b");
     owned["metadata"]["ownerReferences"] = json!([{"apiVersion": "example.com/v1", "kind": "Widget", "name": "w", "uid": widget["metadata"]["uid"]}]);
-    cluster.api().create(
-        "/api/v1/namespaces/app/configmaps?fieldManager=operator",
-        &owned,
-    );
+    cluster.api().create("/api/v1/namespaces/app/configmaps?fieldManager=operator", &owned);
     apply(cluster, "app", &database).ok();
     apply(cluster, "app", &given::pod("bare", given::FOREVER)).ok();
     cluster.wait_for_pods("app", "app=db", 1);
@@ -75,10 +64,7 @@ fn create_objects(cluster: &Cluster) {
 
 fn declare_a_schedule(cluster: &Cluster) {
     let mut secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "skiff-backup-password-main"}});
-    refuses(
-        apply(cluster, "kube-system", &secret),
-        "the password is empty",
-    );
+    refuses(apply(cluster, "kube-system", &secret), "the password is empty");
     secret["stringData"] = json!({"password": "correct horse\n"});
     apply(cluster, "kube-system", &secret).ok();
     let mut schedule = given::config_map("skiff-backup-schedule-main", "keepLast", "2");
@@ -87,10 +73,7 @@ fn declare_a_schedule(cluster: &Cluster) {
     apply(cluster, "kube-system", &schedule).ok();
     wait_for_a_run(cluster);
     let wrong = cluster.file("wrong", "wrong");
-    refuses(
-        cluster.skiff(&format!("backup schedule main --password-file {wrong}")),
-        "password",
-    );
+    refuses(cluster.skiff(&format!("backup schedule main --password-file {wrong}")), "password");
     let user = cluster.file("user", &cluster.skiff("user add dev").ok());
     for line in [
         "backup schedule".to_owned(),
@@ -108,14 +91,8 @@ fn partial_runs_displace_nothing(cluster: &Cluster) -> Value {
         set_hook(cluster, "app", Some(&format!("echo {rows} > /data/rows")));
         parsed(cluster, "backup now")
     });
-    assert!(
-        two["removedBackups"] == 1 && two["prunedBytes"].is_u64(),
-        "{two}"
-    );
-    assert!(
-        text(&two["warnings"][0]).contains("both on node n0"),
-        "{two}"
-    );
+    assert!(two["removedBackups"] == 1 && two["prunedBytes"].is_u64(), "{two}");
+    assert!(text(&two["warnings"][0]).contains("both on node n0"), "{two}");
     let claims = &two["backup"]["claims"];
     let states =
         ["app/data-db-0", "app/external", "app/unused"].map(|name| text(&claims[name]["state"]));
@@ -128,42 +105,28 @@ fn partial_runs_displace_nothing(cluster: &Cluster) -> Value {
     let all = backups(cluster);
     assert_eq!(all[..2], [one["backup"].clone(), two["backup"].clone()]);
     let status = cluster.skiff("status --all").out;
-    assert!(
-        status.contains("BackupSchedule main") && !status.contains("private"),
-        "{status}"
-    );
+    assert!(status.contains("BackupSchedule main") && !status.contains("private"), "{status}");
     let metrics = cluster.api().send(&Call::get("/metrics")).text();
-    assert!(
-        metrics.contains("skiff_backup_errors{schedule=\"main\"} 1\n"),
-        "{metrics}"
-    );
+    assert!(metrics.contains("skiff_backup_errors{schedule=\"main\"} 1\n"), "{metrics}");
     cluster.skiff("backup schedule main --keep-last 0").ok();
     all[0].clone()
 }
 
 fn a_deleted_namespace_comes_back(cluster: &Cluster) {
     let get = |object: &str, path| field(cluster, &format!("{object} -n app"), path);
-    let (address, port) = (
-        get("service/db", ".spec.clusterIP"),
-        get("service/db", ".spec.ports[0].nodePort"),
-    );
+    let (address, port) =
+        (get("service/db", ".spec.clusterIP"), get("service/db", ".spec.ports[0].nodePort"));
     let token = get("secret/token", ".data.token");
-    cluster
-        .skiff("delete namespace/app crd/widgets.example.com storageclass/immediate")
-        .ok();
+    cluster.skiff("delete namespace/app crd/widgets.example.com storageclass/immediate").ok();
     let rival = json!({"metadata": {"name": "rival"}, "spec": {"clusterIP": address, "ports": [{"port": 80}]}});
-    cluster
-        .api()
-        .create("/api/v1/namespaces/default/services", &rival);
+    cluster.api().create("/api/v1/namespaces/default/services", &rival);
     cluster.skiff("backup restore namespace/app --dry-run").ok();
     refuses(cluster.skiff("get namespace/app"), "not found");
 
     let report = parsed(cluster, "backup restore namespace/app");
-    for words in [
-        "from the earlier backup",
-        "a new ClusterIP",
-        "app/external: the backup does not have",
-    ] {
+    for words in
+        ["from the earlier backup", "a new ClusterIP", "app/external: the backup does not have"]
+    {
         assert!(report["warnings"].to_string().contains(words), "{report}");
     }
     shows(cluster, "logs db-0 -n app", "started with two");
@@ -173,29 +136,15 @@ fn a_deleted_namespace_comes_back(cluster: &Cluster) {
     shows(cluster, "get secret/token -n app -o json", "\"token\":");
     assert_ne!(get("secret/token", ".data.token"), token);
     assert_eq!(get("service/db", ".spec.ports[0].nodePort"), port);
-    assert_eq!(
-        get("serviceaccount/default", ".imagePullSecrets[0].name"),
-        "registry"
-    );
+    assert_eq!(get("serviceaccount/default", ".imagePullSecrets[0].name"), "registry");
     assert_eq!(get("widget/w", ".status.level"), "7", "ordinary data");
     assert_eq!(get("gauge/g", ".status.level"), "", "a subresource");
     let owned = &cluster.api().get("/api/v1/namespaces/app/configmaps/owned")["metadata"];
-    assert_eq!(
-        owned["ownerReferences"][0]["uid"],
-        get("widget/w", ".metadata.uid")
-    );
-    assert!(
-        owned["managedFields"].to_string().contains("operator"),
-        "{owned}"
-    );
+    assert_eq!(owned["ownerReferences"][0]["uid"], get("widget/w", ".metadata.uid"));
+    assert!(owned["managedFields"].to_string().contains("operator"), "{owned}");
     shows(cluster, "get job/migrate -n app", "Complete");
-    assert!(
-        cluster.pods("app", "job-name=migrate").is_empty(),
-        "the Job ran again"
-    );
-    cluster
-        .skiff("apply -n app -f tests/tests/suites/hosts_backups/objects.yaml")
-        .ok();
+    assert!(cluster.pods("app", "job-name=migrate").is_empty(), "the Job ran again");
+    cluster.skiff("apply -n app -f tests/tests/suites/hosts_backups/objects.yaml").ok();
 }
 
 fn an_interrupted_copy_is_continued(cluster: &Cluster, older: &Value) {
@@ -207,44 +156,24 @@ fn an_interrupted_copy_is_continued(cluster: &Cluster, older: &Value) {
     eager["spec"]["containers"][0]["volumeMounts"] =
         json!([{"name": "data", "mountPath": "/data"}]);
     apply(cluster, "copy", &eager).ok();
-    let (line, mut command) = (
-        "backup restore ns/app --as copy",
-        Command::new(skiff::binary()),
-    );
+    let (line, mut command) = ("backup restore ns/app --as copy", Command::new(skiff::binary()));
     command
         .arg("--kubeconfig")
         .arg(cluster.kubeconfig())
         .args(line.split(' '))
         .args(["--id", &text(&older["id"])]);
-    let (mut restore, api) = (
-        Process::start("restore", &mut command, cluster.temp_dir()),
-        cluster.api(),
-    );
+    let (mut restore, api) =
+        (Process::start("restore", &mut command, cluster.temp_dir()), cluster.api());
     wait::closely("a volume is reserved", PODS_MAX, || {
-        let records = api
-            .get("/api/v1/namespaces/kube-system/configmaps")
-            .to_string();
-        records
-            .contains("pvc-")
-            .then_some(())
-            .ok_or_else(|| restore.log())
+        let records = api.get("/api/v1/namespaces/kube-system/configmaps").to_string();
+        records.contains("pvc-").then_some(()).ok_or_else(|| restore.log())
     });
     restore.kill();
 
     assert_eq!(parsed(cluster, line)["backup"], older["id"]);
     shows(cluster, "logs eager -n copy", "started with one");
-    assert_eq!(
-        field(
-            cluster,
-            "rolebinding/view -n copy",
-            ".subjects[0].namespace"
-        ),
-        "copy"
-    );
-    assert_eq!(
-        field(cluster, "pvc/external -n copy", ".status.phase"),
-        "Pending"
-    );
+    assert_eq!(field(cluster, "rolebinding/view -n copy", ".subjects[0].namespace"), "copy");
+    assert_eq!(field(cluster, "pvc/external -n copy", ".status.phase"), "Pending");
     wait::until("the first attempt's volume is gone", PODS_MAX, || {
         let listed = cluster.skiff("volume ls -A").ok();
         (!listed.contains("incomplete")).then_some(()).ok_or(listed)
@@ -255,38 +184,16 @@ fn an_interrupted_copy_is_continued(cluster: &Cluster, older: &Value) {
 fn existing_data_is_never_lost(cluster: &Cluster, older: &Value) {
     let at = text(&older["ended"]);
     let report = parsed(cluster, &format!("backup restore ns/app --at {at}"));
-    assert_eq!(
-        [&report["created"], &report["replaced"], &report["claims"]],
-        [&json!([]); 3]
-    );
-    assert!(
-        report["warnings"].to_string().contains("NOT restored"),
-        "{report}"
-    );
-    refuses(
-        cluster.skiff("backup restore pvc/data-db-0 -n app"),
-        "used by pod db-0",
-    );
-    cluster
-        .skiff("scale statefulset/db -n app --replicas 0")
-        .ok();
+    assert_eq!([&report["created"], &report["replaced"], &report["claims"]], [&json!([]); 3]);
+    assert!(report["warnings"].to_string().contains("NOT restored"), "{report}");
+    refuses(cluster.skiff("backup restore pvc/data-db-0 -n app"), "used by pod db-0");
+    cluster.skiff("scale statefulset/db -n app --replicas 0").ok();
     cluster.wait_for_pods("app", "app=db", 0);
-    let report = parsed(
-        cluster,
-        &format!("backup restore ns/app --at {at} --overwrite"),
-    );
+    let report = parsed(cluster, &format!("backup restore ns/app --at {at} --overwrite"));
     shows(cluster, "logs db-0 -n app", "started with one");
-    assert_eq!(
-        rows_in(cluster, &text(&report["claims"][0]["previousData"])),
-        "two\n"
-    );
-    cluster
-        .skiff("backup restore pvc/data-db-0 -n app --as default/second")
-        .ok();
-    assert_eq!(
-        rows_in(cluster, &field(cluster, "pvc/second", ".spec.volumeName")),
-        "two\n"
-    );
+    assert_eq!(rows_in(cluster, &text(&report["claims"][0]["previousData"])), "two\n");
+    cluster.skiff("backup restore pvc/data-db-0 -n app --as default/second").ok();
+    assert_eq!(rows_in(cluster, &field(cluster, "pvc/second", ".spec.volumeName")), "two\n");
 }
 
 fn rows_in(cluster: &Cluster, volume: &str) -> String {
@@ -307,53 +214,32 @@ fn a_webhook_waits_for_its_backend(cluster: &Cluster) {
         backup["claims"]["app/data-db-0"]["state"], "saved",
         "the schedule covers the new claim"
     );
-    cluster
-        .skiff("delete validatingwebhookconfigurations db rival")
-        .ok();
+    cluster.skiff("delete validatingwebhookconfigurations db rival").ok();
     refuses(
         cluster.skiff("backup restore --all --timeout 0"),
         "Service default/rival has no ready pod",
     );
-    assert_eq!(
-        field(
-            cluster,
-            "validatingwebhookconfigurations",
-            ".items[*].metadata.name"
-        ),
-        "db"
-    );
+    assert_eq!(field(cluster, "validatingwebhookconfigurations", ".items[*].metadata.name"), "db");
 }
 
 fn damage_is_reported(cluster: &Cluster) {
-    let folders = fs::read_dir(repository(cluster).join("data"))
-        .expect("the repository's files")
-        .flatten();
+    let folders =
+        fs::read_dir(repository(cluster).join("data")).expect("the repository's files").flatten();
     let pack = folders
         .flat_map(|folder| fs::read_dir(folder.path()).expect("the repository's files"))
         .flatten()
         .next()
         .expect("the repository's files");
     fs::remove_file(pack.path()).expect("the repository's files");
-    refuses(
-        cluster.skiff("backup verify --quick"),
-        &pack.file_name().to_string_lossy()[..8],
-    );
+    refuses(cluster.skiff("backup verify --quick"), &pack.file_name().to_string_lossy()[..8]);
     fs::remove_dir_all(repository(cluster)).expect("the repository's files");
     refuses(cluster.skiff("backup now"), "if it is lost");
 }
 
 fn a_slow_hook_neither_holds_up_nor_fails_a_limited_run(cluster: &Cluster) {
-    cluster
-        .skiff("backup schedule main --max-hook-time 1s --on-hook-failure pause")
-        .ok();
+    cluster.skiff("backup schedule main --max-hook-time 1s --on-hook-failure pause").ok();
     set_hook(cluster, "app", Some("sleep 600"));
     let run = parsed(cluster, "backup now");
-    assert!(
-        run["warnings"].to_string().contains("max-hook-time"),
-        "{run}"
-    );
-    assert!(
-        run["backup"]["claims"]["app/data-db-0"]["data"]["pausedMillis"].is_u64(),
-        "{run}"
-    );
+    assert!(run["warnings"].to_string().contains("max-hook-time"), "{run}");
+    assert!(run["backup"]["claims"]["app/data-db-0"]["data"]["pausedMillis"].is_u64(), "{run}");
 }

@@ -31,10 +31,7 @@ mod full {
     fn a_project_is_built_and_updated_without_a_gap() {
         let mut developer = Developer::start(&[HOST], 1);
         developer.join(0..2);
-        let _path = developer
-            .world
-            .cluster
-            .file("developer/app/compose.yaml", PROJECT);
+        let _path = developer.world.cluster.file("developer/app/compose.yaml", PROJECT);
         developer.ok("echo WORD=-built >.env; says 'not a public name' skiff compose up");
         let traffic = super::super::requests(&developer, "web.test");
         developer.ok(
@@ -66,10 +63,8 @@ mod full {
         let [first, second] =
             ["first:1", "second:1"].map(|name| registry.push(&docker, BUSYBOX, name));
         let login = &registry.secret("", "", PASSWORD)["stringData"][".dockerconfigjson"];
-        let _path = developer
-            .world
-            .cluster
-            .file("developer/.docker/config.json", login.as_str().unwrap());
+        let _path =
+            developer.world.cluster.file("developer/.docker/config.json", login.as_str().unwrap());
         let wildcard = registry.address.replace("127.", "*.");
         developer.ok(&format!(r#"echo 'services: {{a: {{image: "{first}", command: sleep 600}}}}' >compose.yaml
             fails --with-registry-auth skiff compose up --timeout 5s

@@ -26,10 +26,7 @@ pub(super) fn with_nodes(count: usize, project: &str) -> Developer {
     }
     developer.join(0..count);
     let project = project.replace("IMAGE", BUSYBOX);
-    let _path = developer
-        .world
-        .cluster
-        .file("developer/app/compose.yaml", &project);
+    let _path = developer.world.cluster.file("developer/app/compose.yaml", &project);
     developer
 }
 
@@ -129,21 +126,12 @@ fn the_address_of_dockers_dns_server_has_the_short_names_of_a_pods_own_namespace
     run(&developer, &format!("{ask}\n{script}"));
     developer.world.cluster.agent("n0").terminate(UP_MAX);
     let docker = developer.world.docker(0);
-    let clients = docker
-        .invoke(&["ps", "--quiet", "--filter=label=io.skiff.container=client"])
-        .ok();
+    let clients =
+        docker.invoke(&["ps", "--quiet", "--filter=label=io.skiff.container=client"]).ok();
     assert_eq!(clients.lines().count(), 2);
     for client in clients.lines() {
         docker
-            .invoke(&[
-                "exec",
-                client,
-                "busybox",
-                "nslookup",
-                "-type=a",
-                "my_app.",
-                "127.0.0.11",
-            ])
+            .invoke(&["exec", client, "busybox", "nslookup", "-type=a", "my_app.", "127.0.0.11"])
             .ok();
     }
 }
@@ -156,23 +144,15 @@ fn a_service_weighs_at_least_as_much_as_a_docker_container() {
     run(&developer, script);
     let weights = developer.ok("cat ~/weights");
     let weights: Vec<u32> = weights.lines().map(|line| line.parse().unwrap()).collect();
-    assert!(
-        [100, 1024].contains(&weights[0]) && weights[1] >= weights[0],
-        "{weights:?}"
-    );
+    assert!([100, 1024].contains(&weights[0]) && weights[1] >= weights[0], "{weights:?}");
 }
 
 #[test]
 fn a_project_that_needs_more_addresses_than_are_free_is_refused_beforehand() {
     let cluster = Cluster::server_with(&["--service-cidr", "10.43.0.0/24"]);
     let service = "{image: app, deploy: {replicas: 200}}";
-    let file = cluster.file(
-        "compose.yaml",
-        &format!("services: {{a: {service}, b: {service}}}"),
-    );
-    let refusal = cluster
-        .skiff(&format!("compose up -f {file} -p large --timeout 5s"))
-        .refused();
+    let file = cluster.file("compose.yaml", &format!("services: {{a: {service}, b: {service}}}"));
+    let refusal = cluster.skiff(&format!("compose up -f {file} -p large --timeout 5s")).refused();
     assert!(refusal.contains("10.43.0.0/24 is full"), "{refusal}");
     assert_eq!(cluster.skiff("get deployments -o name").ok(), "");
 }

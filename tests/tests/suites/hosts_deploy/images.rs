@@ -30,23 +30,14 @@ pub(super) fn survive_damage_and_a_prune(developer: &mut Developer) {
     developer.ok("skiff cordon n0 n1; skiff delete pod -n shop --all; skiff rollout status deployment/app -n shop --timeout 2m");
     developer.eventually("says v2-secret get app.example.org");
     let log = developer.world.cluster.agent("n2").log();
-    assert!(
-        log.contains("from node n0: the data does not match"),
-        "{log}"
-    );
+    assert!(log.contains("from node n0: the data does not match"), "{log}");
 
     let image = developer.ok(
         "skiff get deployment app -n shop -o jsonpath={.spec.template.spec.containers[0].image}",
     );
-    developer.eventually(&format!(
-        "says {image} skiff get node n2 -o jsonpath={{.status.images}}"
-    ));
+    developer.eventually(&format!("says {image} skiff get node n2 -o jsonpath={{.status.images}}"));
     for node in 0..3 {
-        developer
-            .world
-            .docker(node)
-            .invoke(&["system", "prune", "-af"])
-            .ok();
+        developer.world.docker(node).invoke(&["system", "prune", "-af"]).ok();
     }
     let docker = developer.world.docker(2);
     wait::until("the name is back", PODS_MAX, || {
@@ -76,12 +67,7 @@ mod full {
             echo a-password >~/password
             skiff backup schedule main --to node/n0 --suspend --images --password-file ~/password; skiff backup now"));
         // A file takes the place of the second node's store.
-        let store = blobs(&developer, 0)[0]
-            .ancestors()
-            .nth(2)
-            .unwrap()
-            .display()
-            .to_string();
+        let store = blobs(&developer, 0)[0].ancestors().nth(2).unwrap().display().to_string();
         let (start, end) = store.rsplit_once("n0").unwrap();
         let obstacle = PathBuf::from(format!("{start}n1{end}"));
         fs::create_dir_all(obstacle.parent().unwrap()).unwrap();

@@ -7,10 +7,7 @@ use skiff_tests::developer::Developer;
 pub(super) fn released(nodes: usize) -> Developer {
     let mut developer = Developer::start(&[], 1);
     developer.join(0..nodes);
-    run(
-        &developer,
-        "project; says 'Release 1 of app' skiff compose up",
-    );
+    run(&developer, "project; says 'Release 1 of app' skiff compose up");
     developer
 }
 
@@ -95,10 +92,7 @@ mod full {
     #[test]
     fn the_flags_of_a_failed_release_take_no_name_away_and_are_not_dropped_silently() {
         let developer = released(1);
-        run(
-            &developer,
-            "mv compose.yaml away; skiff deploy --name api --host api.test",
-        );
+        run(&developer, "mv compose.yaml away; skiff deploy --name api --host api.test");
         let traffic = super::super::requests(&developer, "api.test");
         run(
             &developer,

@@ -77,13 +77,9 @@ fn a_pod_whose_address_is_taken_gets_another(world: &World) {
         let address = status.get("podIP").map(text);
         address.ok_or(status.to_string())
     });
-    let network = docker
-        .invoke(&["network", "ls", "--quiet", "--filter=label=io.skiff.node"])
-        .ok();
+    let network = docker.invoke(&["network", "ls", "--quiet", "--filter=label=io.skiff.node"]).ok();
     let run = ["run", "-d", "--network", network.trim(), "--ip", &address];
-    docker
-        .invoke(&[&run[..], &[BUSYBOX, "/bin/sh", "-c", FOREVER]].concat())
-        .ok();
+    docker.invoke(&[&run[..], &[BUSYBOX, "/bin/sh", "-c", FOREVER]].concat()).ok();
     let late = json!({"metadata": {"name": "late"}});
     api.create("/api/v1/namespaces/default/configmaps", &late);
     assert_ne!(serving(world, "moved").address, address);

@@ -24,11 +24,7 @@ fn data_that_was_written_before_an_exit_arrives_or_its_connection_is_reset() {
         to.port()
     );
     let cases = [
-        (
-            "deferred",
-            json!({"terminationGracePeriodSeconds": 120}),
-            Ok(BYTES),
-        ),
+        ("deferred", json!({"terminationGracePeriodSeconds": 120}), Ok(BYTES)),
         (
             "sandbox",
             json!({"terminationGracePeriodSeconds": 120, "shareProcessNamespace": true}),
@@ -39,10 +35,7 @@ fn data_that_was_written_before_an_exit_arrives_or_its_connection_is_reset() {
     for (name, fields, expected) in cases {
         let mut pod = given::pod(name, &script);
         pod["spec"]["restartPolicy"] = json!("Never");
-        pod["spec"]
-            .as_object_mut()
-            .unwrap()
-            .extend(fields.as_object().unwrap().clone());
+        pod["spec"].as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         apply(&site, &pod);
         eventually(&site, &format!("skiff get pod {name} | grep Running"));
         let (mut stream, _) = listener.accept().unwrap();
@@ -98,11 +91,8 @@ mod full {
             site.shell(0, "skiff rollout restart deployment/web; skiff rollout status deployment/web; sleep 1");
             download
         }));
-        let sizes = Vec::from_iter(
-            downloads
-                .into_iter()
-                .map(|one| one.join().unwrap().unwrap_or(0)),
-        );
+        let sizes =
+            Vec::from_iter(downloads.into_iter().map(|one| one.join().unwrap().unwrap_or(0)));
         assert!(sizes.iter().all(|size| *size > 20_000_000), "{sizes:?}");
     }
 }

@@ -31,10 +31,7 @@ mod full {
         );
         let ports = json!([{"containerPort": 80, "hostPort": 8080}, {"containerPort": 80, "hostPort": 8081, "hostIP": "127.0.0.1"}]);
         apply(&site, &pod("port", &ports));
-        apply(
-            &site,
-            &pod("taken", &json!([{"containerPort": 80, "hostPort": 22}])),
-        );
+        apply(&site, &pod("taken", &json!([{"containerPort": 80, "hostPort": 22}])));
         gets(&site, v4, "200");
         gets(&site, v6, "200");
         gets(&site, &format!("{node}:8081"), "000");
@@ -45,20 +42,14 @@ mod full {
         apply(&site, &policy(&json!([])));
         gets(&site, v4, "000");
         gets(&site, v6, "000");
-        site.machines
-            .shell(0, &from_pod("web"))
-            .result()
-            .unwrap_err();
+        site.machines.shell(0, &from_pod("web")).result().unwrap_err();
         site.shell(0, from_host);
         site.shell(0, "systemctl stop skiff-agent; nft flush ruleset");
         gets(&site, v4, "000");
         site.shell(0, from_host);
 
         site.shell(0, "systemctl start skiff-agent");
-        apply(
-            &site,
-            &policy(&json!([{"from": [{"ipBlock": {"cidr": "fd00:5::/64"}}]}])),
-        );
+        apply(&site, &policy(&json!([{"from": [{"ipBlock": {"cidr": "fd00:5::/64"}}]}])));
         gets(&site, v6, "200");
         gets(&site, v4, "000");
         let ports = json!([{"containerPort": 80, "hostPort": 53}, {"containerPort": 80, "hostPort": 53, "protocol": "UDP"}]);
@@ -74,12 +65,7 @@ mod full {
         ] {
             assert!(report.contains(row), "{row}: {report}");
         }
-        assert!(
-            !report
-                .split_whitespace()
-                .any(|word| word.starts_with("8081/")),
-            "{report}"
-        );
+        assert!(!report.split_whitespace().any(|word| word.starts_with("8081/")), "{report}");
         site.shell(0, "skiff delete pod port");
         eventually(&site, "! ss -Hltn | grep :8080");
     }

@@ -46,10 +46,9 @@ fn connect(hosts: &Hosts, number: usize, layout: Layout) {
         ),
         Layout::PublicAndPrivate | Layout::PublicOnly => format!("ip address replace {router}/24 dev br0"),
     };
-    for (namespace, script) in [
-        (hosts.namespace_file(number), on_host),
-        (hosts.switch_file(), on_switch),
-    ] {
+    for (namespace, script) in
+        [(hosts.namespace_file(number), on_host), (hosts.switch_file(), on_switch)]
+    {
         let mut shell = Command::new("nsenter");
         shell.arg(format!("--net={}", namespace.display()));
         skiff::run(shell.args(["sh", "-ec", &script])).ok();
@@ -63,9 +62,7 @@ fn connect(hosts: &Hosts, number: usize, layout: Layout) {
 fn install(layout: Layout, count: usize) -> Site {
     let hosts = Hosts::new(count);
     (0..count).for_each(|number| connect(&hosts, number, layout));
-    let site = Site {
-        machines: Machines::boot(hosts),
-    };
+    let site = Site { machines: Machines::boot(hosts) };
     let internal = |number: usize| match layout {
         Layout::PublicAndPrivate => site.machines.hosts().public_address(number),
         Layout::PublicOnly | Layout::Nat => public(number),
@@ -82,16 +79,10 @@ fn install(layout: Layout, count: usize) -> Site {
     site.shell(1, "ip route add 10.43.7.0/24 dev eth0");
     let said = site.machines.shell(0, &add(1)).refused();
     assert!(said.contains("10.43.7.0/24 overlaps"), "{said}");
-    site.shell(
-        1,
-        "test ! -e /etc/skiff/agent.yaml; ip route del 10.43.7.0/24",
-    );
+    site.shell(1, "test ! -e /etc/skiff/agent.yaml; ip route del 10.43.7.0/24");
     for number in 1..count {
         let said = site.shell(0, &format!("{} 2>&1", add(number)));
-        assert!(
-            said.contains(&format!("reach this one at {}", internal(number))),
-            "{said}"
-        );
+        assert!(said.contains(&format!("reach this one at {}", internal(number))), "{said}");
     }
     for number in 0..count {
         eventually(
@@ -106,12 +97,7 @@ fn install(layout: Layout, count: usize) -> Site {
     publish(&site);
     let capture = Capture::of_link(site.machines.hosts(), "port1");
     fetch_from_pod(&site);
-    assert!(
-        !capture
-            .finish()
-            .iter()
-            .any(|packet| packet.contains(PAYLOAD))
-    );
+    assert!(!capture.finish().iter().any(|packet| packet.contains(PAYLOAD)));
     eventually(&site, "skiff status >&2");
     site
 }
@@ -135,19 +121,13 @@ fn publish(site: &Site) {
     );
     let all = Vec::from_iter((0..site.machines.count()).map(public));
     for (kind, port) in [("service", 81), ("ingress", 80)] {
-        eventually(
-            site,
-            &format!("skiff get {kind} web | grep {}", all.join(",")),
-        );
+        eventually(site, &format!("skiff get {kind} web | grep {}", all.join(",")));
         let capture = Capture::of_link(site.machines.hosts(), "port1");
         for address in &all {
             eventually(site, &format!("curl -sSfm 3 {address}:{port}"));
         }
         assert!(
-            capture
-                .finish()
-                .iter()
-                .any(|packet| packet.contains(PAYLOAD)),
+            capture.finish().iter().any(|packet| packet.contains(PAYLOAD)),
             "the capture sees what is published"
         );
     }
@@ -169,18 +149,12 @@ mod full {
         let private = site.machines.hosts().public_address(1);
         site.shell(0, &format!("curl -sSfm 9 {private}:81"));
         let mut neighbour = Command::new("nsenter");
-        neighbour.arg(format!(
-            "--net={}",
-            site.machines.hosts().switch_file().display()
-        ));
+        neighbour.arg(format!("--net={}", site.machines.hosts().switch_file().display()));
         let script = format!(
             "ip route add {private} via {0}; for to in {0} {private}; do curl -sm 3 --noproxy '*' $to:81; done",
             public(1)
         );
-        assert_eq!(
-            skiff::run(neighbour.args(["sh", "-c", &script])).out.trim(),
-            PAYLOAD
-        );
+        assert_eq!(skiff::run(neighbour.args(["sh", "-c", &script])).out.trim(), PAYLOAD);
 
         site.machines.hosts().plug(1, "down");
         eventually(&site, "skiff status | grep LinkSilent");

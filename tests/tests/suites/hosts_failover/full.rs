@@ -51,21 +51,9 @@ fn hash(value: impl Hash) -> u64 {
 fn faults(seed: u64) -> impl Iterator<Item = Fault> {
     use Fault::*;
     (0_u64..).flat_map(move |round| {
-        let mut all = vec![
-            PowerCutOfBoth,
-            Isolation,
-            LeaderLostInFailover,
-            MemoryPressure,
-        ];
-        for fault in [
-            PowerCut,
-            Partition,
-            PowerCutInResync,
-            Frozen,
-            Killed,
-            AgentUpgrade,
-            FullDisk,
-        ] {
+        let mut all = vec![PowerCutOfBoth, Isolation, LeaderLostInFailover, MemoryPressure];
+        for fault in [PowerCut, Partition, PowerCutInResync, Frozen, Killed, AgentUpgrade, FullDisk]
+        {
             all.extend([Primary, Secondary].map(fault));
         }
         all.sort_by_key(|fault| hash((seed, round, *fault)));
@@ -108,10 +96,7 @@ fn postgres_loses_no_acknowledged_commit_in_random_faults() {
     let (count, seed) = (number("SKIFF_FAULTS", 50), number("SKIFF_SEED", 1));
     let hosts = StorageHosts::start(Some(1536));
     let clients = hosts.start_postgres("db", "replicated", 2);
-    let mut test = Test {
-        load: Load::start(&clients),
-        hosts,
-    };
+    let mut test = Test { load: Load::start(&clients), hosts };
     let mut transactions = 0;
     for (index, fault) in (1..=count).zip(faults(seed)) {
         let volume = test.hosts.wait_until_in_sync(SET);
@@ -123,10 +108,7 @@ fn postgres_loses_no_acknowledged_commit_in_random_faults() {
         transactions = test.verify(&clients[0]);
     }
     let Test { load, hosts } = test;
-    println!(
-        "{transactions} pgbench transactions, {} recorded commits",
-        load.acknowledged().len()
-    );
+    println!("{transactions} pgbench transactions, {} recorded commits", load.acknowledged().len());
     assert!(transactions > count, "pgbench has run");
     drop(load);
     scale_down(&hosts, "statefulsets/db");
@@ -215,10 +197,7 @@ impl Test {
         self.load.wait_for_commit(Instant::now());
         wait::pause(lasts);
         self.hosts.power_on(secondary);
-        let (dir, image) = (
-            self.hosts.data_dir(secondary),
-            self.hosts.image(secondary, volume),
-        );
+        let (dir, image) = (self.hosts.data_dir(secondary), self.hosts.image(secondary, volume));
         wait::closely("the resync writes to the stale copy", RECOVERY_MAX, || {
             let pid = *copies::processes(&dir).first().ok_or("no process")?;
             let counters = fs::read_to_string(format!("/proc/{}/io", pid.as_raw_nonzero()))
@@ -231,9 +210,7 @@ impl Test {
                 .ok_or(format!("{}: {written:?}", image.display()))
         });
         self.hosts.power_off(&[victim]);
-        let now = self
-            .hosts
-            .wait_for_copies(SET, "the servers answer", |_| true);
+        let now = self.hosts.wait_for_copies(SET, "the servers answer", |_| true);
         println!("  stale at the second power cut: {:?}", now.stale);
         wait::pause(lasts);
         self.hosts.power_on(victim);
@@ -244,22 +221,14 @@ impl Test {
         let binary = self.hosts.data_dir(host).join("bin/skiff");
         fs::remove_file(&binary).unwrap_or_default();
         let script = format!("cp \"$0\" \"$1\" && echo {lasts:?} >> \"$1\"");
-        run(Command::new("sh")
-            .args(["-c", &script])
-            .arg(skiff::binary())
-            .arg(&binary))
-        .ok();
+        run(Command::new("sh").args(["-c", &script]).arg(skiff::binary()).arg(&binary)).ok();
         let docker = self.hosts.world.docker(host);
         let before = docker.containers(&[], false);
         self.hosts.stop_agent(host);
         self.load.wait_for_commit(Instant::now());
         skiff::with_binary(&binary, || self.hosts.start_agent(host));
         wait::pause(lasts);
-        assert_eq!(
-            docker.containers(&[], false),
-            before,
-            "the database keeps running"
-        );
+        assert_eq!(docker.containers(&[], false), before, "the database keeps running");
     }
 
     /// Gives a host's volume processes little memory. Hosts share no memory, so each has its own cgroup.
@@ -277,11 +246,7 @@ impl Test {
         let primary_group = self.confine(volume.primary);
         let secondary_group = self.confine(volume.secondaries[0]);
         let members = primary_group.0.join("cgroup.procs");
-        let file = self
-            .hosts
-            .mount_point(volume)
-            .expect("a mount")
-            .join("data/filler");
+        let file = self.hosts.mount_point(volume).expect("a mount").join("data/filler");
         let script = "echo $$ > \"$0\" && exec dd if=/dev/urandom of=\"$1\" bs=1M count=200";
         let mut command = Command::new("sh");
         command.args(["-c", script]).arg(members).arg(&file);
@@ -291,9 +256,7 @@ impl Test {
         let groups = [primary_group, secondary_group];
         wait::pause(lasts);
         wait::until("the writer ends or the volume moves", RECOVERY_MAX, || {
-            let now = self
-                .hosts
-                .wait_for_copies(SET, "the servers answer", |_| true);
+            let now = self.hosts.wait_for_copies(SET, "the servers answer", |_| true);
             let is_over = !writer.runs() || now.primary != volume.primary;
             is_over.then_some(()).ok_or(format!("{now:?}"))
         });
@@ -313,24 +276,17 @@ impl Test {
             let script = "cd \"$0/data\" && fsfreeze -f . || exit 9; cmp \"$1\" \"$2\"; same=$?; fsfreeze -u .; exit $same";
             let images =
                 [volume.primary, volume.secondaries[0]].map(|host| self.hosts.image(host, &volume));
-            let said = run(Command::new("sh")
-                .args(["-c", script])
-                .arg(mount)
-                .args(images));
+            let said = run(Command::new("sh").args(["-c", script]).arg(mount).args(images));
             let is_valid = said.code <= 1 && self.hosts.wait_until_in_sync(SET) == volume;
             is_valid.then_some((said.code, said.out)).ok_or(said.err)
         });
-        assert_eq!(
-            compared,
-            (0, String::new()),
-            "copies that are in sync are identical"
-        );
+        assert_eq!(compared, (0, String::new()), "copies that are in sync are identical");
         let acknowledged = self.load.acknowledged();
-        let checked = wait::until("the database can be checked", RECOVERY_MAX, || match client
-            .check(&acknowledged)
-        {
-            Err(why) if why.contains("connection") => Err(why),
-            checked => Ok(checked),
+        let checked = wait::until("the database can be checked", RECOVERY_MAX, || {
+            match client.check(&acknowledged) {
+                Err(why) if why.contains("connection") => Err(why),
+                checked => Ok(checked),
+            }
         });
         checked.expect("a consistent database")
     }
@@ -343,10 +299,7 @@ impl MemoryGroup {
     fn new(host: usize) -> Self {
         let own = fs::read_to_string("/proc/self/cgroup").expect("read the cgroups");
         let (parent, limit) = match own.lines().find_map(|line| line.split_once(":memory:")) {
-            Some((_, path)) => (
-                format!("/sys/fs/cgroup/memory{path}"),
-                "memory.limit_in_bytes",
-            ),
+            Some((_, path)) => (format!("/sys/fs/cgroup/memory{path}"), "memory.limit_in_bytes"),
             None => ("/sys/fs/cgroup".into(), "memory.max"),
         };
         let name = format!("skiff-test-{}-{host}", std::process::id());
@@ -361,10 +314,7 @@ impl Drop for MemoryGroup {
     fn drop(&mut self) {
         // A thread that already waits for memory under cgroup v1 keeps waiting for this group's after it has moved.
         fs::write(self.0.join("memory.limit_in_bytes"), "-1").unwrap_or_default();
-        for pid in fs::read_to_string(self.0.join("cgroup.procs"))
-            .unwrap_or_default()
-            .lines()
-        {
+        for pid in fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default().lines() {
             fs::write(self.0.with_file_name("cgroup.procs"), pid).unwrap_or_default();
         }
         fs::remove_dir(&self.0).unwrap_or_default();

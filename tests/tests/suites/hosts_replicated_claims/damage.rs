@@ -43,22 +43,15 @@ impl Site {
 
     pub(super) fn damage(&self, host: usize, block: &Block, bytes: &[u8]) {
         let path = self.0.image(host, &block.volume);
-        let image = File::options()
-            .write(true)
-            .open(path)
-            .expect("the image is accessible");
-        image
-            .write_all_at(bytes, block.offset)
-            .expect("the image is accessible");
+        let image = File::options().write(true).open(path).expect("the image is accessible");
+        image.write_all_at(bytes, block.offset).expect("the image is accessible");
         image.sync_all().expect("the image is accessible");
     }
 
     fn stored(&self, host: usize, block: &Block) -> String {
         let mut bytes = [0; RIGHT.len()];
         let image = File::open(self.0.image(host, &block.volume)).expect("the image is accessible");
-        image
-            .read_exact_at(&mut bytes, block.offset)
-            .expect("the image is accessible");
+        image.read_exact_at(&mut bytes, block.offset).expect("the image is accessible");
         String::from_utf8_lossy(&bytes).into()
     }
 
@@ -82,10 +75,7 @@ impl Site {
         self.damage(primary, &block, WRONG.as_bytes());
         assert!(self.skiff(READ).contains(RIGHT));
         assert_eq!(self.stored(primary, &block), RIGHT);
-        self.shows(
-            "get events",
-            &format!("Repaired damaged data in the copy on n{primary}"),
-        );
+        self.shows("get events", &format!("Repaired damaged data in the copy on n{primary}"));
 
         self.damage(secondary, &block, WRONG.as_bytes());
         let archive = self.0.world.cluster.file("verified.tar", "");
@@ -147,16 +137,11 @@ mod full {
             site.damage(host, &block, WRONG.as_bytes());
         }
         site.refuses(READ, "Input/output error");
-        site.refuses(
-            &format!("volume backup data --to node/n{spare}"),
-            "Input/output error",
-        );
+        site.refuses(&format!("volume backup data --to node/n{spare}"), "Input/output error");
         site.shows("why statefulset/db", "skiff volume restore");
         let advice = site.0.world.cluster.skiff("why pvc/data").out;
         let advice = Vec::from_iter(advice.split_whitespace()).join(" ");
-        let command = advice
-            .split('`')
-            .find(|one| one.starts_with("skiff volume restore"));
+        let command = advice.split('`').find(|one| one.starts_with("skiff volume restore"));
         site.apply("64Mi", 0);
         site.skiff(&command.expect(&advice)["skiff ".len()..]);
         site.apply("64Mi", 1);
@@ -172,11 +157,9 @@ mod full {
         let primary = block.volume.primary;
         site.skiff("annotate pvc data skiff.io/copies=3");
         let all_in_sync = |now: &Copies| now.secondaries.len() == 2;
-        site.0
-            .wait_for_copies("data", "three copies are in sync", all_in_sync);
+        site.0.wait_for_copies("data", "three copies are in sync", all_in_sync);
         site.apply("64Mi", 0);
-        site.0
-            .wait_for_copies("data", "it is closed", |now| !now.is_open);
+        site.0.wait_for_copies("data", "it is closed", |now| !now.is_open);
         site.damage(primary, &block, WRONG.as_bytes());
         site.forget_checksums(primary, &block);
         site.shows("volume scrub data", "data is intact on");
@@ -184,20 +167,14 @@ mod full {
 
         site.apply("64Mi", 1);
         site.append("c", "aaccountbc");
-        let before = site
-            .0
-            .wait_for_copies("data", "three copies are in sync", all_in_sync);
+        let before = site.0.wait_for_copies("data", "three copies are in sync", all_in_sync);
         let lost = [before.primary, before.secondaries[0]];
         lost.into_iter().for_each(|host| site.fail(host));
-        site.shows(
-            "get pod db-0 -o wide",
-            &format!(" n{} ", before.secondaries[1]),
-        );
+        site.shows("get pod db-0 -o wide", &format!(" n{} ", before.secondaries[1]));
         site.shows("get pod db-0", "1/1");
         site.append("d", "aaccountbcd");
         lost.into_iter().for_each(|host| site.0.start_agent(host));
-        site.0
-            .wait_for_copies("data", "three copies are in sync", all_in_sync);
+        site.0.wait_for_copies("data", "three copies are in sync", all_in_sync);
         site.skiff("annotate pvc data skiff.io/copies-");
         site.0.wait_until_in_sync("data");
         assert!(site.skiff(READ).contains(RIGHT));

@@ -39,10 +39,9 @@ fn a_read_only_volume_fails_over_and_an_idle_copy_on_a_dead_disk_is_rebuilt() {
     // The harness cannot end these, because their pid files are on the dead disk.
     let processes = copies::processes(&site.0.data_dir(dead));
     site.0.disks[dead].power_off();
-    site.0
-        .wait_for_copies("data", "the copy is replaced", |now| {
-            now.secondaries.len() == 1 && now.secondaries != [dead]
-        });
+    site.0.wait_for_copies("data", "the copy is replaced", |now| {
+        now.secondaries.len() == 1 && now.secondaries != [dead]
+    });
     for pid in processes {
         kill_process(pid, Signal::KILL).unwrap_or_default();
     }

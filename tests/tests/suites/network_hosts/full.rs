@@ -24,11 +24,7 @@ impl RouteLog {
         let start = |number| {
             let mut ip = world.hosts().command(number, Path::new("ip"));
             let name = format!("routes{number}");
-            Process::start(
-                &name,
-                ip.args(["monitor", "route"]),
-                world.cluster.temp_dir(),
-            )
+            Process::start(&name, ip.args(["monitor", "route"]), world.cluster.temp_dir())
         };
         Self((0..world.nodes()).map(start).collect())
     }

@@ -51,30 +51,21 @@ fn shop() -> Vec<Value> {
             object["metadata"]["labels"] = json!({"compose.skiff.io/project": "store"});
         }
     }
-    all.insert(
-        0,
-        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}),
-    );
+    all.insert(0, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}));
     all
 }
 
 impl Scene {
     fn visit_site(&self, status: &str) {
         wait::until("the site answers", PODS_MAX, || {
-            let said = curl(
-                &format!("http://{}/hostname", self.gateway),
-                &["-H", "Host: shop.test"],
-            );
-            said.starts_with(&format!("HTTP/1.1 {status}"))
-                .then_some(())
-                .ok_or(said)
+            let said =
+                curl(&format!("http://{}/hostname", self.gateway), &["-H", "Host: shop.test"]);
+            said.starts_with(&format!("HTTP/1.1 {status}")).then_some(()).ok_or(said)
         });
     }
 
     fn in_database(&self, namespace: &str, command: &str) -> String {
-        self.cluster
-            .skiff(&format!("exec -n {namespace} db-0 -- {command}"))
-            .ok()
+        self.cluster.skiff(&format!("exec -n {namespace} db-0 -- {command}")).ok()
     }
 
     /// Confirms the open dialog's plan, and checks whether it looks dangerous.
@@ -126,11 +117,7 @@ impl Scene {
             let shown = text(
                 &browser.evaluate("document.querySelector('[data-label^=Requests]')?.innerText"),
             );
-            shown
-                .parse::<u32>()
-                .ok()
-                .filter(|count| *count > 0)
-                .ok_or(shown)
+            shown.parse::<u32>().ok().filter(|count| *count > 0).ok_or(shown)
         });
         browser.sees("#applications tr:has(.badge.good)", "busybox:1");
         inspect(browser, "daily-applications");
@@ -154,10 +141,7 @@ impl Scene {
         tab(browser, "Variables");
         browser.sees("tr", "PASSWORD\t\n(hidden)");
         browser.sees("td", HOSTILE);
-        assert_eq!(
-            browser.evaluate("document.body.innerHTML.includes('hunter')"),
-            false
-        );
+        assert_eq!(browser.evaluate("document.body.innerHTML.includes('hunter')"), false);
         inspect(browser, "daily-variables");
         self.cluster.apply(&[json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "db", "namespace": "shop"}, "spec": {"selector": {"app": "db"}, "clusterIP": "None"}})]);
         self.cluster.skiff("delete service db -n shop").ok();
@@ -179,20 +163,14 @@ impl Scene {
         for range in ["until=2001-01-01T00:00", "from=2101-01-01T00:00"] {
             browser.open(&format!("{page}&{range}"));
             browser.sees("main", "Times are in UTC");
-            assert_eq!(
-                browser.evaluate("document.querySelector('.log').innerText"),
-                "",
-                "{range}"
-            );
+            assert_eq!(browser.evaluate("document.querySelector('.log').innerText"), "", "{range}");
         }
     }
 
     fn clone_the_database(&self, node: &str) {
         let browser = &self.browser;
         self.in_database("shop", "busybox touch /data/yesterday");
-        let password = self
-            .cluster
-            .file("password", "correct horse battery staple");
+        let password = self.cluster.file("password", "correct horse battery staple");
         self.cluster
             .skiff(&format!(
                 "backup schedule nightly --to node/{node} --suspend --password-file {password}"
@@ -215,10 +193,7 @@ impl Scene {
         browser.click("Open past");
         browser.sees("#applications", "past.clone.shop.test");
         self.cluster.wait_for_pods("past", "app=db", 1);
-        assert_eq!(
-            self.in_database("past", "busybox ls /data").trim(),
-            "yesterday"
-        );
+        assert_eq!(self.in_database("past", "busybox ls /data").trim(), "yesterday");
         assert_eq!(self.in_database("shop", "busybox ls /data").trim(), "");
         browser.click("All namespaces");
         browser.sees("#applications", "Compose in shop");
@@ -242,10 +217,7 @@ impl Scene {
 
     fn find_what_fills_the_disk(&self) {
         let browser = &self.browser;
-        self.in_database(
-            "shop",
-            "busybox dd if=/dev/urandom of=/data/big bs=1M count=24",
-        );
+        self.in_database("shop", "busybox dd if=/dev/urandom of=/data/big bs=1M count=24");
         self.cluster
             .skiff("exec -n shop deploy/web -- busybox dd if=/dev/urandom of=/big bs=1M count=12")
             .ok();
@@ -281,9 +253,7 @@ impl Scene {
         self.confirm("daily-secret", "Secret shop/keys", false);
         browser.click("Close");
         assert_eq!(
-            self.cluster
-                .api()
-                .get("/api/v1/namespaces/shop/secrets/keys")["data"],
+            self.cluster.api().get("/api/v1/namespaces/shop/secrets/keys")["data"],
             json!({"PASSWORD": "Y2hhbmdlZA=="})
         );
         self.search("repo", "CronJob shop/report");
@@ -305,10 +275,7 @@ impl Scene {
         browser.click("Resources");
         browser.click("Boat");
         browser.click("Create");
-        self.edit_text(&format!(
-            "area.value + {}",
-            json!(format!("note: '{HOSTILE}'"))
-        ));
+        self.edit_text(&format!("area.value + {}", json!(format!("note: '{HOSTILE}'"))));
         self.confirm("daily-create", "Boat default/example", false);
         browser.click("Close");
         browser.sees("td", HOSTILE);
@@ -316,11 +283,7 @@ impl Scene {
         browser.click("example");
         browser.sees("h1", "example");
         browser.click("Delete");
-        self.confirm(
-            "daily-delete-custom",
-            "Deletions among the changes: 1",
-            true,
-        );
+        self.confirm("daily-delete-custom", "Deletions among the changes: 1", true);
         browser.click("Close");
         tab(browser, "YAML");
         browser.sees("main", "It does not exist");
@@ -328,19 +291,12 @@ impl Scene {
 
     fn trash(&self) {
         let browser = &self.browser;
-        let delete = || {
-            self.cluster
-                .skiff("delete pvc -n shop data-db-0-restored")
-                .ok()
-        };
+        let delete = || self.cluster.skiff("delete pvc -n shop data-db-0-restored").ok();
         let in_trash = |action: &str| {
             let button = format!("tr:has([data-label=Purged]) [data-action^='/{action}']");
             browser.sees(&button, "");
             inspect(browser, "daily-data");
-            browser.evaluate(&format!(
-                "document.querySelector({}).click()",
-                json!(button)
-            ));
+            browser.evaluate(&format!("document.querySelector({}).click()", json!(button)));
         };
         delete();
         browser.click("Data");
@@ -358,10 +314,8 @@ impl Scene {
     /// Follows every link that a user with `view` is offered, once for each kind of page.
     fn viewer(&self) {
         let browser = &self.browser;
-        let (_ui, origin, code) = start_ui(
-            &self.cluster.user("vic", "view", "shop"),
-            self.cluster.temp_dir(),
-        );
+        let (_ui, origin, code) =
+            start_ui(&self.cluster.user("vic", "view", "shop"), self.cluster.temp_dir());
         browser.open(&format!("{origin}/#login={code}"));
         browser.sees("#identity", "vic");
         inspect(browser, "daily-viewer");
@@ -372,17 +326,9 @@ impl Scene {
             browser.open(&page);
             browser.sees("main h1", "");
             let shown = text(&browser.evaluate("document.body.innerText"));
-            let forbidden = [
-                "forbidden",
-                "Not available",
-                "All namespaces",
-                "kube-system",
-                "Servers up",
-            ];
-            assert!(
-                forbidden.iter().all(|word| !shown.contains(word)),
-                "{page}: {shown}"
-            );
+            let forbidden =
+                ["forbidden", "Not available", "All namespaces", "kube-system", "Servers up"];
+            assert!(forbidden.iter().all(|word| !shown.contains(word)), "{page}: {shown}");
             assert_eq!(
                 browser.evaluate(
                     "document.querySelector('[data-action], [data-terminal], #injected')?.outerHTML"
@@ -413,20 +359,14 @@ mod full {
         cluster.add_agent_with(&node, &[&format!("--gateway={gateway}")]);
         cluster.wait_for_nodes(1);
         cluster
-            .skiff(&format!(
-                "label node {node} node-restriction.kubernetes.io/gateway=true"
-            ))
+            .skiff(&format!("label node {node} node-restriction.kubernetes.io/gateway=true"))
             .ok();
         cluster.apply(&shop());
         cluster.wait_for_pods("shop", "app=db", 1);
         let (_ui, origin, code) = start_ui(&cluster.kubeconfig(), cluster.temp_dir());
         let browser = Browser::start(cluster.temp_dir());
         browser.open(&format!("{origin}/#login={code}"));
-        let scene = Scene {
-            browser,
-            cluster,
-            gateway,
-        };
+        let scene = Scene { browser, cluster, gateway };
         scene.repair_the_site();
         scene.application();
         scene.clone_the_database(&node);

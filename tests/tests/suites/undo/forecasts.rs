@@ -9,10 +9,7 @@ use super::{object, says, secret};
 fn await_output(cluster: &Cluster, line: &str, words: &str) {
     wait::until(line, PODS_MAX, || {
         let said = cluster.skiff(line);
-        said.out
-            .contains(words)
-            .then_some(())
-            .ok_or(said.out + &said.err)
+        said.out.contains(words).then_some(()).ok_or(said.out + &said.err)
     });
 }
 
@@ -38,31 +35,16 @@ fn outages_are_forecast_and_an_undone_value_is_taken_from_the_pods() {
     container["image"] = "absent:1".into();
     container["imagePullPolicy"] = "Never".into();
     for (change, words) in [
-        (
-            service("wbe", 8080),
-            "Service default/web: It has no ready pod",
-        ),
+        (service("wbe", 8080), "Service default/web: It has no ready pod"),
         (service("web", 3000), "Ingress default/web: Requests"),
         (web, "0 afterwards"),
     ] {
-        await_output(
-            &cluster,
-            &format!("plan -f {}", cluster.manifest(&[change])),
-            words,
-        );
+        await_output(&cluster, &format!("plan -f {}", cluster.manifest(&[change])), words);
     }
-    says(
-        &cluster.skiff("plan --delete secret/db"),
-        3,
-        &["Its next pod cannot start"],
-    );
+    says(&cluster.skiff("plan --delete secret/db"), 3, &["Its next pod cannot start"]);
 
     cluster.apply(&[service("web", 3000)]);
-    says(
-        &cluster.skiff("why ingress/web --fix"),
-        1,
-        &["Tested", "use --yes"],
-    );
+    says(&cluster.skiff("why ingress/web --fix"), 1, &["Tested", "use --yes"]);
     says(&cluster.skiff("status"), 2, &["Route failing", "skiff why"]);
     says(
         &cluster.skiff("why ingress/web --fix --yes"),
@@ -70,21 +52,13 @@ fn outages_are_forecast_and_an_undone_value_is_taken_from_the_pods() {
         &["set spec.ports[0].targetPort to 8080", "Objects to change"],
     );
     await_output(&cluster, "status", "All is well.");
-    says(
-        &cluster.skiff("undo --dry-run"),
-        0,
-        &["skiff why", "Would break"],
-    );
+    says(&cluster.skiff("undo --dry-run"), 0, &["skiff why", "Would break"]);
 
     let print = "exec deploy/web -- busybox env";
     cluster.apply(&[secret("bad")]);
     cluster.skiff("delete pod -l app=web").ok();
     await_output(&cluster, print, "password=bad");
     await_output(&cluster, "undo --dry-run", "old value of password");
-    says(
-        &cluster.skiff("undo --yes --restart"),
-        0,
-        &["is restarting"],
-    );
+    says(&cluster.skiff("undo --yes --restart"), 0, &["is restarting"]);
     await_output(&cluster, print, "password=good");
 }

@@ -7,10 +7,7 @@ use super::*;
 fn shows(cluster: &Cluster, line: &str, words: &str) {
     wait::until(&format!("`{line}` shows {words}"), PODS_MAX, || {
         let said = cluster.skiff(line);
-        said.out
-            .contains(words)
-            .then_some(())
-            .ok_or_else(|| format!("{said:?}"))
+        said.out.contains(words).then_some(()).ok_or_else(|| format!("{said:?}"))
     });
 }
 
@@ -20,10 +17,7 @@ fn an_undo_leaves_replicas_to_the_autoscaler_and_returns_an_object_to_a_time() {
     let shell = |line: &str| clients::shell(&cluster, "kubectl-1.37", line).ok();
     let web = || cluster.skiff("get deploy web -o jsonpath={.spec}").ok();
     let before = time(&cluster);
-    cluster.apply(&[
-        given::deployment("web", 2, "good"),
-        given::claim("data", "local", "1Gi"),
-    ]);
+    cluster.apply(&[given::deployment("web", 2, "good"), given::claim("data", "local", "1Gi")]);
     let then = time(&cluster);
     cluster.apply(&[given::deployment("web", 1, "bad")]);
     shell("kubectl --as bob --as-group system:masters autoscale deploy web --min 3 --max 5");
@@ -43,33 +37,20 @@ fn an_undo_leaves_replicas_to_the_autoscaler_and_returns_an_object_to_a_time() {
     says(&cluster.skiff("undo --yes"), 0, &["skiff undo --to"]);
     assert!(web().contains("ADDED"));
     cluster.skiff("delete deploy/web hpa/web").ok();
-    says(
-        &cluster.skiff(&format!("{back} --yes")),
-        0,
-        &["create Deployment"],
-    );
-    says(
-        &cluster.skiff(&format!("undo pvc data --to {before} --yes")),
-        1,
-        &["without --yes"],
-    );
+    says(&cluster.skiff(&format!("{back} --yes")), 0, &["create Deployment"]);
+    says(&cluster.skiff(&format!("undo pvc data --to {before} --yes")), 1, &["without --yes"]);
     for line in ["undo deploy/web", "undo 5 --to 1m"] {
         says(&cluster.skiff(line), 1, &["deploy/web --to 10m"]);
     }
 
     for writer in ["kubectl apply", "$SKIFF_BIN apply", "$SKIFF_BIN replace"] {
         cluster.apply(&[given::deployment("web", 1, "bad")]);
-        shell(&format!(
-            "$SKIFF_BIN get deploy web -o yaml --at {then} | {writer} -f -"
-        ));
+        shell(&format!("$SKIFF_BIN get deploy web -o yaml --at {then} | {writer} -f -"));
         assert!(web().contains("good"), "{writer}");
     }
     let history = cluster.skiff("history deploy/web").ok();
     let mut rows = history.lines().filter(|line| line.starts_with('2'));
-    assert!(
-        rows.all(|row| row.contains(" - ") == row.contains("skiff undo")),
-        "{history}"
-    );
+    assert!(rows.all(|row| row.contains(" - ") == row.contains("skiff undo")), "{history}");
 }
 
 pub(super) fn helm_is_taken_back(client: &str) {
@@ -79,11 +60,7 @@ pub(super) fn helm_is_taken_back(client: &str) {
         says(&cluster.skiff("undo --yes"), 1, &[&format!("`{advice}`")]);
         shell(advice).ok();
     };
-    let replicas = || {
-        cluster
-            .skiff("get deploy web -n site -o jsonpath={.spec.replicas}")
-            .ok()
-    };
+    let replicas = || cluster.skiff("get deploy web -n site -o jsonpath={.spec.replicas}").ok();
     shell("helm create web && helm install web ./web -n site --create-namespace").ok();
     follow("helm uninstall web -n site");
     cluster.skiff("undo --yes").ok();
@@ -95,11 +72,7 @@ pub(super) fn helm_is_taken_back(client: &str) {
     for flag in ["--wait", "--keep-history"] {
         shell(&format!("helm uninstall web -n site {flag}")).ok();
         cluster.skiff("undo --yes -n site").ok();
-        says(
-            &shell("helm status web -n site"),
-            0,
-            &["STATUS: deployed", "REVISION: 4"],
-        );
+        says(&shell("helm status web -n site"), 0, &["STATUS: deployed", "REVISION: 4"]);
         assert_eq!(replicas(), "1");
     }
     shell("helm rollback web 3 -n site").ok();
@@ -109,16 +82,8 @@ pub(super) fn helm_is_taken_back(client: &str) {
 #[test]
 fn a_new_user_learns_nothing_of_former_users_and_other_namespaces() {
     let cluster = Cluster::server();
-    says(
-        &cluster.skiff("create namespace shop --dry-run=server"),
-        0,
-        &["dry run"],
-    );
-    says(
-        &cluster.skiff("create ns shop"),
-        0,
-        &["namespace/shop created"],
-    );
+    says(&cluster.skiff("create namespace shop --dry-run=server"), 0, &["dry run"]);
+    says(&cluster.skiff("create ns shop"), 0, &["namespace/shop created"]);
     cluster.apply(&within("shop", vec![given::config_map("former", "a", "b")]));
     let spec = json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"},
         "claimRef": {"namespace": "shop", "name": "former", "uid": "gone"}});
@@ -139,21 +104,14 @@ fn a_new_user_learns_nothing_of_former_users_and_other_namespaces() {
         )
     };
     cluster.apply(&within("bank", vec![service("vault")]));
-    cluster.apply(&within(
-        "shop",
-        vec![service("web"), given::config_map("pasted", "a", "b")],
-    ));
+    cluster.apply(&within("shop", vec![service("web"), given::config_map("pasted", "a", "b")]));
     let read = format!("-n shop get cm --at {}", time(&cluster));
     cluster.skiff("delete cm pasted -n shop").ok();
     let viewer = cluster.user("vic", "view", "shop");
     let editor = cluster.user("eda", "edit", "shop");
     says(&skiff(&viewer, &read), 1, &["Forbidden"]);
     says(&skiff(&editor, &read), 0, &["pasted"]);
-    says(
-        &cluster.skiff("-n shop history cm/former"),
-        0,
-        &["127.0.0.1"],
-    );
+    says(&cluster.skiff("-n shop history cm/former"), 0, &["127.0.0.1"]);
     assert_eq!(skiff(&editor, "-n shop history cm/former").ok(), "");
     let volumes = "kubectl get --raw /skiff/v1/volumes?namespace=shop";
     for (user, expected) in [(&cluster.kubeconfig(), true), (&viewer, false)] {
@@ -185,41 +143,22 @@ mod full {
         says(&cluster.skiff(&erase), 1, &["change or delete it first"]);
         cluster.apply(&[given::config_map("settings", "mode", "new")]);
         says(&skiff(&editor, &erase), 1, &["forbidden"]);
-        says(
-            &cluster.skiff(erase.trim_end_matches(" --yes")),
-            1,
-            &["nothing was erased"],
-        );
+        says(&cluster.skiff(erase.trim_end_matches(" --yes")), 1, &["nothing was erased"]);
         let down = if cluster.leader() == 2 { 1 } else { 2 };
         cluster.process(down).kill();
-        says(
-            &cluster.skiff(&erase),
-            1,
-            &["erased from the journal", "NOT erased yet"],
-        );
+        says(&cluster.skiff(&erase), 1, &["erased from the journal", "NOT erased yet"]);
         says(&cluster.skiff("undo --yes"), 1, &["was erased"]);
         cluster.start_server_again(down);
         cluster.wait_for_server(down);
-        wait::until(
-            "the server has rewritten a file by itself",
-            PODS_MAX,
-            || {
-                let files = fs::read_dir(cluster.data_of(down).join("db/journal"));
-                let mut files = files
-                    .into_iter()
-                    .flatten()
-                    .flatten()
-                    .flat_map(|file| fs::read(file.path()));
-                files
-                    .find(|bytes| bytes.starts_with(b"skiffj02"))
-                    .ok_or_else(String::new)
-            },
-        );
+        wait::until("the server has rewritten a file by itself", PODS_MAX, || {
+            let files = fs::read_dir(cluster.data_of(down).join("db/journal"));
+            let mut files =
+                files.into_iter().flatten().flatten().flat_map(|file| fs::read(file.path()));
+            files.find(|bytes| bytes.starts_with(b"skiffj02")).ok_or_else(String::new)
+        });
         cluster.skiff(&erase).ok();
         // Without the list, the answers show what the files have.
-        cluster
-            .skiff("delete cm skiff-journal-erasures -n kube-system")
-            .ok();
+        cluster.skiff("delete cm skiff-journal-erasures -n kube-system").ok();
         for number in 0..3 {
             let get = |what: &str, time| {
                 cluster.skiff_at(number, &format!("get {what} -o yaml --at {time}"))
@@ -229,9 +168,6 @@ mod full {
             says(&get("cm/settings", &before), 0, &["mode: old"]);
         }
         let history = cluster.skiff("history cm/settings").ok();
-        assert!(
-            history.contains("(erased)") && !history.contains("hunter2"),
-            "{history}"
-        );
+        assert!(history.contains("(erased)") && !history.contains("hunter2"), "{history}");
     }
 }

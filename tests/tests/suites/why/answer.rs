@@ -13,9 +13,7 @@ pub(super) struct Mismatch(pub String);
 pub(super) type Checked<T = ()> = Result<T, Mismatch>;
 
 pub(super) fn require(holds: bool, otherwise: impl Into<String>) -> Checked {
-    holds
-        .then_some(())
-        .ok_or_else(|| Mismatch(otherwise.into()))
+    holds.then_some(()).ok_or_else(|| Mismatch(otherwise.into()))
 }
 
 fn document(said: &CommandOutput) -> Checked<Value> {
@@ -34,10 +32,7 @@ impl Answer {
             "unhealthy" => said.code == 2,
             _ => said.code != 1,
         };
-        require(
-            is_right,
-            format!("why exits with {} for {answer}", said.code),
-        )?;
+        require(is_right, format!("why exits with {} for {answer}", said.code))?;
         Ok(answer)
     }
 
@@ -70,9 +65,7 @@ impl Answer {
         let kind = text(&problem["object"]["kind"]);
         let name = text(&problem["object"]["name"]);
         let field = text(&problem["field"]);
-        format!("{mark}{cause} {kind}/{name} {field}")
-            .trim()
-            .to_owned()
+        format!("{mark}{cause} {kind}/{name} {field}").trim().to_owned()
     }
 
     /// Whether only a program's repeated error or its answers keep the verdict from being healthy.
@@ -108,15 +101,9 @@ impl Answer {
             expect(self.alarm().is_some(), "a problem")?;
         }
         if let Some(repair) = case.repair.as_deref() {
-            expect(
-                self.repair() == Some(repair),
-                &format!("a repair that is {repair}"),
-            )?;
+            expect(self.repair() == Some(repair), &format!("a repair that is {repair}"))?;
         }
-        expect(
-            self.alarm().is_none() || self.verdict() == "unhealthy",
-            "unhealthy",
-        )
+        expect(self.alarm().is_none() || self.verdict() == "unhealthy", "unhealthy")
     }
 
     pub(super) fn check_agreement(&self, case: &Case, status: &CommandOutput) -> Checked {

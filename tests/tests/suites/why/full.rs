@@ -18,19 +18,14 @@ fn further_failures_are_named_and_unusual_setups_pass() {
         Err(_) => other_files(),
     };
     let only = std::env::var("SKIFF_WHY_ONLY").unwrap_or_default();
-    run_cases(&files, |name| {
-        only.is_empty() || only.split(',').any(|one| one == name)
-    });
+    run_cases(&files, |name| only.is_empty() || only.split(',').any(|one| one == name));
 }
 
 fn other_files() -> Vec<PathBuf> {
     let entries = std::fs::read_dir(root().join("tests/why")).expect("the case files");
     entries
         .map(|entry| entry.expect("a file").path())
-        .filter(|path| {
-            path.extension()
-                .is_some_and(|extension| extension == "yaml")
-        })
+        .filter(|path| path.extension().is_some_and(|extension| extension == "yaml"))
         .filter(|path| !GATE_FILES.iter().any(|file| path.ends_with(file)))
         .collect()
 }
@@ -56,10 +51,7 @@ fn failures_of_machines_are_named() {
     };
     cluster.add_agent_with(&node, &[&format!("--gateway={}", free_address())]);
     cluster.wait_for_nodes(1);
-    cluster.apply(&manifests(
-        "default",
-        &json!({"replicas": -1, "ingress": {}}),
-    ));
+    cluster.apply(&manifests("default", &json!({"replicas": -1, "ingress": {}})));
     let label = "node-restriction.kubernetes.io/gateway";
     expect(
         "ingress/app",
@@ -67,19 +59,13 @@ fn failures_of_machines_are_named() {
         "skiff label node",
     );
     assert!(cluster.skiff("gateway status").ok().contains("NotApproved"));
-    cluster
-        .skiff(&format!("label node {node} {label}=true"))
-        .ok();
+    cluster.skiff(&format!("label node {node} {label}=true")).ok();
     expect(&format!("node/{node}"), "", "");
     let server = text(&cluster.status().expect("a status")["members"][2]["name"]);
     expect(&format!("server/{server}"), "", "");
     cluster.agent(&node).kill();
     cluster.process(2).kill();
-    expect(
-        &format!("node/{node}"),
-        &format!("NodeUnreachable Node/{node}"),
-        "skiff node remove",
-    );
+    expect(&format!("node/{node}"), &format!("NodeUnreachable Node/{node}"), "skiff node remove");
     expect(
         &format!("server/{server}"),
         &format!("QuorumAtRisk Server/{server} --advertise"),

@@ -15,13 +15,7 @@ use super::objects::{list, namespaces};
 const ATTEMPTS: usize = 8;
 
 /// The reasons of frequent Events that no rule reads.
-const ROUTINE: [&str; 5] = [
-    "Scheduled",
-    "Pulled",
-    "Created",
-    "ScalingReplicaSet",
-    "BackOff",
-];
+const ROUTINE: [&str; 5] = ["Scheduled", "Pulled", "Created", "ScalingReplicaSet", "BackOff"];
 
 struct Resource {
     group: String,
@@ -60,11 +54,7 @@ pub(super) fn record(
         let before = pods();
         let answer = Answer(api.get(&question));
         let is_healthy = case.healthy && answer.verdict() == "healthy";
-        let expect = if is_healthy {
-            String::new()
-        } else {
-            answer.headline()
-        };
+        let expect = if is_healthy { String::new() } else { answer.headline() };
         lines = vec![json!({"object": object, "from": from, "expect": expect,
             "repair": answer.repair(), "observations": answer.0["observations"]})];
         lines.extend(resources.iter().flat_map(|one| fetch(api, one, applied)));
@@ -105,28 +95,17 @@ fn discover(api: &Api) -> Vec<Resource> {
         }
     }
     found.sort_by_key(|one| {
-        (
-            one.kind != "Pod",
-            one.kind != "EndpointSlice",
-            one.group != "apps",
-            one.kind != "Event",
-        )
+        (one.kind != "Pod", one.kind != "EndpointSlice", one.group != "apps", one.kind != "Event")
     });
     found
 }
 
 /// The objects of one kind that belong to the case.
 fn fetch(api: &Api, resource: &Resource, applied: &[Value]) -> Vec<Value> {
-    let Resource {
-        root, plural, kind, ..
-    } = resource;
+    let Resource { root, plural, kind, .. } = resource;
     let namespaces = namespaces(applied);
     let paths = if resource.is_namespaced {
-        Vec::from_iter(
-            namespaces
-                .iter()
-                .map(|name| format!("{root}/namespaces/{name}/{plural}")),
-        )
+        Vec::from_iter(namespaces.iter().map(|name| format!("{root}/namespaces/{name}/{plural}")))
     } else {
         vec![format!("{root}/{plural}")]
     };
@@ -160,10 +139,7 @@ fn trim(object: &mut Value) {
             fields.retain(|name, _| !name.ends_with(field));
         }
     };
-    remove(
-        object.pointer_mut("/metadata/annotations"),
-        "/last-applied-configuration",
-    );
+    remove(object.pointer_mut("/metadata/annotations"), "/last-applied-configuration");
     remove(object.get_mut("metadata"), "managedFields");
     if object["kind"] == "Node" {
         let status = object["status"].take();

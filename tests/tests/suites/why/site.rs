@@ -72,11 +72,7 @@ impl Site {
             .replace("SPARE", &self.spare)
             .replace("ALL_CPU", &self.cpu)
             .replace("TEMP_DIR", &self.directory.display().to_string());
-        if filled.contains(PORT) {
-            filled.replace(PORT, &free_port().to_string())
-        } else {
-            filled
-        }
+        if filled.contains(PORT) { filled.replace(PORT, &free_port().to_string()) } else { filled }
     }
 
     pub(super) fn api(&self) -> Api {
@@ -133,9 +129,7 @@ fn upstream_dns() -> Ipv4Addr {
         while let Ok((length, client)) = socket.recv_from(&mut packet) {
             packet[2] |= RESPONSE;
             packet[3] = RECURSIVE_NXDOMAIN;
-            socket
-                .send_to(&packet[..length], client)
-                .unwrap_or_default();
+            socket.send_to(&packet[..length], client).unwrap_or_default();
         }
     });
     address

@@ -35,25 +35,12 @@ struct Trial<'a> {
 /// Runs a case, and returns what went wrong.
 pub(super) fn run(site: &Site, case: &Case) -> Vec<Mismatch> {
     let seconds = std::env::var("SKIFF_WHY_SECONDS");
-    let limit = seconds.map_or(LIMIT, |given| {
-        Duration::from_secs(given.parse().expect("seconds"))
-    });
-    let mut trial = Trial {
-        site,
-        case,
-        applied: Vec::new(),
-        limit,
-    };
+    let limit = seconds.map_or(LIMIT, |given| Duration::from_secs(given.parse().expect("seconds")));
+    let mut trial = Trial { site, case, applied: Vec::new(), limit };
     let mut answer = Answer::default();
     let judged = trial.set_up().and_then(|()| trial.judge(&mut answer));
     if !case.is_twin && !answer.0.is_null() && std::env::var_os(RECORD).is_some() {
-        let lines = record(
-            &site.api(),
-            case,
-            &answer,
-            trial.client().as_deref(),
-            &trial.applied,
-        );
+        let lines = record(&site.api(), case, &answer, trial.client().as_deref(), &trial.applied);
         trial.save(RECORD, "jsonl", &lines);
     }
     let mut report = trial.describe(&answer, &judged);
@@ -104,21 +91,13 @@ impl Trial<'_> {
 
     fn screen(&self, line: &str) -> String {
         let said = self.skiff(line);
-        format!(
-            "$ skiff {line} (exit {})\n{}{}\n",
-            said.code, said.out, said.err
-        )
+        format!("$ skiff {line} (exit {})\n{}{}\n", said.code, said.out, said.err)
     }
 
     fn pods(&self, selector: &str) -> Vec<String> {
-        let path = format!(
-            "/api/v1/namespaces/{}/pods?labelSelector={selector}",
-            self.case.name
-        );
+        let path = format!("/api/v1/namespaces/{}/pods?labelSelector={selector}", self.case.name);
         let pods = self.site.api().get(&path);
-        items(&pods)
-            .map(|pod| text(&pod["metadata"]["name"]))
-            .collect()
+        items(&pods).map(|pod| text(&pod["metadata"]["name"])).collect()
     }
 
     fn client(&self) -> Option<String> {
@@ -145,9 +124,7 @@ impl Trial<'_> {
     fn apply(&mut self, setup: &Value) -> Checked {
         let objects = manifests(&self.case.name, setup);
         let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
-        let file = self
-            .site
-            .file(&format!("{}.json", self.case.name), &list.to_string());
+        let file = self.site.file(&format!("{}.json", self.case.name), &list.to_string());
         self.applied.extend(objects);
         let line = format!("apply -f {}", file.display());
         // A case and its twin may create the same cluster-wide object at once.
@@ -175,10 +152,7 @@ impl Trial<'_> {
         match step {
             Step::Command(line) => poll(LIMIT, || self.output(line).map(drop)),
             Step::Output { run, prints } => poll(LIMIT, || {
-                require(
-                    self.output(run)?.contains(prints),
-                    format!("{step:?} timed out"),
-                )
+                require(self.output(run)?.contains(prints), format!("{step:?} timed out"))
             }),
             Step::AsPod { as_pod, code } => {
                 let said = self.skiff_as_pod(as_pod)?;
@@ -202,9 +176,7 @@ impl Trial<'_> {
         let config = std::fs::read(&self.site.kubeconfig).expect("a kubeconfig");
         let mut config: Value = serde_yaml::from_slice(&config).expect("YAML");
         config["users"][0]["user"] = json!({"token": token.trim()});
-        let file = self
-            .site
-            .file(&format!("{}.pod", self.case.name), &config.to_string());
+        let file = self.site.file(&format!("{}.pod", self.case.name), &config.to_string());
         Ok(self.skiff_as(&file, line))
     }
 
@@ -233,14 +205,9 @@ impl Trial<'_> {
             require(is_final, format!("the cause keeps changing: {answer}"))?;
             if let Some(words) = &case.says {
                 let screen = self.skiff(&self.question()).out;
-                require(
-                    screen.contains(words),
-                    format!("why does not say {words:?}"),
-                )?;
+                require(screen.contains(words), format!("why does not say {words:?}"))?;
             }
-            answer
-                .check_agreement(case, &self.skiff("status -o json"))
-                .map(Ok)
+            answer.check_agreement(case, &self.skiff("status -o json")).map(Ok)
         })?
     }
 
@@ -258,23 +225,14 @@ impl Trial<'_> {
             seen += &said.out;
             let answer = Answer::parse(&said)?;
             let has_cause = viewer.cause.is_none() || viewer.cause.as_deref() == answer.cause();
-            require(
-                has_cause && answer.verdict() != "healthy",
-                format!("a viewer gets {answer}"),
-            )
+            require(has_cause && answer.verdict() != "healthy", format!("a viewer gets {answer}"))
         })?;
         if let Some(hidden) = &viewer.hides {
-            require(
-                !seen.contains(hidden),
-                format!("a viewer sees {hidden}: {seen}"),
-            )?;
+            require(!seen.contains(hidden), format!("a viewer sees {hidden}: {seen}"))?;
         }
         poll(self.limit, || {
             let foreign = skiff(&kubeconfig, "why deploy/app -n default");
-            require(
-                foreign.code == 1 && foreign.err.contains("forbidden"),
-                format!("{foreign:?}"),
-            )
+            require(foreign.code == 1 && foreign.err.contains("forbidden"), format!("{foreign:?}"))
         })
     }
 
@@ -313,12 +271,7 @@ impl Trial<'_> {
 
     /// The answer and, for a mismatch or a report file, the screens and what really happened.
     fn describe(&self, answer: &Answer, judged: &Checked) -> String {
-        let Case {
-            name,
-            truth,
-            source,
-            ..
-        } = self.case;
+        let Case { name, truth, source, .. } = self.case;
         let repair = answer.repair().unwrap_or("none");
         let mut report = format!("== {name}: {answer} (repair: {repair})\n");
         if judged.is_ok() && std::env::var_os(REPORT).is_none() {
@@ -328,12 +281,7 @@ impl Trial<'_> {
         let mut lines = vec![self.question(), "status".to_owned(), "get pods".to_owned()];
         let logs = |pod| format!("logs {pod} --all-containers --tail 4");
         lines.extend(self.pods("").into_iter().take(3).map(logs));
-        report.extend(
-            lines
-                .iter()
-                .chain(&self.case.show)
-                .map(|line| self.screen(line)),
-        );
+        report.extend(lines.iter().chain(&self.case.show).map(|line| self.screen(line)));
         report + &self.send_requests()
     }
 

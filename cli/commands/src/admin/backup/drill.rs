@@ -25,10 +25,7 @@ pub(super) async fn run(
     };
     let key = drill::key(namespace);
     if args.remove {
-        cluster
-            .client
-            .delete(&key, &DeleteOptions::default())
-            .await?;
+        cluster.client.delete(&key, &DeleteOptions::default()).await?;
         return list(cluster, output).await;
     }
     let session = &session(cluster);
@@ -41,19 +38,14 @@ pub(super) async fn run(
     settings.schedule = Some(session.schedule(settings.schedule.as_deref()).await?.name);
     settings.every_seconds = every.as_secs();
     settings.since = age::now().rfc3339();
-    let drill = Drill {
-        settings,
-        result: None,
-    };
+    let drill = Drill { settings, result: None };
     session.merge(&key, drill.data(), false).await?;
     list(cluster, output).await
 }
 
 fn with_flags(stored: Settings, args: &DrillArgs) -> Settings {
     Settings {
-        timeout_seconds: args
-            .timeout
-            .map_or(stored.timeout_seconds, |time| time.as_secs()),
+        timeout_seconds: args.timeout.map_or(stored.timeout_seconds, |time| time.as_secs()),
         schedule: args.schedule.clone().or(stored.schedule),
         check: args.check.clone().or(stored.check),
         ..stored
@@ -68,20 +60,14 @@ fn report(outcome: &Outcome, output: Output) -> Result<(), CliError> {
         Some(failure) => Err(CliError::Failed(format!("the drill failed: {failure}"))),
         None if output.is_some() => Ok(()),
         None if outcome.untested.is_empty() => print::line("The drill passed"),
-        None => print::line(&format!(
-            "The drill passed, without {}",
-            outcome.untested.join("; ")
-        )),
+        None => print::line(&format!("The drill passed, without {}", outcome.untested.join("; "))),
     }
 }
 
 async fn list(cluster: &Cluster, output: Output) -> Result<(), CliError> {
     let mut table = Table::new(&["NAMESPACE", "EVERY", "LAST RUN", "RESULT"]);
     let mut items = Vec::new();
-    for config in cluster
-        .list(Kind::ConfigMap, Some(NAMESPACE), &ListOptions::default())
-        .await?
-    {
+    for config in cluster.list(Kind::ConfigMap, Some(NAMESPACE), &ListOptions::default()).await? {
         let Some(namespace) = json::name(&config).strip_prefix(drill::PREFIX) else {
             continue;
         };

@@ -37,11 +37,7 @@ pub(super) async fn of(session: &Session, source: &SourceArgs) -> Result<Reposit
         repository: from.trim_end_matches('/').to_owned(),
         password: password.unwrap_or_default(),
     };
-    Ok(Repository {
-        session: session.clone(),
-        access,
-        schedule: None,
-    })
+    Ok(Repository { session: session.clone(), access, schedule: None })
 }
 
 /// Calls an operation, but first stores the S3 keys if that was asked for. They are removed if the call fails, so
@@ -82,12 +78,7 @@ async fn store_s3_keys(client: &Client, key: &Key) -> Result<bool, CliError> {
         None => {
             let secret = json!({"metadata": {"name": key.name}, "data": data});
             client
-                .create::<Value>(
-                    key.kind,
-                    Some(&key.namespace),
-                    &secret,
-                    &WriteOptions::default(),
-                )
+                .create::<Value>(key.kind, Some(&key.namespace), &secret, &WriteOptions::default())
                 .await?;
             Ok(true)
         }
@@ -107,9 +98,7 @@ fn s3_settings(variable: impl Fn(&str) -> Option<String>) -> Result<Map<String, 
         if let Some(value) = value {
             data.insert(name.into(), STANDARD.encode(value.trim()).into());
         } else if index < 2 {
-            return Err(CliError::Usage(format!(
-                "--s3-from-env needs the variable {name}"
-            )));
+            return Err(CliError::Usage(format!("--s3-from-env needs the variable {name}")));
         }
     }
     Ok(data)
@@ -122,15 +111,10 @@ pub(super) fn given_password(keys: &KeyArgs) -> Result<Option<String>, CliError>
 }
 
 fn read_password(path: &Path) -> io::Result<String> {
-    let source: Box<dyn Read> = if path == Path::new("-") {
-        Box::new(io::stdin())
-    } else {
-        Box::new(File::open(path)?)
-    };
+    let source: Box<dyn Read> =
+        if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
     let mut bytes = Vec::new();
-    source
-        .take(policy::PASSWORD_BYTES_MAX as u64 + 1)
-        .read_to_end(&mut bytes)?;
+    source.take(policy::PASSWORD_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     policy::password(&bytes).map_err(io::Error::other)
 }
 
@@ -144,11 +128,7 @@ mod tests {
             ("", "AWS_REGION", "AWS_REGION"),
             ("AWS_REGION", "AWS_REGION", "AWS_DEFAULT_REGION"),
             ("", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"),
-            (
-                "AWS_ENDPOINT_URL_S3",
-                "AWS_ENDPOINT_URL",
-                "AWS_ENDPOINT_URL",
-            ),
+            ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL"),
         ];
         for (unset, stored, source) in cases {
             let data = s3_settings(|name| (name != unset).then(|| name.to_owned())).unwrap();

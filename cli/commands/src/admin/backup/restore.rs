@@ -66,10 +66,7 @@ pub(crate) fn print_report(report: &Report, output: Output) -> Result<(), CliErr
 fn print_with(report: &Report, output: Output, advice: &str) -> Result<(), CliError> {
     match output {
         Some(format) => print::document(format, &json!(report))?,
-        None => report
-            .lines()
-            .iter()
-            .try_for_each(|line| print::line(line))?,
+        None => report.lines().iter().try_for_each(|line| print::line(line))?,
     }
     for warning in &report.warnings {
         print::warning(warning);
@@ -131,10 +128,7 @@ fn parse_at(text: Option<&str>) -> Result<Option<Millis>, CliError> {
 /// Parses `--at`. A time needs an offset: a guessed time zone could select a backup from after the accident.
 fn time(text: &str, now: Millis) -> Result<Millis, String> {
     let is_age = text.ends_with(char::is_alphabetic) && !text.starts_with('-');
-    let age = parse_duration(text)
-        .ok()
-        .filter(|_| is_age)
-        .map(|age| now.before(age));
+    let age = parse_duration(text).ok().filter(|_| is_age).map(|age| now.before(age));
     Millis::parse(text).or(age).ok_or_else(|| {
         format!("cannot read --at {text:?}; write 2026-03-01T14:00Z, 2026-03-01T15:00+01:00, or an age such as 2h")
     })
@@ -147,22 +141,10 @@ mod tests {
     #[test]
     fn an_ambiguous_time_is_refused() {
         let now = Millis::parse("2026-03-02T14:00:00Z").unwrap();
-        for text in [
-            "1d",
-            "24h",
-            "2026-03-01T14:00Z",
-            "2026-03-01 15:00:00+01:00",
-        ] {
+        for text in ["1d", "24h", "2026-03-01T14:00Z", "2026-03-01 15:00:00+01:00"] {
             assert_eq!(time(text, now).unwrap().rfc3339(), "2026-03-01T14:00:00Z");
         }
-        for text in [
-            "",
-            "-1h",
-            "20260301",
-            "2026-03-01",
-            "2026-03-01 14:00",
-            "yesterday",
-        ] {
+        for text in ["", "-1h", "20260301", "2026-03-01", "2026-03-01 14:00", "yesterday"] {
             assert!(time(text, now).is_err(), "{text}");
         }
     }

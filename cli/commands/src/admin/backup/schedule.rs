@@ -46,10 +46,7 @@ pub(super) async fn run(
     };
     match output {
         Some(format) => print::document(format, &json!({"items": views})),
-        None => print::table(
-            &table(&views),
-            &format!("No backup schedules found; {CREATE}"),
-        ),
+        None => print::table(&table(&views), &format!("No backup schedules found; {CREATE}")),
     }
 }
 
@@ -57,12 +54,7 @@ pub(super) async fn run(
 fn settings(args: &ScheduleArgs) -> Map<String, Value> {
     let count = |count: Option<u32>| count.map(|count| count.to_string());
     let given = [
-        (
-            "to",
-            args.to
-                .as_ref()
-                .map(|to| to.trim().trim_end_matches('/').to_owned()),
-        ),
+        ("to", args.to.as_ref().map(|to| to.trim().trim_end_matches('/').to_owned())),
         ("every", args.every.clone()),
         ("cron", args.cron.clone()),
         ("time-zone", args.time_zone.clone()),
@@ -76,21 +68,13 @@ fn settings(args: &ScheduleArgs) -> Map<String, Value> {
         ("keep-weekly", count(args.keep_weekly)),
         ("keep-monthly", count(args.keep_monthly)),
         ("keep-yearly", count(args.keep_yearly)),
-        (
-            "images",
-            (args.images || args.no_images).then(|| args.images.to_string()),
-        ),
+        ("images", (args.images || args.no_images).then(|| args.images.to_string())),
         ("suspend", args.suspend.then(|| "true".to_owned())),
     ];
-    let removed = [
-        ("every", args.cron.is_some()),
-        ("cron", args.every.is_some()),
-        ("suspend", args.resume),
-    ];
-    let removed = removed
-        .into_iter()
-        .filter(|(_, is)| *is)
-        .map(|(key, _)| (key.to_owned(), Value::Null));
+    let removed =
+        [("every", args.cron.is_some()), ("cron", args.every.is_some()), ("suspend", args.resume)];
+    let removed =
+        removed.into_iter().filter(|(_, is)| *is).map(|(key, _)| (key.to_owned(), Value::Null));
     given
         .into_iter()
         .filter_map(|(key, value)| Some((key.to_owned(), value?.into())))
@@ -107,18 +91,12 @@ async fn change(
     let key = policy::schedule_key(name);
     let is_new = session.client.get_opt::<Value>(&key).await?.is_none();
     if args.to.is_none() && is_new {
-        return Err(CliError::Usage(format!(
-            "backup schedule {name:?} not found; {CREATE}"
-        )));
+        return Err(CliError::Usage(format!("backup schedule {name:?} not found; {CREATE}")));
     }
     if is_new && let Some(settings) = settings.as_object_mut() {
         // A namespace's hooks must neither hold up nor fail a run.
-        settings
-            .entry("max-hook-time")
-            .or_insert_with(|| "10m".into());
-        settings
-            .entry("on-hook-failure")
-            .or_insert_with(|| "pause".into());
+        settings.entry("max-hook-time").or_insert_with(|| "10m".into());
+        settings.entry("on-hook-failure").or_insert_with(|| "pause".into());
     }
     let checked = session.merge(&key, settings.clone(), true).await?;
     if args.to.is_some() || args.keys.password_file.is_some() || args.keys.s3_from_env {
@@ -135,15 +113,9 @@ async fn change(
             },
         };
         let secret = json!({"password": STANDARD.encode(&access.password)});
-        let repository = Repository {
-            session: session.clone(),
-            access,
-            schedule: None,
-        };
+        let repository = Repository { session: session.clone(), access, schedule: None };
         repository::first_call::<()>(&repository, &args.keys, Operation::Prepare).await?;
-        session
-            .merge(&policy::password_key(name), secret, false)
-            .await?;
+        session.merge(&policy::password_key(name), secret, false).await?;
         print::note(
             "Keep the password outside the cluster too. No backup can be restored without it.",
         );
@@ -154,10 +126,7 @@ async fn change(
 
 async fn remove(session: &Session, name: &str, output: Output) -> Result<(), CliError> {
     let view = session.schedule(Some(name)).await?;
-    session
-        .client
-        .delete(&policy::schedule_key(name), &DeleteOptions::default())
-        .await?;
+    session.client.delete(&policy::schedule_key(name), &DeleteOptions::default()).await?;
     match output {
         Some(format) => print::document(format, &json!({"items": [view]})),
         None => print::line(&format!(
@@ -185,11 +154,7 @@ fn table(views: &[ScheduleView]) -> Table {
             Vec::from_iter(rules.filter_map(|(key, count)| {
                 Some(format!("{}={count}", key.strip_prefix("keep-")?))
             }));
-        let error = view
-            .status
-            .last_run
-            .as_ref()
-            .and_then(|run| run.errors.first());
+        let error = view.status.last_run.as_ref().and_then(|run| run.errors.first());
         table.row(vec![
             view.name.clone(),
             setting("to").to_owned(),
@@ -203,9 +168,7 @@ fn table(views: &[ScheduleView]) -> Table {
             view.status
                 .last_complete
                 .as_ref()
-                .map_or("<none>".to_owned(), |at| {
-                    format!("{} ago", age::since(at, age::now()))
-                }),
+                .map_or("<none>".to_owned(), |at| format!("{} ago", age::since(at, age::now()))),
             match (&view.step, error, &view.next_run) {
                 (Some(step), ..) => step.clone(),
                 (None, Some(error), _) => format!("Failed: {error}"),

@@ -34,9 +34,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &AddArgs) -> Result<(), CliErro
 /// Whether a server's URL has a loopback address.
 pub fn is_local(url: &str) -> bool {
     let host = url.trim_start_matches("https://");
-    ["127.", "[::1]", "localhost"]
-        .iter()
-        .any(|local| host.starts_with(local))
+    ["127.", "[::1]", "localhost"].iter().any(|local| host.starts_with(local))
 }
 
 fn command(servers: &[&str], token: &str, args: &AddArgs) -> String {
@@ -62,11 +60,7 @@ mod tests {
 
     #[test]
     fn the_command_can_be_pasted_into_a_shell() {
-        let mut args = AddArgs {
-            name: None,
-            data_dir: "/var/lib/skiff".into(),
-            advertise: None,
-        };
+        let mut args = AddArgs { name: None, data_dir: "/var/lib/skiff".into(), advertise: None };
         let servers = ["https://10.0.0.1:6443", "https://10.0.0.2:6443"];
         assert_eq!(
             command(&servers, "id.secret.hash", &args),

@@ -33,9 +33,7 @@ pub async fn run<D: Decoder>(cluster: &Cluster, args: &BackupArgs) -> Result<(),
     let stream = cluster.client.stream(request).await?;
     if to_stdout {
         let backup = stream_to_stdout::<D>(stream).await?;
-        summary(&backup, "standard output")
-            .into_iter()
-            .for_each(|line| print::note(&line));
+        summary(&backup, "standard output").into_iter().for_each(|line| print::note(&line));
         return Ok(());
     }
     let backup = save::<D>(stream, &args.file).await?;

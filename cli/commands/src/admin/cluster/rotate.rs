@@ -42,10 +42,7 @@ async fn check_kubeconfig(connection: &Connection, cluster: &Cluster) -> Result<
     };
     let view = status(cluster).await?;
     let newest = json::text(&view, "/ca");
-    if known
-        .iter()
-        .any(|ca| hex::encode(digest(&SHA256, ca)) == newest)
-    {
+    if known.iter().any(|ca| hex::encode(digest(&SHA256, ca)) == newest) {
         return Ok(());
     }
     Err(CliError::Usage(format!(
@@ -70,10 +67,7 @@ fn format_status(view: &Value) -> String {
             "The servers are switching to the new CA; the old one is trusted until all have switched.\n  \
                  servers using the new CA: {servers}\n"
         ),
-        _ => format!(
-            "The cluster has one CA, valid until {}.\n",
-            json::text(view, "/expires")
-        ),
+        _ => format!("The cluster has one CA, valid until {}.\n", json::text(view, "/expires")),
     }
 }
 
@@ -102,10 +96,7 @@ mod tests {
                 "nodes": [party("n1", true), party("n2", true)]})
         };
         let cases = [
-            (
-                "introduced",
-                "with the new CA:      1 of 2; waiting for b\n",
-            ),
+            ("introduced", "with the new CA:      1 of 2; waiting for b\n"),
             ("introduced", "new certificate: 2 of 2\n"),
             ("in-use", "using the new CA: 1 of 2; waiting for b\n"),
             ("settled", "valid until 2036-01-01T00:00:00Z."),

@@ -205,20 +205,14 @@ e      9    <none>    h:9       <unknown>   not in the group       <unknown>
         assert_eq!(ca_expiry_warning(&status, Millis(0)), None);
         let words = ca_expiry_warning(&status, Millis(200 * day)).unwrap_or_default();
         assert!(words.contains("expire on 1971-06-01"), "{words}");
-        assert_eq!(
-            ca_expiry_warning(&json!({}), Millis(0)),
-            None,
-            "of an older server"
-        );
+        assert_eq!(ca_expiry_warning(&json!({}), Millis(0)), None, "of an older server");
     }
 
     #[test]
     fn the_summary_states_fault_tolerance() {
         let group = |alive: &[bool]| {
             let roles = ["leader"].into_iter().chain(std::iter::repeat("voter"));
-            let members = roles
-                .zip(alive)
-                .map(|(role, alive)| member("x", role, *alive, 0));
+            let members = roles.zip(alive).map(|(role, alive)| member("x", role, *alive, 0));
             json!({"leader": 1, "members": members.collect::<Vec<_>>()})
         };
         let follower = json!({"leader": 1, "members": [
@@ -226,30 +220,15 @@ e      9    <none>    h:9       <unknown>   not in the group       <unknown>
         let orphaned = json!({"leader": null, "members": [
             {"role": "voter", "active": null}, {"role": "voter", "active": null}]});
         let cases = [
-            (
-                group(&[true]),
-                "1 of 1 voting servers are up. One more failure stops the API.",
-            ),
-            (
-                group(&[true; 3]),
-                "3 of 3 voting servers are up. The cluster tolerates one failure.",
-            ),
+            (group(&[true]), "1 of 1 voting servers are up. One more failure stops the API."),
+            (group(&[true; 3]), "3 of 3 voting servers are up. The cluster tolerates one failure."),
             (
                 group(&[true, true, false]),
                 "2 of 3 voting servers are up. One more failure stops the API.",
             ),
-            (
-                group(&[true; 5]),
-                "5 of 5 voting servers are up. The cluster tolerates 2 failures.",
-            ),
-            (
-                follower,
-                "Could not get the health of the servers from the leader.",
-            ),
-            (
-                orphaned,
-                "There is no leader: 2 of 2 voting servers must be up.",
-            ),
+            (group(&[true; 5]), "5 of 5 voting servers are up. The cluster tolerates 2 failures."),
+            (follower, "Could not get the health of the servers from the leader."),
+            (orphaned, "There is no leader: 2 of 2 voting servers must be up."),
         ];
         for (status, expected) in cases {
             assert_eq!(quorum_summary(&status), expected);

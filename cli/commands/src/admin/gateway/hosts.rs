@@ -62,10 +62,7 @@ pub(super) async fn transfer(cluster: &Cluster, args: &HostArgs) -> Result<(), C
     };
     let before = change(&cluster.client, host, moved).await?;
     if let Some(former) = before.filter(|one| one.owner != *to) {
-        print::note(&format!(
-            "The Ingresses of {} no longer serve it.",
-            former.owner
-        ));
+        print::note(&format!("The Ingresses of {} no longer serve it.", former.owner));
     }
     print::line(&format!("{host} belongs to namespace {to}"))
 }
@@ -92,11 +89,7 @@ pub(super) async fn share(cluster: &Cluster, args: &ShareArgs) -> Result<(), Cli
         Ok(after)
     };
     change(&cluster.client, host, shared).await?;
-    let right = if args.remove {
-        "may not use"
-    } else {
-        "may add paths to"
-    };
+    let right = if args.remove { "may not use" } else { "may add paths to" };
     print::line(&format!("namespace {to} {right} {host}"))
 }
 
@@ -117,9 +110,7 @@ async fn change(
             Some(before) => holders
                 .filter(|one| record(one).get(host) == Some(before))
                 .min_by_key(|one| (&one.creation_timestamp, &one.name)),
-            None => holders
-                .into_iter()
-                .find(|one| one.name.as_ref() == Some(&after.owner)),
+            None => holders.into_iter().find(|one| one.name.as_ref() == Some(&after.owner)),
         };
         let Some(holder) = holder else { continue };
         let mut names = record(holder);
@@ -129,15 +120,10 @@ async fn change(
             json!({"resourceVersion": holder.resource_version, "annotations": annotations});
         let patch = Patch::Merge(json!({"metadata": metadata}));
         let key = Key::cluster(Kind::Namespace, holder.name.as_deref().unwrap_or_default());
-        match client
-            .patch::<Value>(&key, None, &patch, &WriteOptions::default())
-            .await
-        {
+        match client.patch::<Value>(&key, None, &patch, &WriteOptions::default()).await {
             Err(error) if error.is(Reason::Conflict) => {}
             patched => return Ok(patched.map(|_| before)?),
         }
     }
-    Err(CliError::Failed(format!(
-        "the owner of {host} keeps changing; try again"
-    )))
+    Err(CliError::Failed(format!("the owner of {host} keeps changing; try again")))
 }

@@ -78,16 +78,9 @@ fn silent(nodes: &[Value], reported: &[Known]) -> Vec<String> {
 }
 
 fn not_approved(nodes: &[Value]) -> Vec<String> {
-    let lacks_label = |node: &&Value| {
-        node.metadata()
-            .labels()
-            .get(APPROVED)
-            .is_none_or(|value| value != "true")
-    };
-    silent(
-        &Vec::from_iter(nodes.iter().filter(lacks_label).cloned()),
-        &[],
-    )
+    let lacks_label =
+        |node: &&Value| node.metadata().labels().get(APPROVED).is_none_or(|value| value != "true");
+    silent(&Vec::from_iter(nodes.iter().filter(lacks_label).cloned()), &[])
 }
 
 fn text(shown: &StatusOutput) -> String {
@@ -122,11 +115,7 @@ fn text(shown: &StatusOutput) -> String {
     for node in &shown.silent {
         let unknown = std::iter::repeat_n("<unknown>".to_owned(), 6);
         let row = std::iter::once(format!("node/{node}")).chain(unknown);
-        let status = if shown.not_approved.contains(node) {
-            "NotApproved"
-        } else {
-            "Silent"
-        };
+        let status = if shown.not_approved.contains(node) { "NotApproved" } else { "Silent" };
         table.row(row.chain([status.to_owned()]).collect());
     }
     let hints = shown

@@ -96,13 +96,9 @@ async fn observe(cluster: &Cluster) -> Result<Snapshot, ClientError> {
         // Nodes come first, so that everything else is newer than their boot IDs.
         nodes: cluster.list_as(Kind::Node, None, &all).await?,
         status: client.json(Request::get(protocol::CLUSTER_STATUS)).await?,
-        view: client
-            .json(Request::get(protocol::UPGRADE_PROCESSES))
-            .await?,
+        view: client.json(Request::get(protocol::UPGRADE_PROCESSES)).await?,
         volumes: cluster.list_as(Kind::PersistentVolume, None, &all).await?,
-        budgets: cluster
-            .list_as(Kind::PodDisruptionBudget, None, &all)
-            .await?,
+        budgets: cluster.list_as(Kind::PodDisruptionBudget, None, &all).await?,
         pods: cluster.list_as(Kind::Pod, None, &all).await?,
     })
 }
@@ -117,11 +113,7 @@ struct Wait<'a> {
 impl<'a> Wait<'a> {
     fn new(cluster: &'a Cluster, timeout: Duration) -> Self {
         let deadline = Instant::now().checked_add(timeout);
-        Self {
-            cluster,
-            deadline: deadline.filter(|_| !timeout.is_zero()),
-            shown: None,
-        }
+        Self { cluster, deadline: deadline.filter(|_| !timeout.is_zero()), shown: None }
     }
 
     /// The first snapshot in which `decide` finds no obstacle, and its decision.
@@ -142,18 +134,13 @@ impl<'a> Wait<'a> {
 
     /// Pauses after a failed request, unless it was refused.
     async fn retry(&mut self, error: ClientError) -> Result<(), CliError> {
-        let refusals = [
-            Reason::BadRequest,
-            Reason::Unauthorized,
-            Reason::Forbidden,
-            Reason::NotFound,
-        ];
+        let refusals =
+            [Reason::BadRequest, Reason::Unauthorized, Reason::Forbidden, Reason::NotFound];
         if refusals.into_iter().any(|reason| error.is(reason)) {
             return Err(error.into());
         }
         let message = error.status().map(|status| status.message.clone());
-        self.pause(message.map_or(Obstacle::NoApi, Obstacle::Request))
-            .await
+        self.pause(message.map_or(Obstacle::NoApi, Obstacle::Request)).await
     }
 
     async fn pause(&mut self, obstacle: Obstacle) -> Result<(), CliError> {

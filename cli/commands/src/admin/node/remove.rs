@@ -74,11 +74,7 @@ async fn remove_host(cluster: &Cluster, name: &str, args: &RemoveNodeArgs) -> Re
         )));
     }
     let details = Box::pin(describe(cluster, name)).await?;
-    let done = if args.yes {
-        "removed"
-    } else {
-        "would be removed"
-    };
+    let done = if args.yes { "removed" } else { "would be removed" };
     if let Some(server) = server {
         // The server comes first, because its removal can be refused.
         if args.yes {
@@ -134,14 +130,8 @@ fn restores(volumes: &[PersistentVolume], mut points: Vec<Point>, node: &str) ->
     };
     let bound = volumes.iter().filter(|one| one.status().phase() == "Bound");
     let mut text = String::new();
-    for claim in bound
-        .filter(is_lost)
-        .filter_map(|one| volume::claim_ref(one))
-    {
-        text += &format!(
-            "  without the node, {}\n",
-            points::advice_from(&points, &claim)
-        );
+    for claim in bound.filter(is_lost).filter_map(|one| volume::claim_ref(one)) {
+        text += &format!("  without the node, {}\n", points::advice_from(&points, &claim));
     }
     text
 }
@@ -158,16 +148,11 @@ fn copies_lost(volumes: &[PersistentVolume], node: &str) -> String {
         }
     }
     let outcomes = [
-        (
-            rebuilt,
-            "a copy, which is rebuilt if another node can take it",
-        ),
+        (rebuilt, "a copy, which is rebuilt if another node can take it"),
         (last, "their ONLY in-sync copy, and their pods wait"),
     ];
-    let lines = outcomes
-        .into_iter()
-        .filter(|(claims, _)| !claims.is_empty())
-        .map(|(claims, what)| {
+    let lines =
+        outcomes.into_iter().filter(|(claims, _)| !claims.is_empty()).map(|(claims, what)| {
             format!(
                 "  {} replicated claim(s) lose {what} ({})\n",
                 claims.len(),
@@ -201,14 +186,8 @@ fn data_left(volumes: &[PersistentVolume], node: &str) -> String {
 
 /// Lists `NAMESPACE/NAME` of the first objects. `at` points to the field that holds both.
 fn names<'a>(objects: impl ExactSizeIterator<Item = (&'a str, &'a str)>) -> String {
-    let more = if objects.len() > NAMED_MAX {
-        ", …"
-    } else {
-        ""
-    };
-    let named = objects
-        .take(NAMED_MAX)
-        .map(|(namespace, name)| format!("{namespace}/{name}"));
+    let more = if objects.len() > NAMED_MAX { ", …" } else { "" };
+    let named = objects.take(NAMED_MAX).map(|(namespace, name)| format!("{namespace}/{name}"));
     named.collect::<Vec<_>>().join(", ") + more
 }
 
@@ -229,11 +208,7 @@ fn consequences(pods: &[Pod]) -> String {
         text += &format!(
             "  lost, because no controller recreates them: {} ({})\n",
             count(alone.len()),
-            names(
-                alone
-                    .iter()
-                    .map(|pod| (json::namespace(pod), json::name(pod)))
-            )
+            names(alone.iter().map(|pod| (json::namespace(pod), json::name(pod))))
         );
     }
     let is_fenced = |pod: &&Pod| settings::FENCED.of(pod);
@@ -265,18 +240,11 @@ mod tests {
             json!({"status": {"phase": phase}, "spec": {"claimRef": {"namespace": "d", "name": "db"},
                 "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [term]}]}}}})
         };
-        let all = [
-            volume("a", "Bound"),
-            volume("a", "Released"),
-            volume("b", "Bound"),
-        ];
+        let all = [volume("a", "Bound"), volume("a", "Released"), volume("b", "Bound")];
         let all = all.map(PersistentVolume);
         let text = data_left(&all, "a");
         assert!(text.contains("1 claim(s) stays on a"), "{text}");
-        assert!(
-            text.contains("(d/db)") && text.contains("1 backup(s)"),
-            "{text}"
-        );
+        assert!(text.contains("(d/db)") && text.contains("1 backup(s)"), "{text}");
         assert_eq!(data_left(&all, "c"), "");
 
         let mut managed = volume("a", "Bound");
@@ -288,10 +256,7 @@ mod tests {
             serde_json::from_value(points).unwrap(),
             "a",
         );
-        assert!(
-            text.contains("restore db -n d` for the backup of yesterday"),
-            "{text}"
-        );
+        assert!(text.contains("restore db -n d` for the backup of yesterday"), "{text}");
     }
 
     #[test]

@@ -54,12 +54,9 @@ pub(super) fn builds(
 }
 
 fn missing(process: &Process, architecture: &str, offers: &[Offer<'_>]) -> CliError {
-    let given = offers.iter().map(|offer| {
-        format!(
-            "{} is for the architecture {}",
-            offer.file, offer.architecture
-        )
-    });
+    let given = offers
+        .iter()
+        .map(|offer| format!("{} is for the architecture {}", offer.file, offer.architecture));
     CliError::Usage(format!(
         "nothing was upgraded: {} needs {architecture}, but {}; add {}, or --skip {}",
         process.id,
@@ -108,10 +105,7 @@ mod tests {
             }),
             ..Process::default()
         };
-        View {
-            pending: None,
-            processes: text.split(' ').map(process).collect(),
-        }
+        View { pending: None, processes: text.split(' ').map(process).collect() }
     }
 
     #[test]

@@ -12,10 +12,8 @@ use tempfile::NamedTempFile;
 use crate::output::error::CliError;
 
 /// The first bytes of each kind of package, and the command that prints its content as a tar archive.
-const PACKAGES: [(&[u8], [&str; 2]); 2] = [
-    (b"\x1f\x8b", ["gzip", "-dc"]),
-    (b"!<arch>\n", ["dpkg-deb", "--fsys-tarfile"]),
-];
+const PACKAGES: [(&[u8], [&str; 2]); 2] =
+    [(b"\x1f\x8b", ["gzip", "-dc"]), (b"!<arch>\n", ["dpkg-deb", "--fsys-tarfile"])];
 
 /// What to say about any other file.
 const ACCEPTED: &str = "expected a skiff binary, or the .tar.gz or .deb package that contains it; for container \
@@ -47,10 +45,7 @@ impl Binary {
         let extracted = package.map(|(_, command)| extract(*command, given));
         let extracted = extracted.transpose();
         let extracted = extracted.map_err(CliError::file("extract bin/skiff from", given))?;
-        let path = extracted
-            .as_ref()
-            .map_or(given, NamedTempFile::path)
-            .to_owned();
+        let path = extracted.as_ref().map_or(given, NamedTempFile::path).to_owned();
         let architecture = elf::architecture(&path).map_err(|source| {
             let doing = format!("cannot install {}", given.display());
             match matches!(source, elf::ElfError::NotExecutable) {

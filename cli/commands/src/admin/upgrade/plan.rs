@@ -122,15 +122,9 @@ impl Goal<'_> {
 }
 
 fn check_refusal(process: &Process) -> Result<(), Obstacle> {
-    let refusal = process
-        .report
-        .as_ref()
-        .and_then(|report| report.refusal.as_ref());
+    let refusal = process.report.as_ref().and_then(|report| report.refusal.as_ref());
     refusal.map_or(Ok(()), |why| {
-        Err(Obstacle::Permanent(format!(
-            "cannot upgrade {}: {why}",
-            process.id
-        )))
+        Err(Obstacle::Permanent(format!("cannot upgrade {}: {why}", process.id)))
     })
 }
 
@@ -152,9 +146,7 @@ fn check_quorum(restarted: &Process, voters: &[&Process]) -> Result<(), Obstacle
 pub(super) fn check_names(view: &View, skip: &[String]) -> Result<(), String> {
     let is_unknown = |given: &&String| !view.processes.iter().any(|one| is_named(one, given));
     skip.iter().find(is_unknown).map_or(Ok(()), |given| {
-        Err(format!(
-            "--skip {given}: there is no server or node with that name"
-        ))
+        Err(format!("--skip {given}: there is no server or node with that name"))
     })
 }
 
@@ -232,10 +224,7 @@ fn build(process: &Process) -> Option<&str> {
 }
 
 fn is_switching(process: &Process) -> bool {
-    process
-        .report
-        .as_ref()
-        .is_some_and(|report| report.switching)
+    process.report.as_ref().is_some_and(|report| report.switching)
 }
 
 pub(super) fn is_server(process: &Process) -> bool {

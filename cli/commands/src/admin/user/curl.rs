@@ -66,18 +66,14 @@ pub(super) fn save(
     contacted: &[Server],
 ) -> Result<String, CliError> {
     const UNREADABLE: &str = "cannot read the server's response";
-    let Issued {
-        clusters: [NamedCluster { cluster }],
-        users: [NamedUser { user }],
-    } = serde_yaml::from_str(kubeconfig).map_err(|source| CliError::process(UNREADABLE, source))?;
+    let Issued { clusters: [NamedCluster { cluster }], users: [NamedUser { user }] } =
+        serde_yaml::from_str(kubeconfig).map_err(|source| CliError::process(UNREADABLE, source))?;
     let failed = CliError::file("write", path);
     let mut draft = file::temporary(path, DRAFT_PREFIX)?;
     // curl takes the first certificate for the client's.
-    for part in [
-        user.client_certificate_data,
-        user.client_key_data,
-        cluster.certificate_authority_data,
-    ] {
+    for part in
+        [user.client_certificate_data, user.client_key_data, cluster.certificate_authority_data]
+    {
         let pem = STANDARD.decode(part);
         let pem = pem.map_err(|source| CliError::process(UNREADABLE, source))?;
         draft.write_all(&pem).map_err(failed)?;
@@ -88,9 +84,7 @@ pub(super) fn save(
     file::persist(draft, path).map_err(failed)?;
     let server: Server = cluster.server.parse()?;
     // Only the contacted server knows which name its certificate has.
-    let known = contacted
-        .iter()
-        .find(|known| known.authority() == server.authority());
+    let known = contacted.iter().find(|known| known.authority() == server.authority());
     Ok(command(&path.to_string_lossy(), known.unwrap_or(&server)))
 }
 
@@ -126,11 +120,7 @@ mod tests {
         let plain = Server::at("10.0.0.1", 6443);
         let balancer = plain.clone().with_tls_name(Some("kubernetes".into()));
         let cases = [
-            (
-                "a.pem",
-                &plain,
-                "--cacert a.pem --cert a.pem https://10.0.0.1:6443/skiff/v1/status",
-            ),
+            ("a.pem", &plain, "--cacert a.pem --cert a.pem https://10.0.0.1:6443/skiff/v1/status"),
             (
                 "a b:c",
                 &Server::at("2001:db8::1", 6443),
@@ -153,13 +143,9 @@ mod tests {
         let path = |name| directory.path().join(name);
         std::fs::write(path("old"), "").unwrap();
         std::os::unix::fs::symlink("old", path("link")).unwrap();
-        for (name, is_writable) in [
-            ("new", true),
-            ("old", true),
-            ("link", false),
-            (".", false),
-            ("absent/new", false),
-        ] {
+        for (name, is_writable) in
+            [("new", true), ("old", true), ("link", false), (".", false), ("absent/new", false)]
+        {
             assert_eq!(check_writable(&path(name)).is_ok(), is_writable, "{name}");
         }
         assert_eq!(directory.path().read_dir().unwrap().count(), 2);

@@ -65,26 +65,17 @@ pub(super) async fn download(
     }
     if let Some(warning) = trailer.warning()
         && path.exists()
-        && trailer_of(path)
-            .map_err(CliError::file("read", path))?
-            .is_sound()
+        && trailer_of(path).map_err(CliError::file("read", path))?.is_sound()
     {
         return Err(CliError::Failed(Discarded { warning }.to_string()));
     }
     persist(file, path).map_err(failed)?;
-    Ok(Written {
-        taken: None,
-        warning: trailer.warning(),
-        paused_millis: trailer.paused_millis(),
-    })
+    Ok(Written { taken: None, warning: trailer.warning(), paused_millis: trailer.paused_millis() })
 }
 
 fn trailer_of(path: &Path) -> io::Result<Trailer> {
     let mut file = File::open(path)?;
-    let start = file
-        .metadata()?
-        .len()
-        .saturating_sub(trailer::LENGTH as u64);
+    let start = file.metadata()?.len().saturating_sub(trailer::LENGTH as u64);
     file.seek(SeekFrom::Start(start))?;
     let mut end = Vec::new();
     file.read_to_end(&mut end)?;

@@ -18,19 +18,10 @@ use crate::output::{age, print};
 
 pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<(), CliError> {
     let all = &ListOptions::default();
-    let claims = cluster
-        .list(Kind::PersistentVolumeClaim, namespace, all)
-        .await?;
+    let claims = cluster.list(Kind::PersistentVolumeClaim, namespace, all).await?;
     let Catalog { volumes, points } = catalog::read(&cluster.client, namespace).await?;
-    let mut table = Table::new(&[
-        "CLAIM",
-        "STATUS",
-        "NODE",
-        "USED",
-        "CAPACITY",
-        "BACKUP AGE",
-        "SCHEDULE",
-    ]);
+    let mut table =
+        Table::new(&["CLAIM", "STATUS", "NODE", "USED", "CAPACITY", "BACKUP AGE", "SCHEDULE"]);
     for claim in &claims {
         let bound = volumes.iter().find(|one| volume::are_bound(claim, one));
         table.row(row(
@@ -44,16 +35,14 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
         let of = annotation(one, COPY_OF).split_once('/');
         of.is_some_and(|(of, _)| namespace.is_none_or(|only| only == of))
     };
-    for table in unclaimed(volumes.iter().filter(is_shown), &points)
-        .iter()
-        .filter(|table| !table.is_empty())
+    for table in
+        unclaimed(volumes.iter().filter(is_shown), &points).iter().filter(|table| !table.is_empty())
     {
         print::text(&format!("\n{}", table.text(true)))?;
     }
     for claim in &claims {
-        if let Some(condition) = claim
-            .condition("NeedsAttention")
-            .filter(|one| one.status() == "True")
+        if let Some(condition) =
+            claim.condition("NeedsAttention").filter(|one| one.status() == "True")
         {
             let message = condition.message();
             print::warning(&format!("{}: {message}", json::name(claim)));
@@ -69,21 +58,11 @@ fn unclaimed<'a>(
     points: &[Point],
 ) -> [Table; 3] {
     let mut copies = Table::new(&["COPY", "OF", "NODE", "AGE", "DIRECTORY"]);
-    let mut trash = Table::new(&[
-        "TRASH",
-        "OF",
-        "NODE",
-        "AGE",
-        "USED",
-        "PURGED IN",
-        "DIRECTORY",
-    ]);
+    let mut trash = Table::new(&["TRASH", "OF", "NODE", "AGE", "USED", "PURGED IN", "DIRECTORY"]);
     let mut unknown = Table::new(&["UNKNOWN", "OF", "NODE", "AGE", "WAS", "DIRECTORY"]);
     for one in volumes {
         let expiry = settings::PURGE_AFTER.given(one);
-        let left = expiry.map_or("never".into(), |expiry| {
-            age::human(expiry.since(age::now()))
-        });
+        let left = expiry.map_or("never".into(), |expiry| age::human(expiry.since(age::now())));
         let (table, details) = if Role::of(one).is_trash() {
             (&mut trash, vec![used(one), left])
         } else if Role::of(one) == Role::Unknown {
@@ -98,20 +77,9 @@ fn unclaimed<'a>(
             _ => "purging".into(),
         };
         let nodes = non_empty_or(&inventory::holders(one).join(","), "-").into();
-        let start = vec![
-            format!("pv/{}", json::name(one)),
-            annotation(one, COPY_OF).into(),
-            nodes,
-            age,
-        ];
-        table.row(
-            [
-                start,
-                details,
-                vec![inventory::data_name(one).unwrap_or("-").into()],
-            ]
-            .concat(),
-        );
+        let start =
+            vec![format!("pv/{}", json::name(one)), annotation(one, COPY_OF).into(), nodes, age];
+        table.row([start, details, vec![inventory::data_name(one).unwrap_or("-").into()]].concat());
     }
     [copies, trash, unknown]
 }
@@ -120,34 +88,25 @@ fn former_role(volume: &Value, points: &[Point]) -> String {
     let location = format!("pv/{}", json::name(volume));
     let is_outdated =
         |point: &Point| point.location == location && point.standing == Standing::Outdated;
-    let note = if points.iter().any(is_outdated) {
-        ",outdated"
-    } else {
-        ""
-    };
+    let note = if points.iter().any(is_outdated) { ",outdated" } else { "" };
     format!("{}{note}", annotation(volume, FORMER_ROLE))
 }
 
 fn used(volume: &Value) -> String {
-    volume::used(volume).map_or("-".into(), |bytes| {
-        format!("{}Mi", bytes.unsigned_abs().div_ceil(1 << 20))
-    })
+    volume::used(volume)
+        .map_or("-".into(), |bytes| format!("{}Mi", bytes.unsigned_abs().div_ceil(1 << 20)))
 }
 
 fn row(claim: &PersistentVolumeClaim, bound: &PersistentVolume, points: &[Point]) -> Vec<String> {
     let name = format!("{}/{}", json::namespace(claim), json::name(claim));
     let is_backup = |point: &&Point| point.claim == name && point.role == Role::Backup;
     let backups = Vec::from_iter(points.iter().filter(is_backup));
-    let newest = backups
-        .iter()
-        .find(|point| point.standing != Standing::OnRequest);
+    let newest = backups.iter().find(|point| point.standing != Standing::OnRequest);
     let phase = claim.status().phase();
     vec![
         name,
-        Record::of(bound).map_or_else(
-            || phase.into(),
-            |record| format!("{phase}, {}", record.summary()),
-        ),
+        Record::of(bound)
+            .map_or_else(|| phase.into(), |record| format!("{phase}, {}", record.summary())),
         skiff_operations::data::nodes_of(bound).unwrap_or_else(|| "-".into()),
         used(bound),
         non_empty_or(bound.spec().capacity().text("storage"), "-").into(),

@@ -42,20 +42,14 @@ impl Claim {
              The previous data is kept until you run `skiff delete pv {copy}`",
             self.key.name
         ))?;
-        self.print_copies(
-            &self
-                .wait(|record| record.health != Health::Rebuilding)
-                .await?,
-        )
+        self.print_copies(&self.wait(|record| record.health != Health::Rebuilding).await?)
     }
 
     pub(super) async fn move_copy(&self, node: &str, from: Option<&str>) -> Result<(), CliError> {
         let (node, from) = (node_name(node), from.map(node_name));
         let to = node.clone();
         self.operate(Operation::Move { to, from }).await?;
-        let record = self
-            .wait(|record| record.moving_to.as_ref() != Some(&node))
-            .await?;
+        let record = self.wait(|record| record.moving_to.as_ref() != Some(&node)).await?;
         match record.state(&node) == CopyState::InSync {
             true => self.print_copies(&record),
             false => Err(self.failure(&format!("no copy was moved to {node}"))),
@@ -65,9 +59,7 @@ impl Claim {
     pub(super) async fn promote(&self, node: &str, is_confirmed: bool) -> Result<(), CliError> {
         let (node, record) = (node_name(node), self.record(&self.volume)?);
         let loss = record.promotion_loss(&node).map_err(|why| {
-            let Key {
-                name, namespace, ..
-            } = &self.key;
+            let Key { name, namespace, .. } = &self.key;
             CliError::Failed(format!("{why}; see `skiff why pvc/{name} -n {namespace}`"))
         })?;
         let others = record.given_up_for(&node);
@@ -76,15 +68,10 @@ impl Claim {
             others.join(" and ")
         ))?;
         if !is_confirmed {
-            return Err(CliError::usage(
-                "nothing was changed; use --yes to accept this loss",
-            ));
+            return Err(CliError::usage("nothing was changed; use --yes to accept this loss"));
         }
-        self.operate(Operation::Promote {
-            node: node.clone(),
-            version: record.placement.version,
-        })
-        .await?;
+        self.operate(Operation::Promote { node: node.clone(), version: record.placement.version })
+            .await?;
         let record = self.wait(|record| record.promoting.is_none()).await?;
         if record.placement.primary != node || record.health == Health::Unavailable {
             return Err(self.failure(&format!("the copy on {node} was not promoted")));
@@ -123,9 +110,7 @@ impl Claim {
     }
 
     async fn operate(&self, operation: Operation) -> Result<String, CliError> {
-        Ok(self
-            .post(protocol::VOLUME_REPLICATION, json!(operation))
-            .await?)
+        Ok(self.post(protocol::VOLUME_REPLICATION, json!(operation)).await?)
     }
 
     fn record(&self, volume: &Value) -> Result<Record, CliError> {
@@ -162,10 +147,7 @@ impl Claim {
     }
 
     fn print_copies(&self, record: &Record) -> Result<(), CliError> {
-        record
-            .problem
-            .iter()
-            .for_each(|problem| print::warning(problem));
+        record.problem.iter().for_each(|problem| print::warning(problem));
         let nodes: Vec<_> = record.healthy().collect();
         print::line(&format!(
             "{} is {} on {}",
@@ -177,8 +159,6 @@ impl Claim {
 
     fn failure(&self, what: &str) -> CliError {
         let (name, namespace) = (&self.key.name, &self.key.namespace);
-        CliError::Failed(format!(
-            "{what}; `skiff describe pvc {name} -n {namespace}` shows why"
-        ))
+        CliError::Failed(format!("{what}; `skiff describe pvc {name} -n {namespace}` shows why"))
     }
 }

@@ -85,9 +85,7 @@ fn hidden(spelling: &'static str) -> Arg {
     let flag = Arg::new(name).long(name).short(short.chars().next());
     let flag = flag.hide(true).action(ArgAction::Append);
     if long == name {
-        flag.num_args(0..=1)
-            .require_equals(true)
-            .default_missing_value("true")
+        flag.num_args(0..=1).require_equals(true).default_missing_value("true")
     } else {
         flag
     }
@@ -102,9 +100,7 @@ pub(in crate::args) fn add_flags(command: Command) -> Command {
     let refused = REFUSED.iter().filter(|(names, ..)| applies(names));
     let refused = refused.flat_map(|&(_, flags, why)| {
         let refuse = move |_: &str| Err::<String, _>(Refusal(why));
-        flags
-            .split(' ')
-            .map(move |flag| hidden(flag).value_parser(refuse))
+        flags.split(' ').map(move |flag| hidden(flag).value_parser(refuse))
     });
     command.args(ignored.chain(refused))
 }
@@ -114,28 +110,20 @@ pub(in crate::args) fn add_flags(command: Command) -> Command {
 /// # Errors
 /// If Skiff lacks that subcommand of Docker Compose.
 pub fn reorder(root: &Command, mut line: Vec<OsString>) -> Result<Vec<OsString>, clap::Error> {
-    let up = root
-        .find_subcommand("compose")
-        .and_then(|compose| compose.find_subcommand("up"));
-    let known = root
-        .get_arguments()
-        .chain(up.into_iter().flat_map(Command::get_arguments));
+    let up = root.find_subcommand("compose").and_then(|compose| compose.find_subcommand("up"));
+    let known = root.get_arguments().chain(up.into_iter().flat_map(Command::get_arguments));
     let has_value = |flag: &&Arg| flag.get_action().takes_values() && !flag.is_require_equals_set();
     let spellings = known.filter(has_value).flat_map(|flag| {
         let long = flag.get_long().map(|long| format!("--{long}"));
-        long.into_iter()
-            .chain(flag.get_short().map(|short| format!("-{short}")))
+        long.into_iter().chain(flag.get_short().map(|short| format!("-{short}")))
     });
     let with_value: Vec<OsString> = spellings.map(OsString::from).collect();
     let after_flags = |mut at: usize| {
-        while let Some(word) = line
-            .get(at)
-            .filter(|word| word.as_encoded_bytes().starts_with(b"-"))
+        while let Some(word) = line.get(at).filter(|word| word.as_encoded_bytes().starts_with(b"-"))
         {
             at += 1 + usize::from(with_value.contains(word));
         }
-        line.get(at)
-            .map(|word| (at, word.to_string_lossy().into_owned()))
+        line.get(at).map(|word| (at, word.to_string_lossy().into_owned()))
     };
     let compose = after_flags(1).filter(|(_, word)| word == "compose");
     let Some((first, (at, name))) =
@@ -143,9 +131,8 @@ pub fn reorder(root: &Command, mut line: Vec<OsString>) -> Result<Vec<OsString>,
     else {
         return Ok(line);
     };
-    if let Some((_, other)) = ABSENT
-        .iter()
-        .find(|(names, _)| names.split(' ').any(|absent| absent == name))
+    if let Some((_, other)) =
+        ABSENT.iter().find(|(names, _)| names.split(' ').any(|absent| absent == name))
     {
         let text = format!("`skiff compose` has no command `{name}`; use `{other}`");
         return Err(clap::Error::raw(ErrorKind::InvalidSubcommand, text));
@@ -155,11 +142,7 @@ pub fn reorder(root: &Command, mut line: Vec<OsString>) -> Result<Vec<OsString>,
     // After `logs`, -f follows.
     for word in line.iter_mut().take(at + 1).skip(first) {
         if let Some(file) = word.to_str().and_then(|word| word.strip_prefix("-f")) {
-            let separator = if file.is_empty() || file.starts_with('=') {
-                ""
-            } else {
-                "="
-            };
+            let separator = if file.is_empty() || file.starts_with('=') { "" } else { "=" };
             *word = format!("--file{separator}{file}").into();
         }
     }
@@ -168,17 +151,14 @@ pub fn reorder(root: &Command, mut line: Vec<OsString>) -> Result<Vec<OsString>,
 
 pub(super) fn project_name(text: &str) -> Result<String, Refusal> {
     if text.contains(':') {
-        return Err(Refusal(
-            "-p names the project; the pod of `run` publishes no port",
-        ));
+        return Err(Refusal("-p names the project; the pod of `run` publishes no port"));
     }
     Ok(text.to_owned())
 }
 
 pub(super) fn scale(text: &str) -> Result<(String, u32), Refusal> {
-    let parsed = text
-        .split_once('=')
-        .and_then(|(name, count)| Some((name.to_owned(), count.parse().ok()?)));
+    let parsed =
+        text.split_once('=').and_then(|(name, count)| Some((name.to_owned(), count.parse().ok()?)));
     parsed.ok_or(Refusal("write SERVICE=NUMBER"))
 }
 
@@ -194,19 +174,9 @@ pub(super) fn since(text: &str) -> Result<Moment, Refusal> {
 
 pub(super) fn state(text: &str) -> Result<String, Refusal> {
     let state = text.trim_start_matches("status=");
-    let states = [
-        "created",
-        "running",
-        "restarting",
-        "removing",
-        "exited",
-        "paused",
-        "dead",
-    ];
+    let states = ["created", "running", "restarting", "removing", "exited", "paused", "dead"];
     let known = states.contains(&state).then(|| state.to_owned());
-    known.ok_or(Refusal(
-        "the states are created, running, restarting, removing and exited",
-    ))
+    known.ok_or(Refusal("the states are created, running, restarting, removing and exited"))
 }
 
 pub(super) fn name_filter(text: &str) -> Result<String, Refusal> {
@@ -235,15 +205,9 @@ mod tests {
         ];
         for (given, expected) in cases {
             let words = |text: &str| {
-                format!("skiff {text}")
-                    .split(' ')
-                    .map(OsString::from)
-                    .collect::<Vec<_>>()
+                format!("skiff {text}").split(' ').map(OsString::from).collect::<Vec<_>>()
             };
-            assert_eq!(
-                reorder(&definition(), words(given)).unwrap(),
-                words(expected)
-            );
+            assert_eq!(reorder(&definition(), words(given)).unwrap(), words(expected));
         }
     }
 }

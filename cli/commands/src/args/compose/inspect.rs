@@ -26,11 +26,7 @@ pub struct ServiceCommand {
     #[arg(short, long, value_name = "DIR")]
     pub workdir: Option<String>,
     /// Service, and the command with its arguments
-    #[arg(
-        value_name = "SERVICE [COMMAND]",
-        required = true,
-        trailing_var_arg = true
-    )]
+    #[arg(value_name = "SERVICE [COMMAND]", required = true, trailing_var_arg = true)]
     pub words: Vec<String>,
 }
 

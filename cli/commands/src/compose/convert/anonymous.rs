@@ -23,10 +23,7 @@ pub(super) enum Life {
 /// A path's last part and its digest, so that paths which differ only in punctuation get different names.
 fn short_name(path: &str) -> String {
     let last = text::name(path.rsplit('/').next().unwrap_or_default());
-    format!(
-        "{last:.20}-{:.6}",
-        skiff_image::digest(path.as_bytes()).hex()
-    )
+    format!("{last:.20}-{:.6}", skiff_image::digest(path.as_bytes()).hex())
 }
 
 /// The name of an anonymous volume in its pod.
@@ -76,11 +73,7 @@ pub(super) fn take<'r>(
     if workload.replicas.is_none_or(|count| count <= 1) {
         return Life::Project;
     }
-    for mount in draft
-        .mounts
-        .iter()
-        .filter(|one| one.source == Source::Anonymous)
-    {
+    for mount in draft.mounts.iter().filter(|one| one.source == Source::Anonymous) {
         mount.item.warn(format!(
             "with several replicas, the anonymous volume {} is deleted with its pod; name it to keep its data, or set `disposable: true` in x-skiff",
             mount.target

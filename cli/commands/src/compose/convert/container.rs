@@ -46,10 +46,7 @@ fn command(service: &mut Fields<'_>, secrecy: &mut Secrecy, container: &mut Obje
     let mut entrypoint = service.take("entrypoint").map(Item::command);
     let mut args = service.take("command").map(Item::command);
     // An empty entrypoint removes the image's, so that the command runs by itself.
-    if entrypoint
-        .as_ref()
-        .is_some_and(|words| words.concat().is_empty())
-    {
+    if entrypoint.as_ref().is_some_and(|words| words.concat().is_empty()) {
         entrypoint = args.take().filter(|args| !args.is_empty());
         if entrypoint.is_none() {
             service.warn("an empty entrypoint needs a command; the image's entrypoint is used");
@@ -57,10 +54,7 @@ fn command(service: &mut Fields<'_>, secrecy: &mut Secrecy, container: &mut Obje
     }
     let entrypoint = secrecy.words("SKIFF_ENTRYPOINT", entrypoint.unwrap_or_default());
     container.set("command", entrypoint);
-    container.set(
-        "args",
-        secrecy.words("SKIFF_COMMAND", args.unwrap_or_default()),
-    );
+    container.set("args", secrecy.words("SKIFF_COMMAND", args.unwrap_or_default()));
 }
 
 /// Kubernetes' name of a signal that is given by its name or number.
@@ -93,11 +87,8 @@ pub(super) fn security(service: &mut Fields<'_>, options: &mut Options) -> Objec
     let mut capabilities = ObjectBuilder::default();
     for (field, name) in [("cap_add", "add"), ("cap_drop", "drop")] {
         let names = service.take_texts(field).into_iter();
-        let names = names.map(|name| {
-            name.to_ascii_uppercase()
-                .trim_start_matches("CAP_")
-                .to_owned()
-        });
+        let names =
+            names.map(|name| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned());
         let mut names = Vec::from_iter(names);
         if field == "cap_add" {
             names.extend(ulimits::implied_capability(options, &names));
@@ -109,12 +100,7 @@ pub(super) fn security(service: &mut Fields<'_>, options: &mut Options) -> Objec
     security.switch("privileged", is_privileged);
     security.switch("readOnlyRootFilesystem", service.take_switch("read_only"));
     for option in service.take_items("security_opt") {
-        match option
-            .text()
-            .unwrap_or_default()
-            .replacen('=', ":", 1)
-            .as_str()
-        {
+        match option.text().unwrap_or_default().replacen('=', ":", 1).as_str() {
             "no-new-privileges" | "no-new-privileges:true" if !is_privileged => {
                 security.set("allowPrivilegeEscalation", false);
             }

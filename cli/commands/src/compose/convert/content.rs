@@ -50,11 +50,7 @@ impl<'r> Contents<'r> {
     /// Consumes the top-level `configs` and `secrets`.
     pub(super) fn take(file: &mut Fields<'r>) -> Self {
         let mut all = |name| file.take_fields(name).into_items().into_iter().collect();
-        Self {
-            configs: all("configs"),
-            secrets: all("secrets"),
-            objects: BTreeMap::new(),
-        }
+        Self { configs: all("configs"), secrets: all("secrets"), objects: BTreeMap::new() }
     }
 
     /// The ConfigMaps and Secrets that services use.
@@ -74,26 +70,16 @@ impl<'r> Contents<'r> {
         }
         let mut used = item.clone().fields();
         let key = used.take_text("source").unwrap_or_default();
-        let (definitions, folder) = if kind == Kind::Secret {
-            (&self.secrets, SECRETS)
-        } else {
-            (&self.configs, "/")
-        };
+        let (definitions, folder) =
+            if kind == Kind::Secret { (&self.secrets, SECRETS) } else { (&self.configs, "/") };
         let Some(mut definition) = definitions.get(&key).cloned().map(Item::fields) else {
             item.error(format!("{key:?} is not defined"));
             return None;
         };
         let target =
             Path::new(folder).join(used.take_text("target").unwrap_or_else(|| key.clone()));
-        let path = definition
-            .peek("file")
-            .and_then(Value::as_str)
-            .unwrap_or_default();
-        let mut mount = Mount::new(
-            item,
-            Source::Path(path.to_owned()),
-            &target.to_string_lossy(),
-        );
+        let path = definition.peek("file").and_then(Value::as_str).unwrap_or_default();
+        let mut mount = Mount::new(item, Source::Path(path.to_owned()), &target.to_string_lossy());
         mount.is_read_only = true;
         let (name, is_external) = own_name(&mut definition);
         let name = text::name(name.as_ref().unwrap_or(&key));
@@ -137,59 +123,37 @@ impl<'r> Contents<'r> {
             let other = self.objects.get(&(what, name.clone()));
             other.is_none_or(|other| *other == build_object(kind, name, files))
         };
-        let name = std::iter::once(name.to_owned())
-            .chain(numbered)
-            .find(is_free)
-            .unwrap_or_default();
-        self.objects
-            .insert((what, name.clone()), build_object(kind, &name, files));
+        let name =
+            std::iter::once(name.to_owned()).chain(numbered).find(is_free).unwrap_or_default();
+        self.objects.insert((what, name.clone()), build_object(kind, &name, files));
         refer(kind, name, files, mount)
     }
 }
 
 /// Applies the `mode`, `uid` and `gid` with which a service uses a config or secret.
 fn take_permissions(mut used: Fields<'_>, file: &mut LocalFile) {
-    file.mode = used
-        .take("mode")
-        .and_then(|mode| mode.mode())
-        .unwrap_or(file.mode)
-        & 0o777;
-    let mut id = |field| {
-        used.take(field)?
-            .read("a numeric ID", |text| text.parse().ok())
-    };
-    file.owner = (
-        id("uid").unwrap_or(file.owner.0),
-        id("gid").unwrap_or(file.owner.1),
-    );
+    file.mode = used.take("mode").and_then(|mode| mode.mode()).unwrap_or(file.mode) & 0o777;
+    let mut id = |field| used.take(field)?.read("a numeric ID", |text| text.parse().ok());
+    file.owner = (id("uid").unwrap_or(file.owner.0), id("gid").unwrap_or(file.owner.1));
     used.finish();
 }
 
 /// Refers to the object `name` so that its files get their modes and owner.
 fn refer(kind: Kind, name: String, files: &Files, mount: &mut Mount<'_>) -> Object {
-    let (source, field) = if kind == Kind::Secret {
-        ("secret", "secretName")
-    } else {
-        ("configMap", "name")
-    };
+    let (source, field) =
+        if kind == Kind::Secret { ("secret", "secretName") } else { ("configMap", "name") };
     let first = files.values().next();
     let mode = first.map(|file| file.mode);
     let mut volume = ObjectBuilder::default();
     volume.set(field, name.as_str()).set("defaultMode", mode);
     if files.values().any(|file| Some(file.mode) != mode) {
-        let items = files
-            .iter()
-            .map(|(key, file)| json!({"key": key, "path": key, "mode": file.mode}));
+        let items =
+            files.iter().map(|(key, file)| json!({"key": key, "path": key, "mode": file.mode}));
         volume.set("items", Vec::from_iter(items));
     }
-    mount.options.owner = first
-        .map(|file| file.owner)
-        .filter(|owner| *owner != (0, 0));
+    mount.options.owner = first.map(|file| file.owner).filter(|owner| *owner != (0, 0));
     mount.propagation = None;
-    Object {
-        name,
-        source: json!({source: Value::from(volume)}),
-    }
+    Object { name, source: json!({source: Value::from(volume)}) }
 }
 
 /// The content of a config or secret. A file that is too large for an object counts as [`PathEntry::Other`].
@@ -217,11 +181,7 @@ fn read(definition: &mut Fields<'_>, context: &Context<'_>) -> Option<PathEntry>
 }
 
 fn inline(content: String) -> PathEntry {
-    PathEntry::File(LocalFile {
-        content: content.into_bytes(),
-        mode: MODE,
-        owner: (0, 0),
-    })
+    PathEntry::File(LocalFile { content: content.into_bytes(), mode: MODE, owner: (0, 0) })
 }
 
 /// Consumes the `name` and `external` fields of a top-level definition. Returns its explicit name, if any, and whether it
@@ -232,10 +192,7 @@ pub(super) fn own_name(fields: &mut Fields<'_>) -> (Option<String>, bool) {
         return (name, false);
     };
     let old_name = external.value.get("name").and_then(Value::as_str);
-    (
-        name.or(old_name.map(str::to_owned)),
-        external.value.is_object() || external.is_on(),
-    )
+    (name.or(old_name.map(str::to_owned)), external.value.is_object() || external.is_on())
 }
 
 /// Builds a ConfigMap or Secret that contains `files`.
@@ -247,11 +204,8 @@ fn build_object(kind: Kind, name: &str, files: &Files) -> Value {
             Err(_) => bytes.insert(key.clone(), BASE64_STANDARD.encode(&file.content).into()),
         };
     }
-    let (text_field, bytes_field) = if kind == Kind::Secret {
-        ("stringData", "data")
-    } else {
-        ("data", "binaryData")
-    };
+    let (text_field, bytes_field) =
+        if kind == Kind::Secret { ("stringData", "data") } else { ("data", "binaryData") };
     let mut object = ObjectBuilder::default();
     object.set("apiVersion", "v1").set("kind", kind.info().name);
     object.set("metadata", json!({"name": name}));

@@ -77,13 +77,9 @@ fn read_file(item: &Item<'_>, context: &Context<'_>, outer: Lookup<'_>, read: &m
     if item.value.is_object() {
         let mut fields = item.clone().fields();
         path = fields.take("path");
-        is_required = fields
-            .take("required")
-            .is_none_or(|required| required.is_on());
+        is_required = fields.take("required").is_none_or(|required| required.is_on());
         let raw = |format: Item<'_>| {
-            format.read("a known format; use raw", |text| {
-                (text == "raw").then_some(())
-            })
+            format.read("a known format; use raw", |text| (text == "raw").then_some(()))
         };
         is_raw = fields.take("format").and_then(raw).is_some();
         fields.finish();
@@ -115,9 +111,7 @@ pub(super) fn annotations(service: &mut Fields<'_>, context: &Context<'_>) -> Ma
     }
     for (prefix, proxy) in [("traefik.", "Traefik"), ("caddy", "Caddy")] {
         if all.keys().any(|name| name.starts_with(prefix)) {
-            labels.warn(format!(
-                "{proxy} labels have no effect; create an Ingress instead"
-            ));
+            labels.warn(format!("{proxy} labels have no effect; create an Ingress instead"));
         }
     }
     all.retain(|name, _| {
@@ -132,7 +126,5 @@ pub(super) fn annotations(service: &mut Fields<'_>, context: &Context<'_>) -> Ma
         }
         is_valid
     });
-    all.into_iter()
-        .map(|(name, value)| (name, value.into()))
-        .collect()
+    all.into_iter().map(|(name, value)| (name, value.into())).collect()
 }

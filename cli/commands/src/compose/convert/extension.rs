@@ -36,9 +36,6 @@ pub(super) fn take<'r>(outer: &mut Fields<'r>, known: &[&str]) -> Fields<'r> {
 /// Consumes the `x-skiff` at the top of a file, which the commands have read before.
 pub(super) fn check_project(file: &mut Fields<'_>) {
     if let Some(item) = take(file, &OF_PROJECT).take("namespace") {
-        item.read(
-            "a name of lowercase letters, digits and inner dashes",
-            text::namespace,
-        );
+        item.read("a name of lowercase letters, digits and inner dashes", text::namespace);
     }
 }

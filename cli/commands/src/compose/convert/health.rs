@@ -31,11 +31,8 @@ pub(super) fn take(
     check.clone().finish();
     let Some((kind, rest)) = words.split_first() else {
         options.health = timing;
-        options.image_health = Some(if is_awaited {
-            ImageHealth::Required
-        } else {
-            ImageHealth::Optional
-        });
+        options.image_health =
+            Some(if is_awaited { ImageHealth::Required } else { ImageHealth::Optional });
         return None;
     };
     let command = match (kind.as_str(), rest) {
@@ -69,10 +66,7 @@ pub(super) fn take(
 
 /// The timing that is set. As in Docker, zero means the default.
 fn timing(check: &mut Fields<'_>) -> HealthTiming {
-    let retries = check
-        .take("retries")
-        .and_then(|item| item.int())
-        .filter(|count| *count > 0);
+    let retries = check.take("retries").and_then(|item| item.int()).filter(|count| *count > 0);
     let mut seconds = |field| check.take(field)?.seconds().filter(|seconds| *seconds > 0);
     HealthTiming {
         interval: seconds("interval"),

@@ -18,11 +18,7 @@ impl DefaultHostname {
     pub(super) fn of(draft: &Draft<'_>, context: &Context<'_>) -> Option<Self> {
         let fields = &draft.fields;
         let is_named = fields.peek("hostname").is_some_and(|name| name != "");
-        if is_named
-            || fields
-                .peek("network_mode")
-                .is_some_and(|mode| mode == "host")
-        {
+        if is_named || fields.peek("network_mode").is_some_and(|mode| mode == "host") {
             return None;
         }
         let recorded = context.target.hostnames.get(&draft.name);

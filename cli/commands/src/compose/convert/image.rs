@@ -24,11 +24,8 @@ const VALUES: [(&str, &str); 10] = [
     ("provenance", "provenance"),
     ("sbom", "sbom"),
 ];
-const SWITCHES: [(&str, &str); 3] = [
-    ("no_cache", "--no-cache"),
-    ("pull", "--pull"),
-    ("privileged", "--allow=security.insecure"),
-];
+const SWITCHES: [(&str, &str); 3] =
+    [("no_cache", "--no-cache"), ("pull", "--pull"), ("privileged", "--allow=security.insecure")];
 
 /// What `up` has found out about a service's image.
 #[derive(Clone, Debug, Default)]
@@ -92,23 +89,14 @@ pub(super) fn take(
     let tag = named.clone().unwrap_or_else(default);
     let build = service.take("build").map(|item| Build {
         is_named: named.is_some(),
-        is_forced: service
-            .peek("pull_policy")
-            .is_some_and(|policy| policy == "build"),
+        is_forced: service.peek("pull_policy").is_some_and(|policy| policy == "build"),
         ..Build::read(item.fields(), &tag, context, secrets)
     });
     if named.is_none() && build.is_none() {
         service.error("an image is required");
     }
-    container
-        .set("imagePullPolicy", pull_policy(&tag, service))
-        .set("image", tag.as_str());
-    let known = context
-        .target
-        .images
-        .get(&draft.name)
-        .cloned()
-        .unwrap_or_default();
+    container.set("imagePullPolicy", pull_policy(&tag, service)).set("image", tag.as_str());
+    let known = context.target.images.get(&draft.name).cloned().unwrap_or_default();
     if let Some(digest) = known.pinned {
         container.set("imagePullPolicy", "IfNotPresent");
         container.set("image", format!("{tag}@{digest}"));
@@ -116,10 +104,7 @@ pub(super) fn take(
     if let Some(name) = known.built {
         // No registry has this name, unless a stranger has taken it.
         container.set("imagePullPolicy", "Never").set("image", name);
-    } else if let Some(secret) = context
-        .target
-        .pull_secrets
-        .get(ImageName::parse(&tag).registry())
+    } else if let Some(secret) = context.target.pull_secrets.get(ImageName::parse(&tag).registry())
     {
         pod.set("imagePullSecrets", serde_json::json!([{"name": secret}]));
     }
@@ -153,10 +138,7 @@ fn pull_policy(image: &str, service: &mut Fields<'_>) -> Option<&'static str> {
 
 /// A word of a command in a message. The value of a build argument may be a password.
 fn shown(word: &str) -> String {
-    match word
-        .strip_prefix("--build-arg=")
-        .and_then(|pair| pair.split_once('='))
-    {
+    match word.strip_prefix("--build-arg=").and_then(|pair| pair.split_once('=')) {
         Some((name, _)) => quote(&format!("--build-arg={name}=VALUE")),
         None => quote(word),
     }
@@ -164,29 +146,20 @@ fn shown(word: &str) -> String {
 
 impl Build {
     fn read(mut fields: Fields<'_>, tag: &str, context: &Context<'_>, secrets: &Value) -> Self {
-        let directory = fields
-            .take_text("context")
-            .unwrap_or_else(|| ".".to_owned());
+        let directory = fields.take_text("context").unwrap_or_else(|| ".".to_owned());
         let mut build = Self {
             tag: tag.to_owned(),
-            context: files::expand_home(Path::new(&directory))
-                .display()
-                .to_string(),
+            context: files::expand_home(Path::new(&directory)).display().to_string(),
             inline: fields.take_text("dockerfile_inline"),
             platforms: fields.take_texts("platforms"),
             ..Self::default()
         };
         build.take_dockerfile(&mut fields);
         for (field, flag) in VALUES {
-            fields
-                .take_texts(field)
-                .iter()
-                .for_each(|value| build.flag(flag, value));
+            fields.take_texts(field).iter().for_each(|value| build.flag(flag, value));
         }
         for (field, flag) in SWITCHES {
-            build
-                .flags
-                .extend(fields.take_switch(field).then(|| flag.to_owned()));
+            build.flags.extend(fields.take_switch(field).then(|| flag.to_owned()));
         }
         build.take_mappings(&mut fields, context);
         build.take_access(&mut fields);
@@ -194,14 +167,9 @@ impl Build {
             build.add_secret(&item, secrets, context);
         }
         if !context.target.is_up {
-            let words = Vec::from_iter(
-                build
-                    .flags
-                    .iter()
-                    .chain([&build.context])
-                    .map(|word| shown(word)),
-            )
-            .join(" ");
+            let words =
+                Vec::from_iter(build.flags.iter().chain([&build.context]).map(|word| shown(word)))
+                    .join(" ");
             let tag = quote(tag);
             fields.warn(format!("only `up` builds images: run `docker build -t {tag} {words}`, then `skiff image load {tag}`"));
         }
@@ -219,10 +187,9 @@ impl Build {
         match (fields.take_text("dockerfile"), &self.inline) {
             (Some(_), Some(_)) => fields.error("give either dockerfile or dockerfile_inline"),
             (Some(file), None) if is_remote => self.flag("file", &file),
-            (Some(file), None) => self.flag(
-                "file",
-                &Path::new(&self.context).join(file).display().to_string(),
-            ),
+            (Some(file), None) => {
+                self.flag("file", &Path::new(&self.context).join(file).display().to_string())
+            }
             (None, Some(_)) => self.flag("file", "-"),
             (None, None) => {}
         }
@@ -230,18 +197,12 @@ impl Build {
 
     fn take_mappings(&mut self, fields: &mut Fields<'_>, context: &Context<'_>) {
         for (name, item) in fields.take_fields("args").into_items() {
-            if let Some(value) = item
-                .text()
-                .or_else(|| context.variables.get(&name).cloned())
-            {
+            if let Some(value) = item.text().or_else(|| context.variables.get(&name).cloned()) {
                 self.flag("build-arg", &format!("{name}={value}"));
             }
         }
         for (name, item) in fields.take_fields("labels").into_items() {
-            self.flag(
-                "label",
-                &format!("{name}={}", item.text().unwrap_or_default()),
-            );
+            self.flag("label", &format!("{name}={}", item.text().unwrap_or_default()));
         }
         for (name, item) in fields.take_fields("additional_contexts").into_items() {
             let source = item.text().unwrap_or_default();
@@ -253,10 +214,7 @@ impl Build {
         for (name, item) in fields.take_fields("ulimits").into_items() {
             let limits =
                 ["soft", "hard"].map(|key| item.value.get(key).unwrap_or(&item.value).to_string());
-            self.flag(
-                "ulimit",
-                &format!("{name}={}", limits.join(":").replace('"', "")),
-            );
+            self.flag("ulimit", &format!("{name}={}", limits.join(":").replace('"', "")));
         }
     }
 
@@ -265,8 +223,7 @@ impl Build {
             self.flag("add-host", &host.replacen('=', ":", 1));
         }
         let key = |(id, path): (String, Item<'_>)| {
-            path.text()
-                .map_or(id.clone(), |path| format!("{id}={path}"))
+            path.text().map_or(id.clone(), |path| format!("{id}={path}"))
         };
         let keys = match fields.take("ssh") {
             Some(item) if item.value.is_object() => {
@@ -279,11 +236,7 @@ impl Build {
 
     fn add_secret(&mut self, item: &Item<'_>, secrets: &Value, context: &Context<'_>) {
         let source = json::text(item.value.get("source").unwrap_or(&item.value), "");
-        let id = item
-            .value
-            .get("target")
-            .and_then(Value::as_str)
-            .unwrap_or(source);
+        let id = item.value.get("target").and_then(Value::as_str).unwrap_or(source);
         let field = |name: &str| secrets.get(source)?.get(name)?.as_str();
         let origin = if let Some(file) = field("file") {
             format!("src={}", context.absolute(file))

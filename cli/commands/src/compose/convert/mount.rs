@@ -9,13 +9,8 @@ use super::item::{Fields, Item};
 use super::{Draft, text};
 
 /// The options of a tmpfs in Docker.
-const TMPFS: VolumeOptions = VolumeOptions {
-    plain: false,
-    populate: false,
-    owner: None,
-    mode: Some(0o1777),
-    noexec: true,
-};
+const TMPFS: VolumeOptions =
+    VolumeOptions { plain: false, populate: false, owner: None, mode: Some(0o1777), noexec: true };
 
 /// One mount of a container.
 #[derive(Clone)]
@@ -48,10 +43,9 @@ impl<'r> Mount<'r> {
     /// A writable mount with Docker's default options.
     pub(super) fn new(item: Item<'r>, source: Source, target: &str) -> Self {
         let options = match source {
-            Source::Named(_) | Source::Anonymous => VolumeOptions {
-                populate: true,
-                ..VolumeOptions::default()
-            },
+            Source::Named(_) | Source::Anonymous => {
+                VolumeOptions { populate: true, ..VolumeOptions::default() }
+            }
             Source::Path(_) => VolumeOptions::default(),
             Source::Memory(_) => TMPFS,
         };
@@ -115,11 +109,7 @@ impl<'r> Mount<'r> {
 /// Consumes a service's `volumes`, `tmpfs` and `shm_size`.
 pub(super) fn take<'r>(service: &mut Fields<'r>) -> Vec<Mount<'r>> {
     let read = |item: Item<'r>| {
-        if item.value.is_object() {
-            read_long(item)
-        } else {
-            read_short(item)
-        }
+        if item.value.is_object() { read_long(item) } else { read_short(item) }
     };
     let mut mounts = Vec::from_iter(service.take_items("volumes").into_iter().filter_map(read));
     for item in service.take_items("tmpfs") {
@@ -135,9 +125,8 @@ pub(super) fn take<'r>(service: &mut Fields<'r>) -> Vec<Mount<'r>> {
     {
         mounts.push(Mount::new(item, Source::Memory(Some(size)), "/dev/shm"));
     }
-    let is_privileged = service
-        .peek("privileged")
-        .is_some_and(|value| value == true || value == "true");
+    let is_privileged =
+        service.peek("privileged").is_some_and(|value| value == true || value == "true");
     for mount in mounts
         .iter_mut()
         .filter(|mount| mount.propagation == Some("Bidirectional") && !is_privileged)
@@ -164,9 +153,7 @@ pub(super) fn inherit(drafts: &mut [Draft<'_>]) {
                 item.warn(format!("{text} is not a service of the project; ignored"));
                 continue;
             };
-            item.warn(format!(
-                "the anonymous volumes of {name} and of its image are not shared"
-            ));
+            item.warn(format!("the anonymous volumes of {name} and of its image are not shared"));
             for mut mount in other.mounts.iter().cloned() {
                 let is_free = draft.mounts.iter().all(|own| own.target != mount.target);
                 if is_free && matches!(mount.source, Source::Named(_) | Source::Path(_)) {
@@ -193,9 +180,7 @@ fn read_short(item: Item<'_>) -> Option<Mount<'_>> {
         Some(target) => (Source::Named(first.to_owned()), target),
     };
     if first.is_empty() || !target.starts_with('/') || parts.next().is_some() {
-        item.error(format!(
-            "{text:?} is not a volume such as data:/var/lib/data"
-        ));
+        item.error(format!("{text:?} is not a volume such as data:/var/lib/data"));
         return None;
     }
     let mut mount = Mount::new(item, source, target);
@@ -230,15 +215,10 @@ fn read_long(item: Item<'_>) -> Option<Mount<'_>> {
     mount.is_read_only = fields.take_switch("read_only");
     mount.sub_path = volume.take_text("subpath");
     mount.options.populate &= !volume.take_switch("nocopy") && mount.sub_path.is_none();
-    mount.options.mode = memory
-        .take("mode")
-        .and_then(|mode| mode.mode())
-        .or(mount.options.mode);
+    mount.options.mode = memory.take("mode").and_then(|mode| mode.mode()).or(mount.options.mode);
     mount.apply(&bind.take_text("propagation").unwrap_or_default());
     bind.ignore(&["create_host_path", "selinux"]);
     fields.ignore(&["consistency"]);
-    [memory, bind, volume, fields]
-        .into_iter()
-        .for_each(Fields::finish);
+    [memory, bind, volume, fields].into_iter().for_each(Fields::finish);
     Some(mount)
 }

@@ -42,29 +42,18 @@ impl Names {
         context: &Context<'_>,
     ) {
         let default_hostname = DefaultHostname::of(draft, context);
-        let Draft {
-            name,
-            own_name,
-            fields,
-            ..
-        } = draft;
+        let Draft { name, own_name, fields, .. } = draft;
         for link in fields.take_texts("links") {
             self.add_link(&link);
         }
-        let container = fields
-            .take_text("container_name")
-            .filter(|name| !name.is_empty());
+        let container = fields.take_text("container_name").filter(|name| !name.is_empty());
         let networks = networks.of(name);
         if networks.is_empty() {
             return;
         }
         self.services.insert(name.clone(), own_name.clone());
-        let mut all = Vec::from_iter(
-            fields
-                .peek("hostname")
-                .and_then(Value::as_str)
-                .map(str::to_owned),
-        );
+        let mut all =
+            Vec::from_iter(fields.peek("hostname").and_then(Value::as_str).map(str::to_owned));
         let count = replica_count(fields);
         if count <= 1 {
             all.extend(default_hostname.map(|hostname| hostname.name));
@@ -79,25 +68,12 @@ impl Names {
         }
         chosen.extend(container.into_iter().chain([own_name.clone()]));
         for alias in &chosen {
-            self.objects
-                .entry(object_name(alias))
-                .or_default()
-                .insert(name.clone());
+            self.objects.entry(object_name(alias)).or_default().insert(name.clone());
         }
-        for alias in all
-            .iter()
-            .chain(&chosen)
-            .map(|alias| alias.trim_end_matches('.'))
-        {
+        for alias in all.iter().chain(&chosen).map(|alias| alias.trim_end_matches('.')) {
             let qualified = networks.iter().map(|network| format!("{alias}.{network}"));
-            for alias in qualified
-                .filter(|name| is_alias(name))
-                .chain([alias.to_owned()])
-            {
-                self.owners
-                    .entry(alias.to_ascii_lowercase())
-                    .or_default()
-                    .insert(name.clone());
+            for alias in qualified.filter(|name| is_alias(name)).chain([alias.to_owned()]) {
+                self.owners.entry(alias.to_ascii_lowercase()).or_default().insert(name.clone());
             }
         }
     }
@@ -105,14 +81,8 @@ impl Names {
     fn add_link(&mut self, link: &str) {
         if let Some((target, alias)) = link.split_once(':') {
             let alias = alias.to_ascii_lowercase();
-            self.objects
-                .entry(object_name(&alias))
-                .or_default()
-                .insert(text::name(target));
-            self.owners
-                .entry(alias.clone())
-                .or_default()
-                .insert(text::name(target));
+            self.objects.entry(object_name(&alias)).or_default().insert(text::name(target));
+            self.owners.entry(alias.clone()).or_default().insert(text::name(target));
             self.links.insert(alias);
         }
     }
@@ -125,9 +95,7 @@ impl Names {
             for (index, (name, owners)) in self.of(service).enumerate() {
                 let is_elsewhere = |other: &String| networks.of(other) != networks.of(service);
                 if !is_alias(name) {
-                    warn(format!(
-                        "{name:?} is not a valid DNS name and does not resolve"
-                    ));
+                    warn(format!("{name:?} is not a valid DNS name and does not resolve"));
                 } else if index >= ALIASES_MAX {
                     warn(format!(
                         "{name} does not resolve; a service has at most {ALIASES_MAX} names"
@@ -154,33 +122,23 @@ impl Names {
         &'a self,
         service: &'a str,
     ) -> impl Iterator<Item = (&'a String, &'a BTreeSet<String>)> {
-        self.owners
-            .iter()
-            .filter(move |(_, owners)| owners.contains(service))
+        self.owners.iter().filter(move |(_, owners)| owners.contains(service))
     }
 
     /// The names that lead only to this service, without those that merely append a network to another one.
     pub(super) fn exclusive(&self, service: &str) -> Vec<String> {
         let is_qualified = |name: &str| {
-            name.rsplit_once('.')
-                .is_some_and(|(start, _)| self.owners.contains_key(start))
+            name.rsplit_once('.').is_some_and(|(start, _)| self.owners.contains_key(start))
         };
         let names = self
             .of(service)
             .filter(|(name, owners)| owners.len() == 1 && is_alias(name) && !is_qualified(name));
-        names
-            .map(|(name, _)| name.clone())
-            .filter(|name| name != "localhost")
-            .collect()
+        names.map(|(name, _)| name.clone()).filter(|name| name != "localhost").collect()
     }
 
     /// The highest number of dots in a name.
     pub(super) fn dots_max(&self) -> usize {
-        self.owners
-            .keys()
-            .map(|name| name.matches('.').count())
-            .max()
-            .unwrap_or(0)
+        self.owners.keys().map(|name| name.matches('.').count()).max().unwrap_or(0)
     }
 
     /// A service's own Service, which lists all its names, and one for each alias that an Ingress could refer to.
@@ -195,8 +153,7 @@ impl Names {
         }
         let mut spec = ObjectBuilder::default();
         spec.set("clusterIP", "None");
-        spec.set("selector", json!({"app": service}))
-            .set("ports", ports::of_service(ports));
+        spec.set("selector", json!({"app": service})).set("ports", ports::of_service(ports));
         let (own, spec) = (object_name(service), Value::from(spec));
         let aliases = self
             .of(service)
@@ -206,9 +163,7 @@ impl Names {
         let count = replicas.unwrap_or(1).max(1).to_string();
         let first = json!({"name": own, "annotations": {ALIASES: aliases, replicas::COUNT: count}});
         let others = self.objects.iter().filter(|(name, owners)| {
-            let mut owners = owners
-                .iter()
-                .chain(self.owners.get(*name).into_iter().flatten());
+            let mut owners = owners.iter().chain(self.owners.get(*name).into_iter().flatten());
             **name != own && owners.all(|owner| owner == service)
         });
         let others =
@@ -224,12 +179,8 @@ impl Names {
 /// The number of replicas in a service's fields, which it leaves to the workload's conversion.
 fn replica_count(service: &Fields<'_>) -> u64 {
     let deploy = service.peek("deploy");
-    let count = deploy
-        .and_then(|deploy| deploy.get("replicas"))
-        .or(service.peek("scale"));
-    count
-        .and_then(|count| count.as_u64().or_else(|| count.as_str()?.parse().ok()))
-        .unwrap_or(1)
+    let count = deploy.and_then(|deploy| deploy.get("replicas")).or(service.peek("scale"));
+    count.and_then(|count| count.as_u64().or_else(|| count.as_str()?.parse().ok())).unwrap_or(1)
 }
 
 /// The name of a service's Service. It begins with a letter, as in Kubernetes.

@@ -29,9 +29,7 @@ impl Networks {
     pub(super) fn take(definitions: Fields<'_>, context: &Context<'_>) -> Self {
         let prefixed = |key: &str| format!("{}_{key}", context.project.name);
         let mut networks = Self::default();
-        networks
-            .docker_names
-            .insert(DEFAULT.to_owned(), prefixed(DEFAULT));
+        networks.docker_names.insert(DEFAULT.to_owned(), prefixed(DEFAULT));
         for (key, item) in definitions.into_items() {
             let mut fields = item.fields();
             let (name, is_external) = super::content::own_name(&mut fields);
@@ -41,23 +39,16 @@ impl Networks {
             if fields.take_switch("internal") {
                 fields.warn("internal is not supported; the services can connect to the outside");
             }
-            if let Some(driver) = fields
-                .take_text("driver")
-                .filter(|name| name != "bridge" && name != "overlay")
+            if let Some(driver) =
+                fields.take_text("driver").filter(|name| name != "bridge" && name != "overlay")
             {
-                fields.warn(format!(
-                    "the driver {driver} is not supported; the pod network is used"
-                ));
+                fields
+                    .warn(format!("the driver {driver} is not supported; the pod network is used"));
             }
             fields.ignore(&["attachable", "labels"]);
             fields.finish();
-            let name = name.unwrap_or_else(|| {
-                if is_external {
-                    key.clone()
-                } else {
-                    prefixed(&key)
-                }
-            });
+            let name =
+                name.unwrap_or_else(|| if is_external { key.clone() } else { prefixed(&key) });
             networks.docker_names.insert(key, name);
         }
         networks
@@ -89,8 +80,7 @@ impl Networks {
     /// The names that a service's networks have in Docker.
     pub(super) fn of(&self, name: &str) -> BTreeSet<&String> {
         let keys = self.members.get(name).into_iter().flatten();
-        keys.map(|key| self.docker_names.get(key).unwrap_or(key))
-            .collect()
+        keys.map(|key| self.docker_names.get(key).unwrap_or(key)).collect()
     }
 
     /// Whether any two services have no network in common. Only then are NetworkPolicies needed.

@@ -50,8 +50,7 @@ pub(super) fn take(
 ) -> ObjectBuilder {
     let mut pod = ObjectBuilder::default();
     if mode == NetworkMode::Host {
-        pod.set("hostNetwork", true)
-            .set("dnsPolicy", "ClusterFirstWithHostNet");
+        pod.set("hostNetwork", true).set("dnsPolicy", "ClusterFirstWithHostNet");
     }
     for (field, name) in [("pid", "hostPID"), ("ipc", "hostIPC")] {
         if service.peek(field).is_some_and(|mode| mode == "host") {
@@ -59,16 +58,9 @@ pub(super) fn take(
         }
     }
     // A container of Docker Compose has neither variables such as `DB_PORT=tcp://…` nor a token in `/run/secrets`.
-    pod.set("enableServiceLinks", false)
-        .set("automountServiceAccountToken", false);
-    pod.set(
-        "runtimeClassName",
-        service.take_text("runtime").filter(|name| name != "runc"),
-    );
-    match service
-        .take_text("hostname")
-        .filter(|name| !name.is_empty())
-    {
+    pod.set("enableServiceLinks", false).set("automountServiceAccountToken", false);
+    pod.set("runtimeClassName", service.take_text("runtime").filter(|name| name != "runc"));
+    match service.take_text("hostname").filter(|name| !name.is_empty()) {
         None => {}
         Some(_) if mode == NetworkMode::Host => {
             service.warn("hostname is ignored on the host's network")
@@ -81,25 +73,12 @@ pub(super) fn take(
     }
     pod.set("hostAliases", hosts(service, options));
     pod.set("dnsConfig", dns(service, dots));
-    let grace = service
-        .take("stop_grace_period")
-        .and_then(|item| item.seconds());
-    pod.set(
-        "terminationGracePeriodSeconds",
-        grace.map(|seconds| seconds.max(1)),
-    );
+    let grace = service.take("stop_grace_period").and_then(|item| item.seconds());
+    pod.set("terminationGracePeriodSeconds", grace.map(|seconds| seconds.max(1)));
     // Kubernetes accepts a stop signal only in a pod that states its operating system.
-    pod.set(
-        "os",
-        service
-            .peek("stop_signal")
-            .map(|_| json!({"name": "linux"})),
-    );
+    pod.set("os", service.peek("stop_signal").map(|_| json!({"name": "linux"})));
     pod.set("securityContext", security(service, context));
-    let platform = service
-        .take_text("platform")
-        .unwrap_or_default()
-        .to_ascii_lowercase();
+    let platform = service.take_text("platform").unwrap_or_default().to_ascii_lowercase();
     if let Some(arch) = architecture(&platform) {
         pod.put_in("nodeSelector", "kubernetes.io/arch", arch);
     }
@@ -108,18 +87,13 @@ pub(super) fn take(
 
 /// The architecture of a platform such as `linux/x86_64`, as nodes name it.
 fn architecture(platform: &str) -> Option<&str> {
-    Some(
-        match platform
-            .split('/')
-            .find(|part| !matches!(*part, "" | "linux"))?
-        {
-            "x86_64" | "x86-64" => "amd64",
-            "aarch64" => "arm64",
-            "armhf" | "armel" => "arm",
-            "i386" => "386",
-            other => other,
-        },
-    )
+    Some(match platform.split('/').find(|part| !matches!(*part, "" | "linux"))? {
+        "x86_64" | "x86-64" => "amd64",
+        "aarch64" => "arm64",
+        "armhf" | "armel" => "arm",
+        "i386" => "386",
+        other => other,
+    })
 }
 
 fn dns(service: &mut Fields<'_>, dots: usize) -> ObjectBuilder {
@@ -154,9 +128,7 @@ fn security(service: &mut Fields<'_>, context: &Context<'_>) -> ObjectBuilder {
         let group = item.text().unwrap_or_default();
         match group.parse::<u32>() {
             Ok(id) => groups.push(id),
-            Err(_) => item.warn(format!(
-                "the group {group} is left out; specify its numeric ID"
-            )),
+            Err(_) => item.warn(format!("the group {group} is left out; specify its numeric ID")),
         }
     }
     let nodes = &context.target.sysctls;
@@ -170,9 +142,7 @@ fn security(service: &mut Fields<'_>, context: &Context<'_>) -> ObjectBuilder {
         }
     }
     let mut security = ObjectBuilder::default();
-    security
-        .set("supplementalGroups", groups)
-        .set("sysctls", sysctls);
+    security.set("supplementalGroups", groups).set("sysctls", sysctls);
     security
 }
 
@@ -187,13 +157,10 @@ fn hosts(service: &mut Fields<'_>, options: &mut Options) -> Vec<Value> {
             Err(_) if address == "host-gateway" && is_alias(name) => {
                 options.node_names.push(name.to_owned())
             }
-            Ok(_) | Err(_) => item.warn(format!(
-                "{line} is left out; expected a domain name and an IP address"
-            )),
+            Ok(_) | Err(_) => {
+                item.warn(format!("{line} is left out; expected a domain name and an IP address"))
+            }
         }
     }
-    hosts
-        .into_iter()
-        .map(|(ip, names)| json!({"ip": ip, "hostnames": names}))
-        .collect()
+    hosts.into_iter().map(|(ip, names)| json!({"ip": ip, "hostnames": names})).collect()
 }

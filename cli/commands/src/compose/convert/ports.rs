@@ -87,10 +87,7 @@ fn take(service: &mut Fields<'_>) -> Vec<Port> {
         for port in item.read(WHAT, read_short).unwrap_or_default() {
             // Other services reach every port, whether it is listed or not.
             if ports.len() < RANGE_MAX && !ports.iter().any(|other| same_inside(other, &port)) {
-                ports.push(Port {
-                    outside: None,
-                    ..port
-                });
+                ports.push(Port { outside: None, ..port });
             }
         }
     }
@@ -102,10 +99,7 @@ fn unpublish(ports: &mut Vec<Port>) -> bool {
     let was_published = ports.iter().any(|port| port.outside.is_some());
     for port in std::mem::take(ports) {
         if !ports.iter().any(|other| same_inside(other, &port)) {
-            ports.push(Port {
-                outside: None,
-                ..port
-            });
+            ports.push(Port { outside: None, ..port });
         }
     }
     was_published
@@ -145,9 +139,7 @@ fn read_long(mut port: Fields<'_>) -> Vec<Port> {
 }
 
 fn protocol(name: &str) -> Option<&'static str> {
-    ["TCP", "UDP", "SCTP"]
-        .into_iter()
-        .find(|known| known.eq_ignore_ascii_case(name))
+    ["TCP", "UDP", "SCTP"].into_iter().find(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// Pairs each port of the container range `inside` with its port in the host range `outside`.
@@ -165,10 +157,7 @@ fn pair(inside: &str, outside: &str, ip: &str, protocol: &'static str) -> Option
     let port = |inside| Port {
         inside,
         protocol,
-        outside: outside.next().map(|port| HostPort {
-            ip: ip.to_owned(),
-            port,
-        }),
+        outside: outside.next().map(|port| HostPort { ip: ip.to_owned(), port }),
     };
     Some(inside.map(port).collect())
 }
@@ -245,9 +234,7 @@ pub(super) fn at_gateways(service: &str, ports: &[Port]) -> Option<Value> {
 /// The published ports, in the form of a NetworkPolicy rule's `ports`.
 pub(super) fn published(ports: &[Port]) -> Vec<Value> {
     let published = ports.iter().filter(|port| port.outside.is_some());
-    published
-        .map(|port| json!({"port": port.inside, "protocol": port.protocol}))
-        .collect()
+    published.map(|port| json!({"port": port.inside, "protocol": port.protocol})).collect()
 }
 
 #[cfg(test)]

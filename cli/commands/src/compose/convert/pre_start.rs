@@ -19,15 +19,8 @@ use crate::json;
 pub(crate) const PRECEDES: &str = skiff_engine::policy::release::PRE_START_OF;
 
 /// The fields of a service's container that a step does not inherit.
-const NOT_INHERITED: [&str; 7] = [
-    "args",
-    "command",
-    "ports",
-    "readinessProbe",
-    "startupProbe",
-    "stdin",
-    "tty",
-];
+const NOT_INHERITED: [&str; 7] =
+    ["args", "command", "ports", "readinessProbe", "startupProbe", "stdin", "tty"];
 
 /// Consumes `pre_start`. `meta` and `spec` are those of the service's pod.
 pub(super) fn take(
@@ -48,13 +41,7 @@ pub(super) fn take(
         meta.set("name", name.as_str());
         meta.put_in("labels", "app", name.as_str());
         meta.put_in("labels", PRECEDES, draft.name.as_str());
-        let mut pod = pod(
-            item.fields(),
-            meta,
-            spec.clone(),
-            &mut draft.secrecy,
-            context,
-        );
+        let mut pod = pod(item.fields(), meta, spec.clone(), &mut draft.secrecy, context);
         add_variables(&mut pod, draft.secrecy.store(&name, secrets));
         let mut objects = vec![pod];
         objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(&name)));
@@ -92,16 +79,10 @@ fn pod(
     let inherited = Value::from(meta.clone());
     let inherited = json!({"metadata": inherited});
     let options = serde_json::from_str(json::annotation(&inherited, ANNOTATION));
-    let mut options = Options {
-        own_names: Vec::new(),
-        image_health: None,
-        ..options.unwrap_or_default()
-    };
+    let mut options =
+        Options { own_names: Vec::new(), image_health: None, ..options.unwrap_or_default() };
     spec.set("restartPolicy", "Never");
-    let registry = step
-        .peek("image")
-        .and_then(Value::as_str)
-        .map(ImageName::parse);
+    let registry = step.peek("image").and_then(Value::as_str).map(ImageName::parse);
     let login = registry.and_then(|image| context.target.pull_secrets.get(image.registry()));
     let mut spec = Value::from(spec);
     if let (Some(secret), Some(fields)) = (login, spec.as_object_mut())
@@ -146,8 +127,7 @@ fn change(
             if options.volumes.values().any(|volume| volume.populate) {
                 options.files_from = ImageSource::deserialize(&*container).ok();
             }
-            own.set("image", image)
-                .set("imagePullPolicy", "IfNotPresent");
+            own.set("image", image).set("imagePullPolicy", "IfNotPresent");
         }
         None if words.is_empty() => step.error("a command is required"),
         None => {}
@@ -155,9 +135,7 @@ fn change(
     own.set("args", secrecy.words("SKIFF_STEP", words));
     own.set("workingDir", step.take_text("working_dir"));
     own.set("env", variables(container.remove("env"), step, secrecy));
-    let mut security = container
-        .remove("securityContext")
-        .unwrap_or_else(|| json!({}));
+    let mut security = container.remove("securityContext").unwrap_or_else(|| json!({}));
     if let Some(fields) = security.as_object_mut() {
         if step.peek("user").is_some() {
             options.user = None;
@@ -190,9 +168,7 @@ fn variables(inherited: Option<Value>, step: &mut Fields<'_>, secrecy: &mut Secr
         }
         Some(map) => {
             let items = map.fields().into_items().into_iter();
-            items
-                .filter_map(|(name, item)| Some((name, item.text()?)))
-                .collect()
+            items.filter_map(|(name, item)| Some((name, item.text()?))).collect()
         }
         None => Vec::new(),
     };

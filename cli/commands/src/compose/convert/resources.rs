@@ -17,17 +17,13 @@ pub(super) fn take(
     options: &mut Options,
 ) -> ObjectBuilder {
     let mut asked = deploy.take_fields("resources");
-    let (mut limits, mut reserved) = (
-        asked.take_fields("limits"),
-        asked.take_fields("reservations"),
-    );
+    let (mut limits, mut reserved) =
+        (asked.take_fields("limits"), asked.take_fields("reservations"));
     let count = |item: Option<Item<'_>>| item?.int().filter(|count| *count > 0);
     let bytes = |item: Option<Item<'_>>| item?.bytes();
     let cores = |item: Option<Item<'_>>| {
         let read = |text: &str| quantity::millicores(text).ok();
-        item?
-            .read("a number of cores such as 0.5", read)
-            .filter(|millicores| *millicores > 0)
+        item?.read("a number of cores such as 0.5", read).filter(|millicores| *millicores > 0)
     };
     let period = count(service.take("cpu_period")).unwrap_or(CPU_PERIOD);
     let quota =
@@ -43,26 +39,17 @@ pub(super) fn take(
         bytes(reserved.take("memory").or(service.take("mem_reservation"))),
     );
     for (name, (limit, reservation)) in [("cpu", cpu), ("memory", memory)] {
-        let format = if name == "cpu" {
-            quantity::format_millicores
-        } else {
-            quantity::format_bytes
-        };
+        let format =
+            if name == "cpu" { quantity::format_millicores } else { quantity::format_bytes };
         if let Some(limit) = limit {
             built.put_in("limits", name, format(limit));
             built.put_in("requests", name, "0");
         }
         if let Some(amount) = reservation {
             service.warn("reservations become requests: unlike in Docker, the service waits for a node that has them free");
-            built.put_in(
-                "requests",
-                name,
-                format(amount.min(limit.unwrap_or(amount))),
-            );
+            built.put_in("requests", name, format(amount.min(limit.unwrap_or(amount))));
         }
     }
-    [limits, reserved, asked]
-        .into_iter()
-        .for_each(Fields::finish);
+    [limits, reserved, asked].into_iter().for_each(Fields::finish);
     built
 }

@@ -12,18 +12,8 @@ use super::ports::Port;
 use super::{Context, names, text};
 
 /// Top-level domains for which no public CA issues certificates.
-const PRIVATE: [&str; 10] = [
-    "arpa",
-    "corp",
-    "example",
-    "home",
-    "internal",
-    "invalid",
-    "lan",
-    "local",
-    "localhost",
-    "test",
-];
+const PRIVATE: [&str; 10] =
+    ["arpa", "corp", "example", "home", "internal", "invalid", "lan", "local", "localhost", "test"];
 /// How long a container may take to open its port before it is restarted.
 const START_SECONDS_MAX: u32 = 3600;
 
@@ -72,11 +62,7 @@ impl Site {
     fn new(name: String, hosts: Vec<String>, wants_https: bool, context: &Context<'_>) -> Self {
         let can_certify = |host: &&String| context.target.has_own_acme || is_public(host);
         let certified = hosts.iter().filter(|host| wants_https && can_certify(host));
-        Self {
-            name,
-            certified: certified.cloned().collect(),
-            hosts,
-        }
+        Self { name, certified: certified.cloned().collect(), hosts }
     }
 
     /// The Secret with its certificate.
@@ -104,14 +90,10 @@ impl Site {
         spec.set("rules", Vec::from_iter(self.hosts.iter().map(rule)));
         if !self.certified.is_empty() {
             annotations.set(ACME, "true");
-            spec.set(
-                "tls",
-                json!([{"hosts": self.certified, "secretName": self.secret()}]),
-            );
+            spec.set("tls", json!([{"hosts": self.certified, "secretName": self.secret()}]));
         }
         let mut meta = ObjectBuilder::default();
-        meta.set("name", self.name.as_str())
-            .set("annotations", annotations);
+        meta.set("name", self.name.as_str()).set("annotations", annotations);
         meta.put_in("labels", "app", service);
         json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": Value::from(meta), "spec": Value::from(spec)})
     }
@@ -169,9 +151,7 @@ impl Route {
 
     /// Whether it has a host name, and its `deploy` says that two versions may run at the same time.
     pub(super) fn asks_to_overlap(&self, deploy: &Fields<'_>) -> bool {
-        let order = deploy
-            .peek("update_config")
-            .and_then(|all| all.get("order"));
+        let order = deploy.peek("update_config").and_then(|all| all.get("order"));
         !self.served.hosts.is_empty() && order.is_some_and(|order| order == "start-first")
     }
 
@@ -219,10 +199,7 @@ impl Route {
         let mut settings = ObjectBuilder::default();
         settings.set(CHECK, self.check.as_deref());
         settings.set(HTTPS_ONLY, redirects.then_some("true"));
-        settings.set(
-            BODY_LIMIT,
-            self.body_bytes_max.map(|bytes| bytes.to_string()),
-        );
+        settings.set(BODY_LIMIT, self.body_bytes_max.map(|bytes| bytes.to_string()));
         let mut objects = vec![
             json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": backend_name(service)}, "spec": pods}),
             self.served.ingress(service, settings),
@@ -240,13 +217,10 @@ impl Route {
     pub(super) fn starts_first(&self, deploy: &mut Fields<'_>, sharing: Sharing) -> bool {
         let mut update = deploy.take_fields("update_config");
         let order = |text: &str| {
-            ["start-first", "stop-first"]
-                .contains(&text)
-                .then_some(text == "start-first")
+            ["start-first", "stop-first"].contains(&text).then_some(text == "start-first")
         };
-        let asked = update
-            .take("order")
-            .and_then(|item| item.read("start-first or stop-first", order));
+        let asked =
+            update.take("order").and_then(|item| item.read("start-first or stop-first", order));
         let has_host = !self.served.hosts.is_empty();
         let is_wanted = asked.unwrap_or(has_host);
         // Files often share `start-first` through an anchor, so it is not enough for a service without a host name.
@@ -315,6 +289,5 @@ fn host(text: &str) -> Option<String> {
 }
 
 fn is_public(host: &str) -> bool {
-    host.rsplit_once('.')
-        .is_some_and(|(_, top)| !PRIVATE.contains(&top))
+    host.rsplit_once('.').is_some_and(|(_, top)| !PRIVATE.contains(&top))
 }

@@ -34,9 +34,7 @@ impl Schedule {
         }
         Some(Self {
             times,
-            timeout: timeout
-                .and_then(|item| item.seconds())
-                .filter(|seconds| *seconds > 0),
+            timeout: timeout.and_then(|item| item.seconds()).filter(|seconds| *seconds > 0),
             is_suspended: context.target.clone.is_some(),
             time_zone: time_zone.and_then(|item| item.text()),
         })
@@ -54,8 +52,7 @@ impl Schedule {
         let mut spec = ObjectBuilder::default();
         spec.set("schedule", self.times.as_str());
         spec.set("timeZone", self.time_zone.as_deref());
-        spec.set("concurrencyPolicy", "Forbid")
-            .set("suspend", self.is_suspended);
+        spec.set("concurrencyPolicy", "Forbid").set("suspend", self.is_suspended);
         spec.set("startingDeadlineSeconds", LATE_SECONDS_MAX);
         let mut job = ObjectBuilder::default();
         job.set("backoffLimit", 0).set("template", template);

@@ -17,20 +17,13 @@ pub(super) fn narrow(conversion: &mut Conversion, target: &Target, remarks: &Dia
     let steps = &mut conversion.steps;
     for name in selected {
         if steps.iter().all(|step| step.unit.name != *name) {
-            remarks.error(
-                &KeyPath::default().at("services"),
-                format!("there is no service {name}"),
-            );
+            remarks
+                .error(&KeyPath::default().at("services"), format!("there is no service {name}"));
         }
     }
     let mut needed = selected.clone();
     for step in steps.iter().rev() {
-        if step
-            .unit
-            .precedes
-            .as_ref()
-            .is_some_and(|service| needed.contains(service))
-        {
+        if step.unit.precedes.as_ref().is_some_and(|service| needed.contains(service)) {
             needed.insert(step.unit.name.clone());
         }
         if needed.contains(&step.unit.name) && !target.without_dependencies {
@@ -39,8 +32,7 @@ pub(super) fn narrow(conversion: &mut Conversion, target: &Target, remarks: &Dia
     }
     steps.retain(|step| needed.contains(&step.unit.name));
     for step in steps.iter_mut() {
-        step.after
-            .retain(|dependency| needed.contains(&dependency.name));
+        step.after.retain(|dependency| needed.contains(&dependency.name));
     }
 
     // The other services keep their files as they are.

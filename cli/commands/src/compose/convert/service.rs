@@ -28,18 +28,9 @@ const HINTS: [(&str, &str); 5] = [
         "devices",
         "not converted; offer the device with `skiff agent --device` and request it as a resource",
     ),
-    (
-        "external_links",
-        "not supported; use a Service of type ExternalName",
-    ),
-    (
-        "dns",
-        "not supported; the DNS servers of the node resolve external names",
-    ),
-    (
-        "logging",
-        "not supported; the node stores container output, see `skiff logs`",
-    ),
+    ("external_links", "not supported; use a Service of type ExternalName"),
+    ("dns", "not supported; the DNS servers of the node resolve external names"),
+    ("logging", "not supported; the node stores container output, see `skiff logs`"),
     ("develop", "ignored; only `docker compose watch` uses it"),
 ];
 
@@ -84,28 +75,14 @@ impl Template {
     ) -> Self {
         let storage = Storage::take(draft, life, context, shared);
         let writes = writes_data(&storage, life);
-        let has_claims = storage
-            .volumes
-            .iter()
-            .any(|one| one.get("persistentVolumeClaim").is_some());
-        let mut options = Options {
-            volumes: storage.options,
-            ..Options::default()
-        };
-        let mut pod = pod::take(
-            &mut draft.fields,
-            mode,
-            shared.names.dots_max(),
-            context,
-            &mut options,
-        );
+        let has_claims =
+            storage.volumes.iter().any(|one| one.get("persistentVolumeClaim").is_some());
+        let mut options = Options { volumes: storage.options, ..Options::default() };
+        let mut pod =
+            pod::take(&mut draft.fields, mode, shared.names.dots_max(), context, &mut options);
         let must_be_healthy = shared.is_awaited(&draft.name, Until::Ready);
-        let probe = health::take(
-            &mut draft.fields,
-            must_be_healthy,
-            &mut draft.secrecy,
-            &mut options,
-        );
+        let probe =
+            health::take(&mut draft.fields, must_be_healthy, &mut draft.secrecy, &mut options);
         let mut container = container::take(draft, context, &mut options, &mut shared.variables);
         let service = &mut draft.fields;
         container.set("readinessProbe", probe.clone());
@@ -149,12 +126,8 @@ impl Template {
     ) -> (ObjectBuilder, ObjectBuilder) {
         let name = draft.name.as_str();
         let mut meta = ObjectBuilder::default();
-        meta.set("labels", shared.networks.labels(name))
-            .put_in("labels", "app", name);
-        meta.set(
-            "annotations",
-            environment::annotations(&mut draft.fields, context),
-        );
+        meta.set("labels", shared.networks.labels(name)).put_in("labels", "app", name);
+        meta.set("annotations", environment::annotations(&mut draft.fields, context));
         meta.put_in("annotations", ANNOTATION, json!(self.options).to_string());
         let image = context.target.images.get(name).cloned().unwrap_or_default();
         if let Some(digest) = image.digest {
@@ -163,8 +136,7 @@ impl Template {
         if let Some(paths) = image.volumes.filter(|paths| !paths.is_empty()) {
             meta.put_in("annotations", IMAGE_VOLUMES, json!(paths).to_string());
         }
-        self.pod
-            .set("containers", vec![Value::from(self.container)]);
+        self.pod.set("containers", vec![Value::from(self.container)]);
         (meta, self.pod)
     }
 }
@@ -178,10 +150,8 @@ fn writes_data(storage: &Storage, life: Life) -> bool {
         claim.or(volume.get("hostPath")).is_some()
     };
     let is_written = |volume: &Value| {
-        let mut mounts = storage
-            .mounts
-            .iter()
-            .filter(|mount| mount.get("name") == volume.get("name"));
+        let mut mounts =
+            storage.mounts.iter().filter(|mount| mount.get("name") == volume.get("name"));
         mounts.any(|mount| !crate::json::flag(mount, "/readOnly"))
     };
     storage.volumes.iter().filter(is_lasting).any(is_written)
@@ -220,14 +190,7 @@ pub(super) fn unit(
     let is_on_node = template.is_on_node;
     let (mut meta, mut pod) = template.finish(&mut draft, context, shared);
     let secrets = &mut shared.variables;
-    let hooks = pre_start::take(
-        &mut draft,
-        (&meta, &pod),
-        mode,
-        is_on_node,
-        context,
-        secrets,
-    );
+    let hooks = pre_start::take(&mut draft, (&meta, &pod), mode, is_on_node, context, secrets);
     if let Some(hostname) = default_hostname {
         hostname.write(sharing.is_replicated, &mut meta, &mut pod);
     }

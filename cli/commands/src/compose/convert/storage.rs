@@ -18,14 +18,8 @@ use super::volumes::Place;
 use super::{Context, Draft, Shared, content, text};
 
 /// Paths that every node has. Reading them does not tie a service to the node of the project's data.
-const SYSTEM_PATHS: [&str; 6] = [
-    "/etc/localtime",
-    "/etc/timezone",
-    "/etc/ssl/certs",
-    "/lib/modules",
-    "/proc",
-    "/sys",
-];
+const SYSTEM_PATHS: [&str; 6] =
+    ["/etc/localtime", "/etc/timezone", "/etc/ssl/certs", "/lib/modules", "/proc", "/sys"];
 
 /// The volumes of one pod.
 #[derive(Debug, Default)]
@@ -91,9 +85,7 @@ impl Storage {
             },
             Source::Memory(size) => {
                 let mut memory = ObjectBuilder::default();
-                memory
-                    .set("medium", "Memory")
-                    .set("sizeLimit", size.map(quantity::format_bytes));
+                memory.set("medium", "Memory").set("sizeLimit", size.map(quantity::format_bytes));
                 self.add("", json!({"emptyDir": Value::from(memory)}), mount);
             }
             Source::Anonymous if life == Life::Project => {
@@ -103,11 +95,7 @@ impl Storage {
                 self.add(&anonymous::pod_name(&mount.target), source, mount);
             }
             Source::Anonymous if life != Life::Unmanaged => {
-                self.add(
-                    &anonymous::pod_name(&mount.target),
-                    json!({"emptyDir": {}}),
-                    mount,
-                );
+                self.add(&anonymous::pod_name(&mount.target), json!({"emptyDir": {}}), mount);
             }
             Source::Anonymous => {
                 mount.item.warn(format!(
@@ -146,16 +134,10 @@ impl Storage {
                 .then(|| content::small_files(Path::new(path), found, context.read_path));
             if let Some(files) = files.flatten() {
                 if !mount.is_read_only {
-                    mount
-                        .item
-                        .warn(format!("the container gets a read-only copy of {path}"));
+                    mount.item.warn(format!("the container gets a read-only copy of {path}"));
                 }
                 let is_public = files.values().all(|file| file.mode & 0o004 != 0);
-                let kind = if is_public {
-                    Kind::ConfigMap
-                } else {
-                    Kind::Secret
-                };
+                let kind = if is_public { Kind::ConfigMap } else { Kind::Secret };
                 let copy = shared.contents.copy(
                     kind,
                     &text::name(&format!("{service}-{name}")),
@@ -175,16 +157,12 @@ impl Storage {
                     ", so the service does not get the files that are here; they cannot be copied, so put them into its image"
                 }
             };
-            mount
-                .item
-                .warn(format!("mounted from {place} on the pod's node{effect}"));
+            mount.item.warn(format!("mounted from {place} on the pod's node{effect}"));
         }
         if name == "docker.sock" {
             mount.item.warn("Docker's socket shows the containers of one node, without Compose's names and labels");
         }
-        let is_system = SYSTEM_PATHS
-            .iter()
-            .any(|system| Path::new(&place).starts_with(system));
+        let is_system = SYSTEM_PATHS.iter().any(|system| Path::new(&place).starts_with(system));
         self.is_on_node |= !(is_system && mount.is_read_only);
         self.add(name, json!({"hostPath": {"path": place}}), mount);
     }
@@ -192,34 +170,19 @@ impl Storage {
     /// Adds a mount, and its volume with a unique name derived from `hint`.
     fn add(&mut self, hint: &str, mut source: Value, mount: &Mount<'_>) {
         let target = mount.target.as_str();
-        if self
-            .mounts
-            .iter()
-            .any(|other| VolumeMount::of(other).mount_path() == target)
-        {
-            return mount
-                .item
-                .warn(format!("{target} is already mounted; ignored"));
+        if self.mounts.iter().any(|other| VolumeMount::of(other).mount_path() == target) {
+            return mount.item.warn(format!("{target} is already mounted; ignored"));
         }
         let base = text::name(if hint.is_empty() { target } else { hint });
-        let is_free = |name: &String| {
-            self.volumes
-                .iter()
-                .all(|one| Volume::of(one).name() != name)
-        };
+        let is_free = |name: &String| self.volumes.iter().all(|one| Volume::of(one).name() != name);
         let numbered = (2..).map(|number| text::distinct_name(&format!("{base}-{number}")));
-        let name = std::iter::once(base.clone())
-            .chain(numbered)
-            .find(is_free)
-            .unwrap_or_default();
+        let name = std::iter::once(base.clone()).chain(numbered).find(is_free).unwrap_or_default();
         let mut built = ObjectBuilder::default();
         built
             .set("name", name.as_str())
             .set("mountPath", target)
             .set("subPath", mount.sub_path.as_deref());
-        built
-            .switch("readOnly", mount.is_read_only)
-            .set("mountPropagation", mount.propagation);
+        built.switch("readOnly", mount.is_read_only).set("mountPropagation", mount.propagation);
         self.mounts.push(built.into());
         if mount.options != VolumeOptions::default() {
             self.options.insert(name.clone(), mount.options);

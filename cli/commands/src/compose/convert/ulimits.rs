@@ -51,9 +51,7 @@ pub(super) fn take(service: &mut Fields<'_>, options: &mut Options) {
             {
                 item.warn(format!("left out; this limit needs `cap_add: [{needed}]`"));
             }
-            Some(_) => options
-                .ulimits
-                .extend(values(&item).map(|values| (name, values))),
+            Some(_) => options.ulimits.extend(values(&item).map(|values| (name, values))),
         }
     }
 }

@@ -121,14 +121,11 @@ impl<'r> Volumes<'r> {
         }
         let claim = text::distinct_name(&name);
         let is_new = !target.claims.contains(&claim);
-        let existing = directories
-            .iter()
-            .chain([&name])
-            .find(|name| target.directories.contains(*name));
+        let existing =
+            directories.iter().chain([&name]).find(|name| target.directories.contains(*name));
         let existing = existing.filter(|_| !target.own_claims.contains(&claim));
-        if let Some(name) = existing.or(directories
-            .first()
-            .filter(|_| target.avoids_claims && is_new))
+        if let Some(name) =
+            existing.or(directories.first().filter(|_| target.avoids_claims && is_new))
         {
             let path = format!("{VOLUMES}/{}/{name}", target.namespace);
             item.warn(format!("stored in {path} on the pod's node; it is not a claim, so `skiff volume` does not back it up"));
@@ -161,16 +158,10 @@ fn names(
 ) -> (String, [String; 2]) {
     let prefixed = |project: &str| format!("{project}_{key}");
     let Some(name) = own_name else {
-        let name = if is_external {
-            key.to_owned()
-        } else {
-            prefixed(&project.name)
-        };
+        let name = if is_external { key.to_owned() } else { prefixed(&project.name) };
         return (name, [prefixed(&project.former), prefixed(&project.name)]);
     };
-    let rest = name
-        .strip_prefix(&project.name)
-        .filter(|rest| rest.starts_with(['_', '-']));
+    let rest = name.strip_prefix(&project.name).filter(|rest| rest.starts_with(['_', '-']));
     let directories = [name.clone(), rest.unwrap_or(&name).to_owned()];
     (name, directories)
 }
@@ -178,12 +169,7 @@ fn names(
 /// Consumes the driver settings of a volume, and returns the directory that they bind it to.
 fn device(mut fields: Fields<'_>, context: &Context<'_>) -> Option<String> {
     let mut options = fields.take_fields("driver_opts");
-    let value = |name| {
-        options
-            .peek(name)
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-    };
+    let value = |name| options.peek(name).and_then(Value::as_str).unwrap_or_default();
     let (device, is_bind) = (value("device"), value("o").contains("bind"));
     let path = (device.starts_with('/') || is_bind && !device.is_empty())
         .then(|| context.absolute(device));
@@ -191,10 +177,7 @@ fn device(mut fields: Fields<'_>, context: &Context<'_>) -> Option<String> {
         options.ignore(&["device", "o", "type"]);
     }
     options.finish();
-    if let Some(driver) = fields
-        .take_text("driver")
-        .filter(|driver| driver != "local")
-    {
+    if let Some(driver) = fields.take_text("driver").filter(|driver| driver != "local") {
         fields.warn(format!(
             "volume driver {driver} is not supported; `x-skiff: {{copies: 2}}` replicates a volume"
         ));

@@ -66,14 +66,7 @@ impl Workload {
         if schedule.is_some() && replicas.is_some() {
             own.error("a service with a schedule has one pod for each run; remove its replicas");
         }
-        Self {
-            run,
-            replicas,
-            has_count,
-            ends_with_success,
-            must_complete,
-            schedule,
-        }
+        Self { run, replicas, has_count, ends_with_success, must_complete, schedule }
     }
 
     pub(super) const fn is_scheduled(&self) -> bool {
@@ -120,9 +113,7 @@ fn run(service: &mut Fields<'_>, deploy: &mut Fields<'_>, default: RestartMode) 
     let read = |text: &str| match text {
         "always" | "unless-stopped" | "any" => Some(RestartMode::Always),
         "no" | "none" | "false" => Some(RestartMode::Once),
-        text => text
-            .starts_with("on-failure")
-            .then_some(RestartMode::UntilSuccess),
+        text => text.starts_with("on-failure").then_some(RestartMode::UntilSuccess),
     };
     let run = condition.read("one of always, unless-stopped, on-failure or no", read);
     if condition.value.as_str().unwrap_or_default().contains(':') {
@@ -185,10 +176,7 @@ fn deployment(
     spec.set("selector", json!({"matchLabels": {"app": name}}));
     if starts_first {
         let limits = json!({"maxUnavailable": 0, "maxSurge": "25%"});
-        spec.set(
-            "strategy",
-            json!({"type": "RollingUpdate", "rollingUpdate": limits}),
-        );
+        spec.set("strategy", json!({"type": "RollingUpdate", "rollingUpdate": limits}));
     } else {
         spec.set("strategy", json!({"type": "Recreate"}));
     }

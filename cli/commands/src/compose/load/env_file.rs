@@ -55,10 +55,7 @@ pub(super) fn parse_raw(text: &str, outer: Lookup<'_>, read: &mut Variables) -> 
             None => (line, outer(line)),
         };
         if name.is_empty() || name.contains([' ', '\t']) {
-            return Err(format!(
-                "line {}: {name:?} is not a valid variable name",
-                at + 1
-            ));
+            return Err(format!("line {}: {name:?} is not a valid variable name", at + 1));
         }
         read.extend(value.map(|value| (name.to_owned(), value)));
     }
@@ -71,16 +68,11 @@ fn split_line(text: &str) -> (&str, &str) {
 
 /// Splits off the name at the start of an assignment.
 fn name(text: &str) -> Result<(&str, &str), String> {
-    let exported = text
-        .strip_prefix("export")
-        .filter(|rest| rest.starts_with([' ', '\t']));
+    let exported = text.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t']));
     let text = exported.unwrap_or(text);
     let (name, rest) = text.split_at(text.find(['=', ':', '\n']).unwrap_or(text.len()));
     let name = name.trim();
-    if !name
-        .chars()
-        .all(|c| c.is_alphanumeric() || "_.-[]".contains(c))
-    {
+    if !name.chars().all(|c| c.is_alphanumeric() || "_.-[]".contains(c)) {
         return Err(format!("{name:?} is not a valid variable name"));
     }
     Ok((name, rest))
@@ -113,10 +105,7 @@ fn value(text: &str) -> Option<(String, &str)> {
 /// Appends the meaning of a backslash that is followed by `letter` inside double quotes.
 fn unescape(letter: char, rest: &mut std::str::Chars<'_>, value: &mut String) {
     let mut controls = "abfnrtv\\".chars().zip("\x07\x08\x0c\n\r\t\x0b\\".chars());
-    let octal = rest
-        .as_str()
-        .get(..3)
-        .and_then(|digits| u8::from_str_radix(digits, 8).ok());
+    let octal = rest.as_str().get(..3).and_then(|digits| u8::from_str_radix(digits, 8).ok());
     match (letter, controls.find(|(known, _)| *known == letter), octal) {
         (_, Some((_, control)), _) => value.push(control),
         ('$', ..) => value.push_str("$$"),
@@ -141,10 +130,7 @@ mod tests {
             ("A B=x", "line 1: \"A B\" is not a valid variable name"),
             (&doubling, "line 21: the value exceeds 1 MiB"),
         ] {
-            assert_eq!(
-                parse(text, &|_| None, &mut Variables::new()).unwrap_err(),
-                expected
-            );
+            assert_eq!(parse(text, &|_| None, &mut Variables::new()).unwrap_err(), expected);
         }
     }
 }

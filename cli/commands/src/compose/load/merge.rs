@@ -10,25 +10,12 @@ use crate::compose::files::normalize_path;
 use crate::json;
 
 /// Service fields that are normalized from a list of `NAME=VALUE` to a mapping. A name without a value overrides too.
-const MAPPINGS: [&str; 6] = [
-    "args",
-    "additional_contexts",
-    "environment",
-    "labels",
-    "annotations",
-    "sysctls",
-];
+const MAPPINGS: [&str; 6] =
+    ["args", "additional_contexts", "environment", "labels", "annotations", "sysctls"];
 
 /// Service fields that are normalized from a single string to a list.
-const LISTS: [&str; 7] = [
-    "dns",
-    "dns_opt",
-    "dns_search",
-    "env_file",
-    "label_file",
-    "profiles",
-    "tmpfs",
-];
+const LISTS: [&str; 7] =
+    ["dns", "dns_opt", "dns_search", "env_file", "label_file", "profiles", "tmpfs"];
 
 /// Normalizes the fields of a service that can be written in several forms.
 pub(super) fn normalize(service: &mut Value) {
@@ -48,18 +35,11 @@ pub(super) fn normalize(service: &mut Value) {
             }
             ("networks", Value::Array(_)) => texts().map(|name| (name, Value::Null)).collect(),
             ("depends_on", Value::Array(_)) => texts()
-                .map(|name| {
-                    (
-                        name,
-                        json!({"condition": "service_started", "required": true}),
-                    )
-                })
+                .map(|name| (name, json!({"condition": "service_started", "required": true})))
                 .collect(),
             ("extra_hosts", Value::Object(hosts)) => {
                 let lines = hosts.iter().flat_map(|(name, ips)| {
-                    one_or_many(Some(ips))
-                        .iter()
-                        .map(move |ip| format!("{name}={}", text(ip)))
+                    one_or_many(Some(ips)).iter().map(move |ip| format!("{name}={}", text(ip)))
                 });
                 lines.collect()
             }
@@ -71,9 +51,7 @@ pub(super) fn normalize(service: &mut Value) {
 }
 
 fn text(value: &Value) -> String {
-    value
-        .as_str()
-        .map_or_else(|| value.to_string(), str::to_owned)
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Merges the overriding value `above` into `below`. Both are at the key path `path`.
@@ -102,9 +80,8 @@ pub(super) fn reset(value: &mut Value, at: &[&str], resets: &[Vec<String>]) {
     for path in resets {
         if let Some((start, [parents @ .., last])) = path.split_at_checked(at.len())
             && start == at
-            && let Some(Value::Object(parent)) = parents
-                .iter()
-                .try_fold(&mut *value, |value, key| value.get_mut(key))
+            && let Some(Value::Object(parent)) =
+                parents.iter().try_fold(&mut *value, |value, key| value.get_mut(key))
         {
             parent.remove(last);
         }
@@ -131,9 +108,7 @@ pub(super) fn deduplicate(service: &mut Value) {
 
 /// What distinguishes the items of the list `field`.
 fn identity(field: &str, item: &Value) -> String {
-    let long = ["target", "source", "path"]
-        .into_iter()
-        .find_map(|key| item.get(key));
+    let long = ["target", "source", "path"].into_iter().find_map(|key| item.get(key));
     let own = text(long.unwrap_or(item));
     let (directory, path) = match field {
         "volumes" if item.is_string() => ("/", own.split(':').take(2).last().unwrap_or_default()),
@@ -161,11 +136,9 @@ pub(super) fn relocate(file: &mut Value, dir: &Path) {
         return;
     }
     section(file, "services").for_each(|service| relocate_service(service, dir));
-    for (name, pointer) in [
-        ("configs", "/file"),
-        ("secrets", "/file"),
-        ("volumes", "/driver_opts/device"),
-    ] {
+    for (name, pointer) in
+        [("configs", "/file"), ("secrets", "/file"), ("volumes", "/driver_opts/device")]
+    {
         for definition in section(file, name) {
             if name != "volumes" || json::text(definition, "/driver_opts/o") == "bind" {
                 prefix_path(definition.pointer_mut(pointer), dir);
@@ -176,42 +149,23 @@ pub(super) fn relocate(file: &mut Value, dir: &Path) {
 
 /// A build context with a colon is a URL, an image or a service.
 fn relocate_context(context: &mut Value, dir: &Path) {
-    prefix_path(
-        Some(context).filter(|context| !json::text(context, "").contains(':')),
-        dir,
-    );
+    prefix_path(Some(context).filter(|context| !json::text(context, "").contains(':')), dir);
 }
 
 fn relocate_service(service: &mut Value, dir: &Path) {
     if let Some(build) = service.get_mut("build").and_then(Value::as_object_mut) {
         let context = build.entry("context").or_insert_with(|| ".".into());
         relocate_context(context, dir);
-        let others = build
-            .get_mut("additional_contexts")
-            .and_then(Value::as_object_mut);
-        others
-            .into_iter()
-            .flatten()
-            .for_each(|(_, context)| relocate_context(context, dir));
+        let others = build.get_mut("additional_contexts").and_then(Value::as_object_mut);
+        others.into_iter().flatten().for_each(|(_, context)| relocate_context(context, dir));
     }
-    for (field, key) in [
-        ("env_file", "path"),
-        ("label_file", "path"),
-        ("volumes", "source"),
-    ] {
+    for (field, key) in [("env_file", "path"), ("label_file", "path"), ("volumes", "source")] {
         let items = service.get_mut(field).and_then(Value::as_array_mut);
         for item in items.into_iter().flatten() {
             let is_bind =
                 json::text(item, "/type") == "bind" || json::text(item, "").starts_with('.');
             if field != "volumes" || is_bind {
-                prefix_path(
-                    if item.is_object() {
-                        item.get_mut(key)
-                    } else {
-                        Some(item)
-                    },
-                    dir,
-                );
+                prefix_path(if item.is_object() { item.get_mut(key) } else { Some(item) }, dir);
             }
         }
     }

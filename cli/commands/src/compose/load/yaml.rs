@@ -32,10 +32,7 @@ pub(super) struct Document {
 pub(super) fn parse(text: &str) -> Result<Vec<Document>, String> {
     // The YAML parser rejects JSON that is indented with tabs.
     if let Ok(value @ Value::Object(_)) = serde_json::from_str(text) {
-        return Ok(vec![Document {
-            value,
-            resets: Vec::new(),
-        }]);
+        return Ok(vec![Document { value, resets: Vec::new() }]);
     }
     skiff_api::manifest::check_cost(text.as_bytes()).map_err(|why| why.to_string())?;
     let unique = skiff_api::manifest::with_unique_anchors(text);
@@ -85,17 +82,13 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn spend<E: Error>(self, bytes: usize) -> Result<(), E> {
         let left = self.bytes_left.get().checked_sub(bytes);
-        self.bytes_left
-            .set(left.ok_or_else(|| E::custom("document contains excessive aliasing"))?);
+        self.bytes_left.set(left.ok_or_else(|| E::custom("document contains excessive aliasing"))?);
         Ok(())
     }
 
     /// Whether a scalar that is borrowed from the text has neither quotes nor the tag of strings.
     fn is_plain(self, scalar: &str) -> bool {
-        let offset = scalar
-            .as_ptr()
-            .addr()
-            .checked_sub(self.text.as_ptr().addr());
+        let offset = scalar.as_ptr().addr().checked_sub(self.text.as_ptr().addr());
         let before = offset.and_then(|offset| self.text.get(..offset));
         before.is_some_and(|before| !before.ends_with(['"', '\'']) && !before.ends_with("!!str "))
     }
@@ -156,9 +149,7 @@ impl<'de> Visitor<'de> for Reader<'_> {
 
     fn visit_borrowed_str<E: Error>(self, value: &'de str) -> Result<Value, E> {
         let text = self.visit_str(value)?;
-        let typed = self
-            .is_plain(value)
-            .then(|| integer(value).or_else(|| date(value)));
+        let typed = self.is_plain(value).then(|| integer(value).or_else(|| date(value)));
         Ok(typed.flatten().unwrap_or(text))
     }
 
@@ -175,9 +166,7 @@ impl<'de> Visitor<'de> for Reader<'_> {
         while let Some(key) = entries.next_key::<String>()? {
             self.spend(key.len())?;
             if map.contains_key(&key) {
-                return Err(A::Error::custom(format!(
-                    "duplicate key {key:?} in mapping"
-                )));
+                return Err(A::Error::custom(format!("duplicate key {key:?} in mapping")));
             }
             map.insert(key, entries.next_value_seed(self)?);
         }
@@ -194,11 +183,7 @@ impl<'de> Visitor<'de> for Reader<'_> {
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<Value, A::Error> {
         let (tag, value) = tagged.variant::<String>()?;
         let (tag, value) = (format!("!{tag}"), value.newtype_variant_seed(self)?);
-        Ok(if tag == RESET || tag == OVERRIDE {
-            json!({tag: value})
-        } else {
-            value
-        })
+        Ok(if tag == RESET || tag == OVERRIDE { json!({tag: value}) } else { value })
     }
 }
 
@@ -218,10 +203,7 @@ fn integer(text: &str) -> Option<Value> {
     if digits.starts_with('_') || !digits.chars().all(|c| c.is_ascii_digit() || c == '_') {
         return None;
     }
-    let (radix, text) = (
-        if digits.starts_with('0') { 8 } else { 10 },
-        text.replace('_', ""),
-    );
+    let (radix, text) = (if digits.starts_with('0') { 8 } else { 10 }, text.replace('_', ""));
     let number = i64::from_str_radix(&text, radix).ok().map(Value::from);
     number.or_else(|| text.parse().ok().map(float))
 }

@@ -4,10 +4,7 @@ use super::convert::extension::{OF_PROJECT, OF_SERVICE, OF_VOLUME};
 use super::*;
 
 fn up(file: &str, target: Target) -> (Conversion, Vec<String>) {
-    let target = Target {
-        is_up: true,
-        ..target
-    };
+    let target = Target { is_up: true, ..target };
     converted_for(&[("compose.yaml", file), ("f", "text")], &[], target)
 }
 
@@ -19,20 +16,11 @@ fn service(keys: &str) -> String {
 fn the_schema_has_exactly_the_known_keys() {
     let schema: Value =
         serde_json::from_str(include_str!("../../../../../docs/x-skiff.schema.json")).unwrap();
-    let places = [
-        ("project", &OF_PROJECT[..]),
-        ("service", &OF_SERVICE),
-        ("volume", &OF_VOLUME),
-    ];
+    let places = [("project", &OF_PROJECT[..]), ("service", &OF_SERVICE), ("volume", &OF_VOLUME)];
     for (place, known) in places {
-        let described = schema["definitions"][place]["properties"]
-            .as_object()
-            .unwrap();
+        let described = schema["definitions"][place]["properties"].as_object().unwrap();
         assert_eq!(described.len(), known.len(), "{place}");
-        assert!(
-            known.iter().all(|key| described.contains_key(*key)),
-            "{place}"
-        );
+        assert!(known.iter().all(|key| described.contains_key(*key)), "{place}");
     }
 }
 
@@ -80,10 +68,7 @@ fn only_a_new_site_redirects_to_https_by_itself() {
         ("host: a.test", false, false),
     ] {
         let target = Target {
-            serving_http: has_served_http
-                .then(|| "web".to_owned())
-                .into_iter()
-                .collect(),
+            serving_http: has_served_http.then(|| "web".to_owned()).into_iter().collect(),
             ..Target::default()
         };
         let (converted, _) = up(&service(keys), target);
@@ -108,13 +93,7 @@ fn a_named_service_brings_its_dependencies_and_only_its_own_files() {
         tool: {image: a, profiles: [tools], depends_on: [db], pre_start: [{command: a}]}}";
     let select = |name: &str| {
         let selected = [name.to_owned()].into();
-        up(
-            file,
-            Target {
-                selected,
-                ..Target::default()
-            },
-        )
+        up(file, Target { selected, ..Target::default() })
     };
     let (converted, _) = select("tool");
     let names = Vec::from_iter(converted.steps.iter().map(|step| &step.unit.name));

@@ -19,14 +19,8 @@ fn versions_overlap_only_if_that_is_wanted_and_possible() {
     for (fields, expected) in [
         ("expose: [80]", "Recreate"),
         ("HOST", "RollingUpdate"),
-        (
-            "deploy: {update_config: {order: start-first}}",
-            "RollingUpdate",
-        ),
-        (
-            "HOST, deploy: {update_config: {order: stop-first}}",
-            "Recreate",
-        ),
+        ("deploy: {update_config: {order: start-first}}", "RollingUpdate"),
+        ("HOST, deploy: {update_config: {order: stop-first}}", "Recreate"),
         ("HOST, ports: ['81:80']", "Recreate"),
         ("HOST, network_mode: host", "Recreate"),
         ("HOST, volumes: ['v:/v']", "Recreate"),
@@ -38,10 +32,7 @@ fn versions_overlap_only_if_that_is_wanted_and_possible() {
         ("volumes: ['v:/v'], scale: 2, FIRST", "Recreate"),
     ] {
         let fields = fields.replace("FIRST", "deploy: {update_config: {order: start-first}}");
-        let (converted, _) = up(
-            &fields.replace("HOST", "x-skiff: {host: a.org, port: 80}"),
-            "",
-        );
+        let (converted, _) = up(&fields.replace("HOST", "x-skiff: {host: a.org, port: 80}"), "");
         assert_eq!(
             converted.steps[0].unit.objects[0]["spec"]["strategy"]["type"], expected,
             "{fields}"
@@ -54,10 +45,7 @@ fn a_route_needs_a_name_and_one_port() {
     for (fields, expected) in [
         ("x-skiff: {host: a.org}", "no port is exposed"),
         ("x-skiff: {host: a.org}, expose: [1, 2]", "the ports [1, 2]"),
-        (
-            "x-skiff: {host: 'https://a.org', port: 1}",
-            "not a host name",
-        ),
+        ("x-skiff: {host: 'https://a.org', port: 1}", "not a host name"),
         ("x-skiff: {host: 10.0.0.1, port: 1}", "not a host name"),
         ("x-skiff: {hots: a.org}", "has only host"),
         ("x-skiff: {host: a.org, port: 1, check: up}", "not a path"),
@@ -67,10 +55,7 @@ fn a_route_needs_a_name_and_one_port() {
         ("pre_start: [{command: a, volumes: [b]}]", "a step has only"),
     ] {
         let (_, remarks) = up(fields, "");
-        assert!(
-            remarks[0].starts_with('!') && remarks[0].contains(expected),
-            "{remarks:?}"
-        );
+        assert!(remarks[0].starts_with('!') && remarks[0].contains(expected), "{remarks:?}");
     }
     let (converted, _) = up("x-skiff: {host: [A.org., a.lan]}, expose: [1]", "");
     assert_eq!(converted.steps[0].unit.route.served.certified, ["a.org"]);
@@ -175,14 +160,8 @@ fn the_origin_of_a_value_follows_an_override() {
     let base = "services: {web: {image: a, environment: {A: $TAG, B: b}}}";
     let other = "services: {web: {environment: [A=a, B=$TAG]}}";
     let files = [("compose.yaml", base), ("compose.override.yaml", other)];
-    let target = Target {
-        is_up: true,
-        ..Target::default()
-    };
+    let target = Target { is_up: true, ..Target::default() };
     let secrets = converted_for(&files, &[], target).0.shared;
-    let hidden: Value = secrets
-        .iter()
-        .map(|secret| secret["data"].clone())
-        .collect();
+    let hidden: Value = secrets.iter().map(|secret| secret["data"].clone()).collect();
     assert_eq!(hidden, json!([{"B": "MS4y"}]));
 }

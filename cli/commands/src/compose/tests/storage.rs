@@ -12,20 +12,8 @@ fn only_a_new_volume_becomes_a_claim() {
     let cases = [
         ("new", "", "other_data", "", "shop-data"),
         ("a directory", "", "shop_data", "", "/shop_data"),
-        (
-            "of the former name",
-            "",
-            "old_data shop_data",
-            "",
-            "/old_data",
-        ),
-        (
-            "migrated to a claim",
-            "",
-            "shop_data",
-            "shop-data",
-            "shop-data",
-        ),
+        ("of the former name", "", "old_data shop_data", "", "/old_data"),
+        ("migrated to a claim", "", "shop_data", "shop-data", "shop-data"),
         ("new and external", "external: true", "", "", "data"),
         ("external", "external: true", "old_data", "", "/old_data"),
         ("named", "name: My.db", "My.db shop_data", "", "/My.db"),
@@ -57,10 +45,7 @@ fn only_a_new_volume_becomes_a_claim() {
 #[test]
 fn private_files_become_secrets_and_shared_directories_are_not_copied() {
     let text = "services:\n  a: {image: a, volumes: ['./a.key:/k:ro', './www:/w:ro']}\n  b: {image: b, volumes: ['./www:/w']}";
-    let (conversion, _) = converted(
-        &[("compose.yaml", text), ("a.key", "k"), ("www/x", "x")],
-        &[],
-    );
+    let (conversion, _) = converted(&[("compose.yaml", text), ("a.key", "k"), ("www/x", "x")], &[]);
     let expected = json!([{"name": "a-a-key", "secret": {"secretName": "a-a-key", "defaultMode": 0o600}},
         {"name": "www", "hostPath": {"path": "/home/ann/shop/www"}}]);
     assert_eq!(*volumes(&conversion), expected);

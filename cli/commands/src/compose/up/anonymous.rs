@@ -54,12 +54,7 @@ pub(super) async fn prepare(
         }
         let running = marks::find(live, &[Kind::Deployment, Kind::Pod], name);
         let mut service = Service {
-            wanted: step
-                .unit
-                .objects
-                .first()
-                .map(Template::of)
-                .unwrap_or_default(),
+            wanted: step.unit.objects.first().map(Template::of).unwrap_or_default(),
             running: Template::of(running),
             step,
             claims: &mut conversion.shared,
@@ -78,9 +73,7 @@ pub(super) async fn prepare(
 /// A service's pods that are on a node, and not being deleted.
 async fn pods(cluster: &Cluster, service: &str) -> Result<Vec<Pod>, CliError> {
     let own = ListOptions::labels(format!("app={service}"));
-    let listed = cluster
-        .client
-        .list::<Pod>(Kind::Pod, Some(&cluster.namespace), &own);
+    let listed = cluster.client.list::<Pod>(Kind::Pod, Some(&cluster.namespace), &own);
     let mut pods = listed.await?.items;
     pods.retain(|pod| pod.spec().has_node_name() && !pod.metadata().has_deletion_timestamp());
     Ok(pods)
@@ -90,12 +83,7 @@ impl Service<'_> {
     /// Whether it runs as an earlier version has converted it, and has volumes that such a pod takes with it.
     fn may_have_unclaimed_files(&self) -> bool {
         let has_volumes = |template: &Template| !template.image().volumes.is_empty();
-        let has_scratch = self
-            .running
-            .spec()
-            .volumes()
-            .iter()
-            .any(Volume::has_empty_dir);
+        let has_scratch = self.running.spec().volumes().iter().any(Volume::has_empty_dir);
         let is_former = self.running.anonymous().is_empty() && !has_volumes(&self.running);
         self.running.container().exists()
             && is_former
@@ -115,11 +103,8 @@ impl Service<'_> {
         let filled: Option<Vec<String>> = cluster.client.json(request).await.ok();
         let mut paths = self.wanted.anonymous().into_keys().collect::<Vec<_>>();
         paths.extend(filled.iter().flatten().cloned());
-        let names = BTreeMap::from_iter(
-            paths
-                .into_iter()
-                .map(|path| (path.clone(), pod_name(&path))),
-        );
+        let names =
+            BTreeMap::from_iter(paths.into_iter().map(|path| (path.clone(), pod_name(&path))));
         let service = self.step.unit.name.clone();
         let node = pod.spec().node_name();
         for (path, directory) in &names {
@@ -128,9 +113,7 @@ impl Service<'_> {
             let is_due = has_files.is_some_and(|has_files| has_files || !self.starts_first());
             let source = format!("{name}/{directory}");
             if is_due && self.claim_from(path, &source, node) {
-                print::note(&format!(
-                    "The files of {service} in {path} are carried over."
-                ));
+                print::note(&format!("The files of {service} in {path} are carried over."));
             } else if has_files != Some(false) {
                 let uid = pod.metadata().uid();
                 print::warning(&format!(
@@ -162,9 +145,7 @@ impl Service<'_> {
         };
         let stored = claim(self.live, name);
         let found = self.claims.iter().find(|one| json::name(one) == name);
-        let former = stored
-            .or(found)
-            .map_or("", |one| json::annotation(one, CARRIED_FROM));
+        let former = stored.or(found).map_or("", |one| json::annotation(one, CARRIED_FROM));
         if former != source && (stored.is_some() || !former.is_empty()) {
             return false;
         }
@@ -217,9 +198,7 @@ impl Service<'_> {
             };
             let Some(stored) = claim(self.live, name) else {
                 let effect = self.effect_of_new(name);
-                print::note(&format!(
-                    "{service} keeps {path} in the claim {name}. {effect}"
-                ));
+                print::note(&format!("{service} keeps {path} in the claim {name}. {effect}"));
                 continue;
             };
             if !has_files(stored) {
@@ -238,11 +217,7 @@ impl Service<'_> {
         for (path, volume) in self.running.anonymous() {
             let name = claim_name(&volume).unwrap_or_default();
             if claim(self.live, name).is_some_and(has_files)
-                && self
-                    .wanted
-                    .spec()
-                    .claim_names()
-                    .all(|mounted| mounted != name)
+                && self.wanted.spec().claim_names().all(|mounted| mounted != name)
             {
                 print::warning(&format!(
                     "{service} no longer gets its files in {path}; they stay in the claim {name}"

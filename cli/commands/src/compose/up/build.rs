@@ -13,11 +13,8 @@ use crate::output::print;
 
 pub(crate) async fn run(cluster: &Cluster, args: &BuildArgs) -> Result<(), CliError> {
     let project = Project::read(&args.of.project)?;
-    let known = Target {
-        is_up: true,
-        selected: text::names(&args.of.services),
-        ..Target::default()
-    };
+    let known =
+        Target { is_up: true, selected: text::names(&args.of.services), ..Target::default() };
     let draft = project.check(&known)?;
     let order = build_order(&draft.steps)?;
     let mut wanted = known.selected;
@@ -43,9 +40,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &BuildArgs) -> Result<(), CliEr
             let failure = format!("cannot push {}", build.tag);
             run_docker(&mut docker(&["push", "--", &build.tag]), &failure).await?;
         }
-        print::line(&format!(
-            "{service} is built; `skiff compose up` deploys it"
-        ))?;
+        print::line(&format!("{service} is built; `skiff compose up` deploys it"))?;
     }
     Ok(())
 }
@@ -53,11 +48,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &BuildArgs) -> Result<(), CliEr
 /// The flags for `docker build`.
 fn flags(args: &BuildArgs) -> Vec<String> {
     let mut flags = Vec::new();
-    flags.extend(
-        args.arguments
-            .iter()
-            .map(|pair| format!("--build-arg={pair}")),
-    );
+    flags.extend(args.arguments.iter().map(|pair| format!("--build-arg={pair}")));
     flags.extend(args.ssh.iter().map(|id| format!("--ssh={id}")));
     flags.extend(args.builder.iter().map(|name| format!("--builder={name}")));
     flags.extend(args.no_cache.then(|| "--no-cache".to_owned()));

@@ -67,8 +67,7 @@ impl Change {
                 true => format!("The claim {claim} gets a size of {size}."),
                 false => format!("The claim {claim} grows to {size}."),
             }),
-            self.copies
-                .map(|count| format!("The claim {claim} gets {count} copies.")),
+            self.copies.map(|count| format!("The claim {claim} gets {count} copies.")),
             self.is_converted
                 .then(|| format!("The services that use {claim} stop while its data is copied.")),
         ];
@@ -78,16 +77,10 @@ impl Change {
     fn patch(&self) -> Option<Value> {
         let mut fields = serde_json::Map::new();
         if let Some(size) = self.new_bytes.map(quantity::format_bytes) {
-            fields.insert(
-                "spec".into(),
-                json!({"resources": {"requests": {"storage": size}}}),
-            );
+            fields.insert("spec".into(), json!({"resources": {"requests": {"storage": size}}}));
         }
         if let Some(count) = self.copies {
-            fields.insert(
-                "metadata".into(),
-                json!({"annotations": {COPIES: count.to_string()}}),
-            );
+            fields.insert("metadata".into(), json!({"annotations": {COPIES: count.to_string()}}));
         }
         (!fields.is_empty()).then(|| fields.into())
     }
@@ -154,10 +147,7 @@ pub(super) async fn while_unused(
 ) -> Result<(), CliError> {
     let is_user = |(key, workload): &&Stored| {
         is_workload(key)
-            && Template::of(workload)
-                .spec()
-                .claim_names()
-                .any(|name| claims.contains(&name))
+            && Template::of(workload).spec().claim_names().any(|name| claims.contains(&name))
     };
     // What is stopped or suspended already must not be started afterwards.
     let is_stopped = |(_, workload): &&Stored| {

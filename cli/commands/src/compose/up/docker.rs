@@ -103,10 +103,7 @@ pub(super) async fn kept_builds(build: &Build) -> BTreeMap<Millis, String> {
         let name = format!("{repository}:{tag}");
         Some((Millis(name.strip_prefix(&prefix)?.parse().ok()?), name))
     };
-    String::from_utf8_lossy(&tags.unwrap_or_default())
-        .lines()
-        .filter_map(read)
-        .collect()
+    String::from_utf8_lossy(&tags.unwrap_or_default()).lines().filter_map(read).collect()
 }
 
 /// Removes the tags of `skiff compose build`, which a newer build outdates.
@@ -168,21 +165,15 @@ impl LocalImage {
         let is_newer = |flag: &String| BUILDX_FLAGS.iter().any(|name| flag.starts_with(name));
         let needs_buildx = flags.iter().chain(&build.flags).any(is_newer)
             || std::env::var_os("BUILDX_BUILDER").is_some();
-        let mut command = docker(if needs_buildx {
-            &["buildx", "build", "--load"]
-        } else {
-            &["build"]
-        });
+        let mut command =
+            docker(if needs_buildx { &["buildx", "build", "--load"] } else { &["build"] });
         command
             .current_dir(dir)
             .env("DOCKER_BUILDKIT", "1")
             .env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
         command.envs(build.variables.clone()).stdout(io::stderr());
         command.arg(format!("--tag={}", image.tag));
-        command
-            .args(flags)
-            .args(&build.flags)
-            .args(["--", &build.context]);
+        command.args(flags).args(&build.flags).args(["--", &build.context]);
         if let Some(text) = &build.inline {
             command.stdin(input(text)?);
         }
@@ -199,9 +190,7 @@ impl LocalImage {
     }
 
     async fn inspect(mut self) -> Result<Self, CliError> {
-        let found = output(&["image", "inspect", "--", &self.tag])
-            .await
-            .unwrap_or_default();
+        let found = output(&["image", "inspect", "--", &self.tag]).await.unwrap_or_default();
         let parsed = serde_json::from_slice::<[Value; 1]>(&found);
         let [found] = parsed.map_err(|source| {
             CliError::process("Docker does not have the image that it has built", source)
@@ -209,23 +198,17 @@ impl LocalImage {
         // An image's ID also depends on the time of the build, and on attestations.
         let content =
             json!(["/Architecture", "/Config", "/RootFS"].map(|field| json::at(&found, field)));
-        self.name = format!(
-            "{}{}",
-            self.name,
-            skiff_image::digest(content.to_string().as_bytes()).short()
-        );
+        self.name =
+            format!("{}{}", self.name, skiff_image::digest(content.to_string().as_bytes()).short());
         let digest = |text: &str| Digest::try_from(text.to_owned()).ok();
-        self.layers = json::texts(&found, "/RootFS/Layers")
-            .filter_map(digest)
-            .collect();
+        self.layers = json::texts(&found, "/RootFS/Layers").filter_map(digest).collect();
         json::text(&found, "/Architecture").clone_into(&mut self.architecture);
         self.id = digest(json::text(&found, "/Id"));
         let volumes = json::entries(&found, "/Config/Volumes");
         self.volumes = volumes.map(|(path, _)| path.to_owned()).collect();
         let exposed = json::entries(&found, "/Config/ExposedPorts");
-        self.ports = exposed
-            .filter_map(|(port, _)| port.trim_end_matches("/tcp").parse().ok())
-            .collect();
+        self.ports =
+            exposed.filter_map(|(port, _)| port.trim_end_matches("/tcp").parse().ok()).collect();
         Ok(self)
     }
 
@@ -247,10 +230,6 @@ impl LocalImage {
 impl Drop for LocalImage {
     fn drop(&mut self) {
         // The tag does not exist after a failed build.
-        drop(
-            docker(&["rmi", "--no-prune", "--", &self.tag])
-                .as_std_mut()
-                .output(),
-        );
+        drop(docker(&["rmi", "--no-prune", "--", &self.tag]).as_std_mut().output());
     }
 }

@@ -23,21 +23,10 @@ pub(super) type Hostnames = BTreeMap<String, String>;
 /// The hostname of each service that has had one: that of its imported data, of its workload, or of its last release.
 pub(super) async fn recorded(cluster: &Cluster, basis: &Basis) -> Result<Hostnames, CliError> {
     let mut hostnames = Hostnames::new();
-    for service in basis
-        .record
-        .current()
-        .iter()
-        .flat_map(|release| &release.services)
-    {
+    for service in basis.record.current().iter().flat_map(|release| &release.services) {
         let kinds = [Kind::Deployment, Kind::Pod, Kind::CronJob];
-        let workload = kinds
-            .into_iter()
-            .find_map(|kind| basis.object(kind, service));
-        hostnames.extend(
-            workload
-                .and_then(written)
-                .map(|name| (service.clone(), name)),
-        );
+        let workload = kinds.into_iter().find_map(|kind| basis.object(kind, service));
+        hostnames.extend(workload.and_then(written).map(|name| (service.clone(), name)));
     }
     for (key, workload) in basis.live.iter().filter(|(key, _)| is_workload(key)) {
         let hostname = match written(workload) {
@@ -65,17 +54,11 @@ fn written(workload: &Value) -> Option<String> {
 /// The name of a service's pod, which is its hostname if its template has none.
 async fn pod_name(cluster: &Cluster, service: &str) -> Result<Option<String>, CliError> {
     let options = ListOptions::labels(format!("app={service}"));
-    let pods: Vec<Pod> = cluster
-        .list_as(Kind::Pod, Some(&cluster.namespace), &options)
-        .await?;
+    let pods: Vec<Pod> = cluster.list_as(Kind::Pod, Some(&cluster.namespace), &options).await?;
     let serving = pods.iter().max_by_key(|pod| {
         let is_leaving =
             pod.metadata().has_deletion_timestamp() || pod.status().reason() == NODE_LOST;
-        (
-            pod.status().phase() != "Pending",
-            !is_leaving,
-            pod.status().phase() == "Running",
-        )
+        (pod.status().phase() != "Pending", !is_leaving, pod.status().phase() == "Running")
     });
     Ok(serving.map(|pod| text::name(pod.metadata().name())))
 }
@@ -93,10 +76,7 @@ pub(super) async fn record(
     }
     let listed = json!({"metadata": {"annotations": {IMPORTED: json!(hostnames).to_string()}}});
     let mut patches = vec![(claim.clone(), listed)];
-    for (service, name) in hostnames
-        .iter()
-        .filter(|(_, name)| text::name(name) == **name)
-    {
+    for (service, name) in hostnames.iter().filter(|(_, name)| text::name(name) == **name) {
         let pod = Pod::of(view::pod(marks::find(live, &[Kind::Deployment], service)));
         if pod.metadata().annotations().has(DEFAULT_HOSTNAME) && pod.spec().has_hostname() {
             let template = json!({"metadata": {"annotations": {DEFAULT_HOSTNAME: name}}, "spec": {"hostname": name}});

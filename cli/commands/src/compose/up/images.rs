@@ -42,25 +42,21 @@ pub(super) struct Built<'a> {
 
 /// The image that a service names in its Compose file.
 pub(super) fn named(step: &Step) -> &str {
-    step.unit.objects.first().map_or("", |workload| {
-        json::text(marks::container(workload), "/image")
-    })
+    step.unit
+        .objects
+        .first()
+        .map_or("", |workload| json::text(marks::container(workload), "/image"))
 }
 
 /// The services with `build`, each after those whose images it uses.
 pub(super) fn build_order(steps: &[Step]) -> Result<Vec<(&Step, &Build)>, CliError> {
-    let mut waiting = Vec::from_iter(
-        steps
-            .iter()
-            .filter_map(|step| Some((step, step.unit.build.as_ref()?))),
-    );
+    let mut waiting =
+        Vec::from_iter(steps.iter().filter_map(|step| Some((step, step.unit.build.as_ref()?))));
     let mut order: Vec<(&Step, &Build)> = Vec::new();
     while let Some((first, _)) = waiting.first() {
         let is_built =
             |(_, base): &(String, String)| order.iter().any(|(step, _)| step.unit.name == *base);
-        let Some(next) = waiting
-            .iter()
-            .position(|(_, build)| build.bases.iter().all(is_built))
+        let Some(next) = waiting.iter().position(|(_, build)| build.bases.iter().all(is_built))
         else {
             return Err(CliError::Usage(format!(
                 "the additional_contexts of {} form a cycle, or name a service that is not built",
@@ -74,18 +70,8 @@ pub(super) fn build_order(steps: &[Step]) -> Result<Vec<(&Step, &Build)>, CliErr
 
 impl<'a, 'b> Images<'a, 'b> {
     pub(super) fn new(cluster: &'a Cluster, project: &'b Project, basis: &'b Basis) -> Self {
-        let result = Built {
-            cluster,
-            catalog: None,
-            images: BTreeMap::new(),
-            has_kept: false,
-        };
-        Self {
-            cluster,
-            project,
-            basis,
-            result,
-        }
+        let result = Built { cluster, catalog: None, images: BTreeMap::new(), has_kept: false };
+        Self { cluster, project, basis, result }
     }
 
     pub(super) fn finish(self) -> Built<'a> {
@@ -106,9 +92,7 @@ impl<'a, 'b> Images<'a, 'b> {
             let kept = if args.build || (build.is_forced && !args.no_build) {
                 None
             } else if let Some(local) = self.prebuilt(step, build, steps).await? {
-                print::note(&format!(
-                    "{service} gets the image of `skiff compose build`."
-                ));
+                print::note(&format!("{service} gets the image of `skiff compose build`."));
                 let platform = self.platform(step, build, draft).await?;
                 Some(self.add(service, &platform, local)?)
             } else {
@@ -169,11 +153,7 @@ impl<'a, 'b> Images<'a, 'b> {
         steps: &[Step],
     ) -> Option<&'b release::Image> {
         let of = |step: &Step| {
-            let other = step
-                .unit
-                .build
-                .as_ref()
-                .filter(|other| other.is_like(build))?;
+            let other = step.unit.build.as_ref().filter(|other| other.is_like(build))?;
             let released = self.released(&step.unit.name)?;
             is_build_of(&released.name, &other.tag).then_some(released)
         };
@@ -197,19 +177,13 @@ impl<'a, 'b> Images<'a, 'b> {
             return Ok(None);
         };
         let running = self.released_build(step, build, steps);
-        for name in running
-            .map(|image| &image.name)
-            .into_iter()
-            .chain([&build.tag])
-        {
+        for name in running.map(|image| &image.name).into_iter().chain([&build.tag]) {
             if self.load_time(name).await? > Some(built) {
                 return Ok(None);
             }
         }
         let local = LocalImage::from_tag(build, &step.unit.name, &tag).await?;
-        Ok(running
-            .is_none_or(|image| image.name != local.name)
-            .then_some(local))
+        Ok(running.is_none_or(|image| image.name != local.name).then_some(local))
     }
 
     /// The image of a service without `--build`; `None` if the project has none for it.
@@ -257,10 +231,7 @@ impl<'a, 'b> Images<'a, 'b> {
     async fn catalog(&mut self) -> Result<&Catalog, CliError> {
         if self.result.catalog.is_none() {
             let found = images::catalog(&self.cluster.client).await;
-            if found
-                .as_ref()
-                .is_err_and(|error| error.is(skiff_api::Reason::Forbidden))
-            {
+            if found.as_ref().is_err_and(|error| error.is(skiff_api::Reason::Forbidden)) {
                 print::note(
                     "Deploying a build needs the cluster role skiff:image-loader, and servers of this version.",
                 );
@@ -309,11 +280,7 @@ impl<'a, 'b> Images<'a, 'b> {
         let platform = self.platform(step, build, draft).await?;
         let mut flags = vec![format!("--platform={platform}")];
         for (name, base) in &build.bases {
-            let tag = draft
-                .steps
-                .iter()
-                .find(|step| step.unit.name == *base)
-                .map_or("", named);
+            let tag = draft.steps.iter().find(|step| step.unit.name == *base).map_or("", named);
             flags.push(format!("--build-context={name}=docker-image://{tag}"));
         }
         print::note(&format!("Building {service} for {platform}"));
@@ -349,10 +316,7 @@ impl Built<'_> {
 
     /// The names of the built images in the cluster.
     pub(super) fn names(&self) -> Vec<String> {
-        self.images
-            .values()
-            .map(|local| local.name.clone())
-            .collect()
+        self.images.values().map(|local| local.name.clone()).collect()
     }
 
     /// Sends the built images that the cluster lacks.
@@ -360,11 +324,7 @@ impl Built<'_> {
         let Some(catalog) = &self.catalog else {
             return Ok(());
         };
-        let sender = Sender {
-            client: &self.cluster.client,
-            catalog,
-            nodes: &[],
-        };
+        let sender = Sender { client: &self.cluster.client, catalog, nodes: &[] };
         let copies = catalog
             .platforms
             .values()
@@ -413,10 +373,7 @@ async fn deliver(
     name: &str,
 ) -> Result<(), CliError> {
     for record in saved.records.iter().take(1) {
-        let record = Record {
-            name: name.to_owned(),
-            ..record.clone()
-        };
+        let record = Record { name: name.to_owned(), ..record.clone() };
         sender.check_platform(&record)?;
         let deliveries = sender.send(saved, &record).await?;
         for Delivery { node, outcome } in &deliveries.nodes {

@@ -70,10 +70,7 @@ async fn words(args: &[&str]) -> Result<Vec<String>, CliError> {
 
 /// The first container of each of the project's services, by the service's name in the cluster.
 async fn containers(project: &Project) -> Result<BTreeMap<String, Container>, CliError> {
-    let label = format!(
-        "--filter=label=com.docker.compose.project={}",
-        project.id.name
-    );
+    let label = format!("--filter=label=com.docker.compose.project={}", project.id.name);
     let filters = [
         &label,
         "--filter=label=com.docker.compose.container-number=1",
@@ -81,17 +78,11 @@ async fn containers(project: &Project) -> Result<BTreeMap<String, Container>, Cl
     ];
     let mut found = BTreeMap::new();
     for id in words(&[&["ps", "--all", "--quiet"], &filters[..]].concat()).await? {
-        let printed = output(&["container", "inspect", &id])
-            .await
-            .unwrap_or_default();
+        let printed = output(&["container", "inspect", &id]).await.unwrap_or_default();
         let parsed = serde_json::from_slice::<[Container; 1]>(&printed);
         let [container] =
             parsed.map_err(|source| CliError::process("cannot inspect a container", source))?;
-        let service = container
-            .config
-            .labels
-            .get(SERVICE_LABEL)
-            .map(|name| text::name(name));
+        let service = container.config.labels.get(SERVICE_LABEL).map(|name| text::name(name));
         if let Some(service) = service.filter(|name| project.defines(name)) {
             found.insert(service, container);
         }
@@ -140,27 +131,21 @@ async fn plan(
             name if existing.iter().any(|one| one == name) => {
                 all.push((name.to_owned(), claim.clone()))
             }
-            name => print::warning(&format!(
-                "Docker has no volume {name}, so that is not imported"
-            )),
+            name => {
+                print::warning(&format!("Docker has no volume {name}, so that is not imported"))
+            }
         }
     }
     let mut imports = Vec::new();
     for (volume, claim) in all {
-        if !words(&["ps", "--quiet", &format!("--filter=volume={volume}")])
-            .await?
-            .is_empty()
-        {
+        if !words(&["ps", "--quiet", &format!("--filter=volume={volume}")]).await?.is_empty() {
             return Err(CliError::Usage(format!(
                 "a running container uses the volume {volume}; run `docker compose stop` first"
             )));
         }
         for claim in marks::desired(&project.id, &cluster.namespace, &[claim]) {
             let stored = cluster.client.get_opt::<Value>(&claim.key).await?;
-            let is_bound = stored
-                .as_ref()
-                .and_then(skiff_api::volume::volume_ref)
-                .is_some();
+            let is_bound = stored.as_ref().and_then(skiff_api::volume::volume_ref).is_some();
             if is_bound && !replaces {
                 return Err(CliError::Usage(format!(
                     "the claim {} already has data; --replace imports {volume} in its place, and keeps that data",
@@ -187,17 +172,13 @@ pub(crate) async fn run(cluster: &Cluster, args: &ImportArgs) -> Result<(), CliE
     let imports = plan(cluster, &project, &shared, args.replace).await?;
     if imports.is_empty() {
         let name = &project.id.name;
-        return Err(CliError::Failed(format!(
-            "Docker has no volume of the project {name}"
-        )));
+        return Err(CliError::Failed(format!("Docker has no volume of the project {name}")));
     }
     if let Some(namespace) = super::missing_namespace(cluster).await? {
         namespace.write(&cluster.client, Reach::Store).await?;
     }
     // A user who may not restore fails here, before anything stops.
-    cluster
-        .list(Kind::PersistentVolume, None, &Default::default())
-        .await?;
+    cluster.list(Kind::PersistentVolume, None, &Default::default()).await?;
     let work = async {
         for import in &imports {
             Box::pin(import.run(cluster, known.node.clone())).await?;
@@ -207,23 +188,14 @@ pub(crate) async fn run(cluster: &Cluster, args: &ImportArgs) -> Result<(), CliE
     };
     let replaced = imports.iter().filter(|one| one.replaces);
     let replaced = Vec::from_iter(replaced.map(|one| &*one.claim.key.name));
-    Box::pin(claims::while_unused(
-        cluster,
-        &replaced,
-        &live,
-        args.timeout,
-        work,
-    ))
-    .await
+    Box::pin(claims::while_unused(cluster, &replaced, &live, args.timeout, work)).await
 }
 
 impl Import {
     async fn run(&self, cluster: &Cluster, node: Option<String>) -> Result<(), CliError> {
         let archive = tempfile::NamedTempFile::new_in(scratch());
         let archive = archive.map_err(CliError::file("create a temporary file in", &scratch()))?;
-        let file = archive
-            .reopen()
-            .map_err(CliError::file("open", archive.path()))?;
+        let file = archive.reopen().map_err(CliError::file("open", archive.path()))?;
         export(&self.volume, file).await?;
         let key = &self.claim.key;
         if cluster.client.get_opt::<Value>(key).await?.is_none() {
@@ -237,10 +209,7 @@ impl Import {
         let claim = Claim::at(&cluster.client, key.clone()).await?;
         let path = archive.path().to_string_lossy();
         claim.import(&path, node.filter(|_| !self.replaces)).await?;
-        print::line(&format!(
-            "{} is imported from the volume {}",
-            key.name, self.volume
-        ))
+        print::line(&format!("{} is imported from the volume {}", key.name, self.volume))
     }
 }
 
@@ -253,15 +222,7 @@ async fn export(volume: &str, to: std::fs::File) -> Result<(), CliError> {
         format!("--mount=type=volume,source={volume},target=/volume,readonly,volume-nocopy");
     let mut steps = [
         docker(&["import", "-", &name]),
-        docker(&[
-            "create",
-            "--name",
-            &name,
-            "--network=none",
-            &mount,
-            &name,
-            "/",
-        ]),
+        docker(&["create", "--name", &name, "--network=none", &mount, &name, "/"]),
         docker(&["cp", &format!("{name}:/volume/."), "-"]),
     ];
     let [import, create, copy] = &mut steps;

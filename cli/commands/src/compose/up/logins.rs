@@ -32,10 +32,7 @@ pub(super) async fn prepare(
             .get(&step.unit.name)
             .is_none_or(|image| image.built.is_none() && image.digest.is_none())
     };
-    let names = steps
-        .iter()
-        .filter(is_pulled)
-        .map(|step| ImageName::parse(images::named(step)));
+    let names = steps.iter().filter(is_pulled).map(|step| ImageName::parse(images::named(step)));
     let names = Vec::from_iter(names);
     let hosts = BTreeSet::from_iter(names.iter().map(ImageName::registry));
     let mut secrets = Vec::new();
@@ -84,10 +81,7 @@ fn configuration() -> Value {
         return Value::Null;
     };
     serde_json::from_slice(&bytes).unwrap_or_else(|why| {
-        print::warning(&format!(
-            "{}: {why}; its logins are not used",
-            path.display()
-        ));
+        print::warning(&format!("{}: {why}; its logins are not used", path.display()));
         Value::Null
     })
 }
@@ -124,11 +118,8 @@ impl Stored {
             Self::Inline(entry) => return Ok(entry),
             Self::Helper { name, server } => (format!("docker-credential-{name}"), server),
         };
-        let output = Command::new(&program)
-            .arg("get")
-            .stdin(docker::input(&server)?)
-            .output()
-            .await;
+        let output =
+            Command::new(&program).arg("get").stdin(docker::input(&server)?).output().await;
         let output =
             output.map_err(|source| CliError::process(format!("cannot run {program}"), source))?;
         let found: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
@@ -149,16 +140,10 @@ mod tests {
     fn only_the_login_of_the_registry_is_found() {
         let hub = "https://index.docker.io/v1/";
         let helper = |name: &str, server: &str| {
-            Some(Stored::Helper {
-                name: name.into(),
-                server: server.into(),
-            })
+            Some(Stored::Helper { name: name.into(), server: server.into() })
         };
         let mut config = json!({"auths": {hub: {"auth": "x"}, "a.org:5000": {}}, "credHelpers": {"b.org": "ecr"}});
-        assert_eq!(
-            Stored::find(&config, DOCKER_HUB),
-            Some(Stored::Inline(json!({"auth": "x"})))
-        );
+        assert_eq!(Stored::find(&config, DOCKER_HUB), Some(Stored::Inline(json!({"auth": "x"}))));
         config["credsStore"] = json!("pass");
         assert_eq!(Stored::find(&config, DOCKER_HUB), helper("pass", hub));
         assert_eq!(Stored::find(&config, "b.org"), helper("ecr", "b.org"));

@@ -50,12 +50,7 @@ impl Wishes<'_> {
         let allowed = platforms.iter().filter(|(one, _)| is_allowed(one));
         let best = allowed.max_by_key(|(platform, nodes)| {
             let is = |wish: Option<&str>| wish.is_some_and(|arch| is_for(platform, arch));
-            (
-                is(self.of_data),
-                is(self.running),
-                **nodes,
-                is(Some(self.builder)),
-            )
+            (is(self.of_data), is(self.running), **nodes, is(Some(self.builder)))
         });
         match (best, platforms.keys().next()) {
             (Some((platform, _)), _) => Ok(platform),
@@ -141,10 +136,7 @@ mod tests {
 
     #[test]
     fn the_platform_follows_the_file_then_the_data_then_the_running_version() {
-        let any = Wishes {
-            builder: "amd64",
-            ..Wishes::default()
-        };
+        let any = Wishes { builder: "amd64", ..Wishes::default() };
         let listed = ["linux/arm64/v8".to_owned()];
         let amd64 = Some("amd64");
         let arm64 = Some("arm64");
@@ -170,9 +162,6 @@ mod tests {
     fn only_a_mixed_cluster_is_told_of_the_restriction() {
         let note = |arm64| restriction(&platforms(2, arm64), "linux/amd64", "web");
         assert_eq!(note(0), None);
-        assert_eq!(
-            note(1).unwrap(),
-            "web runs only on the linux/amd64 nodes: 2 of 3."
-        );
+        assert_eq!(note(1).unwrap(), "web runs only on the linux/amd64 nodes: 2 of 3.");
     }
 }

@@ -42,11 +42,7 @@ fn record_name(service: &str) -> String {
 }
 
 fn template(step: &Step) -> Template {
-    step.unit
-        .objects
-        .first()
-        .map(Template::of)
-        .unwrap_or_default()
+    step.unit.objects.first().map(Template::of).unwrap_or_default()
 }
 
 /// When the file has a service's image pulled.
@@ -88,10 +84,9 @@ impl Inspector<'_> {
 
     /// The records that a release of these services consumes.
     pub(super) fn records(&self, steps: &[Step]) -> Vec<Key> {
-        let keys = steps.iter().map(|step| {
-            self.cluster
-                .key(Kind::ConfigMap, &record_name(&step.unit.name))
-        });
+        let keys = steps
+            .iter()
+            .map(|step| self.cluster.key(Kind::ConfigMap, &record_name(&step.unit.name)));
         let exists = |key: &Key| self.basis.live.iter().any(|(own, _)| own == key);
         keys.filter(exists).collect()
     }
@@ -150,21 +145,11 @@ impl Inspector<'_> {
         pull: Pull,
     ) -> Result<Option<String>, CliError> {
         let service = &step.unit.name;
-        let released = self
-            .basis
-            .inherited()
-            .and_then(|one| one.images.get(service));
+        let released = self.basis.inherited().and_then(|one| one.images.get(service));
         image.volumes = released.map(|one| one.volumes.clone());
-        let mut name = image
-            .built
-            .as_deref()
-            .unwrap_or(images::named(step))
-            .to_owned();
+        let mut name = image.built.as_deref().unwrap_or(images::named(step)).to_owned();
         let is_pinned = follows_a_tag(step, image);
-        image.pinned = self
-            .pulled(step)
-            .or(self.released(step))
-            .filter(|_| is_pinned);
+        image.pinned = self.pulled(step).or(self.released(step)).filter(|_| is_pinned);
         match &image.pinned {
             Some(_) if pull == Pull::Always => {}
             Some(_) if image.pinned == self.released(step) => return Ok(None),
@@ -203,9 +188,7 @@ impl Inspector<'_> {
             image,
             pull,
             service: step.unit.name.clone(),
-            arch: workload
-                .and_then(super::platform::architecture)
-                .map(str::to_owned),
+            arch: workload.and_then(super::platform::architecture).map(str::to_owned),
         };
         let request = Request::new(Method::POST, protocol::IMAGE_INSPECT);
         let request = request.query("namespace", &self.cluster.namespace);
@@ -222,25 +205,14 @@ impl Inspector<'_> {
         if names.is_empty() {
             let key = self.cluster.key(Kind::ServiceAccount, "default");
             let account = client.get::<ServiceAccount>(&key).await.unwrap_or_default();
-            names.extend(
-                account
-                    .image_pull_secrets()
-                    .iter()
-                    .map(|login| login.name().to_owned()),
-            );
+            names.extend(account.image_pull_secrets().iter().map(|login| login.name().to_owned()));
         }
         let mut secrets = Vec::new();
         for name in names {
-            let new = self
-                .logins
-                .iter()
-                .find(|one| crate::json::name(one) == name);
+            let new = self.logins.iter().find(|one| crate::json::name(one) == name);
             secrets.extend(match new {
                 Some(secret) => Secret::deserialize(secret).ok(),
-                None => client
-                    .get(&self.cluster.key(Kind::Secret, &name))
-                    .await
-                    .ok(),
+                None => client.get(&self.cluster.key(Kind::Secret, &name)).await.ok(),
             });
         }
         secrets
@@ -265,20 +237,9 @@ pub(crate) async fn run(cluster: &Cluster, args: &PullArgs) -> Result<(), CliErr
     let steps = project.check(&known)?.steps;
     let basis = Box::pin(marks::project(cluster, &project.id).preview()).await?;
     known.namespace.clone_from(&cluster.namespace);
-    let logins = logins::prepare(
-        &project,
-        &steps,
-        &basis.live,
-        &mut known,
-        args.with_registry_auth,
-    )
-    .await?;
-    let inspector = Inspector {
-        cluster,
-        basis: &basis,
-        logins: &logins,
-        timeout: args.timeout,
-    };
+    let logins =
+        logins::prepare(&project, &steps, &basis.live, &mut known, args.with_registry_auth).await?;
+    let inspector = Inspector { cluster, basis: &basis, logins: &logins, timeout: args.timeout };
     for step in steps.iter().filter(|step| step.unit.precedes.is_none()) {
         let service = &step.unit.name;
         let name = images::named(step);

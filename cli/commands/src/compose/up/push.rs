@@ -65,9 +65,7 @@ pub(super) async fn new_layers(
     let listener = TcpListener::bind(&addresses[..]).await?;
     let tag = format!("{}/skiff:{}", listener.local_addr()?, std::process::id());
     let receiver = Arc::new(Receiver::default());
-    let routes = axum::Router::new()
-        .fallback(respond)
-        .with_state(Arc::clone(&receiver));
+    let routes = axum::Router::new().fallback(respond).with_state(Arc::clone(&receiver));
     let _serving = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(
         axum::serve(listener, routes).into_future(),
     ));
@@ -91,18 +89,11 @@ impl Receiver {
             let mut received = self.received.lock().await;
             let manifest: Manifest = serde_json::from_slice(&received.manifest)?;
             let layers = manifest.layers.iter().zip(&image.layers);
-            let new = layers
-                .filter(|(_, plain)| !known.contains_key(plain))
-                .map(|(layer, _)| layer);
-            received.wanted = new
-                .chain([&manifest.config])
-                .map(|blob| blob.digest.clone())
-                .collect();
-            if received
-                .wanted
-                .iter()
-                .all(|one| received.blobs.contains_key(one))
-            {
+            let new =
+                layers.filter(|(_, plain)| !known.contains_key(plain)).map(|(layer, _)| layer);
+            received.wanted =
+                new.chain([&manifest.config]).map(|blob| blob.digest.clone()).collect();
+            if received.wanted.iter().all(|one| received.blobs.contains_key(one)) {
                 return received.assemble(image, &manifest, known).await;
             }
         }
@@ -144,21 +135,13 @@ fn parse(digest: &str) -> io::Result<Digest> {
 }
 
 fn stored(digest: &Digest) -> Response {
-    (
-        StatusCode::CREATED,
-        [("docker-content-digest", digest.to_string())],
-    )
-        .into_response()
+    (StatusCode::CREATED, [("docker-content-digest", digest.to_string())]).into_response()
 }
 
 fn in_progress(number: usize, bytes: u64) -> Response {
     let location = format!("/v2/skiff/blobs/uploads/{number}");
     let range = format!("0-{}", bytes.saturating_sub(1));
-    (
-        StatusCode::ACCEPTED,
-        [("location", location), ("range", range)],
-    )
-        .into_response()
+    (StatusCode::ACCEPTED, [("location", location), ("range", range)]).into_response()
 }
 
 impl Received {
@@ -172,11 +155,8 @@ impl Received {
             // Only the pushed manifest gets this size.
             None => 1,
         };
-        Ok([
-            ("content-length", bytes.to_string()),
-            ("docker-content-digest", digest.to_string()),
-        ]
-        .into_response())
+        Ok([("content-length", bytes.to_string()), ("docker-content-digest", digest.to_string())]
+            .into_response())
     }
 
     fn begin(&mut self) -> io::Result<Response> {
@@ -197,17 +177,9 @@ impl Received {
         body: Body,
     ) -> io::Result<Response> {
         let number: usize = number.parse().map_err(io::Error::other)?;
-        let mut file = self
-            .uploads
-            .get(number)
-            .cloned()
-            .ok_or(io::ErrorKind::NotFound)?;
+        let mut file = self.uploads.get(number).cloned().ok_or(io::ErrorKind::NotFound)?;
         file.seek(io::SeekFrom::End(0))?;
-        spool(
-            body.into_data_stream().map_err(io::Error::other).boxed(),
-            file.try_clone()?,
-        )
-        .await?;
+        spool(body.into_data_stream().map_err(io::Error::other).boxed(), file.try_clone()?).await?;
         let Some(digest) = query.and_then(|query| query.strip_prefix("digest=")) else {
             return Ok(in_progress(number, file.metadata()?.len()));
         };
@@ -217,9 +189,7 @@ impl Received {
     }
 
     async fn store_manifest(&mut self, body: Body) -> io::Result<Response> {
-        self.manifest = to_bytes(body, MANIFEST_BYTES_MAX)
-            .await
-            .map_err(io::Error::other)?;
+        self.manifest = to_bytes(body, MANIFEST_BYTES_MAX).await.map_err(io::Error::other)?;
         Ok(stored(&digest(&self.manifest)))
     }
 
@@ -238,10 +208,8 @@ impl Received {
         let has_id = [&digest(&self.manifest), &manifest.config.digest]
             .map(Some)
             .contains(&image.id.as_ref());
-        let has_config = saved
-            .records
-            .iter()
-            .all(|record| record.config.digest == manifest.config.digest);
+        let has_config =
+            saved.records.iter().all(|record| record.config.digest == manifest.config.digest);
         if !(has_id && has_config) {
             return Err(io::Error::other("another image was pushed"));
         }

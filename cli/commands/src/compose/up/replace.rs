@@ -49,23 +49,11 @@ pub(super) async fn check_others(
             )));
         }
     }
-    let services = target
-        .objects()
-        .filter(|manifest| manifest.key.kind == Kind::Service);
-    let names: BTreeSet<&str> = services
-        .flat_map(|manifest| dns_names(&manifest.value))
-        .collect();
-    let all = cluster
-        .list(
-            Kind::Service,
-            Some(&cluster.namespace),
-            &ListOptions::default(),
-        )
-        .await?;
-    for other in all
-        .iter()
-        .filter(|other| !is_own(&json::key(Kind::Service, other)))
-    {
+    let services = target.objects().filter(|manifest| manifest.key.kind == Kind::Service);
+    let names: BTreeSet<&str> = services.flat_map(|manifest| dns_names(&manifest.value)).collect();
+    let all =
+        cluster.list(Kind::Service, Some(&cluster.namespace), &ListOptions::default()).await?;
+    for other in all.iter().filter(|other| !is_own(&json::key(Kind::Service, other))) {
         for name in dns_names(other).filter(|name| names.contains(name)) {
             let other = json::name(other);
             print::warning(&format!(
@@ -77,9 +65,7 @@ pub(super) async fn check_others(
 }
 
 fn dns_names(service: &Value) -> impl Iterator<Item = &str> {
-    json::annotation(service, ALIASES)
-        .split_terminator(',')
-        .chain([json::name(service)])
+    json::annotation(service, ALIASES).split_terminator(',').chain([json::name(service)])
 }
 
 /// The objects to delete because the Compose file no longer has their service. Without `removes`, it only warns. A
@@ -138,7 +124,5 @@ pub(super) async fn remove_old_variables(
         old.retain(|(key, _)| !users.contains(&*key.name));
     }
     let deadline = Instant::now() + DELETION_MAX;
-    delete::all(client, &old, deadline, &project.observer)
-        .await
-        .ok()
+    delete::all(client, &old, deadline, &project.observer).await.ok()
 }

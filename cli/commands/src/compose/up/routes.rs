@@ -78,11 +78,7 @@ pub(super) async fn prepare(
     if json::flag(&inputs, "/acme/agreed") {
         return other_contact(cluster, args.release.acme_email.as_deref()).await;
     }
-    let plain = if project.has_file() {
-        "`https: false` in x-skiff"
-    } else {
-        "--no-https"
-    };
+    let plain = if project.has_file() { "`https: false` in x-skiff" } else { "--no-https" };
     if cluster
         .client
         .get_opt::<Value>(&settings())
@@ -133,9 +129,7 @@ async fn other_contact(cluster: &Cluster, given: Option<&str>) -> Result<Option<
     }
     match is_address(given) {
         true => Ok(Some(given.to_owned())),
-        false => Err(CliError::Usage(format!(
-            "--acme-email {given:?} is not an email address"
-        ))),
+        false => Err(CliError::Usage(format!("--acme-email {given:?} is not an email address"))),
     }
 }
 
@@ -158,13 +152,8 @@ async fn check_hosts(
     let others =
         orphans_of.map(|project| ListOptions::labels(format!("{}!={project}", marks::LABEL)));
     let mut taken = std::collections::BTreeMap::new();
-    let all = cluster
-        .list(
-            Kind::Ingress,
-            Some(&cluster.namespace),
-            &others.unwrap_or_default(),
-        )
-        .await?;
+    let all =
+        cluster.list(Kind::Ingress, Some(&cluster.namespace), &others.unwrap_or_default()).await?;
     let is_own = |ingress: &Value| {
         let mut routes = steps.iter().map(|step| &step.unit.route);
         let name = json::name(ingress);
@@ -196,14 +185,9 @@ pub(super) async fn accept_terms(cluster: &Cluster, contact: &str) -> Result<(),
     let options = WriteOptions::default();
     let data = json!({"termsOfServiceAgreed": "true", "contact": contact});
     let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": key.name}, "data": data});
-    let _: Value = match client
-        .create(key.kind, Some(&key.namespace), &object, &options)
-        .await
-    {
+    let _: Value = match client.create(key.kind, Some(&key.namespace), &object, &options).await {
         Err(error) if error.is(Reason::AlreadyExists) => {
-            client
-                .patch(&key, None, &Patch::Merge(object), &options)
-                .await?
+            client.patch(&key, None, &Patch::Merge(object), &options).await?
         }
         created => created?,
     };
@@ -225,18 +209,14 @@ pub(super) async fn announce(
         let before = view::Route::of(marks::find(existing, &[Kind::Ingress], &site.name));
         let is_kept = |host: &String| route.sites().any(|site| site.hosts.contains(host));
         for host in before.hosts.iter().filter(|host| !is_kept(host)) {
-            print::warning(&format!(
-                "{host} is no longer served; `skiff undo` brings it back"
-            ));
+            print::warning(&format!("{host} is no longer served; `skiff undo` brings it back"));
         }
     }
     match route.port {
         _ if !route.served.hosts.is_empty() => {}
         _ if project.has_file() => return Ok(()),
         None => {
-            return print::line(&format!(
-                "{name} is not published; --host and --port do that"
-            ));
+            return print::line(&format!("{name} is not published; --host and --port do that"));
         }
         Some(port) => {
             print::note(&format!(
@@ -250,9 +230,7 @@ pub(super) async fn announce(
     until_served(cluster, &route.served, existing, deadline).await?;
     for host in &route.served.hosts {
         if route.wants_https && !route.served.certified.contains(host) {
-            print::note(&format!(
-                "{host} is not a public name, so it gets no certificate."
-            ));
+            print::note(&format!("{host} is not a public name, so it gets no certificate."));
         }
         print::line(&format!("{name} is served at {}", route.served.url(host)))?;
     }
@@ -277,17 +255,10 @@ async fn until_served(
     let key = cluster.key(Kind::Ingress, &site.name);
     let ingress = until_addressed(cluster, &key).await?;
     check_owner(cluster, &key, site).await?;
-    let gateways = Ingress::of(&ingress)
-        .status()
-        .load_balancer()
-        .ingress()
-        .iter();
+    let gateways = Ingress::of(&ingress).status().load_balancer().ingress().iter();
     let addresses = Vec::from_iter(gateways.map(|one| one.ip()));
     let hosts = site.hosts.join(" and ");
-    print::note(&format!(
-        "DNS must lead {hosts} to {}",
-        addresses.join(", ")
-    ));
+    print::note(&format!("DNS must lead {hosts} to {}", addresses.join(", ")));
     let is_private = |text: &&str| text.parse().is_ok_and(|ip: Ipv4Addr| ip.is_private());
     if site.is_public() && addresses.iter().all(is_private) {
         print::note(
@@ -314,9 +285,7 @@ async fn until_addressed(cluster: &Cluster, key: &Key) -> Result<Value, CliError
         sleep(POLL_INTERVAL).await;
     }
     let state = format!("{} runs, but no gateway serves it", key.name);
-    Err(CliError::Failed(
-        blocking::explained(&cluster.client, key, &state).await,
-    ))
+    Err(CliError::Failed(blocking::explained(&cluster.client, key, &state).await))
 }
 
 /// Fails if another namespace has a host name, and the diagnosis objects to that.
@@ -328,14 +297,10 @@ async fn check_owner(cluster: &Cluster, key: &Key, site: &Site) -> Result<(), Cl
         return Ok(());
     };
     let state = format!("an Ingress of another namespace has the host name {host} too");
-    if let Some(problem) = blocking::first(&cluster.client, key)
-        .await
-        .filter(|one| one.is_alarming())
+    if let Some(problem) =
+        blocking::first(&cluster.client, key).await.filter(|one| one.is_alarming())
     {
-        return Err(CliError::Failed(format!(
-            "{state}; {}",
-            blocking::line(&problem)
-        )));
+        return Err(CliError::Failed(format!("{state}; {}", blocking::line(&problem))));
     }
     print::warning(&state);
     Ok(())
@@ -361,10 +326,7 @@ async fn until_certified(
         let secret: Value = cluster.client.get_opt(&key).await?.unwrap_or_default();
         let covered =
             Vec::from_iter(json::annotation(&secret, "gateway.skiff.io/acme-hosts").split(','));
-        let Some(host) = site
-            .certified
-            .iter()
-            .find(|host| !covered.contains(&host.as_str()))
+        let Some(host) = site.certified.iter().find(|host| !covered.contains(&host.as_str()))
         else {
             return Ok(has_waited);
         };
@@ -377,22 +339,15 @@ async fn until_certified(
                 .list(Kind::Event, Some(&cluster.namespace), &failures)
                 .await
                 .unwrap_or_default();
-            if let Some(event) = events
-                .iter()
-                .max_by_key(|one| Event::of(one).last_timestamp_text())
+            if let Some(event) =
+                events.iter().max_by_key(|one| Event::of(one).last_timestamp_text())
             {
-                return Err(CliError::Failed(format!(
-                    "{message}: {}",
-                    Event::of(event).message()
-                )));
+                return Err(CliError::Failed(format!("{message}: {}", Event::of(event).message())));
             }
         }
         if is_late {
             message += &format!("; see `skiff why ingress/{name} -n {}`", cluster.namespace);
-            return Err(CliError::Timeout {
-                message,
-                code: EXIT_TIMEOUT,
-            });
+            return Err(CliError::Timeout { message, code: EXIT_TIMEOUT });
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -34,18 +34,9 @@ pub(super) fn of(id: &ProjectName, conversion: &Conversion, known: &convert::Tar
             until: one.until,
             is_required: one.is_required,
         });
-        Service {
-            name: name.clone(),
-            objects,
-            after: after.collect(),
-            role,
-        }
+        Service { name: name.clone(), objects, after: after.collect(), role }
     };
-    Target {
-        shared,
-        services: conversion.steps.iter().map(service).collect(),
-        ..Target::default()
-    }
+    Target { shared, services: conversion.steps.iter().map(service).collect(), ..Target::default() }
 }
 
 /// Adds the file and the line to the error of an object that the server has refused.

@@ -51,24 +51,13 @@ pub(crate) async fn prepare(
     let basis = Box::pin(marks::project(cluster, &project.id).preview()).await?;
     let prepared = Box::pin(request.prepare(cluster, &basis, &Source::default())).await?;
     // Data that the service has today must not be left behind for an empty volume.
-    basis
-        .check_data(&prepared.target)
-        .map_err(skiff_operations::Error::from)?;
-    let service = prepared
-        .target
-        .services
-        .iter()
-        .find(|service| service.name == name);
+    basis.check_data(&prepared.target).map_err(skiff_operations::Error::from)?;
+    let service = prepared.target.services.iter().find(|service| service.name == name);
     let service = service.ok_or_else(|| CliError::Usage(format!("there is no service {name}")))?;
     Box::pin(prepared.images.send()).await?;
-    let mut template = service
-        .workload()
-        .map(|workload| Template::of(&workload.value))
-        .unwrap_or_default();
-    template
-        .0
-        .spec_mut()
-        .retain_volumes(|volume| !volume.name().starts_with(anonymous::PREFIX));
+    let mut template =
+        service.workload().map(|workload| Template::of(&workload.value)).unwrap_or_default();
+    template.0.spec_mut().retain_volumes(|volume| !volume.name().starts_with(anonymous::PREFIX));
     let used = template.references();
     let namespace = missing_namespace(cluster).await?;
     let shared = prepared.target.shared.iter().filter(|wanted| {
@@ -79,12 +68,7 @@ pub(crate) async fn prepare(
         namespace.write(&cluster.client, Reach::Store).await?;
     }
     for wanted in shared {
-        if cluster
-            .client
-            .get_opt::<Value>(&wanted.key)
-            .await?
-            .is_none()
-        {
+        if cluster.client.get_opt::<Value>(&wanted.key).await?.is_none() {
             wanted.write(&cluster.client, Reach::Store).await?;
         }
     }

@@ -42,14 +42,11 @@ pub(crate) fn select(args: &Pruning, manifests: &mut Vec<Manifest>) -> Result<()
         LabelSelector::parse(text).map_err(|why| CliError::Usage(format!("--selector: {why}")))?;
     manifests.retain(|manifest| {
         let labels = manifest.value.metadata().labels().entries();
-        selector.matches(&Labels::from_iter(
-            labels.map(|(key, value)| (key, json::text(value, ""))),
-        ))
+        selector
+            .matches(&Labels::from_iter(labels.map(|(key, value)| (key, json::text(value, "")))))
     });
     if manifests.is_empty() || text.trim().is_empty() {
-        return Err(CliError::Usage(format!(
-            "no manifest has the labels {text:?}"
-        )));
+        return Err(CliError::Usage(format!("no manifest has the labels {text:?}")));
     }
     Ok(())
 }
@@ -68,11 +65,7 @@ pub(crate) async fn obsolete(
     let kinds = if named.is_empty() { &KINDS[..] } else { &named };
     let namespaces =
         BTreeSet::from_iter(manifests.iter().map(|one| &*one.key.namespace).chain([""]));
-    let options = args
-        .selector
-        .clone()
-        .map(ListOptions::labels)
-        .unwrap_or_default();
+    let options = args.selector.clone().map(ListOptions::labels).unwrap_or_default();
     let mut all = Vec::new();
     for &kind in kinds {
         for namespace in namespaces

@@ -41,21 +41,11 @@ pub(super) fn object(what: &CreateKind) -> Result<(Kind, &NewObject, Value), Cli
             let auths = json!({docker_server: login(docker_username, docker_password)});
             (Kind::Secret, new, pull_secret(&auths))
         }
-        CreateKind::Deployment {
-            new,
-            image,
-            replicas,
-            port,
-            command,
-        } => {
+        CreateKind::Deployment { new, image, replicas, port, command } => {
             let labels = json!({"app": new.name});
             let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [container(image, *port, command)]}});
             let spec = json!({"replicas": replicas, "selector": {"matchLabels": labels}, "template": template});
-            (
-                Kind::Deployment,
-                new,
-                json!({"metadata": {"labels": labels}, "spec": spec}),
-            )
+            (Kind::Deployment, new, json!({"metadata": {"labels": labels}, "spec": spec}))
         }
         CreateKind::Rolebinding(args) => (Kind::RoleBinding, &args.new, binding(args)),
         CreateKind::Clusterrolebinding(args) => {
@@ -73,15 +63,8 @@ fn binding(args: &BindingArgs) -> Value {
 }
 
 fn container(image: &str, port: Option<u16>, command: &[String]) -> Value {
-    let name = ImageName::parse(image)
-        .name
-        .rsplit('/')
-        .next()
-        .unwrap_or_default();
-    let mut fields = vec![
-        ("name", json!(name.replace(['_', '.'], "-"))),
-        ("image", json!(image)),
-    ];
+    let name = ImageName::parse(image).name.rsplit('/').next().unwrap_or_default();
+    let mut fields = vec![("name", json!(name.replace(['_', '.'], "-"))), ("image", json!(image))];
     fields.extend(port.map(|port| ("ports", json!([{"containerPort": port}]))));
     fields.extend((!command.is_empty()).then(|| ("command", json!(command))));
     Value::from_iter(fields)
@@ -101,16 +84,10 @@ pub(crate) fn pull_secret(auths: &Value) -> Value {
 fn tls(cert: &Path, key: &Path) -> Result<Value, CliError> {
     let mut data = Data::default();
     let mut texts = Vec::new();
-    for (name, path, label) in [
-        ("tls.crt", cert, "CERTIFICATE"),
-        ("tls.key", key, "PRIVATE KEY"),
-    ] {
+    for (name, path, label) in [("tls.crt", cert, "CERTIFICATE"), ("tls.key", key, "PRIVATE KEY")] {
         let text = read_text(path)?;
         if !text.contains(&format!("{label}-----")) {
-            return Err(CliError::Usage(format!(
-                "{} has no {label} in PEM",
-                path.display()
-            )));
+            return Err(CliError::Usage(format!("{} has no {label} in PEM", path.display())));
         }
         data.add(name, text.clone().into())?;
         texts.push(text);
@@ -133,17 +110,9 @@ fn is_mismatched(pem: &str) -> bool {
     else {
         return false;
     };
-    let pair = CertifiedKey::from_der(
-        vec![certificate],
-        key,
-        &rustls::crypto::ring::default_provider(),
-    );
-    matches!(
-        pair,
-        Err(rustls::Error::InconsistentKeys(
-            InconsistentKeys::KeyMismatch
-        ))
-    )
+    let pair =
+        CertifiedKey::from_der(vec![certificate], key, &rustls::crypto::ring::default_provider());
+    matches!(pair, Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, CliError> {
@@ -151,10 +120,7 @@ fn read(path: &Path) -> Result<Vec<u8>, CliError> {
     let read =
         File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
     if read.map_err(CliError::file("read", path))? > BYTES_MAX {
-        return Err(CliError::Usage(format!(
-            "{} is larger than 1 MiB",
-            path.display()
-        )));
+        return Err(CliError::Usage(format!("{} is larger than 1 MiB", path.display())));
     }
     Ok(bytes)
 }
@@ -163,10 +129,7 @@ fn read_text(path: &Path) -> Result<String, CliError> {
     let text = skiff_api::manifest::to_text(read(path)?);
     let text =
         text.ok_or_else(|| CliError::Usage(format!("{} is not valid UTF-8", path.display())))?;
-    Ok(text
-        .trim_start_matches('\u{feff}')
-        .replace("\r\n", "\n")
-        .replace('\r', "\n"))
+    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// The content of a ConfigMap or Secret.
@@ -203,10 +166,7 @@ impl Data {
 
     fn add_path(&mut self, path: &Path) -> Result<(), CliError> {
         if !path.is_dir() {
-            return self.add(
-                &path.file_name().unwrap_or_default().to_string_lossy(),
-                read(path)?,
-            );
+            return self.add(&path.file_name().unwrap_or_default().to_string_lossy(), read(path)?);
         }
         for entry in fs::read_dir(path).map_err(CliError::file("read", path))? {
             let file = entry.map_err(CliError::file("read", path))?.path();
@@ -214,10 +174,7 @@ impl Data {
                 self.add_path(&file)?;
             }
             if self.0.values().map(Vec::len).sum::<usize>() > BYTES_MAX {
-                return Err(CliError::Usage(format!(
-                    "{} has more than 1 MiB",
-                    path.display()
-                )));
+                return Err(CliError::Usage(format!("{} has more than 1 MiB", path.display())));
             }
         }
         Ok(())
@@ -233,9 +190,7 @@ impl Data {
                 None => (line, std::env::var(line).unwrap_or_default()),
             };
             if key.is_empty()
-                || !key
-                    .chars()
-                    .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
+                || !key.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
             {
                 return Err(CliError::Usage(format!(
                     "{}:{number}: expected KEY=VALUE, with a key of letters, digits, '-', '.' and '_'",
@@ -248,11 +203,8 @@ impl Data {
     }
 
     fn secret(self, type_: &str) -> Value {
-        let data = Value::from_iter(
-            self.0
-                .into_iter()
-                .map(|(key, value)| (key, STANDARD.encode(value))),
-        );
+        let data =
+            Value::from_iter(self.0.into_iter().map(|(key, value)| (key, STANDARD.encode(value))));
         json!({"type": type_, "data": data})
     }
 

@@ -26,9 +26,7 @@ pub(super) async fn targets(
     let namespace = json::namespace(ingress);
     let all = ListOptions::default();
     Ok(IngressBackends {
-        services: cluster
-            .list_as(Kind::Service, Some(namespace), &all)
-            .await?,
+        services: cluster.list_as(Kind::Service, Some(namespace), &all).await?,
         slices: slices(cluster, namespace, None).await?,
     })
 }
@@ -38,11 +36,7 @@ pub(super) fn ingress(object: &Ingress, behind: &IngressBackends, sheet: &mut Sh
     sheet.field(0, "Name", json::name(object));
     sheet.map("Labels", object, "/metadata/labels", "=");
     sheet.field(0, "Namespace", json::namespace(object));
-    sheet.list(
-        0,
-        "Address",
-        vec![balancer(object.status().load_balancer())],
-    );
+    sheet.list(0, "Address", vec![balancer(object.status().load_balancer())]);
     let class = object.spec().ingress_class_name();
     sheet.field(0, "Ingress Class", class);
     let fallback = Some(object.spec().default_backend()).filter(|one| one.exists());
@@ -90,9 +84,7 @@ fn backend(backend: &IngressBackend, behind: &IngressBackends) -> String {
         .ports()
         .iter()
         .find(|one| one.name() == port || one.port().to_string() == port);
-    let served = found.map_or_else(String::new, |one| {
-        backends(&behind.slices, name, one.name())
-    });
+    let served = found.map_or_else(String::new, |one| backends(&behind.slices, name, one.name()));
     format!("{name}:{port} ({served})")
 }
 

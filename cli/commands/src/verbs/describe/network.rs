@@ -42,11 +42,8 @@ pub(super) fn backends(slices: &[EndpointSlice], service: &str, port: &str) -> S
     };
     for slice in slices.iter().filter(of) {
         let ports = slice.ports();
-        let numbers: Vec<i64> = ports
-            .iter()
-            .filter(|found| found.name() == port)
-            .map(|found| found.port())
-            .collect();
+        let numbers: Vec<i64> =
+            ports.iter().filter(|found| found.name() == port).map(|found| found.port()).collect();
         let ready = |one: &&Endpoint| one.conditions().ready_opt() != Some(false);
         for endpoint in slice.endpoints().iter().filter(ready) {
             for address in endpoint.addresses().iter() {
@@ -77,11 +74,7 @@ pub(super) fn service(object: &Service, slices: &[EndpointSlice], sheet: &mut Sh
     sheet.field(0, "IPs", &joined("clusterIPs"));
     sheet.field_opt(0, "External IPs", &joined("externalIPs"));
     sheet.field_opt(0, "External Name", text("externalName"));
-    sheet.field_opt(
-        0,
-        "LoadBalancer Ingress",
-        &balancer(object.status().load_balancer()),
-    );
+    sheet.field_opt(0, "LoadBalancer Ingress", &balancer(object.status().load_balancer()));
     for port in object.spec().ports() {
         let name = port.name();
         let protocol = port.protocol();
@@ -114,10 +107,9 @@ pub(super) fn endpoints(object: &Endpoints, sheet: &mut Sheet) {
     sheet.metadata(object);
     sheet.heading(0, "Subsets");
     for subset in object.subsets() {
-        for (name, field) in [
-            ("Addresses", "/addresses"),
-            ("NotReadyAddresses", "/notReadyAddresses"),
-        ] {
+        for (name, field) in
+            [("Addresses", "/addresses"), ("NotReadyAddresses", "/notReadyAddresses")]
+        {
             let all = json::items(subset, field).iter();
             let all: Vec<&str> = all.map(|one| json::text(one, "/ip")).collect();
             sheet.field(1, name, &all.join(","));

@@ -47,10 +47,9 @@ pub(super) fn describe(node: &Node, pods: &[Value], sheet: &mut Sheet) {
         let at = |pointer| json::text(address, pointer);
         sheet.field(1, at("/type"), at("/address"));
     }
-    for (name, pointer) in [
-        ("Capacity", "/status/capacity"),
-        ("Allocatable", "/status/allocatable"),
-    ] {
+    for (name, pointer) in
+        [("Capacity", "/status/capacity"), ("Allocatable", "/status/allocatable")]
+    {
         sheet.heading(0, name);
         for (resource, amount) in json::entries(node, pointer) {
             sheet.field(1, resource, &shown(amount));
@@ -93,10 +92,7 @@ fn shares(node: &Node, pods: &[Value], resource: &str) -> [String; 2] {
             "cpu" => quantity::format_millicores(sum),
             _ => quantity::format_bytes(sum),
         };
-        format!(
-            "{text} ({}%)",
-            sum.saturating_mul(100).checked_div(whole).unwrap_or(0)
-        )
+        format!("{text} ({}%)", sum.saturating_mul(100).checked_div(whole).unwrap_or(0))
     })
 }
 
@@ -124,11 +120,7 @@ fn allocation(node: &Node, pods: &[Value], sheet: &mut Sheet) {
     sheet.table(1, &headings, rows);
     sheet.heading(0, "Allocated resources");
     let row = |resource: &str| {
-        Vec::from_iter(
-            [resource.to_owned()]
-                .into_iter()
-                .chain(shares(node, pods, resource)),
-        )
+        Vec::from_iter([resource.to_owned()].into_iter().chain(shares(node, pods, resource)))
     };
     let rows = ["cpu", "memory", "ephemeral-storage"].map(row);
     sheet.table(1, &["Resource", "Requests", "Limits"], rows.into());
@@ -144,11 +136,7 @@ mod tests {
         let spec = json!({"initContainers": [container("250m", "Always"), container("500m", "")], "containers": [container("100m", "")]});
         let node = json!({"status": {"allocatable": {"cpu": "1"}}});
         assert_eq!(
-            super::shares(
-                skiff_objects::Node::of(&node),
-                &[json!({"spec": spec})],
-                "cpu"
-            ),
+            super::shares(skiff_objects::Node::of(&node), &[json!({"spec": spec})], "cpu"),
             ["750m (75%)", "0 (0%)"]
         );
     }

@@ -40,18 +40,10 @@ pub(super) fn fields(map: &Value, skipped: &[&str], level: usize, sheet: &mut Sh
         let cells = || items.iter().flat_map(|item| json::entries(item, ""));
         let mut columns = Vec::from_iter(BTreeSet::from_iter(cells().map(|(name, _)| name)));
         columns.sort_by_key(|name| {
-            (
-                !["type", "kind", "name"].contains(name),
-                *name != "status",
-                *name == "message",
-            )
+            (!["type", "kind", "name"].contains(name), *name != "status", *name == "message")
         });
         if is_scalar(value) {
-            sheet.list(
-                level,
-                &label,
-                shown(value).lines().map(str::to_owned).collect(),
-            );
+            sheet.list(level, &label, shown(value).lines().map(str::to_owned).collect());
         } else if value.is_array() && !items.iter().any(Value::is_object) {
             sheet.list(level, &label, items.iter().map(shown).collect());
         } else if value
@@ -71,10 +63,7 @@ pub(super) fn fields(map: &Value, skipped: &[&str], level: usize, sheet: &mut Sh
         } else if columns.len() <= COLUMNS_MAX && cells().all(|(_, value)| is_scalar(value)) {
             let titles = Vec::from_iter(columns.iter().map(|name| title(name)));
             let rows = items.iter().map(|item| {
-                columns
-                    .iter()
-                    .map(|name| item.get(name).map(shown).unwrap_or_default())
-                    .collect()
+                columns.iter().map(|name| item.get(name).map(shown).unwrap_or_default()).collect()
             });
             sheet.heading(level, &label);
             sheet.table(
@@ -97,9 +86,8 @@ pub(super) fn secret(object: &Secret, sheet: &mut Sheet) {
     sheet.field(0, "Type", object.type_());
     sheet.heading(0, "Data");
     for (key, value) in object.data().entries() {
-        let length = STANDARD
-            .decode(value.as_str().unwrap_or_default())
-            .map_or(0, |data| data.len());
+        let length =
+            STANDARD.decode(value.as_str().unwrap_or_default()).map_or(0, |data| data.len());
         sheet.field(1, key, &format!("{length} bytes"));
     }
 }
@@ -114,10 +102,7 @@ pub(super) fn config_map(object: &ConfigMap, sheet: &mut Sheet) {
         sheet.field(
             1,
             key,
-            &format!(
-                "{} bytes",
-                STANDARD.decode(shown(value)).map_or(0, |data| data.len())
-            ),
+            &format!("{} bytes", STANDARD.decode(shown(value)).map_or(0, |data| data.len())),
         );
     }
 }
@@ -126,10 +111,7 @@ pub(super) fn role(object: &Role, sheet: &mut Sheet) {
     sheet.metadata(object);
     sheet.heading(0, "PolicyRule");
     let rows = object.rules().iter().flat_map(|rule| {
-        let resources = rule
-            .resources()
-            .iter()
-            .chain(rule.non_resource_urls().iter());
+        let resources = rule.resources().iter().chain(rule.non_resource_urls().iter());
         resources.map(|resource| {
             std::iter::once(resource.to_owned())
                 .chain(
@@ -139,11 +121,7 @@ pub(super) fn role(object: &Role, sheet: &mut Sheet) {
                 .collect()
         })
     });
-    sheet.table(
-        1,
-        &["Resource", "API Groups", "Resource Names", "Verbs"],
-        rows.collect(),
-    );
+    sheet.table(1, &["Resource", "API Groups", "Resource Names", "Verbs"], rows.collect());
 }
 
 pub(super) fn quota(object: &ResourceQuota, sheet: &mut Sheet) {
@@ -168,11 +146,7 @@ fn title(name: &str) -> String {
         if one.is_ascii_uppercase() && title.ends_with(|last: char| last.is_ascii_lowercase()) {
             title.push(' ');
         }
-        title.push(if title.is_empty() {
-            one.to_ascii_uppercase()
-        } else {
-            one
-        });
+        title.push(if title.is_empty() { one.to_ascii_uppercase() } else { one });
     }
     title
 }

@@ -92,10 +92,9 @@ mod tests {
                     "state": {"running": {"startedAt": "2026-11-23T01:00:00Z"}},
                     "lastState": {"terminated": {"exitCode": 3, "reason": "Error"}}}]},
         });
-        let events = [
-            json!({"type": "Normal", "reason": "Started", "message": "Started container c",
-            "lastTimestamp": "2026-11-23T01:00:00Z", "source": {"component": "skiff-agent"}}),
-        ];
+        let events =
+            [json!({"type": "Normal", "reason": "Started", "message": "Started container c",
+            "lastTimestamp": "2026-11-23T01:00:00Z", "source": {"component": "skiff-agent"}})];
         let mut sheet = Sheet::default();
         describe(skiff_objects::Pod::of(&pod), &mut sheet);
         sheet.events(&events, Millis::parse("2026-11-23T01:01:00Z").unwrap());

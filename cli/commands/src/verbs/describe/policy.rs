@@ -52,12 +52,7 @@ pub(super) fn describe(object: &NetworkPolicy, sheet: &mut Sheet) {
     let pods = non_empty_or(&pods, all_pods);
     sheet.line(1, &format!("PodSelector:     {pods}"));
     for direction in &DIRECTIONS {
-        if object
-            .spec()
-            .policy_types()
-            .iter()
-            .any(|word| word == direction.word)
-        {
+        if object.spec().policy_types().iter().any(|word| word == direction.word) {
             sheet.line(1, &format!("Allowing {} traffic:", direction.field));
             rules(object, direction, sheet);
         } else {
@@ -109,10 +104,9 @@ fn port(port: &NetworkPolicyPort) -> String {
 }
 
 fn peer(peer: &Value, sheet: &mut Sheet) {
-    for (name, pointer) in [
-        ("NamespaceSelector", "/namespaceSelector"),
-        ("PodSelector", "/podSelector"),
-    ] {
+    for (name, pointer) in
+        [("NamespaceSelector", "/namespaceSelector"), ("PodSelector", "/podSelector")]
+    {
         if let Some(found) = peer.pointer(pointer) {
             let text = selector(found);
             let text = non_empty_or(&text, "<none>");

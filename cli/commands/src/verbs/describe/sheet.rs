@@ -31,11 +31,7 @@ pub(super) struct Sheet {
 
 #[derive(Debug)]
 enum Line {
-    Field {
-        level: usize,
-        name: String,
-        values: Vec<String>,
-    },
+    Field { level: usize, name: String, values: Vec<String> },
     Text(String),
 }
 
@@ -62,11 +58,7 @@ impl Sheet {
         if values.is_empty() {
             values.push("<none>".to_owned());
         }
-        self.lines.push(Line::Field {
-            level,
-            name: name.to_owned(),
-            values,
-        });
+        self.lines.push(Line::Field { level, name: name.to_owned(), values });
     }
 
     /// Adds a heading; its content follows on the next level.
@@ -179,11 +171,7 @@ impl Line {
                 out.push_str(text.trim_end());
                 out.push('\n');
             }
-            Self::Field {
-                level,
-                name,
-                values,
-            } => {
+            Self::Field { level, name, values } => {
                 let pad = " ".repeat(level * LEVEL);
                 let mut label = format!("{name}:");
                 for value in values {

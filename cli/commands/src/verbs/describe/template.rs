@@ -33,11 +33,7 @@ pub(super) fn containers(spec: &Value, statuses: &Value, level: usize, sheet: &m
 
 fn container(item: &Container, status: Option<&Value>, level: usize, sheet: &mut Sheet) {
     if let Some(status) = status {
-        sheet.field(
-            level,
-            "Container ID",
-            ContainerStatus::of(status).container_id(),
-        );
+        sheet.field(level, "Container ID", ContainerStatus::of(status).container_id());
     }
     sheet.field(level, "Image", item.image());
     if let Some(status) = status {
@@ -61,10 +57,7 @@ fn container(item: &Container, status: Option<&Value>, level: usize, sheet: &mut
     if let Some(status) = status {
         states(ContainerStatus::of(status), level, sheet);
     }
-    for (name, pointer) in [
-        ("Limits", "/resources/limits"),
-        ("Requests", "/resources/requests"),
-    ] {
+    for (name, pointer) in [("Limits", "/resources/limits"), ("Requests", "/resources/requests")] {
         let amounts: Vec<String> = json::entries(item, pointer)
             .map(|(key, value)| format!("{key}: {}", shown(value)))
             .collect();
@@ -171,10 +164,7 @@ fn environment(container: &Container) -> Vec<String> {
 fn variable_value(variable: &Value) -> String {
     let at = |pointer: &str| json::text(variable, pointer);
     if let Some(source) = variable.get("valueFrom") {
-        for (kind, field) in [
-            ("secret", "secretKeyRef"),
-            ("config map", "configMapKeyRef"),
-        ] {
+        for (kind, field) in [("secret", "secretKeyRef"), ("config map", "configMapKeyRef")] {
             if let Some(reference) = source.get(field) {
                 let [key, name] = ["/key", "/name"].map(|at| json::text(reference, at));
                 return format!("<set to the key '{key}' in {kind} '{name}'>");

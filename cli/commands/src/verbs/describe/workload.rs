@@ -13,12 +13,8 @@ use crate::output::error::CliError;
 use skiff_api::jsonpath::shown;
 
 /// The columns of the conditions table, as pairs of heading and field name.
-pub(super) const CONDITIONS: [(&str, &str); 4] = [
-    ("Type", "type"),
-    ("Status", "status"),
-    ("Reason", "reason"),
-    ("Message", "message"),
-];
+pub(super) const CONDITIONS: [(&str, &str); 4] =
+    [("Type", "type"), ("Status", "status"), ("Reason", "reason"), ("Message", "message")];
 
 /// The objects of `kind` that `owner` controls.
 pub(super) async fn owned(
@@ -112,10 +108,7 @@ pub(super) fn cron_job(object: &CronJob, sheet: &mut Sheet) {
         ("Time Zone", "/spec/timeZone"),
         ("Concurrency Policy", "/spec/concurrencyPolicy"),
         ("Suspend", "/spec/suspend"),
-        (
-            "Successful Job History Limit",
-            "/spec/successfulJobsHistoryLimit",
-        ),
+        ("Successful Job History Limit", "/spec/successfulJobsHistoryLimit"),
         ("Failed Job History Limit", "/spec/failedJobsHistoryLimit"),
         ("Starting Deadline Seconds", "/spec/startingDeadlineSeconds"),
         ("Parallelism", "/spec/jobTemplate/spec/parallelism"),

@@ -25,10 +25,7 @@ impl CustomColumns {
                 "unexpected custom-columns spec: {entry}, expected <header>:<json-path-expr>"
             ))),
         };
-        text.split(',')
-            .map(column)
-            .collect::<Result<_, _>>()
-            .map(Self)
+        text.split(',').map(column).collect::<Result<_, _>>().map(Self)
     }
 
     /// Builds a table with one row per object.
@@ -38,11 +35,7 @@ impl CustomColumns {
         for object in objects {
             let cell = |(_, path): &(String, Path)| {
                 let found: Vec<String> = path.find(object).into_iter().map(go_text).collect();
-                if found.is_empty() {
-                    "<none>".to_owned()
-                } else {
-                    found.join(",")
-                }
+                if found.is_empty() { "<none>".to_owned() } else { found.join(",") }
             };
             table.row(self.0.iter().map(cell).collect());
         }

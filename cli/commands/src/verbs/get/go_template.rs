@@ -8,9 +8,7 @@ use crate::output::error::CliError;
 
 /// Renders a template for an object or a list.
 pub(super) fn render(template: &str, object: &serde_json::Value) -> Result<String, CliError> {
-    let parsed = Template::new("output")
-        .func("base64decode", decode)
-        .parse(template);
+    let parsed = Template::new("output").func("base64decode", decode).parse(template);
     let text = parsed.and_then(|parsed| parsed.execute_to_string(&gotmpl::to_value(object)?));
     text.map_err(|error| CliError::Usage(format!("go-template: {error}")))
 }
@@ -20,9 +18,7 @@ fn decode(arguments: &[Value]) -> gotmpl::Result<Value> {
     let [Value::String(coded)] = arguments else {
         return Err(failed("expected one string argument"));
     };
-    let bytes = STANDARD
-        .decode(coded.as_bytes())
-        .map_err(|_| failed("not base64"))?;
+    let bytes = STANDARD.decode(coded.as_bytes()).map_err(|_| failed("not base64"))?;
     let text = String::from_utf8(bytes)
         .map_err(|_| failed("binary data; use -o jsonpath and base64 -d"))?;
     Ok(Value::String(text.into()))
@@ -48,11 +44,7 @@ mod tests {
             ("{{.ports", None),
         ];
         for (template, expected) in cases {
-            assert_eq!(
-                render(template, &object).ok().as_deref(),
-                expected,
-                "{template}"
-            );
+            assert_eq!(render(template, &object).ok().as_deref(), expected, "{template}");
         }
     }
 }

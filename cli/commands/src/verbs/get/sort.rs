@@ -20,9 +20,7 @@ pub(super) fn by<T>(
 ) -> Result<(), CliError> {
     let field = Path::parse_relaxed(path)?;
     let key = |item: &T| {
-        let found = object(item)
-            .map(|object| field.find(object))
-            .unwrap_or_default();
+        let found = object(item).map(|object| field.find(object)).unwrap_or_default();
         found.first().map(|value| shown(value))
     };
     if !items.is_empty() && items.iter().all(|item| key(item).is_none()) {
@@ -62,10 +60,7 @@ fn natural(a: &str, b: &str) -> Ordering {
         let ((a_piece, a_next), (b_piece, b_next)) = (piece(a_rest), piece(b_rest));
         let is_number = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
         let order = if is_number(a_piece) && is_number(b_piece) {
-            let (a, b) = (
-                a_piece.trim_start_matches('0'),
-                b_piece.trim_start_matches('0'),
-            );
+            let (a, b) = (a_piece.trim_start_matches('0'), b_piece.trim_start_matches('0'));
             a.len().cmp(&b.len()).then_with(|| a.cmp(b))
         } else {
             a_piece.cmp(b_piece)
@@ -98,15 +93,9 @@ mod tests {
     #[test]
     fn objects_are_sorted_by_a_field() {
         let cases = [
-            (
-                json!(["web-10", "web-2", "db", "web"]),
-                r#"["db","web","web-2","web-10"]"#,
-            ),
+            (json!(["web-10", "web-2", "db", "web"]), r#"["db","web","web-2","web-10"]"#),
             (json!([10, 9, null]), "[null,9,10]"),
-            (
-                json!(["1Gi", "512Mi", "2", "100m"]),
-                r#"["100m","2","512Mi","1Gi"]"#,
-            ),
+            (json!(["1Gi", "512Mi", "2", "100m"]), r#"["100m","2","512Mi","1Gi"]"#),
             (
                 json!(["2026-01-02T00:00:00Z", "2026-01-01T09:00:00Z"]),
                 r#"["2026-01-01T09:00:00Z","2026-01-02T00:00:00Z"]"#,
@@ -116,13 +105,7 @@ mod tests {
         for (values, expected) in cases {
             let values = values.as_array().unwrap().iter();
             let mut objects: Vec<Value> = values
-                .map(|value| {
-                    if value.is_null() {
-                        json!({})
-                    } else {
-                        json!({"a": {"b": value}})
-                    }
-                })
+                .map(|value| if value.is_null() { json!({}) } else { json!({"a": {"b": value}}) })
                 .collect();
             by(".a.b", &mut objects, whole).unwrap();
             let sorted: Vec<&Value> = objects.iter().map(|object| &object["a"]["b"]).collect();

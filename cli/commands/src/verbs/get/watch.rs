@@ -14,9 +14,7 @@ use crate::verbs::events::next_event;
 
 pub(super) async fn run(view: &View<'_>, targets: &[Target]) -> Result<(), CliError> {
     let [target] = targets else {
-        return Err(CliError::usage(
-            "only one resource type can be watched at a time",
-        ));
+        return Err(CliError::usage("only one resource type can be watched at a time"));
     };
     let mut options = view.filter.options();
     match target.names.as_slice() {
@@ -60,9 +58,7 @@ async fn rows(view: &View<'_>, target: &Target, options: ListOptions) -> Result<
     };
     show(&table)?;
     let revision = table.metadata().resource_version().to_owned();
-    let mut watcher = watcher(view, target.kind, options)
-        .accept(TABLE)
-        .from_revision(revision);
+    let mut watcher = watcher(view, target.kind, options).accept(TABLE).from_revision(revision);
     loop {
         match next_event(&mut watcher).await {
             Event::Applied(table) | Event::Deleted(table) => show(&super::as_table(table))?,

@@ -40,10 +40,7 @@ fn has_made(request: &Value, change: &EditView) -> bool {
 
 /// The table, oldest first, with the values below each row. `changes` are newest first, and `requests` oldest first.
 pub(super) fn lines(changes: &[EditView], mut requests: &[Value]) -> Vec<String> {
-    let alone = |request| Row {
-        change: None,
-        request,
-    };
+    let alone = |request| Row { change: None, request };
     let mut rows = Vec::new();
     for change in changes {
         let own = requests.iter().rposition(|one| has_made(one, change));
@@ -53,17 +50,12 @@ pub(super) fn lines(changes: &[EditView], mut requests: &[Value]) -> Vec<String>
         let mut later = later.iter();
         let request = own.and_then(|_| later.next()).unwrap_or(&Value::Null);
         rows.extend(later.rev().map(alone));
-        rows.push(Row {
-            change: Some(change),
-            request,
-        });
+        rows.push(Row { change: Some(change), request });
         requests = earlier;
     }
     rows.extend(requests.iter().rev().map(alone));
     rows.reverse();
-    let mut table = Table::new(&[
-        "TIME", "REVISION", "COMMAND", "USER", "FROM", "VERB", "CHANGED",
-    ]);
+    let mut table = Table::new(&["TIME", "REVISION", "COMMAND", "USER", "FROM", "VERB", "CHANGED"]);
     rows.iter().for_each(|row| table.row(row.cells()));
     let table = table.text(true);
     let mut table = table.lines().map(str::to_owned);
@@ -98,24 +90,12 @@ impl Row<'_> {
             _ => {}
         }
         let when = time(self.change.map_or(text("/time"), |one| &one.time)).rfc3339();
-        let revision = self
-            .change
-            .map_or_else(|| "-".to_owned(), |one| one.revision.to_string());
+        let revision = self.change.map_or_else(|| "-".to_owned(), |one| one.revision.to_string());
         let program = self.change.map_or("-", |one| &one.program);
-        let from = Some(text("/from"))
-            .filter(|from| !from.is_empty())
-            .unwrap_or("-");
-        [
-            &when,
-            &revision,
-            program,
-            &user,
-            from,
-            verb.trim_end(),
-            text("/changed"),
-        ]
-        .map(printable)
-        .into()
+        let from = Some(text("/from")).filter(|from| !from.is_empty()).unwrap_or("-");
+        [&when, &revision, program, &user, from, verb.trim_end(), text("/changed")]
+            .map(printable)
+            .into()
     }
 }
 
@@ -134,18 +114,12 @@ mod tests {
             serde_json::from_value(view).unwrap()
         };
         let request = |(second, verb, part, changed)| json!({"time": at(second), "user": "ann", "from": "ip", "verb": verb, "subresource": part, "changed": changed});
-        let changes = [
-            (40, "kubectl", "delete"),
-            (21, "skiff undo", "update"),
-            (20, "kubectl", "update"),
-        ]
-        .map(change);
-        let requests = [
-            (10, "create", "", ""),
-            (21, "patch", "", "spec"),
-            (30, "create", "exec", ""),
-        ]
-        .map(request);
+        let changes =
+            [(40, "kubectl", "delete"), (21, "skiff undo", "update"), (20, "kubectl", "update")]
+                .map(change);
+        let requests =
+            [(10, "create", "", ""), (21, "patch", "", "spec"), (30, "create", "exec", "")]
+                .map(request);
         let shown = lines(&changes, &requests);
         let words = |line: &String| Vec::from_iter(line.split_whitespace().skip(1)).join(" ");
         let expected = [

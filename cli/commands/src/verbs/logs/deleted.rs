@@ -94,6 +94,5 @@ fn runs<'a>(deleted: &'a DeletedPod, args: &LogsArgs) -> Vec<&'a KeptRun> {
     let named = named.unwrap_or(&deleted.pod.default_container);
     let containers = deleted.runs.chunk_by(|a, b| a.container == b.container);
     let runs = containers.filter_map(|runs| runs.iter().rev().nth(usize::from(args.previous)));
-    runs.filter(|run| args.all_containers || run.container == *named)
-        .collect()
+    runs.filter(|run| args.all_containers || run.container == *named).collect()
 }

@@ -58,12 +58,7 @@ pub(super) async fn group(
     let mut pods = Pods::new(args, group, first)?;
     check_count(pods.active(), args)?;
     let watch = |kind, options| cluster.watch(kind, cluster.scope(false), options);
-    let watch_pods = || {
-        Some(watch(
-            Kind::Pod,
-            ListOptions::labels(group.selector.clone()),
-        ))
-    };
+    let watch_pods = || Some(watch(Kind::Pod, ListOptions::labels(group.selector.clone())));
     let mut pod_watch = watch_pods();
     let mut owner_watch = group.owner.as_ref().map(|(kind, owner)| {
         let name = format!("metadata.name={}", json::name(owner));
@@ -120,10 +115,7 @@ fn start_readers(
     {
         if run.initial.is_none() && !run.is_unconfirmed {
             let Source { pod, container } = &run.source;
-            print::note(&format!(
-                "Following pod/{}, container {container}",
-                pod.name
-            ));
+            print::note(&format!("Following pod/{}, container {container}", pod.name));
         }
         let mut reader = Reader::new(cluster.client.clone(), args.clone(), run, position);
         readers.spawn(async move { (reader.follow().await, reader) });

@@ -69,11 +69,7 @@ impl<'a> Pods<'a> {
             has_seen_finished: false,
         };
         for pod in first {
-            let names = containers(
-                Pod::of(&pod),
-                args.container.as_deref(),
-                args.all_containers,
-            )?;
+            let names = containers(Pod::of(&pod), args.container.as_deref(), args.all_containers)?;
             let mut followed = Followed::new(Pod(pod), names);
             for log in &mut followed.logs {
                 let current = current_run(&followed.pod, &log.container);
@@ -115,10 +111,7 @@ impl<'a> Pods<'a> {
             log.run_ended = one.ended.child_token();
             log.note_end(pod);
             let run = Run {
-                source: Source {
-                    pod: json::key(Kind::Pod, pod),
-                    container: log.container.clone(),
-                },
+                source: Source { pod: json::key(Kind::Pod, pod), container: log.container.clone() },
                 uid: uid(pod),
                 node: pod.spec().node_name().to_owned(),
                 restart_count,
@@ -210,12 +203,7 @@ impl Followed {
             position: Some(Position::default()),
             run_ended: CancellationToken::new(),
         });
-        Self {
-            pod,
-            is_deleted: false,
-            ended: CancellationToken::new(),
-            logs: logs.collect(),
-        }
+        Self { pod, is_deleted: false, ended: CancellationToken::new(), logs: logs.collect() }
     }
 
     fn is_due(&self, log: &Log) -> bool {

@@ -92,10 +92,7 @@ mod tests {
                 position.advance(at(*time));
             }
             let mut overlap = position.overlap();
-            let new = log
-                .iter()
-                .copied()
-                .filter(|time| !overlap.repeats(at(*time)));
+            let new = log.iter().copied().filter(|time| !overlap.repeats(at(*time)));
             assert_eq!(new.collect::<Vec<_>>(), log[end..], "{case}");
         }
     }

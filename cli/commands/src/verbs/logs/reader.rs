@@ -48,14 +48,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(client: Client, args: LogsArgs, run: Run, position: Position) -> Self {
-        Self {
-            run,
-            position,
-            client,
-            args,
-            has_opened: false,
-            printed: 0,
-        }
+        Self { run, position, client, args, has_opened: false, printed: 0 }
     }
 
     /// Prints the log until the run has ended.
@@ -164,10 +157,7 @@ impl Reader {
             (None, Some(began)) => {
                 // If an earlier response had no line, then every line is new.
                 let tail = tail(&self.args).filter(|_| !self.has_opened);
-                let since = self
-                    .args
-                    .since
-                    .map(|ago| ago.saturating_add(began.elapsed()));
+                let since = self.args.since.map(|ago| ago.saturating_add(began.elapsed()));
                 let since = since.map(|ago| ago.as_secs().max(1).to_string());
                 request
                     .query_opt("tailLines", tail.map(|lines| lines.to_string()))

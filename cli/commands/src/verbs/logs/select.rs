@@ -37,9 +37,7 @@ impl Target {
                 Ok(Self::Object(target.kind, target.names.concat()))
             }
             (None, Some(name)) => Ok(Self::Object(Kind::Pod, name.clone())),
-            (None, None) => Err(CliError::usage(
-                "specify a pod: POD, pod/NAME or deploy/NAME",
-            )),
+            (None, None) => Err(CliError::usage("specify a pod: POD, pod/NAME or deploy/NAME")),
         }
     }
 
@@ -55,10 +53,7 @@ impl Target {
             Self::Object(kind, name) => {
                 Group::of(*kind, Workload(cluster.get(*kind, name).await?))?
             }
-            Self::Selector(selector) => Group {
-                owner: None,
-                selector: selector.clone(),
-            },
+            Self::Selector(selector) => Group { owner: None, selector: selector.clone() },
         };
         Ok((group.pods(cluster).await?, Some(group)))
     }
@@ -83,10 +78,7 @@ impl Group {
         };
         let selector = LabelSelector::from_json(&selector)
             .map_err(|error| CliError::Usage(format!("invalid selector: {error}")))?;
-        Ok(Self {
-            owner: Some((kind, object.into())),
-            selector: selector.to_string(),
-        })
+        Ok(Self { owner: Some((kind, object.into())), selector: selector.to_string() })
     }
 
     /// The kind of the workload or Service.
@@ -97,9 +89,7 @@ impl Group {
     /// The group's pods, sorted by name.
     pub(super) async fn pods(&self, cluster: &Cluster) -> Result<Vec<Value>, CliError> {
         let options = ListOptions::labels(self.selector.clone());
-        let mut pods = cluster
-            .list(Kind::Pod, cluster.scope(false), &options)
-            .await?;
+        let mut pods = cluster.list(Kind::Pod, cluster.scope(false), &options).await?;
         pods.retain(|pod| self.includes(pod));
         pods.sort_by(|a, b| json::name(a).cmp(json::name(b)));
         Ok(pods)
@@ -126,17 +116,11 @@ mod tests {
 
     #[test]
     fn a_cron_job_includes_only_the_pods_of_its_jobs() {
-        let group = Group::of(
-            Kind::CronJob,
-            skiff_objects::Workload(json!({"metadata": {"name": "sum"}})),
-        )
-        .unwrap();
+        let group =
+            Group::of(Kind::CronJob, skiff_objects::Workload(json!({"metadata": {"name": "sum"}})))
+                .unwrap();
         assert_eq!(group.selector, JOB_LABEL);
-        let cases = [
-            ("sum-2991", true),
-            ("sum-up-2991", false),
-            ("sum-up", false),
-        ];
+        let cases = [("sum-2991", true), ("sum-up-2991", false), ("sum-up", false)];
         for (job, expected) in cases {
             let owner = json!({"kind": "Job", "name": job, "controller": true});
             let pod = json!({"metadata": {"ownerReferences": [owner]}});

@@ -104,10 +104,7 @@ async fn undo_one(cluster: &Cluster, key: &Key, to: Option<u64>) -> Result<(), C
 }
 
 fn number(revision: &ControllerRevision) -> Option<u64> {
-    revision
-        .revision_json()
-        .as_u64()
-        .or_else(|| json::annotation(revision, REVISION).parse().ok())
+    revision.revision_json().as_u64().or_else(|| json::annotation(revision, REVISION).parse().ok())
 }
 
 /// A workload's revisions, keyed by revision number.
@@ -119,16 +116,11 @@ async fn revisions(
         .map_err(|error| CliError::Usage(format!("invalid workload selector: {error}")))?;
     let options = ListOptions::labels(selector.to_string());
     let namespace = Some(json::namespace(workload));
-    let kind = if workload.kind() == "Deployment" {
-        Kind::ReplicaSet
-    } else {
-        Kind::ControllerRevision
-    };
+    let kind =
+        if workload.kind() == "Deployment" { Kind::ReplicaSet } else { Kind::ControllerRevision };
     let sets = cluster.list(kind, namespace, &options).await?;
     let owned = sets.into_iter().filter(|set| json::controls(workload, set));
-    Ok(owned
-        .filter_map(|set| Some((number(ControllerRevision::of(&set))?, set)))
-        .collect())
+    Ok(owned.filter_map(|set| Some((number(ControllerRevision::of(&set))?, set))).collect())
 }
 
 fn find(revisions: &BTreeMap<u64, Value>, number: u64) -> Result<&Value, CliError> {
@@ -149,17 +141,12 @@ fn annotations(workload: &Value, set: &Workload) -> Map<String, Value> {
         .filter(|(key, _)| DEPLOYMENT_ANNOTATIONS.contains(key) || set.kind() != "ReplicaSet");
     let inherited =
         json::entries(set, ANNOTATIONS).filter(|(key, _)| !DEPLOYMENT_ANNOTATIONS.contains(key));
-    own.chain(inherited)
-        .map(|(key, value)| (key.to_owned(), value.clone()))
-        .collect()
+    own.chain(inherited).map(|(key, value)| (key.to_owned(), value.clone())).collect()
 }
 
 /// A revision's pod template, without the fields that the controller added.
 fn template(set: &Value) -> Value {
-    let mut template = Workload::of(set.get("data").unwrap_or(set))
-        .spec()
-        .template()
-        .clone();
+    let mut template = Workload::of(set.get("data").unwrap_or(set)).spec().template().clone();
     if let Pod(Value::Object(fields)) = &mut template {
         fields.remove("$patch");
     }

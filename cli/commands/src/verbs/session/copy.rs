@@ -19,9 +19,7 @@ const LINKS_MAX: usize = 40;
 /// Runs `skiff cp`.
 pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliError> {
     let (from, to) = (in_pod(&args.from), in_pod(&args.to));
-    let Some((pod, path)) = from
-        .xor(to)
-        .filter(|(pod, path)| !pod.is_empty() && !path.is_empty())
+    let Some((pod, path)) = from.xor(to).filter(|(pod, path)| !pod.is_empty() && !path.is_empty())
     else {
         return Err(CliError::usage("specify one local path and one POD:PATH"));
     };
@@ -37,9 +35,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliErr
 
 /// The pod and the path, unless the location is a local one.
 pub(crate) fn in_pod(location: &str) -> Option<(&str, &str)> {
-    location
-        .split_once(':')
-        .filter(|_| !location.starts_with(['/', '.']))
+    location.split_once(':').filter(|_| !location.starts_with(['/', '.']))
 }
 
 /// Splits a path into its directory and file name. The name is `.` for paths such as `/` or `a/..`.
@@ -78,10 +74,7 @@ async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<
         }
     });
     relay_streams(server, Some(Box::new(Metered::new(reader))), [None, None]).await?;
-    packing
-        .await
-        .unwrap_or_else(|panic| Err(panic.into()))
-        .map_err(unreadable)
+    packing.await.unwrap_or_else(|panic| Err(panic.into())).map_err(unreadable)
 }
 
 async fn download(container: &Container<'_>, from: &str, mut to: PathBuf) -> Result<(), CliError> {
@@ -96,9 +89,7 @@ async fn download(container: &Container<'_>, from: &str, mut to: PathBuf) -> Res
         };
         path = Path::new(split(&path).0).join(target).display().to_string();
     }
-    Err(CliError::Failed(format!(
-        "cannot copy {from}: too many levels of symbolic links"
-    )))
+    Err(CliError::Failed(format!("cannot copy {from}: too many levels of symbolic links")))
 }
 
 /// Copies a file or a directory, or returns the target of a symlink.
@@ -111,9 +102,7 @@ async fn download_once(
         |why: io::Error| CliError::process(format!("cannot copy {}", from.escape_debug()), why);
     let (dir, name) = split(from);
     let name = format!("./{name}");
-    let server = container
-        .open(&["tar", "-cf", "-", "-C", dir, &name], false, false)
-        .await?;
+    let server = container.open(&["tar", "-cf", "-", "-C", dir, &name], false, false).await?;
     let (reader, writer) = io::pipe().map_err(broken)?;
     let unpacking = spawn_blocking(move || unpack(Metered::new(reader), Path::new(&name), &to));
     let carried = relay_streams(server, None, [Some(writer.into()), None]).await;

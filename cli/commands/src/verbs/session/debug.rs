@@ -21,11 +21,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(900);
 /// Runs `skiff debug`.
 pub(crate) async fn run(cluster: &Cluster, args: &DebugArgs) -> Result<(), CliError> {
     let (client, options) = (&cluster.client, WriteOptions::by("skiff-debug"));
-    let create = async |pod: Value| {
-        client
-            .create(Kind::Pod, Some(&cluster.namespace), &pod, &options)
-            .await
-    };
+    let create =
+        async |pod: Value| client.create(Kind::Pod, Some(&cluster.namespace), &pod, &options).await;
     let named = pick::named(cluster, &args.pod).await?;
     let old = match named.0 {
         Kind::Node => Value::Null,
@@ -41,17 +38,10 @@ pub(crate) async fn run(cluster: &Cluster, args: &DebugArgs) -> Result<(), CliEr
             create(on_node(field::name(&named.1), args.profile, debugger)).await?
         }
         (Kind::Node, _) => {
-            return Err(CliError::usage(
-                "--copy-to and --target cannot be used with a node",
-            ));
+            return Err(CliError::usage("--copy-to and --target cannot be used with a node"));
         }
         (_, Some(_)) => {
-            create(copy(
-                Pod::of(&old),
-                args,
-                skiff_objects::Container(debugger),
-            )?)
-            .await?
+            create(copy(Pod::of(&old), args, skiff_objects::Container(debugger))?).await?
         }
         (_, None) => {
             let patch = Patch::Strategic(json!({"spec": {"ephemeralContainers": [debugger]}}));
@@ -88,11 +78,7 @@ fn debugger(args: &DebugArgs, name: &str) -> Value {
     };
     let variable = |(name, value): &(String, String)| json!({"name": name, "value": value});
     let env: Value = args.env.iter().map(variable).collect();
-    let words = if args.arguments_only {
-        "args"
-    } else {
-        "command"
-    };
+    let words = if args.arguments_only { "args" } else { "command" };
     let mut container = json!({});
     overlay(
         &mut container,
@@ -131,10 +117,8 @@ fn copy(
 ) -> Result<Value, CliError> {
     let mut containers = pod.spec().containers().to_vec();
     for (name, image) in &args.set_image {
-        let mut named = containers
-            .iter_mut()
-            .filter(|one| name == "*" || one.name() == name)
-            .peekable();
+        let mut named =
+            containers.iter_mut().filter(|one| name == "*" || one.name() == name).peekable();
         named
             .peek()
             .ok_or_else(|| CliError::Usage(format!("the pod has no container {name:?}")))?;
@@ -145,10 +129,7 @@ fn copy(
     }
     let is_described =
         !args.command.is_empty() || !args.env.is_empty() || args.stdio.container.is_some();
-    match containers
-        .iter_mut()
-        .find(|one| one.get("name") == debugger.get("name"))
-    {
+    match containers.iter_mut().find(|one| one.get("name") == debugger.get("name")) {
         Some(one) => {
             let replaced: &[&str] = match (args.command.is_empty(), args.arguments_only) {
                 (true, _) => &[],
@@ -169,10 +150,7 @@ fn copy(
     let mut spec = pod.spec().clone();
     let node = args.same_node.then(|| pod.spec().node_name_json());
     let shares = args.share_processes && !field::flag(&spec, "/hostPID");
-    remove(
-        &mut spec,
-        &["containers", "ephemeralContainers", "nodeName"],
-    );
+    remove(&mut spec, &["containers", "ephemeralContainers", "nodeName"]);
     overlay(
         &mut spec,
         json!({"containers": containers, "nodeName": node, "shareProcessNamespace": shares}),

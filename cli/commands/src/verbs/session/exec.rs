@@ -34,22 +34,9 @@ pub(crate) async fn run_with(
 ) -> Result<(), CliError> {
     let pod = pick::pod(cluster, &args.pod, &pick::named(cluster, &args.pod).await?).await?;
     let stdio = &args.stdio;
-    let container = pick::container(
-        cluster,
-        Pod::of(&pod),
-        stdio.container.as_deref(),
-        stdio.quiet,
-    )?;
-    join(
-        &Container {
-            overrides,
-            ..container
-        },
-        &pod,
-        stdio,
-        command,
-    )
-    .await
+    let container =
+        pick::container(cluster, Pod::of(&pod), stdio.container.as_deref(), stdio.quiet)?;
+    join(&Container { overrides, ..container }, &pod, stdio, command).await
 }
 
 /// Connects the local streams to the remote process until it exits.
@@ -66,18 +53,12 @@ pub(super) async fn join(
     let tty = stdio.tty && stdin && has("/tty") && io::stdin().is_terminal();
     let server = container.open(command, stdin, tty).await?;
     let notes = [
-        (
-            stdin != stdio.stdin,
-            "The container does not accept standard input.",
-        ),
+        (stdin != stdio.stdin, "The container does not accept standard input."),
         (
             tty != stdio.tty,
             "Unable to use a TTY: standard input is not a terminal, or the container has no TTY.",
         ),
-        (
-            stdin && command.is_empty(),
-            "If you don't see a command prompt, try pressing enter.",
-        ),
+        (stdin && command.is_empty(), "If you don't see a command prompt, try pressing enter."),
     ];
     for (_, note) in notes.iter().filter(|(applies, _)| *applies && !stdio.quiet) {
         print::note(note);
@@ -108,10 +89,7 @@ async fn run_raw_terminal(server: &Sink) -> io::Result<()> {
     let sizes = async {
         loop {
             let size = tcgetwinsize(io::stdin())?;
-            let size = Input::Resize(Size {
-                width: size.ws_col,
-                height: size.ws_row,
-            });
+            let size = Input::Resize(Size { width: size.ws_col, height: size.ws_row });
             server.send(Side::Client.on_channel(size.encode())).await?;
             resized.recv().await;
         }

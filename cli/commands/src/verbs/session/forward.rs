@@ -32,10 +32,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ForwardArgs) -> Result<(), Cli
     let pod = pick::pod(cluster, &args.pod, &named).await?;
     let pod = Pod::of(&pod);
     if pod.status().phase() != "Running" {
-        return Err(CliError::process(
-            "cannot forward a port",
-            "the pod is not running",
-        ));
+        return Err(CliError::process("cannot forward a port", "the pod is not running"));
     }
     let key = json::key(Kind::Pod, pod);
     let mut serving = Vec::new();
@@ -56,9 +53,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &ForwardArgs) -> Result<(), Cli
 
 /// Resolves `[LOCAL:]PORT` to a local port and a pod port.
 fn ports(text: &str, pod: &Pod, service: Option<&Value>) -> Option<(u16, u16)> {
-    let (local, wanted) = text
-        .split_once(':')
-        .map_or((None, text), |(local, port)| (Some(local), port));
+    let (local, wanted) =
+        text.split_once(':').map_or((None, text), |(local, port)| (Some(local), port));
     let number = |port: &Value, field| u16::try_from(json::at(port, field).as_u64()?).ok();
     let by_name = |name: &str| {
         let containers = pod.spec().containers().iter();
@@ -188,11 +184,7 @@ mod tests {
             ("8080", Some(&service), None),
         ];
         for (text, service, expected) in cases {
-            assert_eq!(
-                ports(text, skiff_objects::Pod::of(&pod), service),
-                expected,
-                "{text}"
-            );
+            assert_eq!(ports(text, skiff_objects::Pod::of(&pod), service), expected, "{text}");
         }
     }
 }

@@ -28,11 +28,7 @@ pub(crate) async fn run(cluster: &Cluster, pod: &Pod, timeout: Duration) -> Resu
     let scope = Some(cluster.namespace.as_str());
     let created: Pod = client.create(Kind::Pod, scope, pod, &options).await?;
     let container = pick::container(cluster, &created, None, true)?;
-    let has_terminal = pod
-        .spec()
-        .containers()
-        .iter()
-        .any(|container| container.tty());
+    let has_terminal = pod.spec().containers().iter().any(|container| container.tty());
     let ended = tokio::select! {
         ended = Box::pin(follow(&container, has_terminal, timeout)) => ended,
         _ = interrupted.recv() => Err(CliError::Exited(130)),
@@ -41,14 +37,10 @@ pub(crate) async fn run(cluster: &Cluster, pod: &Pod, timeout: Duration) -> Resu
     let name = &container.pod.name;
     // The command may be in the middle of its work.
     if matches!(ended, Err(CliError::Client(_) | CliError::Process { .. })) {
-        print::note(&format!(
-            "pod/{name} is kept, with its output; it may still run."
-        ));
+        print::note(&format!("pod/{name} is kept, with its output; it may still run."));
         return ended;
     }
-    let deleted = client
-        .delete(&container.pod, &DeleteOptions::default())
-        .await;
+    let deleted = client.delete(&container.pod, &DeleteOptions::default()).await;
     if deleted.is_err_and(|error| !error.is_not_found()) {
         print::warning(&format!("pod/{name} could not be deleted"));
     }
@@ -78,14 +70,11 @@ async fn follow(
             if let Some(why) = end.message_opt() {
                 print::note(why);
             }
-            Err(CliError::Exited(
-                end.exit_code().try_into().unwrap_or(u8::MAX),
-            ))
+            Err(CliError::Exited(end.exit_code().try_into().unwrap_or(u8::MAX)))
         }
-        None => Err(CliError::process(
-            "the command's exit code is unknown",
-            "its output has ended",
-        )),
+        None => {
+            Err(CliError::process("the command's exit code is unknown", "its output has ended"))
+        }
     }
 }
 

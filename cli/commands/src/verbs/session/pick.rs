@@ -83,6 +83,5 @@ pub(super) fn entry<'a>(pod: &'a Value, part: &str, name: &str) -> &'a Value {
     let lists =
         field::entries(pod, part).filter(|(list, _)| list.to_lowercase().contains("container"));
     let mut all = lists.flat_map(|(_, list)| field::items(list, ""));
-    all.find(|one| text(one, "/name") == name)
-        .unwrap_or(&Value::Null)
+    all.find(|one| text(one, "/name") == name).unwrap_or(&Value::Null)
 }

@@ -61,9 +61,7 @@ pub(super) fn unpack(from: impl Read, name: &Path, to: &Path) -> io::Result<Opti
             // Some file systems have no hard links.
             fs::hard_link(&first, &path).or_else(|_| fs::copy(&first, &path).map(drop))?;
         } else {
-            print::note(&format!(
-                "skipping {path:?}: symlinks and special files are not copied"
-            ));
+            print::note(&format!("skipping {path:?}: symlinks and special files are not copied"));
         }
         left.set(HEADERS_MAX);
     }
@@ -74,11 +72,8 @@ pub(super) fn unpack(from: impl Read, name: &Path, to: &Path) -> io::Result<Opti
 
 /// The local path for an archive entry. Fails if it would escape `to`.
 fn local_path(entry: &Path, name: &Path, to: &Path) -> io::Result<PathBuf> {
-    let refused = || {
-        io::Error::other(format!(
-            "the container sent {entry:?}, which is outside {to:?}"
-        ))
-    };
+    let refused =
+        || io::Error::other(format!("the container sent {entry:?}, which is outside {to:?}"));
     let mut path = to.to_owned();
     let relative = entry.strip_prefix(name).map_err(|_| refused())?;
     for part in relative.components() {
@@ -100,8 +95,7 @@ impl<R: Read> Read for LimitedReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.from.read(buffer)?;
         let left = self.left.get().checked_sub(length as u64);
-        self.left
-            .set(left.ok_or_else(|| io::Error::other("the archive's headers are too long"))?);
+        self.left.set(left.ok_or_else(|| io::Error::other("the archive's headers are too long"))?);
         Ok(length)
     }
 }
@@ -137,15 +131,9 @@ mod tests {
             (file("/d/x"), "is outside"),
             (file("x"), "is outside"),
             (file("d/old/x"), "is outside"),
-            (
-                [entry(Symlink, "d/new", 0), file("d/new/x")].concat(),
-                "NotFound",
-            ),
+            ([entry(Symlink, "d/new", 0), file("d/new/x")].concat(), "NotFound"),
             (entry(Regular, "d/plain", 9), "UnexpectedEof"),
-            (
-                [entry(GNULongName, "d", 1 << 40), vec![1; 2 << 20]].concat(),
-                "too long",
-            ),
+            ([entry(GNULongName, "d", 1 << 40), vec![1; 2 << 20]].concat(), "too long"),
         ];
         let outside = tempfile::tempdir().unwrap();
         let to = outside.path().join("to");
@@ -155,10 +143,7 @@ mod tests {
             let found = format!("{:?}", unpack(&*archive, Path::new("./d"), &to));
             assert!(found.contains(expected), "{expected}: {found}");
         }
-        assert_eq!(
-            [outside.path(), &to].map(|folder| folder.read_dir().unwrap().count()),
-            [1, 2]
-        );
+        assert_eq!([outside.path(), &to].map(|folder| folder.read_dir().unwrap().count()), [1, 2]);
         assert_eq!(to.join("plain").metadata().unwrap().mode() & 0o7700, 0o700);
     }
 
@@ -173,10 +158,7 @@ mod tests {
                 assert!(meta.is_file() && meta.mode() & 0o7000 == 0, "{path:?}");
             }
         }
-        let cases = Cases {
-            count: 150,
-            deep_percent: 50,
-        };
+        let cases = Cases { count: 150, deep_percent: 50 };
         assert_confined(cases, |bytes, to| {
             // The unpacker creates no symlinks, but the destination may already have one.
             symlink("..", to.join("old")).unwrap();
@@ -194,11 +176,7 @@ mod tests {
             let script = "mkdir -p d; echo x >d/a; ln -f d/a d/b; ln -sf d/a link; mkfifo pipe; tar -c \"$0\"";
             let mut tar = std::process::Command::new("sh");
             tar.args(["-c", script, name]).current_dir(from.path());
-            unpack(
-                &*tar.output().unwrap().stdout,
-                Path::new(name),
-                &to.path().join(name),
-            )
+            unpack(&*tar.output().unwrap().stdout, Path::new(name), &to.path().join(name))
         };
         // The second copy replaces the first.
         for _ in 0..2 {

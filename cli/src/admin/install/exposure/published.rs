@@ -24,14 +24,10 @@ fn port(number: i64, protocol: &str) -> Option<Port> {
 
 /// The ports that nftables rules open, whether or not a socket listens there.
 pub(super) fn by_rules(objects: &Objects) -> Vec<Exposed> {
-    let services = objects
-        .services
-        .iter()
-        .flat_map(|one| service(one, &objects.node));
+    let services = objects.services.iter().flat_map(|one| service(one, &objects.node));
     let pods = objects.pods.iter().filter(|pod| !pod.spec().host_network());
     let all = services.chain(pods.flat_map(host_ports));
-    all.filter(|exposed| !exposed.address.is_loopback())
-        .collect()
+    all.filter(|exposed| !exposed.address.is_loopback()).collect()
 }
 
 /// The pod that a socket on each port belongs to.
@@ -44,20 +40,14 @@ fn host_ports(pod: &Pod) -> Vec<Exposed> {
     if pod.has_ended() || pod.status().pod_ip().is_empty() {
         return Vec::new();
     }
-    let containers = pod
-        .spec()
-        .containers()
-        .iter()
-        .chain(pod.spec().init_containers());
-    let exposed = containers
-        .flat_map(|container| container.ports())
-        .filter_map(|entry| {
-            Some(Exposed {
-                port: port(entry.host_port(), entry.protocol())?,
-                address: entry.host_ip().parse().unwrap_or(ALL),
-                reason: format!("pod {} (hostPort)", named(pod)),
-            })
-        });
+    let containers = pod.spec().containers().iter().chain(pod.spec().init_containers());
+    let exposed = containers.flat_map(|container| container.ports()).filter_map(|entry| {
+        Some(Exposed {
+            port: port(entry.host_port(), entry.protocol())?,
+            address: entry.host_ip().parse().unwrap_or(ALL),
+            reason: format!("pod {} (hostPort)", named(pod)),
+        })
+    });
     exposed.collect()
 }
 
@@ -72,11 +62,7 @@ fn service(service: &Service, node: &Node) -> Vec<Exposed> {
         }));
     };
     let entries = service.spec().ports().iter();
-    let ports = Vec::from_iter(
-        entries
-            .clone()
-            .filter_map(|one| port(one.port(), one.protocol())),
-    );
+    let ports = Vec::from_iter(entries.clone().filter_map(|one| port(one.port(), one.protocol())));
     let node_ports = entries.filter_map(|one| port(one.node_port(), one.protocol()));
     add(&Vec::from_iter(node_ports), ALL, "nodePort");
     for address in service.spec().external_ips().iter().flat_map(str::parse) {
@@ -84,18 +70,12 @@ fn service(service: &Service, node: &Node) -> Vec<Exposed> {
     }
     for entry in service.status().load_balancer().ingress() {
         let address = entry.ip();
-        let is_own = node
-            .status()
-            .addresses()
-            .iter()
-            .any(|own| own.address() == address);
+        let is_own = node.status().addresses().iter().any(|own| own.address() == address);
         // Only the entry of a node lists ports.
         match (entry.ports(), address.parse()) {
             ([], Ok(address)) => add(&ports, address, "LoadBalancer"),
             (served, Ok(_)) if is_own => {
-                let served = served
-                    .iter()
-                    .filter_map(|one| port(one.port(), one.protocol()));
+                let served = served.iter().filter_map(|one| port(one.port(), one.protocol()));
                 add(&Vec::from_iter(served), ALL, "LoadBalancer");
             }
             _ => {}
@@ -109,9 +89,6 @@ pub(super) fn gateway(ingresses: &[Ingress]) -> String {
     match ingresses.len() {
         0 => "the gateway".to_owned(),
         1..=NAMED_MAX => format!("the gateway: ingress {names}"),
-        count => format!(
-            "the gateway: ingress {names} and {} more",
-            count - NAMED_MAX
-        ),
+        count => format!("the gateway: ingress {names} and {} more", count - NAMED_MAX),
     }
 }

@@ -32,11 +32,7 @@ pub(super) enum Family {
 
 impl Family {
     pub(super) const fn of(address: IpAddr) -> Self {
-        if address.is_ipv4() {
-            Self::V4
-        } else {
-            Self::V6
-        }
+        if address.is_ipv4() { Self::V4 } else { Self::V6 }
     }
 }
 
@@ -113,11 +109,7 @@ struct Fates {
 
 impl Condition {
     pub(super) fn is(field: Field, value: &str) -> Self {
-        Self {
-            field,
-            values: vec![value.to_owned()],
-            is_negated: false,
-        }
+        Self { field, values: vec![value.to_owned()], is_negated: false }
     }
 
     pub(super) fn unknown() -> Self {
@@ -188,9 +180,7 @@ impl Packet<'_> {
 /// Whether all tables accept a packet; `None` if that depends on the client, or on a rule that is not understood.
 pub(super) fn accepts(tables: &[Table], packet: &Packet<'_>) -> Option<bool> {
     let family = Family::of(packet.destination);
-    let seeing = tables
-        .iter()
-        .filter(|table| table.family.is_none_or(|own| own == family));
+    let seeing = tables.iter().filter(|table| table.family.is_none_or(|own| own == family));
     // An accept ends only its own base chain, so the order of the chains does not matter.
     let verdicts = seeing.flat_map(|table| {
         table.chains.iter().filter_map(move |(name, chain)| {

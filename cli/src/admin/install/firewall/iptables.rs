@@ -5,19 +5,11 @@ use std::collections::BTreeMap;
 use super::filter::{Action, Chain, Condition, Family, Field, Rule, Table};
 
 /// Targets after which a packet goes on to the next rule.
-const PASSIVE_TARGETS: [&str; 10] = [
-    "AUDIT", "CHECKSUM", "CONNMARK", "DSCP", "LOG", "MARK", "NFLOG", "SET", "TCPMSS", "TOS",
-];
+const PASSIVE_TARGETS: [&str; 10] =
+    ["AUDIT", "CHECKSUM", "CONNMARK", "DSCP", "LOG", "MARK", "NFLOG", "SET", "TCPMSS", "TOS"];
 /// Match extensions that test nothing but their options.
-const PLAIN_MATCHES: [&str; 7] = [
-    "addrtype",
-    "comment",
-    "conntrack",
-    "multiport",
-    "state",
-    "tcp",
-    "udp",
-];
+const PLAIN_MATCHES: [&str; 7] =
+    ["addrtype", "comment", "conntrack", "multiport", "state", "tcp", "udp"];
 
 /// The tables of a dump. The table `nat` has no entry point, because it cannot drop.
 pub(super) fn parse(dump: &str, family: Family) -> Vec<Table> {
@@ -46,10 +38,7 @@ fn add_line(table: &mut Table, line: &str) {
         [declaration, policy, ..] => {
             if let Some(name) = declaration.strip_prefix(':') {
                 let is_entry = ["INPUT", "PREROUTING"].contains(&name) && table.name != "nat";
-                let chain = Chain {
-                    policy: is_entry.then(|| action(policy)),
-                    rules: Vec::new(),
-                };
+                let chain = Chain { policy: is_entry.then(|| action(policy)), rules: Vec::new() };
                 table.chains.insert(name.to_owned(), chain);
             }
         }

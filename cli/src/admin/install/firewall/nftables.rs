@@ -72,12 +72,7 @@ enum Statement {
         data: VerdictMap,
     },
     Limit(IgnoredAny),
-    #[serde(
-        alias = "counter",
-        alias = "log",
-        alias = "mangle",
-        alias = "ct helper"
-    )]
+    #[serde(alias = "counter", alias = "log", alias = "mangle", alias = "ct helper")]
     Passive(IgnoredAny),
     Accept(IgnoredAny),
     #[serde(alias = "reject")]
@@ -185,14 +180,12 @@ fn translate(statements: &[Parsed<Statement>], sets: &Sets) -> Vec<Rule> {
                     action: verdict.action(),
                 }));
             }
-            Parsed::Known(other) => rules.push(Rule {
-                conditions: conditions.clone(),
-                action: other.action(),
-            }),
-            Parsed::Unknown(_) => rules.push(Rule {
-                conditions: conditions.clone(),
-                action: Action::Unknown,
-            }),
+            Parsed::Known(other) => {
+                rules.push(Rule { conditions: conditions.clone(), action: other.action() })
+            }
+            Parsed::Unknown(_) => {
+                rules.push(Rule { conditions: conditions.clone(), action: Action::Unknown })
+            }
         }
     }
     rules
@@ -228,11 +221,9 @@ fn compare(
         return vec![Condition::is(Field::State, "invalid")];
     }
     let comparison = match right.values(sets) {
-        Some(values) if ["==", "!=", "in"].contains(&operator) => Condition {
-            field: selector.field(),
-            values,
-            is_negated: operator == "!=",
-        },
+        Some(values) if ["==", "!=", "in"].contains(&operator) => {
+            Condition { field: selector.field(), values, is_negated: operator == "!=" }
+        }
         Some(_) | None => Condition::unknown(),
     };
     selector.header().into_iter().chain([comparison]).collect()
@@ -294,9 +285,7 @@ impl Operand {
                 None => Some(vec![word.clone()]),
             },
             Self::List(all) | Self::Set { set: all } => each(all, sets),
-            Self::Range {
-                range: (first, last),
-            } => Some(vec![format!("{first}:{last}")]),
+            Self::Range { range: (first, last) } => Some(vec![format!("{first}:{last}")]),
             Self::Prefix { prefix } => Some(vec![format!("{}/{}", prefix.addr, prefix.len)]),
             Self::Flag(_) | Self::Unknown(_) => None,
         }

@@ -34,9 +34,7 @@ fn nft(listing: &str) -> Vec<Table> {
 /// A filter table whose `INPUT` accepts by default. Semicolons separate the rules.
 fn input(rules: &str) -> Vec<Table> {
     let rules = rules.replace("; ", "\n");
-    v4(&format!(
-        "*filter\n:INPUT ACCEPT [0:0]\n:own - [0:0]\n{rules}\nCOMMIT\n"
-    ))
+    v4(&format!("*filter\n:INPUT ACCEPT [0:0]\n:own - [0:0]\n{rules}\nCOMMIT\n"))
 }
 
 fn accepts(tables: &[Table], address: &str, port: &str) -> Option<bool> {
@@ -147,17 +145,9 @@ fn only_ports_that_are_seen_to_be_open_pass() {
         (22, &loopback, Passed, "only on loopback"),
     ];
     for (number, listens_at, outcome, words) in cases {
-        let port = Port {
-            number,
-            protocol: "tcp",
-            addresses: listens_at.to_vec(),
-            remark: "",
-        };
+        let port = Port { number, protocol: "tcp", addresses: listens_at.to_vec(), remark: "" };
         let check = judge(&nft(NATIVE), &addresses, &[port]);
-        assert!(
-            check.outcome == outcome && check.detail.contains(words),
-            "{words}: {check:?}"
-        );
+        assert!(check.outcome == outcome && check.detail.contains(words), "{words}: {check:?}");
     }
 }
 

@@ -83,10 +83,7 @@ fn the_agent_uses_the_advertised_address_if_it_is_local() {
         ("advertise=10.0.0.2", "https://10.0.0.2:6443"),
         ("advertise=203.0.113.9:6443", "https://127.0.0.1:6443"),
         ("listen=10.0.0.2:7000", "https://10.0.0.2:7000"),
-        (
-            "join=https://10.0.0.1:6443 token=t",
-            "https://10.0.0.2:6443",
-        ),
+        ("join=https://10.0.0.1:6443 token=t", "https://10.0.0.2:6443"),
     ];
     for (flags, url) in cases {
         let found = planned(Role::Server, flags, ["", ""]);
@@ -98,21 +95,11 @@ fn the_agent_uses_the_advertised_address_if_it_is_local() {
 fn requests_that_would_lose_a_cluster_are_refused() {
     let (server, node) = ("data-dir=/used", "data-dir=/used2 server=https://a:1");
     let cases = [
-        (
-            Role::Server,
-            "data-dir=/new",
-            [server, ""],
-            "has its data in",
-        ),
+        (Role::Server, "data-dir=/new", [server, ""], "has its data in"),
         (Role::Server, "", ["", node], "node of an existing cluster"),
         (Role::Server, "token=t", ["", ""], "needs both --join"),
         (Role::Server, "label=a=b", [server, ""], "flag of the agent"),
-        (
-            Role::Server,
-            "oidc-client-id=a",
-            ["", ""],
-            "--oidc-issuer-url",
-        ),
+        (Role::Server, "oidc-client-id=a", ["", ""], "--oidc-issuer-url"),
         (Role::Agent, "server=https://a:1", ["", ""], "--token-file"),
     ];
     for (role, flags, stored, expected) in cases {
@@ -136,27 +123,9 @@ fn a_new_machine_prefers_a_private_link_and_encrypts_elsewhere() {
     let cases = [
         ("two links", private, None, "", "--advertise=10.0.0.2:6443"),
         ("one link", None, None, "", "--network=wireguard"),
-        (
-            "the user's choice",
-            None,
-            None,
-            "network=auto",
-            "--network=auto",
-        ),
-        (
-            "behind NAT",
-            private,
-            None,
-            "advertise=203.0.113.2:6443",
-            translated,
-        ),
-        (
-            "joins through NAT",
-            private,
-            cluster(true, true),
-            join,
-            translated,
-        ),
+        ("the user's choice", None, None, "network=auto", "--network=auto"),
+        ("behind NAT", private, None, "advertise=203.0.113.2:6443", translated),
+        ("joins through NAT", private, cluster(true, true), join, translated),
         (
             "joins on the private link",
             private,
@@ -170,9 +139,7 @@ fn a_new_machine_prefers_a_private_link_and_encrypts_elsewhere() {
     for (name, private, cluster, flags, expected) in cases {
         let found = planned_in(private, cluster, Role::Server, flags, ["", ""]);
         let is_choice = |flag: &&str| {
-            ["--advertise", "--network", "--node-ip"]
-                .iter()
-                .any(|key| flag.starts_with(key))
+            ["--advertise", "--network", "--node-ip"].iter().any(|key| flag.starts_with(key))
         };
         assert_eq!(
             Vec::from_iter(found.split(' ').filter(is_choice)).join(" "),

@@ -83,11 +83,8 @@ fn open_network() -> Finding {
 
 /// The finding for nodes that meet at public addresses, unless the user has chosen how.
 fn unencrypted(state: &State) -> Option<Finding> {
-    let nodes = || {
-        state
-            .list(Kind::Node, None)
-            .filter_map(|node| Some((node, node.node()?.address?)))
-    };
+    let nodes =
+        || state.list(Kind::Node, None).filter_map(|node| Some((node, node.node()?.address?)));
     let (node, address) = nodes().find(|(_, address)| routing::is_public(*address))?;
     if routing::mode(&node.to_value()) != "auto" || nodes().all(|(_, other)| other == address) {
         return None;
@@ -98,24 +95,14 @@ fn unencrypted(state: &State) -> Option<Finding> {
         "Run on all machines, in quick succession: skiff install agent --network wireguard";
     Some(Finding {
         severity: Severity::Info,
-        ..warning(
-            Cause::TrafficUnencrypted,
-            node.key().into(),
-            &evidence,
-            remedy.to_owned(),
-        )
+        ..warning(Cause::TrafficUnencrypted, node.key().into(), &evidence, remedy.to_owned())
     })
 }
 
 fn unavailable(about: &Object, evidence: &str, remedy: String) -> Finding {
     Finding {
         severity: Severity::Critical,
-        ..warning(
-            Cause::AddressUnavailable,
-            about.key().into(),
-            evidence,
-            remedy,
-        )
+        ..warning(Cause::AddressUnavailable, about.key().into(), evidence, remedy)
     }
 }
 
@@ -129,9 +116,6 @@ fn failed(about: &Object, node: &str, why: &str) -> Finding {
 
 fn pending(service: &Object, why: &str) -> Finding {
     let key = service.key();
-    let remedy = format!(
-        "Free what the Service needs, or change it: {}",
-        command("edit", key)
-    );
+    let remedy = format!("Free what the Service needs, or change it: {}", command("edit", key));
     warning(Cause::LoadBalancerPending, key.into(), why, remedy)
 }

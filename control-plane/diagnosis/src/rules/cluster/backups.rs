@@ -57,9 +57,7 @@ fn check(stored: &Stored, now: Millis) -> Option<Finding> {
         ));
     }
     let schedule = stored.schedule.as_ref().ok()?;
-    let due = last.map_or(Some(stored.object.meta().created), |last| {
-        schedule.after(last)
-    })?;
+    let due = last.map_or(Some(stored.object.meta().created), |last| schedule.after(last))?;
     let (allowed, detail, remedy) = match schedule.suspend {
         true => (
             LATENESS.0,
@@ -67,10 +65,7 @@ fn check(stored: &Stored, now: Millis) -> Option<Finding> {
             format!("Resume it: skiff backup schedule {name} --resume"),
         ),
         false => (
-            schedule
-                .after(due)?
-                .since(due)
-                .clamp(LATENESS.0, LATENESS.1),
+            schedule.after(due)?.since(due).clamp(LATENESS.0, LATENESS.1),
             "The next one has not finished in time.",
             "Check that a backup takes less time than its interval: skiff backup schedule"
                 .to_owned(),
@@ -137,10 +132,7 @@ mod tests {
                 "metadata": {"namespace": backup::NAMESPACE, "name": backup::schedule_key("s").name, "uid": "s", "creationTimestamp": now.rfc3339()}});
             let state = State::restore(Revision(1), [Object::from_value(config).unwrap()]);
             let mut stored = Stored::get(&state, "s").unwrap();
-            stored.status.last_run = Some(Run {
-                append_only,
-                ..Run::default()
-            });
+            stored.status.last_run = Some(Run { append_only, ..Run::default() });
             assert_eq!(check(&stored, now).map(|one| one.cause), expected, "{case}");
         }
     }

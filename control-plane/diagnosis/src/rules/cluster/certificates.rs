@@ -20,10 +20,7 @@ const NOTICE: Duration = Duration::from_secs(14 * DAY_SECONDS);
 /// The same for the cluster's CA, whose rotation must be planned.
 const CA_NOTICE: Duration = Duration::from_secs(90 * DAY_SECONDS);
 /// Annotations of Secrets that Skiff or cert-manager renews, by default when a third of the lifetime is left.
-const RENEWED_BY: [&str; 2] = [
-    "gateway.skiff.io/acme-hosts",
-    "cert-manager.io/certificate-name",
-];
+const RENEWED_BY: [&str; 2] = ["gateway.skiff.io/acme-hosts", "cert-manager.io/certificate-name"];
 
 pub(super) fn of_secret(
     secret: &Object,
@@ -32,10 +29,7 @@ pub(super) fn of_secret(
 ) -> Option<Finding> {
     let key = secret.key();
     let end = Millis(certificate.not_after_millis);
-    if RENEWED_BY
-        .iter()
-        .any(|name| secret.annotation(name).is_some())
-    {
+    if RENEWED_BY.iter().any(|name| secret.annotation(name).is_some()) {
         let lifetime = end.since(Millis(certificate.not_before_millis));
         let remedy = format!(
             "Its automatic renewal is late. Find out why: skiff events -n {} --types Warning",
@@ -74,9 +68,7 @@ pub(super) fn of_users(state: &State, now: Millis) -> Vec<Finding> {
 /// The user of a certificate's record, and the end of its validity.
 fn user_record(record: &Object) -> Option<(String, Millis)> {
     record.meta().labels.get(USER_RECORD)?;
-    let mut data = skiff_api::typed::<ConfigMap>(&record.to_value())
-        .ok()?
-        .data?;
+    let mut data = skiff_api::typed::<ConfigMap>(&record.to_value()).ok()?.data?;
     Some((data.remove("user")?, Millis::parse(data.get("expires")?)?))
 }
 
@@ -94,10 +86,7 @@ fn expiring(
 ) -> Option<Finding> {
     let left = end.since(now);
     let (severity, evidence) = if left.is_zero() {
-        (
-            Severity::Critical,
-            format!("The certificate expired at {end}."),
-        )
+        (Severity::Critical, format!("The certificate expired at {end}."))
     } else {
         let evidence = format!("The certificate expires in {}, at {end}.", human(left));
         (Severity::Warning, evidence)

@@ -23,30 +23,19 @@ fn check(namespace: &str, drill: Result<Drill, Damaged>, now: Millis) -> Option<
     let command = format!("skiff backup drill {namespace}");
     let Ok(drill) = drill else {
         let remedy = format!("Remove it, and schedule it again: {command} --remove");
-        return Some(warning(
-            Cause::DrillFailed,
-            object,
-            "Its settings are damaged.",
-            remedy,
-        ));
+        return Some(warning(Cause::DrillFailed, object, "Its settings are damaged.", remedy));
     };
     let remedy = format!("Run it now, and see its output: {command}");
     if let Some(result) = &drill.result
         && let Some(failure) = &result.failure
     {
         let of = result.backup.as_ref().map(|id| format!(" of backup {id}"));
-        let evidence = format!(
-            "The latest drill{} failed: {failure}.",
-            of.unwrap_or_default()
-        );
+        let evidence = format!("The latest drill{} failed: {failure}.", of.unwrap_or_default());
         return Some(warning(Cause::DrillFailed, object, &evidence, remedy));
     }
     let due = drill.due(now);
     let delay = now.since(due);
-    let evidence = format!(
-        "A drill was due {} ago, and has not finished.",
-        human(delay)
-    );
+    let evidence = format!("A drill was due {} ago, and has not finished.", human(delay));
     (delay > drill.every().clamp(LATENESS.0, LATENESS.1)).then(|| Finding {
         since: Some(due.rfc3339()),
         ..warning(Cause::DrillOverdue, object, &evidence, remedy)
@@ -62,10 +51,7 @@ mod tests {
     fn failed_and_late_drills_are_findings() {
         let daily = |failure| {
             Ok(Drill {
-                settings: Settings {
-                    every_seconds: 86_400,
-                    ..Settings::default()
-                },
+                settings: Settings { every_seconds: 86_400, ..Settings::default() },
                 result: Some(Outcome {
                     ended: Millis(0).rfc3339(),
                     backup: None,
@@ -77,12 +63,7 @@ mod tests {
         let cases = [
             ("running", daily(None), 29, None),
             ("late", daily(None), 31, Some(Cause::DrillOverdue)),
-            (
-                "failed",
-                daily(Some(Failure::NotReady)),
-                1,
-                Some(Cause::DrillFailed),
-            ),
+            ("failed", daily(Some(Failure::NotReady)), 1, Some(Cause::DrillFailed)),
             ("damaged", Err(Damaged), 1, Some(Cause::DrillFailed)),
         ];
         for (name, drill, hours, expected) in cases {

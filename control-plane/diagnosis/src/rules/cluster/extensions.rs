@@ -12,15 +12,9 @@ pub(super) fn find(state: &State) -> impl Iterator<Item = Finding> {
     ExtensionApi::all(state).filter_map(|api| {
         let (why, key, value) = (api.failure?, api.object.key(), api.object.to_value());
         let since = value.condition(AVAILABLE)?.last_transition_time();
-        let waiting = if api.stores_objects {
-            ", and the deletion of namespaces waits"
-        } else {
-            ""
-        };
-        let evidence = format!(
-            "Requests for {}/{} fail{waiting}: {why}",
-            api.group, api.version
-        );
+        let waiting =
+            if api.stores_objects { ", and the deletion of namespaces waits" } else { "" };
+        let evidence = format!("Requests for {}/{} fail{waiting}: {why}", api.group, api.version);
         // Admission does not restrict the names of the Service.
         let describe = one_line(&command("describe", &api.service), 200);
         let remedy = format!(

@@ -32,12 +32,7 @@ fn damaged(object: &Object) -> Finding {
         "Load or deploy the image again. If it is not needed: {}",
         command("delete", object.key())
     );
-    warning(
-        Cause::ImageRecordDamaged,
-        object.key().into(),
-        evidence,
-        remedy,
-    )
+    warning(Cause::ImageRecordDamaged, object.key().into(), evidence, remedy)
 }
 
 fn too_few(object: &Object, record: &Record, holder: Option<&str>) -> Finding {
@@ -57,13 +52,5 @@ fn too_few(object: &Object, record: &Record, holder: Option<&str>) -> Finding {
         ),
     };
     let remedy = format!("{advice}: repeat its deployment, or its `skiff image load`.");
-    Finding {
-        severity,
-        ..warning(
-            Cause::ImageCopiesLow,
-            object.key().into(),
-            &evidence,
-            remedy,
-        )
-    }
+    Finding { severity, ..warning(Cause::ImageCopiesLow, object.key().into(), &evidence, remedy) }
 }

@@ -37,10 +37,7 @@ pub(super) fn node(
     let is_ready = node.node().is_some_and(|view| view.ready);
     // The rest finds nothing if `Ready` is the only true condition.
     let status = node.parse_status::<NodeStatus>();
-    let holding = status
-        .conditions()
-        .iter()
-        .filter(|one| one.status() == "True");
+    let holding = status.conditions().iter().filter(|one| one.status() == "True");
     if is_ready && holding.count() == 1 {
         return measured.into_iter().chain(unsteady(node)).collect();
     }
@@ -104,12 +101,7 @@ pub(super) fn quorum(state: &State, observed: &Observations) -> Vec<Finding> {
         );
         Finding {
             severity,
-            ..warning(
-                Cause::QuorumAtRisk,
-                Reference::server(name),
-                &evidence,
-                remedy,
-            )
+            ..warning(Cause::QuorumAtRisk, Reference::server(name), &evidence, remedy)
         }
     })
     .collect()
@@ -148,9 +140,7 @@ fn critical(
 
 /// Whether a condition has had its status for less than [`START_MAX`].
 fn is_recent(found: &Condition, now: Millis) -> bool {
-    found
-        .last_transition_time()
-        .is_some_and(|at| timestamp::is_recent(at, START_MAX, now))
+    found.last_transition_time().is_some_and(|at| timestamp::is_recent(at, START_MAX, now))
 }
 
 fn readiness(
@@ -189,10 +179,7 @@ fn readiness(
 fn stopped_agent(node: &Object, ready: &Condition, now: Millis) -> Finding {
     let has_gateway = super::runs_gateway(node);
     let (severity, remedy) = match is_recent(ready, now) && !has_gateway {
-        true => (
-            Severity::Info,
-            "Start the agent before its restart grace period ends.",
-        ),
+        true => (Severity::Info, "Start the agent before its restart grace period ends."),
         false => (
             Severity::Warning,
             "Start the agent. If it does not start, read its log on the node: journalctl -u skiff-agent",
@@ -223,10 +210,7 @@ fn obstacle(node: &Value, reason: &str) -> (Cause, &'static str) {
             Cause::NodeNotReady,
             "Restart Docker on the node, which also restores its firewall rules: systemctl restart docker",
         ),
-        _ => (
-            Cause::NodeNotReady,
-            "Check that Docker runs on the node, and read the agent's log.",
-        ),
+        _ => (Cause::NodeNotReady, "Check that Docker runs on the node, and read the agent's log."),
     }
 }
 
@@ -246,10 +230,7 @@ fn network(node: &Object, value: &Value, now: Millis) -> Option<Finding> {
              no others, `skiff drain` one of the two nodes."
         }
     };
-    let remedy = format!(
-        "{advice} The full message is in: {}",
-        command("describe", node.key())
-    );
+    let remedy = format!("{advice} The full message is in: {}", command("describe", node.key()));
     Some(of_condition(Cause::NetworkCheckFailed, node, found, remedy))
 }
 
@@ -257,12 +238,7 @@ fn skipped(node: &Object, value: &Value) -> Option<Finding> {
     let found = holds(value, skiff_api::routing::OBJECTS_SKIPPED, "True")?;
     let remedy =
         "Correct or delete the object. If the agent is older than the servers, upgrade it.";
-    Some(of_condition(
-        Cause::ObjectSkipped,
-        node,
-        found,
-        remedy.to_owned(),
-    ))
+    Some(of_condition(Cause::ObjectSkipped, node, found, remedy.to_owned()))
 }
 
 const FREE_SPACE: &str = "Free space on the machine, or enlarge its disk.";
@@ -270,68 +246,39 @@ const FREE_SPACE: &str = "Free space on the machine, or enlarge its disk.";
 /// The condition's message names the largest consumers.
 fn disk_pressure(node: &Object, value: &Value, measured: Option<&Finding>) -> Option<Finding> {
     let found = holds(value, "DiskPressure", "True")?;
-    let extent = measured.map_or(
-        "The node reports disk pressure, and gets no new pods.",
-        |one| &one.evidence,
-    );
+    let extent = measured
+        .map_or("The node reports disk pressure, and gets no new pods.", |one| &one.evidence);
     let evidence = format!("{extent} {}", found.message());
-    Some(critical(
-        Cause::DiskFilling,
-        node,
-        found,
-        evidence.trim_end(),
-        FREE_SPACE.to_owned(),
-    ))
+    Some(critical(Cause::DiskFilling, node, found, evidence.trim_end(), FREE_SPACE.to_owned()))
 }
 
 fn memory_pressure(node: &Object, value: &Value) -> Option<Finding> {
     let found = holds(value, "MemoryPressure", "True")?;
     let remedy = "Give the largest pods memory limits, or move them. To keep more for the host, raise the agent's --reserved-memory.";
-    Some(of_condition(
-        Cause::MemoryLow,
-        node,
-        found,
-        remedy.to_owned(),
-    ))
+    Some(of_condition(Cause::MemoryLow, node, found, remedy.to_owned()))
 }
 
 /// A clock that differs from those of most machines or, if no majority agrees, from any other.
 pub(super) fn clock(machine: &Reference, skew_millis: i64, all: &[(&str, i64)]) -> Option<Finding> {
     let differs = |one: i64, other: i64| Duration::from_millis(one.abs_diff(other)) > SKEW_MAX;
     let has_majority = |(_, one): &&(&str, i64)| {
-        2 * all
-            .iter()
-            .filter(|(_, other)| !differs(*one, *other))
-            .count()
-            > all.len()
+        2 * all.iter().filter(|(_, other)| !differs(*one, *other)).count() > all.len()
     };
     let (whose, other) = match all.iter().find(has_majority) {
         Some((_, other)) => ("those of most machines".to_owned(), *other),
         None => {
             let (name, other) = all.iter().find(|(_, other)| differs(skew_millis, *other))?;
-            (
-                format!("that of {name}, and either may be the wrong one"),
-                *other,
-            )
+            (format!("that of {name}, and either may be the wrong one"), *other)
         }
     };
-    let direction = if skew_millis > other {
-        "ahead of"
-    } else {
-        "behind"
-    };
+    let direction = if skew_millis > other { "ahead of" } else { "behind" };
     let seconds = differs(skew_millis, other)
         .then(|| skew_millis.abs_diff(other).saturating_add(500) / 1000)?;
     let evidence = format!(
         "Its clock is {seconds} s {direction} {whose}. Schedules, certificates and tokens depend on the time."
     );
     let remedy = "Synchronize the clocks of all machines: timedatectl set-ntp true";
-    Some(warning(
-        Cause::ClockSkew,
-        machine.clone(),
-        &evidence,
-        remedy.to_owned(),
-    ))
+    Some(warning(Cause::ClockSkew, machine.clone(), &evidence, remedy.to_owned()))
 }
 
 pub(super) fn reboot(machine: &Reference) -> Finding {
@@ -365,21 +312,13 @@ pub(super) fn upgrade(observed: &Observations) -> Option<Finding> {
     let remedy = "Run `skiff upgrade --confirm` or `skiff upgrade --rollback`.".to_owned();
     Some(Finding {
         severity: Severity::Info,
-        ..warning(
-            Cause::UpgradeUnconfirmed,
-            Reference::cluster(),
-            &evidence,
-            remedy,
-        )
+        ..warning(Cause::UpgradeUnconfirmed, Reference::cluster(), &evidence, remedy)
     })
 }
 
 /// A finding about the fullest of a machine's file systems.
 pub(super) fn disk(machine: Reference, disks: &Disks) -> Option<Finding> {
-    let named = [
-        ("Docker's data", disks.docker),
-        ("the data directory", disks.data),
-    ];
+    let named = [("Docker's data", disks.docker), ("the data directory", disks.data)];
     let measured = named.into_iter().filter_map(|(name, space)| {
         let space = space?;
         let used = space.total_bytes.saturating_sub(space.free_bytes);
@@ -398,11 +337,6 @@ pub(super) fn disk(machine: Reference, disks: &Disks) -> Option<Finding> {
     );
     Some(Finding {
         severity,
-        ..warning(
-            Cause::DiskFilling,
-            machine,
-            &evidence,
-            FREE_SPACE.to_owned(),
-        )
+        ..warning(Cause::DiskFilling, machine, &evidence, FREE_SPACE.to_owned())
     })
 }

@@ -74,8 +74,5 @@ fn examine(object: &Object, mut record: Record) -> Option<Finding> {
         None => "Deploy again.".to_owned(),
     };
     let cause = Cause::ReleaseUnfinished;
-    Some(Finding {
-        severity,
-        ..warning(cause, object.key().into(), &evidence, remedy)
-    })
+    Some(Finding { severity, ..warning(cause, object.key().into(), &evidence, remedy) })
 }

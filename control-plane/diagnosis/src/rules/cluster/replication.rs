@@ -60,11 +60,9 @@ fn redundancy(claim: &Key, record: &Record, now: Millis) -> Option<Finding> {
             Severity::Critical,
             "The volume has no data yet. If no node has room for it, delete the claim and create a smaller one",
         ),
-        Health::Unavailable => (
-            Cause::VolumeUnavailable,
-            Severity::Critical,
-            "Bring back a node with an in-sync copy",
-        ),
+        Health::Unavailable => {
+            (Cause::VolumeUnavailable, Severity::Critical, "Bring back a node with an in-sync copy")
+        }
         Health::Degraded => (
             Cause::VolumeDegraded,
             Severity::Warning,
@@ -151,16 +149,7 @@ fn unchecked(claim: &Key, record: &Record, is_late: bool) -> Option<Finding> {
     let remedy = "Upgrade those nodes, and stop the claim's pods for a few seconds. After a full disk, free space and \
                   reboot the node.";
     Some(Finding {
-        severity: if is_late {
-            Severity::Warning
-        } else {
-            Severity::Info
-        },
-        ..warning(
-            Cause::VolumeUnchecked,
-            claim.into(),
-            &evidence,
-            remedy.into(),
-        )
+        severity: if is_late { Severity::Warning } else { Severity::Info },
+        ..warning(Cause::VolumeUnchecked, claim.into(), &evidence, remedy.into())
     })
 }

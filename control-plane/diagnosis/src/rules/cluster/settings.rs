@@ -12,9 +12,7 @@ use crate::text::command;
 /// What a controller has made has the settings of its template, which are reported there.
 pub(super) fn find(state: &State) -> Vec<Finding> {
     let has_settings = |kind: &Kind| ALL.iter().any(|setting| setting.kinds().contains(kind));
-    let objects = Kind::all()
-        .filter(has_settings)
-        .flat_map(|kind| state.list(kind, None));
+    let objects = Kind::all().filter(has_settings).flat_map(|kind| state.list(kind, None));
     let own =
         objects.filter(|one| one.meta().controller().is_none() && one.meta().deletion.is_none());
     own.filter_map(examine).collect()
@@ -25,19 +23,10 @@ fn examine(object: &Object) -> Option<Finding> {
         may_contain(object, "skiff.io/") && ALL.iter().any(|one| may_contain(object, one.key()));
     let all = has_one.then(|| invalid(object.kind(), &object.to_value()))?;
     let sentences = all.iter().map(|one| {
-        format!(
-            "{} is {:?}, which has no effect: it {}.",
-            one.field, one.text, one.invalid
-        )
+        format!("{} is {:?}, which has no effect: it {}.", one.field, one.text, one.invalid)
     });
     let evidence = Vec::from_iter(sentences).join(" ");
     let remedy = format!("Correct or remove it: {}", command("edit", object.key()));
-    (!all.is_empty()).then(|| {
-        warning(
-            Cause::InvalidSetting,
-            object.key().into(),
-            &evidence,
-            remedy,
-        )
-    })
+    (!all.is_empty())
+        .then(|| warning(Cause::InvalidSetting, object.key().into(), &evidence, remedy))
 }

@@ -52,32 +52,19 @@ fn filling(claim: &Object, volume: &Value) -> Option<Finding> {
         return None;
     }
     let evidence = match measured {
-        None => format!(
-            "The volume holds {}, {bytes}% of its {}.",
-            size(used),
-            size(capacity)
-        ),
+        None => format!("The volume holds {}, {bytes}% of its {}.", size(used), size(capacity)),
         Some(_) if inodes > bytes => format!(
             "The volume uses {inodes}% of its inodes; it holds one file for each 16 KiB of its size."
         ),
-        Some(_) => format!(
-            "The volume holds {}, and its file system is {bytes}% full.",
-            size(used)
-        ),
+        Some(_) => {
+            format!("The volume holds {}, and its file system is {bytes}% full.", size(used))
+        }
     };
     let remedy = match measured.is_some_and(|found| found.awaits_resize) {
         true => "Stop its pods and start them again, so that the file system grows.".into(),
-        false => format!(
-            "Raise spec.resources.requests.storage: {}",
-            command("edit", claim.key())
-        ),
+        false => format!("Raise spec.resources.requests.storage: {}", command("edit", claim.key())),
     };
-    Some(warning(
-        Cause::VolumeFilling,
-        claim.key().into(),
-        &evidence,
-        remedy,
-    ))
+    Some(warning(Cause::VolumeFilling, claim.key().into(), &evidence, remedy))
 }
 
 fn damage(claim: &Object, volume: &Value) -> Option<Finding> {
@@ -122,9 +109,7 @@ fn ambiguity(claim: &Object, volume: &Value, rivals: &[Point]) -> Option<Finding
         "Stop its pods and run `skiff volume restore {} -n {} --from {location}`, or delete that data: skiff volume purge {location}",
         key.name, key.namespace
     );
-    Hold::of(volume)
-        .is_none()
-        .then(|| warning(Cause::DataAmbiguous, key.into(), &evidence, remedy))
+    Hold::of(volume).is_none().then(|| warning(Cause::DataAmbiguous, key.into(), &evidence, remedy))
 }
 
 fn backup(state: &State, claim: &Object, volume: &Value, now: Millis) -> Option<Finding> {
@@ -133,12 +118,7 @@ fn backup(state: &State, claim: &Object, volume: &Value, now: Millis) -> Option<
     if destination.is_some() && destination == volume::node(volume) {
         let evidence = "Its scheduled backups go to the node that has its data, so they fail.";
         let remedy = "Choose another destination with `skiff volume backup --to` and --every.";
-        return Some(warning(
-            Cause::BackupFailed,
-            claim.key().into(),
-            evidence,
-            remedy.to_owned(),
-        ));
+        return Some(warning(Cause::BackupFailed, claim.key().into(), evidence, remedy.to_owned()));
     }
     let last = Millis::parse(annotation(volume, LAST_BACKUP_AT));
     let due = last.map_or(claim.meta().created, |last| last.after(every));

@@ -22,20 +22,15 @@ impl Container<'_> {
     /// A running container that holds a value which has changed since it started.
     pub(super) fn stale(&self) -> Option<Problem> {
         let pod = self.pod;
-        self.running_since()
-            .filter(|_| pod.value.spec().restart_policy() == "Always")?;
+        self.running_since().filter(|_| pod.value.spec().restart_policy() == "Always")?;
         let environment = self.environment();
         if environment.started_with.is_none() {
             pod.rules.docker_unchecked(pod.value.spec().node_name());
         }
         let outdated = environment.outdated();
         let (source, _) = outdated.first()?;
-        let entries = listed(
-            outdated
-                .iter()
-                .filter(|(key, _)| key == source)
-                .map(|(_, entry)| entry),
-        );
+        let entries =
+            listed(outdated.iter().filter(|(key, _)| key == source).map(|(_, entry)| entry));
         let what = format!(
             "still has an old value of {entries} from {} {}; variables and subPath mounts change only at a restart",
             source.kind.info().name,
@@ -46,18 +41,12 @@ impl Container<'_> {
             Some(_) => command("rollout restart", pod.source.key()),
             None => "Create the pod again.".to_owned(),
         };
-        let mut problem = pod
-            .at(Cause::StaleConfiguration, "", self.sentence(&what))
-            .fix(advice)
-            .or_try(repair);
+        let mut problem =
+            pod.at(Cause::StaleConfiguration, "", self.sentence(&what)).fix(advice).or_try(repair);
         problem.sources = vec![(*source).clone()];
         Some(
             problem
-                .seen(format!(
-                    "It has run in pod {} since {}.",
-                    pod.name(),
-                    self.running_since()?
-                ))
+                .seen(format!("It has run in pod {} since {}.", pod.name(), self.running_since()?))
                 .below(source),
         )
     }
@@ -72,16 +61,9 @@ impl Container<'_> {
         let keys = Vec::from_iter(configs.chain([source.clone()]));
         let created = pod.object.meta().created;
         let failed = pod.object.pod()?.ready_since.unwrap_or(created);
-        let own = [
-            "env",
-            "args",
-            "command",
-            "image",
-            "volumeMounts",
-            "securityContext",
-            "workingDir",
-        ]
-        .map(|field| format!("ontainers[{}].{field}", self.name));
+        let own =
+            ["env", "args", "command", "image", "volumeMounts", "securityContext", "workingDir"]
+                .map(|field| format!("ontainers[{}].{field}", self.name));
         pod.rules.changes(&keys).into_iter().find_map(|change| {
             let key = keys.iter().find(|key| change.object == (*key).into())?;
             let at = Millis::parse(&change.time)?;
@@ -95,11 +77,7 @@ impl Container<'_> {
                 }
                 false => (precedes(created) || precedes(failed)) && path.starts_with("data"),
             };
-            let field = change
-                .fields
-                .iter()
-                .find(|one| is_relevant(&one.path))?
-                .clone();
+            let field = change.fields.iter().find(|one| is_relevant(&one.path))?.clone();
             Some((key.clone(), change, field))
         })
     }
@@ -110,11 +88,7 @@ impl Container<'_> {
             return Some(problem);
         }
         let (key, change, field) = self.suspect_change()?;
-        let verb = if field.after == Value::Null {
-            "removed"
-        } else {
-            "changed"
-        };
+        let verb = if field.after == Value::Null { "removed" } else { "changed" };
         let summary = self.sentence(&format!(
             "has been failing since {} {verb} {} of {}",
             change.user, field.path, change.object

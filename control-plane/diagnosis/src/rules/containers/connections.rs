@@ -27,46 +27,25 @@ impl<'a> Container<'a> {
             true => format!("all programs of node {}", pod.value.spec().node_name()),
             false => format!(
                 "container {}",
-                self.others()
-                    .find(|one| one.running_since().is_some())?
-                    .name
+                self.others().find(|one| one.running_since().is_some())?.name
             ),
         };
-        let problem = self.at(
-            Cause::PortConflict,
-            "",
-            &format!("shares its ports with {other}"),
-        );
-        Some(
-            problem
-                .fix(pod.advise("Make one of them listen on another port"))
-                .guessed(),
-        )
+        let problem = self.at(Cause::PortConflict, "", &format!("shares its ports with {other}"));
+        Some(problem.fix(pod.advise("Make one of them listen on another port")).guessed())
     }
 
     /// The problem behind the address that a network error is about.
     pub(super) fn failed_connection(&self, output: &Output) -> Option<Problem> {
-        let line = output
-            .about(Complaint::Unresolved)
-            .or(output.about(Complaint::NoConnection))?;
+        let line = output.about(Complaint::Unresolved).or(output.about(Complaint::NoConnection))?;
         let named = self.named_in(output, line);
         // A timeout often names no address.
         if named.is_empty() {
-            return self
-                .unavailable_service()
-                .filter(|_| !output.has(Complaint::Unresolved));
+            return self.unavailable_service().filter(|_| !output.has(Complaint::Unresolved));
         }
         named.iter().find_map(|address| {
-            let found = self
-                .wrong_resolver(address, output)
-                .or_else(|| self.unreachable(address));
+            let found = self.wrong_resolver(address, output).or_else(|| self.unreachable(address));
             Some(
-                found?.seen_all(
-                    address
-                        .origin
-                        .as_ref()
-                        .and_then(|origin| self.overridden(origin)),
-                ),
+                found?.seen_all(address.origin.as_ref().and_then(|origin| self.overridden(origin))),
             )
         })
     }
@@ -76,15 +55,11 @@ impl<'a> Container<'a> {
         let ips = line
             .split(|one| !is_host_character(one))
             .filter(|word| word.parse::<Ipv4Addr>().is_ok());
-        let bare = ips
-            .filter(|ip| !line.contains(&format!("{ip}:")))
-            .map(|ip| Address::logged(ip, None));
+        let bare =
+            ips.filter(|ip| !line.contains(&format!("{ip}:"))).map(|ip| Address::logged(ip, None));
         let quoted = Vec::from_iter(Address::all_in(line).chain(bare));
         let has_ip = |service: &Object| {
-            let mut ips = service
-                .service()
-                .into_iter()
-                .flat_map(|view| &view.cluster_ips);
+            let mut ips = service.service().into_iter().flat_map(|view| &view.cluster_ips);
             ips.any(|ip| output.names(&ip.to_string()))
         };
         let mut named = self.environment().addresses();
@@ -95,32 +70,22 @@ impl<'a> Container<'a> {
             Destination::Missing(_) | Destination::Peer(..) | Destination::Outside => false,
         });
         for address in named.iter_mut().filter(|one| one.port.is_none()) {
-            address.port = quoted
-                .iter()
-                .find(|one| one.host == address.host)
-                .and_then(|one| one.port);
+            address.port =
+                quoted.iter().find(|one| one.host == address.host).and_then(|one| one.port);
         }
         if named.is_empty() {
-            named.extend(
-                quoted
-                    .into_iter()
-                    .filter(|one| match self.destination(&one.host) {
-                        Destination::Service(_) | Destination::Peer(..) | Destination::Loopback => {
-                            true
-                        }
-                        Destination::Missing(_) => one.host.contains(".svc"),
-                        Destination::Outside => one.host.parse::<Ipv4Addr>().is_ok(),
-                    }),
-            );
+            named.extend(quoted.into_iter().filter(|one| match self.destination(&one.host) {
+                Destination::Service(_) | Destination::Peer(..) | Destination::Loopback => true,
+                Destination::Missing(_) => one.host.contains(".svc"),
+                Destination::Outside => one.host.parse::<Ipv4Addr>().is_ok(),
+            }));
         }
         named
     }
 
     /// The problem of any existing Service that the container is configured to use.
     pub(super) fn unavailable_service(&self) -> Option<Problem> {
-        self.dependencies()
-            .iter()
-            .find_map(|(address, service)| self.through(address, service))
+        self.dependencies().iter().find_map(|(address, service)| self.through(address, service))
     }
 
     /// The existing Services that the environment names, also as a bare word of the command.
@@ -165,19 +130,14 @@ impl<'a> Container<'a> {
         // A forecast shows only new problems, so an address that was never used does not disturb it.
         let is_forecast = rules.purpose == Purpose::Forecast;
         let addresses = self.environment().addresses();
-        addresses
-            .iter()
-            .filter(|one| one.is_own || is_forecast)
-            .find_map(|address| match self.destination(&address.host) {
+        addresses.iter().filter(|one| one.is_own || is_forecast).find_map(|address| {
+            match self.destination(&address.host) {
                 Destination::Service(service) => self
                     .wrong_resolver(address, &Output::default())
                     .or_else(|| match self.port_of(address, service) {
                         Ok(port) => rules
                             .visit(service, || {
-                                rules
-                                    .barrier(service, port, self.pod.object)
-                                    .into_iter()
-                                    .collect()
+                                rules.barrier(service, port, self.pod.object).into_iter().collect()
                             })
                             .pop(),
                         // A program's own name and port are no address that it connects to.
@@ -190,7 +150,8 @@ impl<'a> Container<'a> {
                     && rules.viewer.state.get(&key).is_some())
                 .then(|| self.missing_service(address, &key)),
                 Destination::Peer(..) | Destination::Loopback | Destination::Outside => None,
-            })
+            }
+        })
     }
 
     fn unreachable(&self, address: &Address) -> Option<Problem> {
@@ -207,10 +168,8 @@ impl<'a> Container<'a> {
     pub(super) fn through(&self, address: &Address, service: &Object) -> Option<Problem> {
         let pod = self.pod;
         let value = service.parse::<Service>();
-        if let Some(target) = value
-            .spec()
-            .external_name_opt()
-            .filter(|_| value.spec().type_() == "ExternalName")
+        if let Some(target) =
+            value.spec().external_name_opt().filter(|_| value.spec().type_() == "ExternalName")
         {
             return self.alias(address, service, target);
         }
@@ -226,10 +185,7 @@ impl<'a> Container<'a> {
                 .or_else(|| pod.rules.barrier(service, port, pod.object));
         }
         let check = |index: usize| {
-            pod.rules
-                .reach(service, Some(index), &Client::Pod(pod.object))
-                .into_iter()
-                .next()
+            pod.rules.reach(service, Some(index), &Client::Pod(pod.object)).into_iter().next()
         };
         let problem = match port {
             Some(index) => check(index),
@@ -253,10 +209,7 @@ impl<'a> Container<'a> {
         let value = service.parse::<Service>();
         let ports = value.spec().ports();
         let key = service.key();
-        let Some(port) = address
-            .port
-            .filter(|_| value.spec().type_() != "ExternalName")
-        else {
+        let Some(port) = address.port.filter(|_| value.spec().type_() != "ExternalName") else {
             return Ok(None);
         };
         let by = |field: &str| ports.iter().position(|one| one[field] == port);
@@ -265,10 +218,7 @@ impl<'a> Container<'a> {
             (false, None) => {
                 let known = listed(ports.iter().map(|one| one.port_json()));
                 let note = by("targetPort").map_or("", |_| " That is its targetPort.");
-                format!(
-                    "Service {} has no port {port}, only {known}.{note}",
-                    key.name
-                )
+                format!("Service {} has no port {port}, only {known}.{note}", key.name)
             }
             (true, Some(index))
                 if by("targetPort").is_none() && ports[index]["targetPort"].is_number() =>
@@ -282,14 +232,8 @@ impl<'a> Container<'a> {
             (true, _) => return Ok(by("targetPort")),
         };
         let problem = Problem::new(Cause::WrongServicePort, key, "spec.ports", summary)
-            .seen(format!(
-                "{} of container {} uses that port.",
-                address.holder, self.name
-            ))
-            .fix(
-                self.pod
-                    .advise("Correct the address, or add that port to the Service"),
-            );
+            .seen(format!("{} of container {} uses that port.", address.holder, self.name))
+            .fix(self.pod.advise("Correct the address, or add that port to the Service"));
         Err(Box::new(problem))
     }
 
@@ -307,35 +251,25 @@ impl<'a> Container<'a> {
             .any(|pod| pod.pod().is_some_and(|view| view.ready));
         let is_gated =
             self.is_init || self.spec.has_readiness_probe() || self.spec.has_startup_probe();
-        let repair = Edit::of(service)
-            .set(FIELD, true)
-            .untestable()
-            .filter(|_| !has_ready && is_gated)?;
+        let repair =
+            Edit::of(service).set(FIELD, true).untestable().filter(|_| !has_ready && is_gated)?;
         let key = service.key();
         let summary = format!(
             "The pods need {} in order to become ready, but Service {} lists only ready pods.",
             address.host, key.name
         );
-        let problem = Problem::new(
-            Cause::NoEndpoints,
-            key,
-            "spec.publishNotReadyAddresses",
-            summary,
-        )
-        .or_try([repair]);
+        let problem =
+            Problem::new(Cause::NoEndpoints, key, "spec.publishNotReadyAddresses", summary)
+                .or_try([repair]);
         Some(problem.fix(edit("Set publishNotReadyAddresses", key)))
     }
 
     fn loopback(&self, address: &Address) -> Option<Problem> {
         let pod = self.pod;
         let has_port = |other: &Container<'_>| {
-            address
-                .port
-                .is_none_or(|port| other.declared_ports().any(|own| own == port))
+            address.port.is_none_or(|port| other.declared_ports().any(|own| own == port))
         };
-        let server = self
-            .others()
-            .find(|other| !other.is_init && has_port(other));
+        let server = self.others().find(|other| !other.is_init && has_port(other));
         if let Some(server) = server.filter(|one| self.is_init && one.running_since().is_none()) {
             let what = format!(
                 "waits for container {} of its own pod, which starts only after it",
@@ -362,9 +296,7 @@ impl<'a> Container<'a> {
     /// An address of the pod itself, although none of its containers has that port, and a Service does.
     pub(super) fn local_address(&self) -> Option<Problem> {
         let is_own = |port: u16| {
-            self.pod
-                .containers()
-                .any(|one| one.declared_ports().any(|own| own == port))
+            self.pod.containers().any(|one| one.declared_ports().any(|own| own == port))
         };
         let mut all = self.environment().addresses().into_iter();
         all.find_map(|one| {
@@ -375,23 +307,17 @@ impl<'a> Container<'a> {
 
     fn meant_service(&self, address: &Address) -> Option<Problem> {
         let service = self.service_with_port(address)?;
-        let what = format!(
-            "which is the pod itself, in place of the Service {}",
-            service.key().name
-        );
-        Some(
-            self.wrong_address(Cause::WrongAddress, address, &what)
-                .guessed(),
-        )
+        let what =
+            format!("which is the pod itself, in place of the Service {}", service.key().name);
+        Some(self.wrong_address(Cause::WrongAddress, address, &what).guessed())
     }
 
     /// The only other Service of the namespace that has an address's port.
     fn service_with_port(&self, address: &Address) -> Option<&'a Object> {
         let pod = self.pod;
         let offers = |service: &&Object| {
-            let is_own = service
-                .service()
-                .is_some_and(|view| view.selects(&pod.object.meta().labels));
+            let is_own =
+                service.service().is_some_and(|view| view.selects(&pod.object.meta().labels));
             !is_own
                 && service
                     .parse::<Service>()
@@ -400,11 +326,6 @@ impl<'a> Container<'a> {
                     .iter()
                     .any(|one| address.port.is_none_or(|port| *one.port_json() == port))
         };
-        only(
-            pod.rules
-                .list(Kind::Service, &pod.object.key().namespace)
-                .into_iter()
-                .filter(offers),
-        )
+        only(pod.rules.list(Kind::Service, &pod.object.key().namespace).into_iter().filter(offers))
     }
 }

@@ -30,9 +30,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 fn duration_of(exit: &ContainerStateTerminated) -> Duration {
     let times = exit.finished_at().zip(exit.started_at());
-    times.map_or(Duration::ZERO, |(finished, started)| {
-        finished.since(started)
-    })
+    times.map_or(Duration::ZERO, |(finished, started)| finished.since(started))
 }
 
 impl Container<'_> {
@@ -45,10 +43,8 @@ impl Container<'_> {
                 Run::Previous,
             ),
         };
-        let policy = self
-            .spec
-            .get("restartPolicy")
-            .unwrap_or(self.pod.value.spec().restart_policy_json());
+        let policy =
+            self.spec.get("restartPolicy").unwrap_or(self.pod.value.spec().restart_policy_json());
         let code = exit.exit_code();
         let is_final = policy == "Never" || self.pod.object.pod()?.phase.is_terminal();
         let is_oom = exit.reason() == "OOMKilled";
@@ -70,10 +66,7 @@ impl Container<'_> {
             self.pod.name()
         ));
         let symptom = if is_oom {
-            self.symptom(
-                Cause::OutOfMemory,
-                &format!("was OOM-killed. Restarts: {restarts}."),
-            )
+            self.symptom(Cause::OutOfMemory, &format!("was OOM-killed. Restarts: {restarts}."))
         } else if is_final {
             problem.severity = problem.severity.min(skiff_api::finding::Severity::Warning);
             return Some(problem);
@@ -83,10 +76,9 @@ impl Container<'_> {
                 &format!("keeps exiting, last with code {code}. Restarts: {restarts}."),
             )
         };
-        Some(problem.causing(Finding {
-            since: Some(self.failing_since(exit).rfc3339()),
-            ..symptom
-        }))
+        Some(
+            problem.causing(Finding { since: Some(self.failing_since(exit).rfc3339()), ..symptom }),
+        )
     }
 
     /// Whether the container keeps exiting. This stays true during its short runs, so that the problem does not flap.
@@ -148,20 +140,13 @@ impl Container<'_> {
         exit: &ContainerStateTerminated,
     ) -> impl Iterator<Item = (Fault, &Event)> {
         // A node reports a repeated Event late, so its time counts only for a container that did not end by a signal.
-        let since = exit
-            .started_at()
-            .filter(|_| ![0, 137, 143].contains(&exit.exit_code()));
-        self.faults()
-            .filter(move |(_, event)| event.last_timestamp() >= since)
+        let since = exit.started_at().filter(|_| ![0, 137, 143].contains(&exit.exit_code()));
+        self.faults().filter(move |(_, event)| event.last_timestamp() >= since)
     }
 
     fn killing_probe(&self, exit: &ContainerStateTerminated) -> Option<ProbeKind> {
         self.faults_during(exit).find_map(|(fault, _)| {
-            if let Fault::KilledByProbe(kind) = fault {
-                Some(kind)
-            } else {
-                None
-            }
+            if let Fault::KilledByProbe(kind) = fault { Some(kind) } else { None }
         })
     }
 
@@ -171,18 +156,14 @@ impl Container<'_> {
             self.out_of_memory("was killed, because it needs more than")
         } else if exit.reason() == "ContainerCannotRun" {
             self.cannot_run(exit.message())
-        } else if output
-            .exec_failure()
-            .is_some_and(|why| why.ends_with("exec format error"))
-        {
+        } else if output.exec_failure().is_some_and(|why| why.ends_with("exec format error")) {
             self.wrong_architecture()
         } else if output.exec_failure().is_some() {
             self.bad_command()
         } else if let Some(kind) = self.killing_probe(exit) {
             self.failed_probe(kind, output)
-        } else if let Some((_, event)) = self
-            .faults_during(exit)
-            .find(|(fault, _)| *fault == Fault::PostStartHook)
+        } else if let Some((_, event)) =
+            self.faults_during(exit).find(|(fault, _)| *fault == Fault::PostStartHook)
         {
             self.failed_hook().seen(event.message())
         } else {
@@ -217,11 +198,9 @@ impl Container<'_> {
                 );
                 return problem.fix("Run its program in the foreground. For work that ends, use a Job or an init container.");
             }
-            _ if self.is_init => self.at(
-                Cause::InitContainerFailing,
-                "",
-                "fails, so the pod cannot start",
-            ),
+            _ if self.is_init => {
+                self.at(Cause::InitContainerFailing, "", "fails, so the pod cannot start")
+            }
             _ if self.pod.value.spec().restart_policy() == "Never" => {
                 self.at(Cause::ContainerFailed, "", "has failed")
             }

@@ -50,11 +50,8 @@ impl Container<'_> {
         let raised = quantity::millicores(limit)
             .ok()
             .map(|old| quantity::format_millicores(old.saturating_mul(4)));
-        let problem = self.at(
-            Cause::CpuThrottled,
-            CPU,
-            &format!("is throttled by its CPU limit of {limit}"),
-        );
+        let problem =
+            self.at(Cause::CpuThrottled, CPU, &format!("is throttled by its CPU limit of {limit}"));
         let problem = problem.seen(format!(
             "Pod {} has reached the limit in {}% of the recent periods.",
             pod.name(),
@@ -94,11 +91,8 @@ impl Container<'_> {
         let heap =
             words.find(|word| word.starts_with("-Xmx") || word.starts_with("--max-old-space-size"));
         let is_tiny = quantity::units(limit).is_ok_and(|bytes| bytes < 1 << 20);
-        let mut problem = self.at(
-            Cause::OutOfMemory,
-            MEMORY,
-            &format!("{what} its memory limit of {limit}"),
-        );
+        let mut problem =
+            self.at(Cause::OutOfMemory, MEMORY, &format!("{what} its memory limit of {limit}"));
         let related = [
             pod.defaulted(&self.field(MEMORY)),
             in_memory
@@ -113,9 +107,7 @@ impl Container<'_> {
             is_tiny
                 .then(|| "That is less than a megabyte; the unit for megabytes is Mi.".to_owned()),
         ];
-        problem
-            .summary
-            .extend(related.into_iter().flatten().map(|line| format!(" {line}")));
+        problem.summary.extend(related.into_iter().flatten().map(|line| format!(" {line}")));
         problem
             .fix(pod.advise("Give it more memory, or make it use less"))
             .or_try(pod.enlarge(&self.field(MEMORY), 2).filter(|_| !is_tiny))
@@ -130,36 +122,22 @@ impl Container<'_> {
         if let Some(mount) = named.or_else(|| mounts.find(|one| self.shortage(one).is_some())) {
             return Some(self.filled(mount).seen_all(self.shortage(mount)));
         }
-        let mut words = environment
-            .arguments
-            .iter()
-            .map(|(word, _)| word.as_str())
-            .chain([line]);
+        let mut words = environment.arguments.iter().map(|(word, _)| word.as_str()).chain([line]);
         words.find(|one| one.contains(SHARED_MEMORY) || one.contains("shared memory"))?;
         let problem = self.at(
             Cause::SharedMemoryFull,
             "/volumeMounts",
             "has filled /dev/shm, which has only 64 MiB",
         );
-        let advice = self
-            .pod
-            .advise("Mount an emptyDir with the medium Memory at /dev/shm");
+        let advice = self.pod.advise("Mount an emptyDir with the medium Memory at /dev/shm");
         Some(problem.fix(advice).guessed())
     }
 
     /// What a volume's file system has run out of.
     fn shortage(&self, mount: &Mount) -> Option<String> {
-        let usage = self
-            .environment()
-            .started_with
-            .as_ref()?
-            .volumes
-            .get(&mount.name)?;
+        let usage = self.environment().started_with.as_ref()?.volumes.get(&mount.name)?;
         if usage.inodes > 0 && usage.inodes_free < 2 {
-            return Some(format!(
-                "Its file system has used all of its {} inodes.",
-                usage.inodes
-            ));
+            return Some(format!("Its file system has used all of its {} inodes.", usage.inodes));
         }
         let is_full = usage.available_bytes <= usage.capacity_bytes / 50;
         is_full.then(|| {
@@ -177,28 +155,15 @@ impl Container<'_> {
         let limit = format!("{}/emptyDir/sizeLimit", mount.volume);
         match &mount.backing {
             Backing::Claim(key) => {
-                let advice = edit(
-                    "Enlarge the claim, or free space on the node of a local volume",
-                    key,
-                );
-                let repair = pod
-                    .rules
-                    .get(key)
-                    .and_then(|claim| enlargement(claim).untestable());
-                Problem::new(
-                    Cause::VolumeFull,
-                    key,
-                    "spec.resources.requests.storage",
-                    summary,
-                )
-                .fix(advice)
-                .or_try(repair)
+                let advice =
+                    edit("Enlarge the claim, or free space on the node of a local volume", key);
+                let repair = pod.rules.get(key).and_then(|claim| enlargement(claim).untestable());
+                Problem::new(Cause::VolumeFull, key, "spec.resources.requests.storage", summary)
+                    .fix(advice)
+                    .or_try(repair)
             }
             Backing::EmptyDir
-                if Volume::of(at(&pod.value, &mount.volume))
-                    .empty_dir()
-                    .medium()
-                    == "Memory" =>
+                if Volume::of(at(&pod.value, &mount.volume)).empty_dir().medium() == "Memory" =>
             {
                 pod.at(Cause::VolumeFull, &limit, summary)
                     .fix(pod.advise("Raise its size limit"))

@@ -27,16 +27,12 @@ impl<'a> Container<'a> {
         let rules = self.pod.rules;
         let own = &*self.pod.object.key().namespace;
         if let Ok(ip) = host.parse::<IpAddr>() {
-            let mut services = [own, ""]
-                .into_iter()
-                .flat_map(|namespace| rules.list(Kind::Service, namespace));
+            let mut services =
+                [own, ""].into_iter().flat_map(|namespace| rules.list(Kind::Service, namespace));
             return match ip == std::net::Ipv4Addr::LOCALHOST {
                 true => Destination::Loopback,
                 false => services
-                    .find(|one| {
-                        one.service()
-                            .is_some_and(|view| view.cluster_ips.contains(&ip))
-                    })
+                    .find(|one| one.service().is_some_and(|view| view.cluster_ips.contains(&ip)))
                     .map_or(Destination::Outside, Destination::Service),
             };
         }
@@ -74,10 +70,7 @@ impl<'a> Container<'a> {
     }
 
     fn is_pod(&self, name: &str) -> bool {
-        self.pod
-            .rules
-            .get(&self.pod.key_of(Kind::Pod, name))
-            .is_some()
+        self.pod.rules.get(&self.pod.key_of(Kind::Pod, name)).is_some()
     }
 
     fn has_alias(&self, host: &str) -> bool {
@@ -93,8 +86,7 @@ impl<'a> Container<'a> {
             "{} of container {} names {}, {what}.",
             address.holder, self.name, address.host
         );
-        self.pod
-            .at_origin(cause, &origin, summary, "Correct the address")
+        self.pod.at_origin(cause, &origin, summary, "Correct the address")
     }
 
     pub(super) fn missing_service(&self, address: &Address, key: &Key) -> Problem {
@@ -107,10 +99,7 @@ impl<'a> Container<'a> {
             let line = format!("{} of container {} names it.", address.holder, self.name);
             return rules.absent(key).seen(line);
         }
-        let what = format!(
-            "but the namespace {} has no Service {}",
-            key.namespace, key.name
-        );
+        let what = format!("but the namespace {} has no Service {}", key.namespace, key.name);
         let problem = self.wrong_address(Cause::NotFound, address, &what);
         problem.perhaps(rules.namesakes(key)).below(key)
     }
@@ -128,22 +117,13 @@ impl<'a> Container<'a> {
                 alias.ip_json()
             );
             let problem = pod.at(Cause::WrongAddress, "/spec/hostAliases", summary);
-            return Some(
-                problem
-                    .fix(pod.advise("Correct or remove the entry"))
-                    .guessed(),
-            );
+            return Some(problem.fix(pod.advise("Correct or remove the entry")).guessed());
         }
-        pod.rules
-            .blocked_exit(pod.object, host, address.port)
-            .or_else(|| {
-                address.origin.as_ref()?;
-                let what = "which is no Service of the cluster";
-                Some(
-                    self.wrong_address(Cause::DependencyUnreachable, address, what)
-                        .guessed(),
-                )
-            })
+        pod.rules.blocked_exit(pod.object, host, address.port).or_else(|| {
+            address.origin.as_ref()?;
+            let what = "which is no Service of the cluster";
+            Some(self.wrong_address(Cause::DependencyUnreachable, address, what).guessed())
+        })
     }
 
     /// A name such as `db-0.db`.
@@ -153,18 +133,10 @@ impl<'a> Container<'a> {
         let Some(target) = rules.get(&Key::new(Kind::Pod, &key.namespace, name)) else {
             return self.missing_peer(address, name);
         };
-        let subdomain = target
-            .pod()?
-            .own_name
-            .as_ref()
-            .map_or("", |(_, subdomain)| subdomain);
+        let subdomain = target.pod()?.own_name.as_ref().map_or("", |(_, subdomain)| subdomain);
         if *subdomain != *key.name {
             let source = rules.open(target).source.key().clone();
-            let field = if source.kind == Kind::StatefulSet {
-                "serviceName"
-            } else {
-                "subdomain"
-            };
+            let field = if source.kind == Kind::StatefulSet { "serviceName" } else { "subdomain" };
             let summary = format!(
                 "{} does not resolve, because the {field} of pod {name} is {subdomain:?}, and not the Service {}.",
                 address.host, key.name
@@ -175,11 +147,7 @@ impl<'a> Container<'a> {
             let field = format!("spec.{field}");
             return Some(Problem::new(Cause::WrongAddress, &source, &field, summary).fix(advice));
         }
-        let is_headless = service
-            .parse::<skiff_objects::Service>()
-            .spec()
-            .cluster_ip()
-            == "None";
+        let is_headless = service.parse::<skiff_objects::Service>().spec().cluster_ip() == "None";
         if !is_headless && !service.service()?.cluster_ips.is_empty() {
             let summary = format!(
                 "{} does not resolve, because Service {} is not headless.",
@@ -195,12 +163,8 @@ impl<'a> Container<'a> {
             .port
             .filter(|_| target.key() != self.pod.object.key())
             .and_then(|port| rules.blocking_policy(&client, target, port, "TCP"));
-        let unready = || {
-            target
-                .pod()
-                .filter(|view| !view.ready)
-                .and_then(|_| rules.follow(target).pop())
-        };
+        let unready =
+            || target.pod().filter(|view| !view.ready).and_then(|_| rules.follow(target).pop());
         self.through(address, service).or(blocked).or_else(unready)
     }
 
@@ -242,10 +206,8 @@ impl<'a> Container<'a> {
         target: &str,
     ) -> Option<Problem> {
         let rules = self.pod.rules;
-        let forwarded = Address {
-            host: target.trim_end_matches('.').to_owned(),
-            ..address.clone()
-        };
+        let forwarded =
+            Address { host: target.trim_end_matches('.').to_owned(), ..address.clone() };
         let found = rules.visit(service, || {
             let behind = || {
                 let Destination::Service(next) = self.destination(&forwarded.host) else {

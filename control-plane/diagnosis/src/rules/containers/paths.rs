@@ -38,11 +38,8 @@ impl Container<'_> {
             return Some(problem.fix(pod.advise("Mount a writable volume at that path")));
         };
         let own = |pointer: &str, why: &str| {
-            let what = format!(
-                "writes to {}, where {} is mounted, {why}",
-                mount.path,
-                mount.title()
-            );
+            let what =
+                format!("writes to {}, where {} is mounted, {why}", mount.path, mount.title());
             pod.at(Cause::ReadOnlyFileSystem, pointer, self.sentence(&what))
         };
         if matches!(mount.backing, Backing::Config(_)) {
@@ -118,10 +115,7 @@ impl Container<'_> {
     /// A mount's title, with the directory of a host path.
     fn kind_of(&self, mount: &Mount) -> String {
         let node = self.pod.value.spec().node_name();
-        match Volume::of(at(&self.pod.value, &mount.volume))
-            .host_path()
-            .path_opt()
-        {
+        match Volume::of(at(&self.pod.value, &mount.volume)).host_path().path_opt() {
             Some(path) => format!("the host path {path} of node {node}"),
             None => mount.title(),
         }
@@ -131,15 +125,9 @@ impl Container<'_> {
         const AUTOMOUNT: &str = "/spec/automountServiceAccountToken";
         let pod = self.pod;
         let line = output.about(Complaint::NoFile)?;
-        let account = pod.key_of(
-            Kind::ServiceAccount,
-            pod.value.spec().service_account_name(),
-        );
+        let account = pod.key_of(Kind::ServiceAccount, pod.value.spec().service_account_name());
         let of_account = || {
-            pod.rules
-                .get(&account)?
-                .parse::<ServiceAccount>()
-                .automount_service_account_token_opt()
+            pod.rules.get(&account)?.parse::<ServiceAccount>().automount_service_account_token_opt()
         };
         if line.contains(TOKEN_DIRECTORY)
             && pod.written(AUTOMOUNT).as_bool().or_else(of_account) == Some(false)
@@ -148,11 +136,7 @@ impl Container<'_> {
                 self.sentence("needs its API token, but automountServiceAccountToken is false");
             let problem = pod.at(Cause::ServiceAccountDenied, AUTOMOUNT, summary);
             let repair = pod.set(AUTOMOUNT, true).untestable();
-            return Some(
-                problem
-                    .fix(pod.advise("Set it to true for this pod"))
-                    .or_try(repair),
-            );
+            return Some(problem.fix(pod.advise("Set it to true for this pod")).or_try(repair));
         }
         self.misplaced(paths(line).next()?)
     }
@@ -165,22 +149,13 @@ impl Container<'_> {
         }
         let elsewhere = || self.mounted_elsewhere(path);
         let found = environment.mount_of(path).map(|mount| self.covering(mount));
-        Some(
-            self.written_elsewhere(path)
-                .or(found)
-                .or_else(elsewhere)?
-                .guessed(),
-        )
+        Some(self.written_elsewhere(path).or(found).or_else(elsewhere)?.guessed())
     }
 
     /// A file of that name that another container's command has in another directory.
     fn written_elsewhere(&self, path: &str) -> Option<Problem> {
         self.others().find_map(|other| {
-            let mut named = other
-                .environment()
-                .arguments
-                .iter()
-                .flat_map(|(word, _)| paths(word));
+            let mut named = other.environment().arguments.iter().flat_map(|(word, _)| paths(word));
             let theirs = named.find(|one| *one != path && file_name(one) == file_name(path))?;
             let summary = other.sentence(&format!("has that file at {theirs}"));
             Some(self.wrong_mount(&self.field("/volumeMounts"), summary))
@@ -200,16 +175,11 @@ impl Container<'_> {
             mount.path
         );
         if matches!(mount.backing, Backing::Config(_)) && !mount.is_partial {
-            summary += &format!(
-                " It provides: {}.",
-                listed(mount.files.iter().map(|file| &file.path))
-            );
+            summary +=
+                &format!(" It provides: {}.", listed(mount.files.iter().map(|file| &file.path)));
         }
         if !mount.omitted.is_empty() {
-            summary += &format!(
-                " Its items or subPath leave out: {}.",
-                listed(&mount.omitted)
-            );
+            summary += &format!(" Its items or subPath leave out: {}.", listed(&mount.omitted));
         }
         let problem = self.wrong_mount(&format!("{}/mountPath", mount.pointer), summary);
         mount.sources.iter().fold(problem, Problem::involving)
@@ -263,11 +233,7 @@ impl Container<'_> {
             summary += " It has Windows line endings.";
         }
         let origin = Origin::Entry(file.object.clone(), file.entry.clone());
-        Some(
-            self.pod
-                .at_origin(Cause::BadConfigFile, &origin, summary, "Correct it")
-                .guessed(),
-        )
+        Some(self.pod.at_origin(Cause::BadConfigFile, &origin, summary, "Correct it").guessed())
     }
 
     /// A lock in a claim that another running pod uses.
@@ -297,12 +263,7 @@ impl Container<'_> {
             return Some(problem.fix(pod.advise("Run one replica, or give each its own volume")));
         }
         let summary = summary + " A rolling update keeps that pod until this one is ready.";
-        let problem = Problem::new(
-            Cause::ClaimInUse,
-            pod.source.key(),
-            "spec.strategy",
-            summary,
-        );
+        let problem = Problem::new(Cause::ClaimInUse, pod.source.key(), "spec.strategy", summary);
         let edit =
             restart(pod.source, pod.rules.now)?.set("/spec/strategy", json!({"type": "Recreate"}));
         Some(

@@ -36,26 +36,19 @@ struct Probe<'a> {
 impl Container<'_> {
     fn probe(&self, kind: ProbeKind) -> Probe<'_> {
         let (word, cause, spec) = match kind {
-            ProbeKind::Startup => (
-                "startup",
-                Cause::StartupProbeFailing,
-                self.spec.startup_probe(),
-            ),
-            ProbeKind::Liveness => (
-                "liveness",
-                Cause::LivenessProbeFailing,
-                self.spec.liveness_probe(),
-            ),
-            ProbeKind::Readiness => (
-                "readiness",
-                Cause::ReadinessProbeFailing,
-                self.spec.readiness_probe(),
-            ),
+            ProbeKind::Startup => {
+                ("startup", Cause::StartupProbeFailing, self.spec.startup_probe())
+            }
+            ProbeKind::Liveness => {
+                ("liveness", Cause::LivenessProbeFailing, self.spec.liveness_probe())
+            }
+            ProbeKind::Readiness => {
+                ("readiness", Cause::ReadinessProbeFailing, self.spec.readiness_probe())
+            }
         };
 
-        let handler = ["httpGet", "tcpSocket", "grpc"]
-            .into_iter()
-            .find(|name| spec[name].is_object());
+        let handler =
+            ["httpGet", "tcpSocket", "grpc"].into_iter().find(|name| spec[name].is_object());
         let failures = self.faults().filter_map(|(fault, event)| {
             let Fault::Probe(of, fault) = fault else {
                 return None;
@@ -115,10 +108,8 @@ impl Container<'_> {
             ) => delay + PATIENCE / 3,
             _ => delay + period + PATIENCE,
         };
-        let starting = self
-            .pod
-            .starting()
-            .seen_all(probe.failure.map(|(_, message)| message.to_owned()));
+        let starting =
+            self.pod.starting().seen_all(probe.failure.map(|(_, message)| message.to_owned()));
         if ran < allowed {
             return Some(starting);
         }
@@ -126,37 +117,25 @@ impl Container<'_> {
         let problem = self.failed_probe(kind, &output);
         let is_unexplained = problem.cause == probe.cause && probe.mistake().is_none();
         // A startup probe states how long the start may take.
-        Some(
-            if kind == ProbeKind::Startup && is_unexplained && ran < probe.patience() {
-                starting
-            } else {
-                problem
-            },
-        )
+        Some(if kind == ProbeKind::Startup && is_unexplained && ran < probe.patience() {
+            starting
+        } else {
+            problem
+        })
     }
 
     /// A pod of a release that has not passed the check of its first answer.
     fn held_back(&self, ran: Duration) -> Option<Problem> {
-        let check = self
-            .pod
-            .value
-            .condition(FIRST_ANSWER)
-            .filter(|one| one.status() == "False")?;
+        let check = self.pod.value.condition(FIRST_ANSWER).filter(|one| one.status() == "False")?;
         let answer = check.message();
         if ran < PATIENCE {
             return Some(self.pod.starting().seen(answer));
         }
         let summary =
             "The new version gets no requests, because it answers worse than the previous one.";
-        let problem = Problem::new(
-            Cause::ReadinessProbeFailing,
-            self.pod.source.key(),
-            "",
-            summary,
-        );
-        let problem = problem
-            .seen(answer)
-            .fix("Deploy a fix, or run `skiff rollback`.");
+        let problem =
+            Problem::new(Cause::ReadinessProbeFailing, self.pod.source.key(), "", summary);
+        let problem = problem.seen(answer).fix("Deploy a fix, or run `skiff rollback`.");
         let output = self.output(Run::Newest);
         Some(conclude(problem, self.explain(&output), &output))
     }
@@ -165,16 +144,9 @@ impl Container<'_> {
         self.spec.lifecycle().has_post_start().then_some(())?;
         let is_held = self.status.state().has_waiting()
             || (self.status.started_opt() == Some(false) && !self.spec.has_startup_probe());
-        let event = || {
-            self.events()
-                .find(|event| event.reason() == "Started")?
-                .last_timestamp()
-        };
-        let ran = self
-            .pod
-            .rules
-            .now
-            .since(self.running_since().or_else(event).filter(|_| is_held)?);
+        let event = || self.events().find(|event| event.reason() == "Started")?.last_timestamp();
+        let ran =
+            self.pod.rules.now.since(self.running_since().or_else(event).filter(|_| is_held)?);
         let what = format!(
             "is not ready, because its postStart hook has not returned after {}",
             human(ran)
@@ -187,23 +159,15 @@ impl Container<'_> {
 
     fn unfinished(&self, ran: Duration) -> Problem {
         let output = self.output(Run::Newest);
-        let what = format!(
-            "has not finished after {}, so the pod cannot start",
-            human(ran)
-        );
+        let what = format!("has not finished after {}, so the pod cannot start", human(ran));
         let advice = "Provide what it waits for. If it is meant to keep running, give it restartPolicy Always";
         let symptom = self
             .at(Cause::InitContainerRunning, "", &what)
             .info_if(ran < PREPARATION_MAX)
             .fix(self.pod.advise(advice));
-        let symptom = symptom.seen_all(
-            self.spec
-                .get("command")
-                .map(|words| format!("Its command: {words}")),
-        );
-        let cause = self
-            .explain(&output)
-            .or_else(|| self.silent_mistake(&output));
+        let symptom =
+            symptom.seen_all(self.spec.get("command").map(|words| format!("Its command: {words}")));
+        let cause = self.explain(&output).or_else(|| self.silent_mistake(&output));
         conclude(symptom, cause.filter(|_| ran > PATIENCE / 3), &output)
     }
 
@@ -211,10 +175,8 @@ impl Container<'_> {
         let probe = self.probe(kind);
         let message = probe.failure.map(|(_, message)| message);
         let with_probe = |problem: Problem| {
-            let problem = problem.seen(format!(
-                "The probe: {} {}",
-                probe.handler, probe.spec[probe.handler]
-            ));
+            let problem =
+                problem.seen(format!("The probe: {} {}", probe.handler, probe.spec[probe.handler]));
             problem.seen_all(message.map(str::to_owned))
         };
         let working = self.pod.working_siblings().len();
@@ -222,9 +184,7 @@ impl Container<'_> {
             _ if working > 0 => probe.beside_working(working),
             Some(mistake) => {
                 // A program that waits for a dependency has not opened its port yet.
-                let cause = self
-                    .observed_cause(&output.persistent())
-                    .or_else(|| self.limited());
+                let cause = self.observed_cause(&output.persistent()).or_else(|| self.limited());
                 return match cause {
                     Some(_) => conclude(with_probe(mistake), cause, output),
                     None => with_output(with_probe(mistake), output),
@@ -262,9 +222,7 @@ impl Probe<'_> {
     }
 
     fn set(&self, field: &str, value: impl Into<Value>) -> Option<crate::Repair> {
-        self.container
-            .set(&format!("/{}Probe{field}", self.word), value)
-            .untestable()
+        self.container.set(&format!("/{}Probe{field}", self.word), value).untestable()
     }
 
     /// A first attempt that is so late that the setting is probably a mistake, such as milliseconds for seconds.
@@ -300,11 +258,7 @@ impl Probe<'_> {
                 let what = format!(
                     "is denied {path} with {code}: it has no login, and comes from the node"
                 );
-                self.at(
-                    "/httpGet/path",
-                    &what,
-                    "Probe an open path, or add httpHeaders",
-                )
+                self.at("/httpGet/path", &what, "Probe an open path, or add httpHeaders")
             }
             ProbeFault::Status(code @ 400..500) => {
                 let what = format!("is rejected with {code}; it sends the pod's address as Host");
@@ -344,9 +298,8 @@ impl Probe<'_> {
         let pod = self.container.pod;
 
         let host_field = format!("/{}/host", self.handler);
-        if let Some(host) = at(self.spec, &host_field)
-            .as_str()
-            .filter(|_| !pod.value.spec().host_network())
+        if let Some(host) =
+            at(self.spec, &host_field).as_str().filter(|_| !pod.value.spec().host_network())
         {
             let what =
                 format!("connects to the host {host} as the node sees it, and not to the pod");
@@ -407,15 +360,11 @@ impl Probe<'_> {
             !open.is_empty() && !open.contains(&port) && pod.rules.sees_sockets(pod.object);
         let elsewhere = || {
             wrong(
-                format!(
-                    "uses port {port}, while the program listens on {}",
-                    listed(&open)
-                ),
+                format!("uses port {port}, while the program listens on {}", listed(&open)),
                 &open,
             )
         };
-        pod.on_loopback(&test, port)
-            .or_else(|| elsewhere().filter(|_| is_elsewhere))
+        pod.on_loopback(&test, port).or_else(|| elsewhere().filter(|_| is_elsewhere))
     }
 
     fn unexplained(&self) -> Problem {
@@ -449,10 +398,9 @@ impl Probe<'_> {
                     &format!("allows it only {patience} to start"),
                     "If it needs longer, raise failureThreshold",
                 );
-                problem.or_try(self.set(
-                    "/failureThreshold",
-                    self.spec.failure_threshold().saturating_mul(10),
-                ))
+                problem.or_try(
+                    self.set("/failureThreshold", self.spec.failure_threshold().saturating_mul(10)),
+                )
             }
             (_, Some(ProbeFault::Connect)) => self.at(
                 "",

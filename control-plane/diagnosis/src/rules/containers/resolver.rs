@@ -15,9 +15,7 @@ impl Container<'_> {
     pub(super) fn proxied(&self, output: &Output) -> Option<Problem> {
         let variables = &self.environment().variables;
         let find = |name: &str| variables.get(name).or(variables.get(&name.to_uppercase()));
-        let proxy = find("http_proxy")
-            .or(find("https_proxy"))
-            .filter(|_| output.has_error())?;
+        let proxy = find("http_proxy").or(find("https_proxy")).filter(|_| output.has_error())?;
         let own = Address::all_in(proxy.value.as_ref()?).next()?;
         let exempt = find("no_proxy").map_or(Some(""), |one| one.value.as_deref())?;
         let is_exempt = |host: &str| {
@@ -50,11 +48,7 @@ impl Container<'_> {
             let summary = format!(
                 "With dnsPolicy {policy}{network}, this pod does not use the cluster's DNS, so it cannot resolve {host}."
             );
-            let right = if is_on_host {
-                "ClusterFirstWithHostNet"
-            } else {
-                "ClusterFirst"
-            };
+            let right = if is_on_host { "ClusterFirstWithHostNet" } else { "ClusterFirst" };
             let problem = pod
                 .at(Cause::WrongDnsPolicy, "/spec/dnsPolicy", summary)
                 .fix(pod.advise(&format!("Set dnsPolicy to {right}")));

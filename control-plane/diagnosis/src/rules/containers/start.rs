@@ -36,52 +36,37 @@ impl Container<'_> {
             _ => (Cause::PodPending, self.cannot_run(message)),
         };
         // The message of a hook is its output.
-        let quoted = if problem.cause == Cause::HookFailing {
-            "its hook fails"
-        } else {
-            message
-        };
+        let quoted = if problem.cause == Cause::HookFailing { "its hook fails" } else { message };
         Some(problem.causing(self.symptom(symptom, &format!("cannot start: {reason}: {quoted}."))))
     }
 
     pub(super) fn failed_hook(&self) -> Problem {
-        self.at(
-            Cause::HookFailing,
-            "/lifecycle/postStart",
-            "fails in its postStart hook",
-        )
-        .fix(self.pod.advise("Correct the hook"))
+        self.at(Cause::HookFailing, "/lifecycle/postStart", "fails in its postStart hook")
+            .fix(self.pod.advise("Correct the hook"))
     }
 
     fn image(&self, reason: &str, message: &str) -> Problem {
         let reported = self.faults().find_map(|(fault, event)| {
-            if let Fault::Pull(fault) = fault {
-                Some((fault, event.message()))
-            } else {
-                None
-            }
+            if let Fault::Pull(fault) = fault { Some((fault, event.message())) } else { None }
         });
         let (fault, message) = reported.unwrap_or((PullFault::Other, message));
         let load = "Copy the image to the nodes with `skiff image load`, or correct its name";
         let (why, advice) = match (reason, fault) {
-            ("ErrImageNeverPull", _) => (
-                ": its node does not have it, and imagePullPolicy is Never",
-                load,
-            ),
+            ("ErrImageNeverPull", _) => {
+                (": its node does not have it, and imagePullPolicy is Never", load)
+            }
             ("InvalidImageName", _) => (": that is not a valid name", "Correct the name"),
             (_, PullFault::WrongPlatform) => return self.wrong_architecture().seen(message),
-            (_, PullFault::NotFound) => (
-                ": the registry has no such name or tag",
-                "Push the image, or correct its name",
-            ),
+            (_, PullFault::NotFound) => {
+                (": the registry has no such name or tag", "Push the image, or correct its name")
+            }
             (_, PullFault::Denied) => (
                 ": the registry denies access",
                 "Correct the image's name, or its imagePullSecrets",
             ),
-            (_, PullFault::RateLimited) => (
-                ": the registry limits the rate of pulls",
-                "Wait, or log in with imagePullSecrets",
-            ),
+            (_, PullFault::RateLimited) => {
+                (": the registry limits the rate of pulls", "Wait, or log in with imagePullSecrets")
+            }
             (_, PullFault::Unreachable) => (": its node cannot reach the registry", load),
             (_, PullFault::Other) => ("", load),
         };
@@ -121,10 +106,7 @@ impl Container<'_> {
         );
         let problem = self
             .at(Cause::ImagePullFailing, "/imagePullPolicy", &what)
-            .fix(
-                self.pod
-                    .advise("Repair the pull, or set it to IfNotPresent"),
-            );
+            .fix(self.pod.advise("Repair the pull, or set it to IfNotPresent"));
         Some(problem.or_try(self.set("/imagePullPolicy", "IfNotPresent").untestable()))
     }
 
@@ -179,25 +161,18 @@ impl Container<'_> {
             self.spec.image()
         );
         let advice = "Build the image for the node's platform (docker build --platform). If its command is a script, add a #! line.";
-        self.bad_script().unwrap_or_else(|| {
-            self.at(Cause::WrongArchitecture, "/image", &what)
-                .fix(advice)
-        })
+        self.bad_script()
+            .unwrap_or_else(|| self.at(Cause::WrongArchitecture, "/image", &what).fix(advice))
     }
 
     pub(super) fn cannot_run(&self, message: &str) -> Problem {
         let reported = self.faults().find_map(|(fault, event)| {
-            if let Fault::Start(fault) = fault {
-                Some((fault, event.message()))
-            } else {
-                None
-            }
+            if let Fault::Start(fault) = fault { Some((fault, event.message())) } else { None }
         });
         // The exit code cannot replace a lost Event: Docker gives 127 for a bad mount as for a missing command.
         let (fault, message) = reported.unwrap_or((StartFault::Other, message));
         let own = |field: &str, what: &str, advice: &str| {
-            self.at(Cause::CannotStart, field, what)
-                .fix(self.pod.advise(advice))
+            self.at(Cause::CannotStart, field, what).fix(self.pod.advise(advice))
         };
         let problem = match fault {
             StartFault::CommandNotFound | StartFault::NotExecutable => self.bad_command(),
@@ -221,15 +196,10 @@ impl Container<'_> {
                     "/ports",
                     "has a host port that another program uses on the node",
                 )
-                .fix(
-                    self.pod
-                        .advise("Stop that program, or use another hostPort"),
-                ),
+                .fix(self.pod.advise("Stop that program, or use another hostPort")),
             StartFault::Other => {
-                let is_mount = self
-                    .pod
-                    .faults()
-                    .any(|(fault, _)| matches!(fault, Fault::Mount { .. }));
+                let is_mount =
+                    self.pod.faults().any(|(fault, _)| matches!(fault, Fault::Mount { .. }));
                 let mount = is_mount.then(|| self.misplaced_mount()).flatten();
                 mount.unwrap_or_else(|| {
                     own("", "cannot be started", "Correct what the message names")
@@ -280,10 +250,7 @@ impl Container<'_> {
         environment.files().find_map(|(mount, file)| {
             let is_program = file.path == program;
             let is_named = is_program
-                || environment
-                    .arguments
-                    .iter()
-                    .any(|(word, _)| word.contains(&file.path));
+                || environment.arguments.iter().any(|(word, _)| word.contains(&file.path));
             let script = str::from_utf8(&file.content)
                 .ok()
                 .filter(|script| is_named && !script.contains('\0'))?;
@@ -298,10 +265,7 @@ impl Container<'_> {
             };
             if script.contains("\r\n") && (script.starts_with("#!") || file.entry.ends_with(".sh"))
             {
-                return Some(own(
-                    "has Windows line endings (CRLF)",
-                    "Give it LF line endings",
-                ));
+                return Some(own("has Windows line endings (CRLF)", "Give it LF line endings"));
             }
             let (pointer, mode) = self.mode_of(mount).filter(|_| is_program)?;
             if mode & 0o111 != 0 || file.has_own_mode {
@@ -362,21 +326,11 @@ impl Container<'_> {
                 "runs sh -c without a script; command also drops the image's arguments",
                 "Add the script",
             ),
-            _ if plain
-                .iter()
-                .any(|word| ["&&", "||", "|", ">", ">>"].contains(word)) =>
-            {
-                (
-                    "uses a shell's operators, but no shell runs its command",
-                    "Run it with sh -c",
-                )
+            _ if plain.iter().any(|word| ["&&", "||", "|", ">", ">>"].contains(word)) => {
+                ("uses a shell's operators, but no shell runs its command", "Run it with sh -c")
             }
             _ => return None,
         };
-        Some(
-            self.at(Cause::BadCommand, "/command", what)
-                .fix(self.pod.advise(advice))
-                .guessed(),
-        )
+        Some(self.at(Cause::BadCommand, "/command", what).fix(self.pod.advise(advice)).guessed())
     }
 }

@@ -30,11 +30,7 @@ fn password(variable: &Variable) -> Option<&str> {
     let value = variable.value.as_deref()?;
     match value.split_once("://") {
         Some((_, rest)) => Some(rest.rsplit_once('@')?.0.split_once(':')?.1),
-        None => variable
-            .name
-            .to_uppercase()
-            .contains("PASS")
-            .then_some(value),
+        None => variable.name.to_uppercase().contains("PASS").then_some(value),
     }
 }
 
@@ -57,10 +53,7 @@ impl Container<'_> {
     pub(super) fn overridden(&self, origin: &Origin) -> Option<String> {
         let mut all = self.environment().variables.values();
         let other = all.find(|one| one.origin == *origin)?.overrides.as_ref()?;
-        Some(format!(
-            "It overrides another value in {}.",
-            place_of(other)
-        ))
+        Some(format!("It overrides another value in {}.", place_of(other)))
     }
 
     /// A variable that the error names and that is not set, if something in the environment was meant to set it.
@@ -80,8 +73,7 @@ impl Container<'_> {
         let has_line = |one: &&Variable| {
             let mut lines = one.value.iter().flat_map(|value| value.lines());
             lines.any(|line| {
-                line.strip_prefix(name)
-                    .is_some_and(|rest| rest.starts_with(['=', ':']))
+                line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['=', ':']))
             })
         };
         if let Some(file) = variables.values().find(has_line) {
@@ -89,11 +81,7 @@ impl Container<'_> {
             return own(file, &what, "Give each variable its own key");
         }
         let near = intended(name, variables.keys().map(String::as_str))?;
-        own(
-            variables.get(near)?,
-            &format!("is set, and {name} is not"),
-            "Correct the name",
-        )
+        own(variables.get(near)?, &format!("is set, and {name} is not"), "Correct the name")
     }
 
     /// An optional reference that leads nowhere, or a key that the container does not read.
@@ -116,11 +104,7 @@ impl Container<'_> {
             source.kind.info().name,
             source.name
         );
-        Some(
-            self.at(Cause::VariableMissing, "/env", &what)
-                .fix(pod.advise("Set it"))
-                .guessed(),
-        )
+        Some(self.at(Cause::VariableMissing, "/env", &what).fix(pod.advise("Set it")).guessed())
     }
 
     fn defective(&self, variable: &Variable, defect: &Defect) -> Problem {
@@ -159,9 +143,7 @@ impl Container<'_> {
     pub(super) fn rejected_value(&self, output: &Output) -> Option<Problem> {
         output.about(Complaint::Invalid)?;
         let is_quoted = |value: &str| {
-            ['\'', '"']
-                .iter()
-                .any(|mark| output.names(&format!("{mark}{value}{mark}")))
+            ['\'', '"'].iter().any(|mark| output.names(&format!("{mark}{value}{mark}")))
         };
         let mut all = self.environment().variables.values();
         let variable = all.find(|one| one.value.as_deref().is_some_and(is_quoted))?;
@@ -186,40 +168,25 @@ impl Container<'_> {
         let summary = format!(
             "A Service gives every container the variable {name}=tcp://…, which the program takes for its own setting."
         );
-        let problem = self
-            .pod
-            .at(Cause::BadVariable, "/spec/enableServiceLinks", summary);
-        Some(
-            problem
-                .fix(self.pod.advise("Set enableServiceLinks to false"))
-                .guessed(),
-        )
+        let problem = self.pod.at(Cause::BadVariable, "/spec/enableServiceLinks", summary);
+        Some(problem.fix(self.pod.advise("Set enableServiceLinks to false")).guessed())
     }
 
     /// Relates a refused login to the passwords of both sides.
     pub(super) fn rejected_login(&self, output: &Output) -> Option<Problem> {
         output.about(Complaint::Login)?;
-        let servers = Vec::from_iter(
-            self.servers()
-                .into_iter()
-                .map(|one| self.pod.rules.open(one)),
-        );
+        let servers =
+            Vec::from_iter(self.servers().into_iter().map(|one| self.pod.rules.open(one)));
         let stale_server = || {
             servers.iter().find_map(|pod| {
-                Some(
-                    pod.containers()
-                        .find_map(|one| one.stale())?
-                        .below(pod.object.key()),
-                )
+                Some(pod.containers().find_map(|one| one.stale())?.below(pod.object.key()))
             })
         };
         if let Some(problem) = self.stale().or_else(stale_server) {
             return Some(problem);
         }
         let mut all = self.environment().variables.values();
-        let credentials = all
-            .clone()
-            .filter(|one| one.is_credential() || one.is_secret());
+        let credentials = all.clone().filter(|one| one.is_credential() || one.is_secret());
         let mut defects =
             credentials.filter_map(|one| Some((one, Defect::of(one.value.as_ref()?)?)));
         if let Some((variable, defect)) = defects.find(|(_, defect)| *defect != Defect::Encoded) {

@@ -43,13 +43,7 @@ impl Classifier<'_> {
         if self.purpose == Purpose::Forecast && is_issued(value) {
             return Vec::new();
         }
-        let served = Vec::from_iter(
-            value
-                .spec()
-                .rules()
-                .iter()
-                .filter_map(|rule| rule.host_opt()),
-        );
+        let served = Vec::from_iter(value.spec().rules().iter().filter_map(|rule| rule.host_opt()));
         let mut found = Vec::new();
         for entry in each(value, "/spec/tls") {
             let Some(name) = at(value, &entry)["secretName"].as_str() else {
@@ -89,14 +83,10 @@ impl Classifier<'_> {
     ) -> Problem {
         let key = ingress.key();
         let events = self.events(ingress);
-        let failure = events
-            .iter()
-            .find(|event| event.reason() == "CertificateFailed");
+        let failure = events.iter().find(|event| event.reason() == "CertificateFailed");
         let warning = failure.or(events.iter().find(|event| event.type_() == "Warning"));
-        let summary = format!(
-            "The certificate's Secret {} does not exist, so HTTPS fails.",
-            secret.name
-        );
+        let summary =
+            format!("The certificate's Secret {} does not exist, so HTTPS fails.", secret.name);
         let mut problem =
             Problem::new(Cause::SecretMissing, key, &field_of(pointer), summary).involving(secret);
         problem.severity = Severity::Critical;
@@ -107,18 +97,11 @@ impl Classifier<'_> {
                 .fix("Create the Secret, or correct its name.");
         }
         if annotation(value, gateway::ACME) != "true"
-            && !self
-                .state
-                .kinds()
-                .any(|kind| kind.info().group == "cert-manager.io")
+            && !self.state.kinds().any(|kind| kind.info().group == "cert-manager.io")
         {
-            return problem
-                .seen("It is annotated for cert-manager, which is not installed.")
-                .fix(format!(
-                    "Let Skiff obtain it: {} {}=true",
-                    command("annotate", key),
-                    gateway::ACME
-                ));
+            return problem.seen("It is annotated for cert-manager, which is not installed.").fix(
+                format!("Let Skiff obtain it: {} {}=true", command("annotate", key), gateway::ACME),
+            );
         }
         let is_recent = failure.is_none() && self.age(ingress) < ISSUING_MAX;
         let advice = "Check the issuer's settings, and that the host's DNS name and port 80 lead to the gateway.";
@@ -136,13 +119,7 @@ impl Classifier<'_> {
         let why = match self.certificate(secret)? {
             None => format!(
                 "is missing: tls.crt holds no PEM certificate. Its keys: {}",
-                listed(
-                    secret
-                        .parse::<Secret>()
-                        .data()
-                        .entries()
-                        .map(|(name, _)| name)
-                )
+                listed(secret.parse::<Secret>().data().entries().map(|(name, _)| name))
             ),
             Some(found) if !found.has_key => {
                 "does not belong to the private key in tls.key".to_owned()
@@ -150,23 +127,21 @@ impl Classifier<'_> {
             Some(found) if self.now < Millis(found.not_before_millis) => {
                 format!("is not valid before {}", Millis(found.not_before_millis))
             }
-            Some(found) => match hosts
-                .iter()
-                .find(|host| !found.names.iter().any(|name| covers(name, host)))
-            {
-                Some(host) => format!(
-                    "is not valid for {host}, only for: {}",
-                    listed(&found.names)
-                ),
-                None => {
-                    self.checked(format!(
-                        "The certificate in Secret {} is for {}.",
-                        key.name,
-                        listed(&found.names)
-                    ));
-                    return Some(self.expiry(secret)?.involving(key));
+            Some(found) => {
+                match hosts.iter().find(|host| !found.names.iter().any(|name| covers(name, host))) {
+                    Some(host) => {
+                        format!("is not valid for {host}, only for: {}", listed(&found.names))
+                    }
+                    None => {
+                        self.checked(format!(
+                            "The certificate in Secret {} is for {}.",
+                            key.name,
+                            listed(&found.names)
+                        ));
+                        return Some(self.expiry(secret)?.involving(key));
+                    }
                 }
-            },
+            }
         };
         let mut problem = Problem::new(
             Cause::WrongCertificate,
@@ -198,18 +173,9 @@ impl Classifier<'_> {
         value.spec().tls().first()?;
         let host = served.iter().find(|host| {
             !has(value, host)
-                && !self
-                    .state
-                    .list(Kind::Ingress, None)
-                    .any(|other| has(&other.parse(), host))
+                && !self.state.list(Kind::Ingress, None).any(|other| has(&other.parse(), host))
         })?;
-        let names = listed(
-            value
-                .spec()
-                .tls()
-                .iter()
-                .flat_map(|entry| entry.hosts().iter()),
-        );
+        let names = listed(value.spec().tls().iter().flat_map(|entry| entry.hosts().iter()));
         let summary = format!("HTTPS for {host} fails, because spec.tls lists only {names}.");
         let problem = Problem::new(Cause::WrongCertificate, ingress.key(), "spec.tls", summary);
         // One host of several may be meant for plain HTTP.

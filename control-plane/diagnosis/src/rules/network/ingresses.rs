@@ -32,18 +32,7 @@ fn routes(value: &Value) -> impl Iterator<Item = (String, (&str, &str, bool))> {
         each(value, &format!("{rule}/http/paths")).map(move |pointer| {
             let is_exact = HTTPIngressPath::of(at(value, &pointer)).path_type() == "Exact";
             let path = text(at(value, &pointer), "/path");
-            (
-                pointer,
-                (
-                    host,
-                    if is_exact {
-                        path
-                    } else {
-                        path.trim_end_matches('/')
-                    },
-                    is_exact,
-                ),
-            )
+            (pointer, (host, if is_exact { path } else { path.trim_end_matches('/') }, is_exact))
         })
     })
 }
@@ -80,37 +69,22 @@ impl Classifier<'_> {
             Some(why) => failures.push(self.wrong_class(ingress, &value, why)),
         }
         for pointer in backends(&value) {
-            let service = Key::new(
-                Kind::Service,
-                &key.namespace,
-                text(at(&value, &pointer), "/name"),
-            );
+            let service =
+                Key::new(Kind::Service, &key.namespace, text(at(&value, &pointer), "/name"));
             let found = self.backend(ingress, &value, &pointer, &service, &client);
             // The main Ingress serves while its canary has no pods.
-            failures.extend(
-                found
-                    .into_iter()
-                    .filter(|_| annotation(&value, NGINX_CANARY) != "true"),
-            );
+            failures
+                .extend(found.into_iter().filter(|_| annotation(&value, NGINX_CANARY) != "true"));
             others.extend(
-                self.get(&service)
-                    .into_iter()
-                    .flat_map(|one| self.visit(one, || self.behind(one))),
+                self.get(&service).into_iter().flat_map(|one| self.visit(one, || self.behind(one))),
             );
         }
         let failures = self.with_traffic(key, failures);
         let symptom = failing_route(key, &value);
-        let failures = failures.into_iter().map(|one| {
-            if one.is_passing() {
-                one
-            } else {
-                one.causing(symptom.clone())
-            }
-        });
-        failures
-            .chain(self.certificates(ingress, &value, &client))
-            .chain(others)
-            .collect()
+        let failures = failures
+            .into_iter()
+            .map(|one| if one.is_passing() { one } else { one.causing(symptom.clone()) });
+        failures.chain(self.certificates(ingress, &value, &client)).chain(others).collect()
     }
 
     fn wrong_class(&self, ingress: &Object, value: &Ingress, why: &Elsewhere<'_>) -> Problem {
@@ -125,11 +99,7 @@ impl Classifier<'_> {
             named.unwrap_or("it has none")
         );
         Problem::new(Cause::WrongIngressClass, key, &field_of(&pointer), summary)
-            .seen_all(
-                self.viewer
-                    .may("list", key, "routes")
-                    .then(|| why.to_string()),
-            )
+            .seen_all(self.viewer.may("list", key, "routes").then(|| why.to_string()))
             .or_try(Edit::of(ingress).set(&pointer, gateway::CLASS).testable())
             .fix(edit(format!("Set the class to {}", gateway::CLASS), key))
     }
@@ -141,22 +111,13 @@ impl Classifier<'_> {
             self.checked("A gateway serves the class of this Ingress.");
             return None;
         }
-        let none = Problem::new(
-            Cause::NoGateway,
-            ingress,
-            "",
-            "No approved gateway is running.",
-        )
-        .fix("Start a server or an agent with --gateway.");
-        self.list(Kind::Node, "")
-            .into_iter()
-            .find_map(unapproved_gateway)
-            .or(Some(none))
+        let none = Problem::new(Cause::NoGateway, ingress, "", "No approved gateway is running.")
+            .fix("Start a server or an agent with --gateway.");
+        self.list(Kind::Node, "").into_iter().find_map(unapproved_gateway).or(Some(none))
     }
 
     fn owners(&self) -> &Owners {
-        self.host_names
-            .get_or_init(|| host_names::recorded(self.state))
+        self.host_names.get_or_init(|| host_names::recorded(self.state))
     }
 
     /// A rule for a host name that belongs to another namespace.
@@ -183,10 +144,7 @@ impl Classifier<'_> {
         };
         // The search is quadratic, so a large survey relies on the gateway's Event.
         let is_likely = self.purpose != Purpose::LargeSurvey
-            || self
-                .events(ingress)
-                .iter()
-                .any(|event| event.reason() == "DuplicateRoute");
+            || self.events(ingress).iter().any(|event| event.reason() == "DuplicateRoute");
         routes(value)
             .filter(|_| is_likely && is_served(Ingress::of(value)))
             .find_map(|(pointer, route)| {
@@ -232,19 +190,17 @@ impl Classifier<'_> {
             Some(annotation(value, name)).filter(|one| !one.is_empty())
         })?;
         let secret = Key::new(Kind::Secret, &key.namespace, name);
-        let (cause, why) = match self
-            .may_get(&secret)
-            .then(|| self.get(&secret).map(Object::to_value))?
-        {
-            None => (Cause::SecretMissing, "does not exist"),
-            Some(found)
-                if !Secret::of(&found).data().has(gateway::PASSWORDS)
-                    && gateway::password_map(&found).is_none() =>
-            {
-                (Cause::KeyMissing, "has no key auth")
-            }
-            Some(_) => return None,
-        };
+        let (cause, why) =
+            match self.may_get(&secret).then(|| self.get(&secret).map(Object::to_value))? {
+                None => (Cause::SecretMissing, "does not exist"),
+                Some(found)
+                    if !Secret::of(&found).data().has(gateway::PASSWORDS)
+                        && gateway::password_map(&found).is_none() =>
+                {
+                    (Cause::KeyMissing, "has no key auth")
+                }
+                Some(_) => return None,
+            };
         let problem = Problem::new(
             cause,
             key,
@@ -270,18 +226,10 @@ impl Classifier<'_> {
             }
             false => "The gateway ignores a part of this Ingress.",
         };
-        let problem = Problem::new(
-            Cause::NotHonoured,
-            ingress.key(),
-            "metadata.annotations",
-            summary,
-        )
-        .info_if(!review.is_refused);
-        Some(
-            problem
-                .seen_all(review.warnings)
-                .fix(edit("Correct or remove it", ingress.key())),
-        )
+        let problem =
+            Problem::new(Cause::NotHonoured, ingress.key(), "metadata.annotations", summary)
+                .info_if(!review.is_refused);
+        Some(problem.seen_all(review.warnings).fix(edit("Correct or remove it", ingress.key())))
     }
 
     fn backend(
@@ -297,10 +245,8 @@ impl Classifier<'_> {
             let problem = Problem::new(cause, ingress.key(), &field_of(&pointer), summary)
                 .involving(key)
                 .below(key);
-            let problem = problem.fix(edit(
-                format!("Provide it, or correct the {field}"),
-                ingress.key(),
-            ));
+            let problem =
+                problem.fix(edit(format!("Provide it, or correct the {field}"), ingress.key()));
             problem
                 .or_try(right.and_then(|right| Edit::of(ingress).set(&pointer, right).testable()))
         };
@@ -308,10 +254,8 @@ impl Classifier<'_> {
             return Vec::new();
         }
         let Some(service) = self.get(key) else {
-            let summary = format!(
-                "Service {} does not exist in the Ingress's namespace.",
-                key.name
-            );
+            let summary =
+                format!("Service {} does not exist in the Ingress's namespace.", key.name);
             return vec![match self.deletion_of(key) {
                 Some(change) => own(Cause::ServiceMissing, "name", summary, None)
                     .fix(format!("Bring it back: {}", self.way_back(&change))),
@@ -334,9 +278,8 @@ impl Classifier<'_> {
             key.name,
             by_target.map_or("", |_| " That is its targetPort.")
         );
-        let right = by_target
-            .or(only(ports))
-            .map(|one| serde_json::json!({"number": one.port_json()}));
+        let right =
+            by_target.or(only(ports)).map(|one| serde_json::json!({"number": one.port_json()}));
         let known = port_list(ports);
         vec![
             own(Cause::WrongServicePort, "port", summary, right)
@@ -359,23 +302,12 @@ fn port_index(ports: &[ServicePort], wanted: &ServiceBackendPort) -> Option<usiz
 fn failing_route(key: &Key, value: &Value) -> Finding {
     let hosts = listed(
         BTreeSet::from_iter(
-            routes(value)
-                .map(|(_, (host, ..))| host)
-                .filter(|host| !host.is_empty()),
+            routes(value).map(|(_, (host, ..))| host).filter(|host| !host.is_empty()),
         )
         .into_iter()
-        .chain(
-            text(value, "/spec/rules/0/host")
-                .is_empty()
-                .then_some("any host"),
-        ),
+        .chain(text(value, "/spec/rules/0/host").is_empty().then_some("any host")),
     );
-    outage(
-        Cause::RouteFailing,
-        key,
-        &format!("Requests for {hosts} fail."),
-        None,
-    )
+    outage(Cause::RouteFailing, key, &format!("Requests for {hosts} fail."), None)
 }
 
 /// The JSON pointers of the distinct Services and ports that an Ingress sends requests to.
@@ -390,9 +322,7 @@ fn backends(value: &Value) -> impl Iterator<Item = String> {
 
 pub(super) fn leads_to(ingress: &Object, service: &Object) -> bool {
     let value = ingress.to_value();
-    Ingress::of(&value)
-        .backends()
-        .any(|backend| backend.service().name() == &*service.key().name)
+    Ingress::of(&value).backends().any(|backend| backend.service().name() == &*service.key().name)
 }
 
 fn port_list(ports: &[ServicePort]) -> String {

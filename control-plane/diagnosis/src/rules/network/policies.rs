@@ -55,11 +55,7 @@ fn selects(selector: &Value, labels: &Labels) -> bool {
 }
 
 fn is_in_block(peer: &NetworkPolicyPeer, ip: IpAddr) -> bool {
-    let contains = |range: &str| {
-        range
-            .parse::<IpNet>()
-            .is_ok_and(|range| range.contains(&ip))
-    };
+    let contains = |range: &str| range.parse::<IpNet>().is_ok_and(|range| range.contains(&ip));
     contains(peer.ip_block().cidr()) && !peer.ip_block().except().iter().any(contains)
 }
 
@@ -71,9 +67,7 @@ impl Connection<'_> {
                 first..=container_port(self.server, one.end_port_json()).unwrap_or(first)
             });
             let has_port = !one.has_port()
-                || self
-                    .port
-                    .is_none_or(|port| range.is_some_and(|range| range.contains(&port)));
+                || self.port.is_none_or(|port| range.is_some_and(|range| range.contains(&port)));
             one.protocol() == self.protocol && has_port
         };
         ports.is_empty() || ports.iter().any(has)
@@ -105,11 +99,7 @@ impl Classifier<'_> {
                     INGRESS,
                     pod,
                     &from("any pod or workload"),
-                    &Peer {
-                        matches: &matches,
-                        needed: None,
-                        facts: String::new(),
-                    },
+                    &Peer { matches: &matches, needed: None, facts: String::new() },
                 )
             }
             Client::Pod(client)
@@ -139,10 +129,7 @@ impl Classifier<'_> {
         let mut remote = all
             .iter()
             .map(|known| (known, self.sources_of(known)))
-            .filter(|(_, ips)| {
-                ips.first()
-                    .is_some_and(|ip| !ip.is_loopback() && Some(*ip) != own)
-            });
+            .filter(|(_, ips)| ips.first().is_some_and(|ip| !ip.is_loopback() && Some(*ip) != own));
         let facts = "The gateway is not a pod, so only an ipBlock with its node's address matches it, or through a \
                      tunnel one with the first address of that node's pod range.";
         remote.find_map(|(known, ips)| {
@@ -152,11 +139,7 @@ impl Classifier<'_> {
                     .is_none_or(|uses| uses == is_in_block(peer, tunnel)),
                 _ => ips.iter().any(|ip| is_in_block(peer, *ip)),
             };
-            let peer = Peer {
-                matches: &matches,
-                needed: needed.clone(),
-                facts: facts.to_owned(),
-            };
+            let peer = Peer { matches: &matches, needed: needed.clone(), facts: facts.to_owned() };
             self.denial(INGRESS, pod, connection, &peer)
         })
     }
@@ -175,20 +158,10 @@ impl Classifier<'_> {
             description: format!("pod {} to reach {host}", pod.key().name),
         };
         let matches = |peer: &NetworkPolicyPeer| {
-            host.parse()
-                .map_or(peer.has_ip_block(), |ip| is_in_block(peer, ip))
+            host.parse().map_or(peer.has_ip_block(), |ip| is_in_block(peer, ip))
         };
         let facts = "Only an ipBlock matches a host that is not a pod.".to_owned();
-        self.denial(
-            EGRESS,
-            pod,
-            &connection,
-            &Peer {
-                matches: &matches,
-                needed: None,
-                facts,
-            },
-        )
+        self.denial(EGRESS, pod, &connection, &Peer { matches: &matches, needed: None, facts })
     }
 
     fn node_of(&self, known: &Known) -> Option<&Object> {
@@ -209,14 +182,10 @@ impl Classifier<'_> {
     /// The addresses from which a gateway connects: its node's, and the first of that node's pod range.
     fn sources_of(&self, known: &Known) -> Vec<IpAddr> {
         let view = self.node_of(known).and_then(Object::node);
-        let address = view
-            .and_then(|node| node.address)
-            .or_else(|| known.address.as_ref()?.parse().ok());
+        let address =
+            view.and_then(|node| node.address).or_else(|| known.address.as_ref()?.parse().ok());
         let range = view.and_then(|node| node.pod_cidr.as_ref()?.parse::<IpNet>().ok());
-        address
-            .into_iter()
-            .chain(range.map(|range| range.network()))
-            .collect()
+        address.into_iter().chain(range.map(|range| range.network())).collect()
     }
 
     /// Whether a peer matches anything that exists, or that a workload will create.
@@ -246,19 +215,16 @@ impl Classifier<'_> {
     ) -> Option<Problem> {
         let view = other.pod()?;
         let name = &other.key().namespace;
-        let namespace = self
-            .get(&Key::cluster(Kind::Namespace, name))
-            .map(|one| &one.meta().labels);
+        let namespace =
+            self.get(&Key::cluster(Kind::Namespace, name)).map(|one| &one.meta().labels);
         let is_neighbour = *name == subject.key().namespace;
         let matches = |peer: &NetworkPolicyPeer| {
             if peer.has_ip_block() {
                 return view.ip.is_none_or(|ip| is_in_block(peer, ip));
             }
-            let is_in_scope = peer
-                .get("namespaceSelector")
-                .map_or(is_neighbour, |selector| {
-                    namespace.is_none_or(|labels| selects(selector, labels))
-                });
+            let is_in_scope = peer.get("namespaceSelector").map_or(is_neighbour, |selector| {
+                namespace.is_none_or(|labels| selects(selector, labels))
+            });
             is_in_scope && !view.host_network && selects(peer.pod_selector(), &other.meta().labels)
         };
         let labels = &self.lasting_labels(other);
@@ -291,9 +257,7 @@ impl Classifier<'_> {
     fn lasting_labels(&self, pod: &Object) -> Labels {
         let source = owners::top(self.state, pod);
         Labels::from_json(Some(
-            at(&source.to_value(), template_of(source.kind()))
-                .metadata()
-                .labels(),
+            at(&source.to_value(), template_of(source.kind())).metadata().labels(),
         ))
     }
 
@@ -306,11 +270,8 @@ impl Classifier<'_> {
     ) -> Option<Repair> {
         let labels = Some(self.lasting_labels(subject)).filter(|labels| !labels.is_empty())?;
         let owner = owners::top(self.state, subject).key();
-        let name = format!(
-            "{}-{rules}-{:08x}",
-            owner.name,
-            crc32fast::hash(rule.to_string().as_bytes())
-        );
+        let name =
+            format!("{}-{rules}-{:08x}", owner.name, crc32fast::hash(rule.to_string().as_bytes()));
         let selector = json!({"matchLabels": as_json(&labels)});
         let spec = json!({"podSelector": selector, "policyTypes": [kind], rules: [rule]});
         Some(Repair {
@@ -337,54 +298,33 @@ impl Classifier<'_> {
         subject.pod().filter(|view| !view.host_network)?;
         let applying = self.applying(kind, subject);
         // A policy with rules is more likely at fault than the one that denies by default.
-        let (policy, _) = applying
-            .iter()
-            .max_by_key(|(_, spec)| items(&spec[rules], "").len())?;
+        let (policy, _) = applying.iter().max_by_key(|(_, spec)| items(&spec[rules], "").len())?;
         let names = listed(applying.iter().map(|(one, _)| &one.key().name));
-        let all_rules = applying
-            .iter()
-            .flat_map(|(_, spec)| items(&spec[rules], ""));
+        let all_rules = applying.iter().flat_map(|(_, spec)| items(&spec[rules], ""));
         let has_peer = |rule: &&Value| {
             items(&rule[peers], "").is_empty()
-                || NetworkPolicyPeer::all(items(&rule[peers], ""))
-                    .iter()
-                    .any(peer.matches)
+                || NetworkPolicyPeer::all(items(&rule[peers], "")).iter().any(peer.matches)
         };
         let (for_port, other_ports): (Vec<&Value>, Vec<&Value>) =
             all_rules.partition(|rule| connection.is_in(NetworkPolicyRule::of(rule).ports()));
         if for_port.iter().any(has_peer) {
-            self.checked(format!(
-                "NetworkPolicy {names} allows {}.",
-                connection.description
-            ));
+            self.checked(format!("NetworkPolicy {names} allows {}.", connection.description));
             return None;
         }
         let for_peer = Vec::from_iter(other_ports.into_iter().filter(has_peer));
         let why = closest_rules(direction, &for_port, &for_peer, peer);
         let key = policy.key();
         let ports = json!([{"port": connection.port, "protocol": connection.protocol}]);
-        let rule = peer
-            .needed
-            .as_ref()
-            .map(|needed| json!({peers: needed, "ports": ports}));
-        let repair = rule
-            .as_ref()
-            .and_then(|rule| self.allowance(direction, subject, rule));
+        let rule = peer.needed.as_ref().map(|needed| json!({peers: needed, "ports": ports}));
+        let repair = rule.as_ref().and_then(|rule| self.allowance(direction, subject, rule));
         let advice = rule.map_or(format!("Add or correct an {rules} rule"), |rule| {
             format!("Add the {rules} rule {rule}")
         });
-        let summary = format!(
-            "NetworkPolicy {names} does not allow {}.",
-            connection.description
-        );
-        let problem = Problem::new(
-            Cause::BlockedByNetworkPolicy,
-            key,
-            &format!("spec.{rules}"),
-            summary,
-        )
-        .seen(why)
-        .or_try(repair);
+        let summary = format!("NetworkPolicy {names} does not allow {}.", connection.description);
+        let problem =
+            Problem::new(Cause::BlockedByNetworkPolicy, key, &format!("spec.{rules}"), summary)
+                .seen(why)
+                .or_try(repair);
         Some(problem.fix(edit(advice, key)))
     }
 
@@ -409,11 +349,8 @@ fn closest_rules(
     for_peer: &[&Value],
     peer: &Peer<'_>,
 ) -> String {
-    let ports = Vec::from_iter(
-        for_peer
-            .iter()
-            .flat_map(|rule| NetworkPolicyRule::of(rule).ports()),
-    );
+    let ports =
+        Vec::from_iter(for_peer.iter().flat_map(|rule| NetworkPolicyRule::of(rule).ports()));
     if !for_port.is_empty() {
         format!(
             "For that port it allows only: {}. {}",
@@ -421,11 +358,7 @@ fn closest_rules(
             peer.facts
         )
     } else if !ports.is_empty() {
-        let ports = listed(
-            ports
-                .iter()
-                .map(|one| format!("{}/{}", one.port(), one.protocol())),
-        );
+        let ports = listed(ports.iter().map(|one| format!("{}/{}", one.port(), one.protocol())));
         format!(
             "It allows only the ports {ports}. A policy applies to the pod's port, not to the Service's."
         )

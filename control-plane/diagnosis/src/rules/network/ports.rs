@@ -41,13 +41,9 @@ pub(in crate::rules) fn container_port(pod: &Object, port: &Value) -> Option<u16
 
 /// The TCP ports that other pods can reach.
 pub(in crate::rules) fn open_ports(test: &PortTest) -> Vec<u16> {
-    let reachable = test
-        .listening
-        .iter()
-        .filter(|socket| !socket.ip().to_canonical().is_loopback());
-    Vec::from_iter(BTreeSet::from_iter(
-        reachable.map(std::net::SocketAddr::port),
-    ))
+    let reachable =
+        test.listening.iter().filter(|socket| !socket.ip().to_canonical().is_loopback());
+    Vec::from_iter(BTreeSet::from_iter(reachable.map(std::net::SocketAddr::port)))
 }
 
 /// One port of a Service.
@@ -69,13 +65,7 @@ struct Trial<'a> {
 
 impl Trial<'_> {
     fn has_udp(&self) -> Option<bool> {
-        Some(
-            self.test
-                .listening_udp
-                .as_ref()?
-                .iter()
-                .any(|socket| socket.port() == self.number),
-        )
+        Some(self.test.listening_udp.as_ref()?.iter().any(|socket| socket.port() == self.number))
     }
 }
 
@@ -100,14 +90,7 @@ impl Classifier<'_> {
             .enumerate()
             .filter(|(index, _)| only.is_none_or(|only| only == *index));
         let results = chosen.filter_map(|(_, pointer)| {
-            Port {
-                rules: self,
-                service,
-                value,
-                pointer,
-                is_needed,
-            }
-            .check(&pods, client)
+            Port { rules: self, service, value, pointer, is_needed }.check(&pods, client)
         });
         let (mut found, idle): (Vec<Problem>, Vec<Problem>) =
             results.partition(|one| one.is_alarming() || one.is_passing());
@@ -117,10 +100,7 @@ impl Classifier<'_> {
                 problem.severity = skiff_api::finding::Severity::Warning;
                 found.push(problem);
             } else {
-                self.checked(format!(
-                    "A port that no known client uses: {}",
-                    problem.summary
-                ));
+                self.checked(format!("A port that no known client uses: {}", problem.summary));
             }
         }
         if let Client::Pod(client) = client {
@@ -154,9 +134,7 @@ impl Port<'_> {
         if targets.is_empty() {
             return self.unknown_name(pods.first()?);
         }
-        let trials = targets
-            .iter()
-            .filter_map(|(pod, number)| self.trial(pod, *number));
+        let trials = targets.iter().filter_map(|(pod, number)| self.trial(pod, *number));
         let (working, failing): (Vec<Trial<'_>>, Vec<Trial<'_>>) =
             trials.partition(|one| match protocol {
                 "TCP" => one.test.error.is_none(),
@@ -202,21 +180,12 @@ impl Port<'_> {
         let meant = intended(target, names).map(|name| format!("The port {name} is meant."));
         let summary = format!("The pods are ready, but have no port named {target:?}.");
         let problem = self
-            .at(
-                Cause::UnknownPortName,
-                "targetPort",
-                summary,
-                right.map(Value::from),
-            )
+            .at(Cause::UnknownPortName, "targetPort", summary, right.map(Value::from))
             .info_if(meant.is_none() && !self.is_needed)
             .perhaps(meant);
         let problem = problem.seen(format!(
             "Their named ports: {}.",
-            listed(
-                named
-                    .iter()
-                    .map(|(name, number, _)| format!("{name} ({number})"))
-            )
+            listed(named.iter().map(|(name, number, _)| format!("{name} ({number})")))
         ));
         let symptom = outage(
             Cause::ServiceWithoutEndpoints,
@@ -224,11 +193,7 @@ impl Port<'_> {
             "No pod has the Service's target port.",
             None,
         );
-        Some(if self.is_needed {
-            problem.causing(symptom)
-        } else {
-            problem
-        })
+        Some(if self.is_needed { problem.causing(symptom) } else { problem })
     }
 
     /// Why a pod does not serve the port. `working` is a pod that does.
@@ -237,30 +202,23 @@ impl Port<'_> {
         let Trial { number, test, .. } = trial;
         let pod = rules.open(trial.pod);
         let own = |summary: String| {
-            Problem::new(Cause::NotAccepting, trial.pod.key(), "", summary).fix(format!(
-                "Read its output: {}",
-                command("logs", trial.pod.key())
-            ))
+            Problem::new(Cause::NotAccepting, trial.pod.key(), "", summary)
+                .fix(format!("Read its output: {}", command("logs", trial.pod.key())))
         };
         let is_new = trial.pod.pod().is_some_and(|view| {
-            view.ready_since
-                .is_some_and(|since| rules.now.since(since) < OPENING_MAX)
+            view.ready_since.is_some_and(|since| rules.now.since(since) < OPENING_MAX)
         });
         let is_tcp = self.spec().protocol() == "TCP";
         let is_silent = test.listening.is_empty();
         // A pod that fails for another reason has not opened its port.
         let is_failing = is_silent || crate::rules::scope::is_suspect(trial.pod, rules.now);
-        if let Some(problem) = is_failing
-            .then(|| rules.follow(trial.pod))
-            .into_iter()
-            .flatten()
-            .next()
+        if let Some(problem) =
+            is_failing.then(|| rules.follow(trial.pod)).into_iter().flatten().next()
         {
             return problem;
         }
-        let problem = if let Some(problem) = self
-            .wrong_protocol(trial)
-            .or_else(|| pod.on_loopback(test, *number).filter(|_| is_tcp))
+        let problem = if let Some(problem) =
+            self.wrong_protocol(trial).or_else(|| pod.on_loopback(test, *number).filter(|_| is_tcp))
         {
             problem
         } else if is_tcp && open_ports(test).contains(number) {
@@ -299,18 +257,12 @@ impl Port<'_> {
         let Trial { pod, number, test } = trial;
         let is_tcp = self.spec().protocol() == "TCP";
         let error = test.error.as_ref().filter(|_| is_tcp).map(|error| {
-            format!(
-                "A test connection to port {number} of pod {} failed: {error}",
-                pod.key().name
-            )
+            format!("A test connection to port {number} of pod {} failed: {error}", pod.key().name)
         });
         let sockets = rules
             .sees_sockets(trial.pod)
             .then(|| format!("The pod listens on: {}.", listed(&test.listening)));
-        problem
-            .seen_all(error)
-            .seen_all(sockets)
-            .below(trial.pod.key())
+        problem.seen_all(error).seen_all(sockets).below(trial.pod.key())
     }
 
     fn wrong_protocol(&self, trial: &Trial<'_>) -> Option<Problem> {
@@ -331,14 +283,8 @@ impl Port<'_> {
             self.service.key().name,
             trial.number
         );
-        (is_served && !has_both).then(|| {
-            self.at(
-                Cause::WrongProtocol,
-                "protocol",
-                summary,
-                Some(right.into()),
-            )
-        })
+        (is_served && !has_both)
+            .then(|| self.at(Cause::WrongProtocol, "protocol", summary, Some(right.into())))
     }
 
     fn wrong_target(&self, trial: &Trial<'_>) -> Problem {
@@ -361,13 +307,8 @@ impl Port<'_> {
         let summary = format!("Nothing listens on port {} of the pods{via}.", trial.number);
         let is_idle =
             !self.is_needed && (unused.is_empty() || self.value.spec().cluster_ip() == "None");
-        self.at(
-            Cause::WrongTargetPort,
-            "targetPort",
-            summary,
-            right.map(|port| Value::from(*port)),
-        )
-        .info_if(is_idle)
+        self.at(Cause::WrongTargetPort, "targetPort", summary, right.map(|port| Value::from(*port)))
+            .info_if(is_idle)
     }
 
     /// A selected pod that belongs to another workload than those which serve.
@@ -399,13 +340,7 @@ impl Port<'_> {
         );
         let problem = Problem::new(Cause::SelectorMatchesOthers, key, "spec.selector", summary)
             .fix(edit("Narrow the selector", key));
-        Some(
-            problem.or_try(
-                Edit::of(self.service)
-                    .set("/spec/selector", selector)
-                    .testable(),
-            ),
-        )
+        Some(problem.or_try(Edit::of(self.service).set("/spec/selector", selector).testable()))
     }
 }
 
@@ -414,11 +349,10 @@ fn without_listener(pod: &Pod<'_>, number: u16) -> Problem {
         "The pods count as ready, but their program listens on no port at all, and so not on {number}."
     );
     pod.misbehaving(
-        pod.at(Cause::NotAccepting, "/spec/containers/0", summary)
-            .fix(format!(
-                "Check its command and its output: {}",
-                command("logs", pod.object.key())
-            )),
+        pod.at(Cause::NotAccepting, "/spec/containers/0", summary).fix(format!(
+            "Check its command and its output: {}",
+            command("logs", pod.object.key())
+        )),
     )
 }
 

@@ -37,11 +37,7 @@ pub(in crate::rules) struct Template {
 
 impl Template {
     pub(in crate::rules) fn title(&self) -> String {
-        format!(
-            "{} {}",
-            self.workload.kind().info().name,
-            self.workload.key().name
-        )
+        format!("{} {}", self.workload.kind().info().name, self.workload.key().name)
     }
 }
 
@@ -64,44 +60,23 @@ impl<'a> Classifier<'a> {
         let build = || {
             let pods = self.list(Kind::Pod, namespace);
             let runs = pods.chunk_by(|one, other| one.meta().labels == other.meta().labels);
-            runs.map(|run| Run {
-                first: run[0].clone(),
-                more: run.len() - 1,
-            })
-            .collect()
+            runs.map(|run| Run { first: run[0].clone(), more: run.len() - 1 }).collect()
         };
-        Rc::clone(
-            self.indexes
-                .runs
-                .borrow_mut()
-                .entry(namespace.to_owned())
-                .or_insert_with(build),
-        )
+        Rc::clone(self.indexes.runs.borrow_mut().entry(namespace.to_owned()).or_insert_with(build))
     }
 
     pub(in crate::rules) fn templates(&self, namespace: &str) -> Rc<[Template]> {
         let template = |workload: &Object| Template {
             labels: Labels::from_json(Some(
-                at(&workload.to_value(), template_of(workload.kind()))
-                    .metadata()
-                    .labels(),
+                at(&workload.to_value(), template_of(workload.kind())).metadata().labels(),
             )),
             workload: workload.clone(),
         };
-        let all = WORKLOADS
-            .iter()
-            .flat_map(|kind| self.list(*kind, namespace));
-        let build = || {
-            all.filter(|one| owners::parent(self.state, one).is_none())
-                .map(template)
-                .collect()
-        };
+        let all = WORKLOADS.iter().flat_map(|kind| self.list(*kind, namespace));
+        let build =
+            || all.filter(|one| owners::parent(self.state, one).is_none()).map(template).collect();
         Rc::clone(
-            self.indexes
-                .templates
-                .borrow_mut()
-                .entry(namespace.to_owned())
-                .or_insert_with(build),
+            self.indexes.templates.borrow_mut().entry(namespace.to_owned()).or_insert_with(build),
         )
     }
 
@@ -112,17 +87,9 @@ impl<'a> Classifier<'a> {
         matches: &dyn Fn(&Labels) -> bool,
     ) -> Vec<&'a Object> {
         let mut found = Vec::new();
-        for run in self
-            .runs(namespace)
-            .iter()
-            .filter(|run| matches(&run.first.meta().labels))
-        {
+        for run in self.runs(namespace).iter().filter(|run| matches(&run.first.meta().labels)) {
             found.extend(self.state.get(run.first.key()));
-            found.extend(
-                self.state
-                    .list_after(run.first.key(), Some(namespace))
-                    .take(run.more),
-            );
+            found.extend(self.state.list_after(run.first.key(), Some(namespace)).take(run.more));
         }
         found.retain(|pod| pod.pod().is_some_and(|view| !view.phase.is_terminal()));
         found
@@ -142,16 +109,12 @@ impl<'a> Classifier<'a> {
         let key = object.key();
         let templates = self.templates(&key.namespace);
         let template = templates.iter().find(|one| one.workload.key() == key);
-        let labels = template
-            .map(|one| &one.labels)
-            .or(object.pod().map(|_| &object.meta().labels));
+        let labels =
+            template.map(|one| &one.labels).or(object.pod().map(|_| &object.meta().labels));
         let mut found = self.list(Kind::Service, &key.namespace);
         found.retain(|one| {
             one.key() == key
-                || one
-                    .service()
-                    .zip(labels)
-                    .is_some_and(|(view, labels)| view.selects(labels))
+                || one.service().zip(labels).is_some_and(|(view, labels)| view.selects(labels))
         });
         let mut ingresses = self.list(Kind::Ingress, &key.namespace);
         ingresses.retain(|one| found.iter().any(|service| leads_to(one, service)));
@@ -165,13 +128,8 @@ impl<'a> Classifier<'a> {
         namespace: &str,
         matches: &dyn Fn(&Labels) -> bool,
     ) -> bool {
-        self.runs(namespace)
-            .iter()
-            .any(|run| matches(&run.first.meta().labels))
-            || self
-                .templates(namespace)
-                .iter()
-                .any(|one| matches(&one.labels))
+        self.runs(namespace).iter().any(|run| matches(&run.first.meta().labels))
+            || self.templates(namespace).iter().any(|one| matches(&one.labels))
     }
 
     /// Completes the problem of a selector that matches nothing. It stays a warning only if it looks like a slip.
@@ -199,16 +157,10 @@ impl<'a> Classifier<'a> {
         );
         let near = only(all.iter().filter(|(_, labels)| is_slip(&selector, labels)));
         let shared = |labels: &Labels| {
-            selector
-                .iter()
-                .filter(|(name, value)| labels.get(name) == Some(value))
-                .count()
+            selector.iter().filter(|(name, value)| labels.get(name) == Some(value)).count()
         };
         let closest = near.or(all.iter().max_by_key(|(owner, labels)| {
-            (
-                shared(labels) + shared(&owner.meta().labels),
-                owner.key().name == key.name,
-            )
+            (shared(labels) + shared(&owner.meta().labels), owner.key().name == key.name)
         }));
         let hint = closest.map(|(owner, labels)| {
             let own = if owner.meta().labels.contains(&selector) {
@@ -223,9 +175,6 @@ impl<'a> Classifier<'a> {
                 pairs(labels)
             )
         });
-        problem
-            .info_if(near.is_none())
-            .seen_all(hint)
-            .fix(edit("Correct the selector", key))
+        problem.info_if(near.is_none()).seen_all(hint).fix(edit("Correct the selector", key))
     }
 }

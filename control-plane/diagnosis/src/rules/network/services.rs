@@ -25,11 +25,8 @@ const NAMESPACES_MAX: usize = 200;
 impl Classifier<'_> {
     pub(in crate::rules) fn service(&self, service: &Object) -> Vec<Problem> {
         let key = service.key();
-        let leads_to_it = |ingress: Ingress| {
-            ingress
-                .backends()
-                .any(|one| one.service().name() == &*key.name)
-        };
+        let leads_to_it =
+            |ingress: Ingress| ingress.backends().any(|one| one.service().name() == &*key.name);
         // Policies are checked from the Ingress, whose controller is the client.
         let is_routed = self
             .list(Kind::Ingress, &key.namespace)
@@ -67,10 +64,7 @@ impl Classifier<'_> {
     /// The problems of pods that do not stop their Service. A survey finds them through their workloads.
     pub(super) fn behind(&self, service: &Object) -> Vec<Problem> {
         let pods = (self.purpose == Purpose::Question).then(|| self.pods_behind(service));
-        self.sample(pods.into_iter().flatten())
-            .into_iter()
-            .filter(Problem::is_alarming)
-            .collect()
+        self.sample(pods.into_iter().flatten()).into_iter().filter(Problem::is_alarming).collect()
     }
 
     /// Why a client's connections fail to the Service's port with the index `only`, or to any of its ports.
@@ -98,18 +92,14 @@ impl Classifier<'_> {
             return Vec::from_iter(self.without_selector(service, &value));
         };
         if !self.viewer.may_list(Kind::Pod, &key.namespace) {
-            self.unchecked(format!(
-                "the pods of Service {}, which you may not list",
-                key.name
-            ));
+            self.unchecked(format!("the pods of Service {}, which you may not list", key.name));
             return Vec::new();
         }
         let selected = self.pods_behind(service);
         let has_unready =
             value.spec().publish_not_ready_addresses() || replica_count(&value).is_some();
         let serves = |pod: &&Object| {
-            pod.pod()
-                .is_some_and(|view| view.ready || (view.ip.is_some() && has_unready))
+            pod.pod().is_some_and(|view| view.ready || (view.ip.is_some() && has_unready))
         };
         let ready = Vec::from_iter(selected.iter().copied().filter(serves));
         let labels = pairs(&view.selector);
@@ -123,22 +113,14 @@ impl Classifier<'_> {
             let found = self.ports(service, &value, only, &ready, client);
             // A crashing pod without a readiness probe is ready for moments.
             if !found.is_empty()
-                || !ready
-                    .iter()
-                    .all(|pod| crate::rules::scope::is_suspect(pod, self.now))
+                || !ready.iter().all(|pod| crate::rules::scope::is_suspect(pod, self.now))
             {
                 return found;
             }
             let crashes = |one: &Problem| {
-                one.symptoms
-                    .iter()
-                    .any(|symptom| symptom.cause == Cause::CrashLoop)
+                one.symptoms.iter().any(|symptom| symptom.cause == Cause::CrashLoop)
             };
-            return self
-                .sample(ready.into_iter())
-                .into_iter()
-                .filter(crashes)
-                .collect();
+            return self.sample(ready.into_iter()).into_iter().filter(crashes).collect();
         }
         self.unserved(service, &view.selector, &selected)
     }
@@ -147,10 +129,7 @@ impl Classifier<'_> {
     fn unserved(&self, service: &Object, selector: &Labels, selected: &[&Object]) -> Vec<Problem> {
         let key = service.key();
         let labels = pairs(selector);
-        let since = selected
-            .iter()
-            .filter_map(|pod| pod.pod()?.ready_since)
-            .max();
+        let since = selected.iter().filter_map(|pod| pod.pod()?.ready_since).max();
         let mut found = match selected.is_empty() {
             true => self.selects_nothing(service, selector),
             false => self.sample(selected.iter().copied()),
@@ -169,13 +148,7 @@ impl Classifier<'_> {
         );
         found
             .into_iter()
-            .map(|one| {
-                if one.is_alarming() {
-                    one.causing(symptom.clone())
-                } else {
-                    one
-                }
-            })
+            .map(|one| if one.is_alarming() { one.causing(symptom.clone()) } else { one })
             .collect()
     }
 
@@ -229,14 +202,9 @@ impl Classifier<'_> {
             .list(Kind::EndpointSlice, Some(&key.namespace))
             .filter(|one| one.meta().labels.get("kubernetes.io/service-name") == Some(&key.name));
         // A forecast does not mirror Endpoints.
-        let listing = self
-            .state
-            .get(&Key::new(Kind::Endpoints, &key.namespace, &key.name))
-            .filter(|one| {
-                one.parse::<Endpoints>()
-                    .subsets()
-                    .iter()
-                    .any(|subset| subset.has_addresses())
+        let listing =
+            self.state.get(&Key::new(Kind::Endpoints, &key.namespace, &key.name)).filter(|one| {
+                one.parse::<Endpoints>().subsets().iter().any(|subset| subset.has_addresses())
             });
         let Some(source) = listing
             .or_else(|| slices.find(|one| !one.parse::<EndpointSlice>().endpoints().is_empty()))
@@ -325,19 +293,14 @@ impl Classifier<'_> {
             "spec.externalName",
             format!("The externalName {target} of Service {} {why}.", key.name),
         );
-        Some(problem.fix(edit(
-            "Use a full DNS name, or an EndpointSlice for an address",
-            key,
-        )))
+        Some(problem.fix(edit("Use a full DNS name, or an EndpointSlice for an address", key)))
     }
 
     fn selects_nothing(&self, service: &Object, selector: &Labels) -> Vec<Problem> {
         let key = service.key();
         let matches = |labels: &Labels| labels.contains(selector);
-        if let Some(template) = self
-            .templates(&key.namespace)
-            .iter()
-            .find(|one| matches(&one.labels))
+        if let Some(template) =
+            self.templates(&key.namespace).iter().find(|one| matches(&one.labels))
         {
             self.checked(format!(
                 "Service {} selects the pods of {}, which has none now.",
@@ -345,11 +308,7 @@ impl Classifier<'_> {
                 template.title()
             ));
             let is_batch = matches!(template.workload.kind(), Kind::Job | Kind::CronJob);
-            return if is_batch {
-                Vec::new()
-            } else {
-                self.follow(&template.workload)
-            };
+            return if is_batch { Vec::new() } else { self.follow(&template.workload) };
         }
         if let Some(stopping) = self.selected(&key.namespace, &matches).first() {
             return self.follow(stopping);
@@ -358,10 +317,7 @@ impl Classifier<'_> {
         if self.has_labels(&key.namespace, &matches) {
             return Vec::new();
         }
-        let summary = format!(
-            "No pod in its namespace has the labels {}.",
-            pairs(selector)
-        );
+        let summary = format!("No pod in its namespace has the labels {}.", pairs(selector));
         let mut problem = self.with_near_labels(
             Problem::new(Cause::SelectorMatchesNothing, key, "spec.selector", summary),
             key,
@@ -372,10 +328,11 @@ impl Classifier<'_> {
             problem.severity = skiff_api::finding::Severity::Warning;
         }
         let is_searched = matches!(self.purpose, Purpose::Question | Purpose::Survey);
-        let others = self
-            .names(Kind::Namespace, "")
-            .into_iter()
-            .take(if is_searched { NAMESPACES_MAX } else { 0 });
+        let others = self.names(Kind::Namespace, "").into_iter().take(if is_searched {
+            NAMESPACES_MAX
+        } else {
+            0
+        });
         let is_unserved = |other: &str| {
             self.list(Kind::Service, other)
                 .iter()
@@ -401,26 +358,15 @@ pub(super) fn not_local(
     client: &Object,
 ) -> Option<Problem> {
     const FIELD: &str = "/spec/internalTrafficPolicy";
-    let node = client
-        .pod()?
-        .node
-        .as_ref()
-        .filter(|_| text(value, FIELD) == "Local")?;
+    let node = client.pod()?.node.as_ref().filter(|_| text(value, FIELD) == "Local")?;
     let key = service.key();
     let summary = format!(
         "Service {} has internalTrafficPolicy Local, and no pod on the client's node {node}.",
         key.name
     );
-    let problem = Problem::new(
-        Cause::NoEndpoints,
-        key,
-        "spec.internalTrafficPolicy",
-        summary,
-    )
-    .fix(edit("Set it to Cluster", key));
-    let is_absent = pods
-        .iter()
-        .filter_map(|pod| pod.pod()?.node.as_ref())
-        .all(|other| other != node);
+    let problem = Problem::new(Cause::NoEndpoints, key, "spec.internalTrafficPolicy", summary)
+        .fix(edit("Set it to Cluster", key));
+    let is_absent =
+        pods.iter().filter_map(|pod| pod.pod()?.node.as_ref()).all(|other| other != node);
     is_absent.then(|| problem.or_try(Edit::of(service).set(FIELD, "Cluster").testable()))
 }

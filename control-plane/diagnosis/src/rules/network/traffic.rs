@@ -27,11 +27,7 @@ const fn is_failing(record: &RouteFailures) -> bool {
         | RouteFault::Protocol
         | RouteFault::Configuration => (3, 5),
     };
-    let one_in = if record.endpoint.is_some() {
-        one_in * 2
-    } else {
-        one_in
-    };
+    let one_in = if record.endpoint.is_some() { one_in * 2 } else { one_in };
     let is_current =
         record.successes_since < RECOVERY && record.last_millis_ago < COUNTS_FOR_MILLIS;
     is_current && record.failures >= least && record.failures >= record.requests / one_in
@@ -56,11 +52,7 @@ const fn guess(fault: RouteFault) -> Option<&'static str> {
 impl Classifier<'_> {
     /// Adds the gateways' counts to the known failures of an Ingress, or explains the counts if there are none.
     pub(super) fn with_traffic(&self, ingress: &Key, known: Vec<Problem>) -> Vec<Problem> {
-        let all = self
-            .observed
-            .route_failures
-            .iter()
-            .filter(|_| self.purpose != Purpose::Forecast);
+        let all = self.observed.route_failures.iter().filter(|_| self.purpose != Purpose::Forecast);
         let own = all.filter(|(_, one)| {
             *one.namespace == *ingress.namespace && *one.ingress == *ingress.name
         });
@@ -97,12 +89,7 @@ impl Classifier<'_> {
             && record.failures >= RECOVERY
             && record.last_millis_ago < COUNTS_FOR_MILLIS
         {
-            let RouteFailures {
-                failures,
-                requests,
-                service,
-                ..
-            } = record;
+            let RouteFailures { failures, requests, service, .. } = record;
             let mut note = format!(
                 "whether Service {service} has its pages, since {failures} of the last {requests} requests got 404"
             );
@@ -120,10 +107,7 @@ impl Classifier<'_> {
 
     fn failed_requests(&self, ingress: &Key, record: &RouteFailures, gateway: &str) -> Problem {
         let key = Key::new(Kind::Service, &ingress.namespace, &record.service);
-        let pods = self
-            .get(&key)
-            .map(|service| self.pods_behind(service))
-            .unwrap_or_default();
+        let pods = self.get(&key).map(|service| self.pods_behind(service)).unwrap_or_default();
         let blamed = pods.iter().find(|pod| {
             record.endpoint.is_some() && pod.pod().is_some_and(|view| view.ip == record.endpoint)
         });
@@ -138,20 +122,15 @@ impl Classifier<'_> {
         let (summary, advice) = describe(ingress, record, gateway, &who, &logs);
         let symptom = Problem::new(Cause::RouteFailing, ingress, "", summary).fix(advice);
         let symptom = symptom.perhaps(guess(record.last).map(str::to_owned));
-        let symptom = pod.iter().fold(symptom, |all, pod| {
-            all.involving(self.open(pod).source.key())
-        });
+        let symptom =
+            pod.iter().fold(symptom, |all, pod| all.involving(self.open(pod).source.key()));
         match pod.filter(|_| {
             matches!(
                 record.last,
                 RouteFault::Status(400..) | RouteFault::Timeout | RouteFault::Protocol
             )
         }) {
-            Some(pod) => self
-                .open(pod)
-                .misbehaving(symptom)
-                .below(pod.key())
-                .below(&key),
+            Some(pod) => self.open(pod).misbehaving(symptom).below(pod.key()).below(&key),
             None => symptom,
         }
     }
@@ -173,10 +152,9 @@ fn describe(
             "Have it trust the header X-Forwarded-Proto, or turn off its own redirect to HTTPS."
                 .to_owned(),
         ),
-        RouteFault::Status(code) => (
-            format!("The route is intact, but {who} itself answers with {code}."),
-            logs.to_owned(),
-        ),
+        RouteFault::Status(code) => {
+            (format!("The route is intact, but {who} itself answers with {code}."), logs.to_owned())
+        }
         RouteFault::Timeout => (
             format!(
                 "The response of {who} takes longer than the route's timeout, or than its clients wait."

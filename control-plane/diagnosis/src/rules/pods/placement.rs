@@ -31,10 +31,7 @@ impl Pod<'_> {
         if !claims.is_empty() {
             return claims;
         }
-        let message = self
-            .value
-            .condition("PodScheduled")
-            .map_or("", |found| found.message());
+        let message = self.value.condition("PodScheduled").map_or("", |found| found.message());
         if let Some(problem) = self.queued_gang() {
             return vec![problem.seen(message)];
         }
@@ -45,31 +42,19 @@ impl Pod<'_> {
             }
             let is_early =
                 (message.is_empty() || !verdicts.is_empty()) && rules.age(self.object) < PATIENCE;
-            let problem = self
-                .at(Cause::Unscheduled, "", "The pod has no node yet.")
-                .seen(message);
+            let problem = self.at(Cause::Unscheduled, "", "The pod has no node yet.").seen(message);
             return vec![
-                problem
-                    .info_if(is_early)
-                    .fix("Provide what the message names, or add a node."),
+                problem.info_if(is_early).fix("Provide what the message names, or add a node."),
             ];
         };
         let sees_nodes = rules.viewer.may_list(Kind::Node, "");
-        let of_node = || {
-            sees_nodes
-                .then(|| self.unavailable_node(&verdicts))
-                .flatten()
-        };
+        let of_node = || sees_nodes.then(|| self.unavailable_node(&verdicts)).flatten();
         let problem = of_node()
             .or_else(|| self.behind_predecessors(closest))
             .unwrap_or_else(|| self.excluded(closest, &verdicts));
         let shown = if sees_nodes { VERDICTS_MAX } else { 0 };
         let totals = if verdicts.len() > shown { message } else { "" };
-        vec![
-            problem
-                .seen_all(verdicts.iter().take(shown).map(verdict_line))
-                .seen(totals),
-        ]
+        vec![problem.seen_all(verdicts.iter().take(shown).map(verdict_line)).seen(totals)]
     }
 
     /// A member of a gang that will fit once the running batch pods have ended.
@@ -81,11 +66,7 @@ impl Pod<'_> {
             "Its gang {name} waits for room on the nodes, at place {place} among the waiting gangs. Freed room is reserved for the first."
         );
         let problem = Problem::new(Cause::JobQueued, self.source.key(), "", summary);
-        Some(
-            problem
-                .info()
-                .fix("Wait for the running Jobs, or add a node."),
-        )
+        Some(problem.info().fix("Wait for the running Jobs, or add a node."))
     }
 
     /// A batch pod that would fit, if no room were reserved for a gang.
@@ -103,11 +84,7 @@ impl Pod<'_> {
         };
         let summary = format!("The free room is reserved for {gang}, which has waited longer.");
         let problem = Problem::new(Cause::JobQueued, self.source.key(), "", summary);
-        Some(
-            problem
-                .info()
-                .fix("Wait until the gang has run, or add a node."),
-        )
+        Some(problem.info().fix("Wait until the gang has run, or add a node."))
     }
 
     /// The scheduler's verdicts, the closest node first.
@@ -163,19 +140,13 @@ impl Pod<'_> {
         let mut fork = Fork::new(self.rules.state.clone());
         fork.apply(writes);
         let verdicts = schedule::explain(&fork.state, self.object).ok()?;
-        find_node(
-            self.rules.state,
-            &verdicts.iter().find(|one| one.unfit.is_empty())?.node,
-        )
+        find_node(self.rules.state, &verdicts.iter().find(|one| one.unfit.is_empty())?.node)
     }
 
     /// A cordoned or failed node on which the pod would fit otherwise.
     fn unavailable_node(&self, verdicts: &[Verdict]) -> Option<Problem> {
         let excluded = verdicts.iter().filter(|one| {
-            matches!(
-                one.unfit.first(),
-                Some(Unfit::Unschedulable | Unfit::Taint { .. })
-            )
+            matches!(one.unfit.first(), Some(Unfit::Unschedulable | Unfit::Taint { .. }))
         });
         let repairs = excluded.filter_map(|one| {
             let mut node = Draft::of(find_node(self.rules.state, &one.node)?);
@@ -188,15 +159,10 @@ impl Pod<'_> {
             let spec = json!({"taints": Vec::from_iter(own)});
             let edited = node.edit::<Node>();
             edited.set_spec(spec);
-            edited
-                .status_mut()
-                .set_conditions(json!([{"type": "Ready", "status": "True"}]));
+            edited.status_mut().set_conditions(json!([{"type": "Ready", "status": "True"}]));
             node.write()
         });
-        self.rules
-            .follow(self.fit_after(repairs.collect())?)
-            .into_iter()
-            .next()
+        self.rules.follow(self.fit_after(repairs.collect())?).into_iter().next()
     }
 
     /// A pod that would fit if the pods that it replaces were gone.
@@ -205,15 +171,10 @@ impl Pod<'_> {
             .filter(|pod| pod.pod().is_some_and(|view| view.node.is_some()));
         let (stopping, running): (Vec<&Object>, Vec<&Object>) =
             placed.partition(|pod| pod.meta().deletion.is_some());
-        if self
-            .fit_after(stopping.iter().copied().map(Write::remove).collect())
-            .is_some()
-        {
+        if self.fit_after(stopping.iter().copied().map(Write::remove).collect()).is_some() {
             return self.rules.follow(stopping.first()?).pop();
         }
-        let old = running
-            .into_iter()
-            .filter(|pod| !are_siblings(pod, self.object));
+        let old = running.into_iter().filter(|pod| !are_siblings(pod, self.object));
         let obstacle = self.excluded(closest, &[]);
         let problem = blocked_surge(
             self.source,

@@ -28,9 +28,7 @@ impl Pod<'_> {
     pub(in crate::rules) fn missing_config(&self) -> Option<Problem> {
         // A user who may not read Secrets learns only what the node has reported.
         let is_known = |key: &Key| {
-            let reported = Fault::ConfigMissing {
-                name: key.name.to_string(),
-            };
+            let reported = Fault::ConfigMissing { name: key.name.to_string() };
             self.rules.viewer.may_get(key) || self.faults().any(|(fault, _)| fault == reported)
         };
         let missing = missing_config(self.rules.state, &self.value)
@@ -55,27 +53,12 @@ impl Pod<'_> {
             let hint = twin.map(|_| format!("The object of that name is a {}.", other.info().name));
             return self.dangling(cause, object, pointer).seen_all(hint);
         };
-        let content = self
-            .rules
-            .get(object)
-            .map(skiff_api::Object::parse::<Secret>);
-        let keys = Vec::from_iter(
-            content
-                .iter()
-                .flat_map(|one| one.data().entries())
-                .map(|(key, _)| key),
-        );
-        let summary = format!(
-            "{} {} has no key {entry}.",
-            object.kind.info().name,
-            object.name
-        );
+        let content = self.rules.get(object).map(skiff_api::Object::parse::<Secret>);
+        let keys =
+            Vec::from_iter(content.iter().flat_map(|one| one.data().entries()).map(|(key, _)| key));
+        let summary = format!("{} {} has no key {entry}.", object.kind.info().name, object.name);
         self.at(Cause::KeyMissing, pointer, summary)
-            .seen_all(
-                content
-                    .is_some()
-                    .then(|| format!("Its keys: {}.", listed(&keys))),
-            )
+            .seen_all(content.is_some().then(|| format!("Its keys: {}.", listed(&keys))))
             .perhaps(intended(entry, keys).map(|key| format!("The key {key} is meant.")))
             .involving(object)
             .below(object)
@@ -102,17 +85,13 @@ impl Pod<'_> {
         each(&self.value, "/spec/volumes").find_map(|pointer| {
             let spec =
                 Some(at(&self.value, &pointer)).filter(|spec| !Volume::of(spec).has_ephemeral())?;
-            let key = self.key_of(
-                Kind::PersistentVolumeClaim,
-                &volume::claim_name(&self.value, spec)?,
-            );
+            let key =
+                self.key_of(Kind::PersistentVolumeClaim, &volume::claim_name(&self.value, spec)?);
             let pointer = pointer + "/persistentVolumeClaim/claimName";
             match self.rules.get(&key) {
-                Some(claim) => claim
-                    .meta()
-                    .deletion
-                    .is_some()
-                    .then(|| self.deleted_claim(&key, &pointer)),
+                Some(claim) => {
+                    claim.meta().deletion.is_some().then(|| self.deleted_claim(&key, &pointer))
+                }
                 None => self
                     .rules
                     .is_missing(&key)
@@ -147,26 +126,12 @@ impl Pod<'_> {
                 "The container has no {resource} request, so its limit of {amount} counts as one."
             ));
         }
-        let field = if is_request {
-            "defaultRequest"
-        } else {
-            "default"
-        };
+        let field = if is_request { "defaultRequest" } else { "default" };
         let sets_it = |limit: &LimitRangeItem| limit[field][resource] == amount;
-        let ranges = self
-            .rules
-            .list(Kind::LimitRange, &self.object.key().namespace)
-            .into_iter();
-        let range = only(ranges.filter(|one| {
-            one.parse::<LimitRange>()
-                .spec()
-                .limits()
-                .iter()
-                .any(sets_it)
-        }))?;
-        Some(format!(
-            "That {amount} is the {field} of LimitRange {}.",
-            range.key().name
-        ))
+        let ranges = self.rules.list(Kind::LimitRange, &self.object.key().namespace).into_iter();
+        let range = only(
+            ranges.filter(|one| one.parse::<LimitRange>().spec().limits().iter().any(sets_it)),
+        )?;
+        Some(format!("That {amount} is the {field} of LimitRange {}.", range.key().name))
     }
 }

@@ -27,14 +27,9 @@ impl Pod<'_> {
             let item = at(&self.value, &own);
             let is_same = |other: &Value| {
                 item["name"].is_string()
-                    && ["name", "mountPath"]
-                        .iter()
-                        .all(|field| other[field] == item[field])
+                    && ["name", "mountPath"].iter().all(|field| other[field] == item[field])
             };
-            theirs = match items(self.source_value(), &theirs)
-                .iter()
-                .rposition(is_same)
-            {
+            theirs = match items(self.source_value(), &theirs).iter().rposition(is_same) {
                 Some(index) => format!("{theirs}/{index}"),
                 None => format!("{theirs}/{step}"),
             };
@@ -54,11 +49,8 @@ impl Pod<'_> {
         pointer: &str,
         summary: impl Into<String>,
     ) -> Problem {
-        let field = if pointer.is_empty() {
-            String::new()
-        } else {
-            field_of(&self.in_source(pointer))
-        };
+        let field =
+            if pointer.is_empty() { String::new() } else { field_of(&self.in_source(pointer)) };
         Problem::new(cause, self.source.key(), &field, summary)
     }
 
@@ -92,10 +84,6 @@ impl Pod<'_> {
     /// The fix that multiplies a size.
     pub(in crate::rules) fn enlarge(&self, pointer: &str, factor: i64) -> Option<Repair> {
         let bytes = quantity::units(text(&self.value, pointer)).ok()?;
-        self.set(
-            pointer,
-            quantity::format_bytes(bytes.saturating_mul(factor)),
-        )
-        .untestable()
+        self.set(pointer, quantity::format_bytes(bytes.saturating_mul(factor))).untestable()
     }
 }

@@ -32,33 +32,22 @@ pub(in crate::rules) fn workload_of(state: &State, object: &Object) -> Option<Re
 pub(in crate::rules) fn are_siblings(one: &Object, other: &Object) -> bool {
     let [one, other] = [one, other].map(|pod| {
         let meta = pod.meta();
-        Some((
-            &meta.controller()?.uid,
-            meta.labels.get("controller-revision-hash"),
-        ))
+        Some((&meta.controller()?.uid, meta.labels.get("controller-revision-hash")))
     });
     one.is_some() && one == other
 }
 
 impl Pod<'_> {
     pub(super) fn unready_since(&self) -> Millis {
-        let changed = self
-            .object
-            .pod()
-            .filter(|view| !view.ready)
-            .and_then(|view| view.ready_since);
+        let changed =
+            self.object.pod().filter(|view| !view.ready).and_then(|view| view.ready_since);
         changed.unwrap_or(self.object.meta().created)
     }
 
     pub(in crate::rules) fn symptom(&self, cause: Cause, evidence: &str) -> Finding {
         Finding {
             workload: workload_of(self.rules.state, self.object),
-            ..symptom(
-                cause,
-                self.object.key(),
-                evidence,
-                Some(self.unready_since()),
-            )
+            ..symptom(cause, self.object.key(), evidence, Some(self.unready_since()))
         }
     }
 
@@ -81,50 +70,36 @@ impl Pod<'_> {
                     refusal.message().trim_end_matches('.')
                 ),
             ),
-            None if self.value.status().phase() == "Running" => (
-                Cause::PodNotReady,
-                format!("Pod {name} has not been ready for {waited}."),
-            ),
-            None => (
-                Cause::PodPending,
-                format!("Pod {name} has not started for {waited}."),
-            ),
+            None if self.value.status().phase() == "Running" => {
+                (Cause::PodNotReady, format!("Pod {name} has not been ready for {waited}."))
+            }
+            None => (Cause::PodPending, format!("Pod {name} has not started for {waited}.")),
         };
         problem.causing(self.symptom(cause, &evidence))
     }
 
     pub(super) fn waiting_for(&self, problems: Vec<Problem>) -> Vec<Problem> {
-        problems
-            .into_iter()
-            .map(|one| self.delayed_by(self.among_siblings(one)))
-            .collect()
+        problems.into_iter().map(|one| self.delayed_by(self.among_siblings(one))).collect()
     }
 
     /// The pods of the same template that have been working for a while. They show that the template is not at fault.
     pub(in crate::rules) fn working_siblings(&self) -> Vec<&Object> {
         let rules = self.rules;
-        let owner = self.object.meta().controller().filter(|_| {
-            rules
-                .viewer
-                .may_list(Kind::Pod, &self.object.key().namespace)
-        });
-        let owned = owner
-            .into_iter()
-            .flat_map(|owner| rules.state.owned_by(&owner.uid));
+        let owner = self
+            .object
+            .meta()
+            .controller()
+            .filter(|_| rules.viewer.may_list(Kind::Pod, &self.object.key().namespace));
+        let owned = owner.into_iter().flat_map(|owner| rules.state.owned_by(&owner.uid));
         let works = |pod: &Object| {
-            let since = pod
-                .pod()
-                .filter(|view| view.ready)
-                .and_then(|view| view.ready_since);
+            let since = pod.pod().filter(|view| view.ready).and_then(|view| view.ready_since);
             since.is_some_and(|since| rules.now.since(since) > PATIENCE / 3)
                 && !is_suspect(pod, rules.now)
         };
         let others = owned.filter(|pod| {
             pod.key().namespace == self.object.key().namespace && pod.key() != self.object.key()
         });
-        others
-            .filter(|pod| works(pod) && are_siblings(pod, self.object))
-            .collect()
+        others.filter(|pod| works(pod) && are_siblings(pod, self.object)).collect()
     }
 
     /// Says so if the problem is one of this pod, and not of its template.
@@ -140,13 +115,9 @@ impl Pod<'_> {
         if working.is_empty() {
             return problem;
         }
-        let places = working.iter().filter_map(|pod| {
-            Some(format!(
-                "{} on {}",
-                pod.key().name,
-                pod.pod()?.node.as_ref()?
-            ))
-        });
+        let places = working
+            .iter()
+            .filter_map(|pod| Some(format!("{} on {}", pod.key().name, pod.pod()?.node.as_ref()?)));
         problem.seen(format!(
             "This is pod {} on node {node}. Pods of the same template work: {}.",
             self.name(),

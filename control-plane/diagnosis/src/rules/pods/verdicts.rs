@@ -48,12 +48,7 @@ fn amount(resource: &str, amount: i64) -> String {
 
 pub(super) fn verdict_line(verdict: &Verdict) -> String {
     let reasons = verdict.unfit.iter().map(|unfit| {
-        if let Unfit::Insufficient {
-            resource,
-            wanted,
-            free,
-        } = unfit
-        {
+        if let Unfit::Insufficient { resource, wanted, free } = unfit {
             return format!(
                 "{resource}: {} requested, {} free",
                 amount(resource, *wanted),
@@ -90,11 +85,9 @@ const fn wording(unfit: &Unfit) -> (Cause, &'static str, &'static str, &'static 
 impl Pod<'_> {
     pub(super) fn excluded(&self, unfit: &Unfit, verdicts: &[Verdict]) -> Problem {
         let specific = match unfit {
-            Unfit::Insufficient {
-                resource, wanted, ..
-            } => self
-                .preempted()
-                .or_else(|| self.too_large(resource, *wanted, verdicts)),
+            Unfit::Insufficient { resource, wanted, .. } => {
+                self.preempted().or_else(|| self.too_large(resource, *wanted, verdicts))
+            }
             Unfit::Affinity => self.unmatched_selector(),
             Unfit::NoVolume => self.unbindable_claim(),
             Unfit::Unschedulable
@@ -125,13 +118,9 @@ impl Pod<'_> {
             .first()
             .filter(|_| *unfit == Unfit::Ports)
             .and_then(|one| self.port_holder(&one.node));
-        let absent = (*unfit == Unfit::PodAffinity)
-            .then(|| self.absent_neighbours())
-            .flatten();
+        let absent = (*unfit == Unfit::PodAffinity).then(|| self.absent_neighbours()).flatten();
         let related = holder.into_iter().chain(absent).chain(self.ties());
-        problem
-            .summary
-            .extend(related.map(|line| format!(" {line}")));
+        problem.summary.extend(related.map(|line| format!(" {line}")));
         problem
     }
 
@@ -161,9 +150,7 @@ impl Pod<'_> {
             let selector =
                 LabelSelector::from_json(PodAffinityTerm::of(term).label_selector()).ok()?;
             let has_pods = |namespace: &&str| {
-                !rules
-                    .selected(namespace, &|labels| selector.matches(labels))
-                    .is_empty()
+                !rules.selected(namespace, &|labels| selector.matches(labels)).is_empty()
             };
             if has_pods(&&*self.object.key().namespace) {
                 return None;
@@ -182,26 +169,17 @@ impl Pod<'_> {
     fn relaxed(&self, cause: Cause, pointer: &str) -> Option<Repair> {
         if cause == Cause::TopologySpread {
             let fields = each(&self.value, pointer).map(|one| one + "/whenUnsatisfiable");
-            let strict = fields
-                .into_iter()
-                .find(|one| at(&self.value, one) == "DoNotSchedule")?;
+            let strict = fields.into_iter().find(|one| at(&self.value, one) == "DoNotSchedule")?;
             return self.set(&strict, "ScheduleAnyway").testable();
         }
         const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
         let rule = self.written(pointer);
         // Replicas that share a claim must not be put side by side.
-        let required = rule[REQUIRED]
-            .as_array()
-            .filter(|_| self.ties().is_empty())?;
+        let required = rule[REQUIRED].as_array().filter(|_| self.ties().is_empty())?;
         let mut terms = items(&rule[PREFERRED], "").to_vec();
-        terms.extend(
-            required
-                .iter()
-                .map(|term| json!({"weight": 100, "podAffinityTerm": term})),
-        );
-        let edit = self
-            .set(pointer, json!({PREFERRED: terms}))
-            .described("make the rule preferred");
+        terms.extend(required.iter().map(|term| json!({"weight": 100, "podAffinityTerm": term})));
+        let edit =
+            self.set(pointer, json!({PREFERRED: terms})).described("make the rule preferred");
         match (cause, self.source.kind()) {
             // The old pods keep their rule until they are replaced.
             (Cause::PodAntiAffinity, Kind::Deployment) => without_surge(edit).testable(),
@@ -235,10 +213,7 @@ impl Pod<'_> {
     /// A `nodeSelector` that no node satisfies, alone or together with the node affinity.
     pub(in crate::rules) fn unmatched_selector(&self) -> Option<Problem> {
         const SELECTOR: &str = "/spec/nodeSelector";
-        let selector = self
-            .value
-            .pointer(SELECTOR)
-            .filter(|one| **one != json!({}))?;
+        let selector = self.value.pointer(SELECTOR).filter(|one| **one != json!({}))?;
         let nodes = self.rules.list(Kind::Node, "");
         let labels = BTreeSet::from_iter(nodes.iter().flat_map(|node| node.meta().labels.iter()));
         let mut wanted = entries(selector, "").map(|(key, value)| (key, text(value, "")));
@@ -248,15 +223,13 @@ impl Pod<'_> {
         };
         let Some((key, value)) = wanted.find(|pair| !labels.contains(pair) && !nodes.is_empty())
         else {
-            return Some(
-                match self.value.spec().affinity().node_affinity().get(REQUIRED) {
-                    None => own(format!("No node has all of the labels {selector}.")),
-                    Some(affinity) => own(format!(
-                        "No node satisfies both its nodeSelector {selector} and its node affinity."
-                    ))
-                    .seen(format!("The affinity: {affinity}")),
-                },
-            );
+            return Some(match self.value.spec().affinity().node_affinity().get(REQUIRED) {
+                None => own(format!("No node has all of the labels {selector}.")),
+                Some(affinity) => own(format!(
+                    "No node satisfies both its nodeSelector {selector} and its node affinity."
+                ))
+                .seen(format!("The affinity: {affinity}")),
+            });
         };
         let near = Vec::from_iter(labels.iter().filter(|(other, _)| resembles(key, other)));
         let is_meant = |(other, text): &&&(&str, &str)| {
@@ -272,11 +245,7 @@ impl Pod<'_> {
                 listed(near.iter().map(|(key, value)| format!("{key}={value}")))
             )
         });
-        Some(
-            own(format!("No node has the label {key}={value}."))
-                .seen_all(known)
-                .perhaps(meant),
-        )
+        Some(own(format!("No node has the label {key}={value}.")).seen_all(known).perhaps(meant))
     }
 
     fn too_large(&self, resource: &str, wanted: i64, verdicts: &[Verdict]) -> Option<Problem> {
@@ -288,9 +257,8 @@ impl Pod<'_> {
             "No node that the pod may use has {} of {resource} free.",
             amount(resource, wanted)
         );
-        let neighbour = verdicts
-            .first()
-            .and_then(|one| self.largest_neighbour(&one.node, resource));
+        let neighbour =
+            verdicts.first().and_then(|one| self.largest_neighbour(&one.node, resource));
         let problem = self
             .at(Cause::RequestsTooLarge, &pointer, summary)
             .seen_all(self.defaulted(&pointer))
@@ -307,11 +275,7 @@ impl Pod<'_> {
                 _ => None,
             }
         };
-        let pod = self
-            .rules
-            .state
-            .pods_on(node)
-            .max_by_key(|pod| request(pod))?;
+        let pod = self.rules.state.pods_on(node).max_by_key(|pod| request(pod))?;
         let taken = amount(resource, request(pod).filter(|taken| *taken > 0)?);
         let owner = self.rules.get(owners::top(self.rules.state, pod).key())?;
         Some(format!(
@@ -323,9 +287,7 @@ impl Pod<'_> {
     /// Whether this pod replaces one that a pod of higher priority has displaced.
     fn preempted(&self) -> Option<Problem> {
         let owner = &self.object.meta().controller()?.name;
-        let events = self
-            .rules
-            .events_near(&self.key_of(Kind::Pod, &format!("{owner}-")));
+        let events = self.rules.events_near(&self.key_of(Kind::Pod, &format!("{owner}-")));
         let event = events.iter().find(|event| event.reason() == "Preempted")?;
         let summary = "A pod of higher priority has taken its place, and no node has room for the replacement.";
         let problem = self.at(Cause::Preempted, "/spec/priorityClassName", summary);

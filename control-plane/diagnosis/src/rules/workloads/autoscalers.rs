@@ -24,10 +24,7 @@ fn scale_target(autoscaler: &HorizontalPodAutoscaler) -> Option<Key> {
 pub(crate) fn autoscaler_of<'a>(state: &'a State, workload: &Key) -> Option<&'a Object> {
     let all = state.list(Kind::HorizontalPodAutoscaler, Some(&workload.namespace));
     all.into_iter().find(|one| {
-        one.parse_if(&workload.name)
-            .and_then(|one| scale_target(&one))
-            .as_ref()
-            == Some(workload)
+        one.parse_if(&workload.name).and_then(|one| scale_target(&one)).as_ref() == Some(workload)
     })
 }
 
@@ -84,9 +81,8 @@ impl Classifier<'_> {
             ),
         };
         // New pods have no metrics yet, and load comes in bursts.
-        let is_recent = condition
-            .last_transition_time()
-            .is_some_and(|at| self.now.since(at) < 2 * PATIENCE);
+        let is_recent =
+            condition.last_transition_time().is_some_and(|at| self.now.since(at) < 2 * PATIENCE);
         Some(problem.seen(condition.message()).info_if(is_recent))
     }
 
@@ -102,14 +98,9 @@ impl Classifier<'_> {
             .iter()
             .find(|one| one.workload.key().name == missing.name)
             .map(|one| format!("There is a {}.", one.title()));
-        cannot_scale(
-            object,
-            "spec.scaleTargetRef",
-            &summary,
-            "Correct the target",
-        )
-        .seen_all(twin)
-        .perhaps(self.namesakes(missing))
+        cannot_scale(object, "spec.scaleTargetRef", &summary, "Correct the target")
+            .seen_all(twin)
+            .perhaps(self.namesakes(missing))
     }
 
     /// A container without the request that a utilization is a share of.
@@ -119,11 +110,7 @@ impl Classifier<'_> {
         autoscaler: &HorizontalPodAutoscaler,
     ) -> Option<Problem> {
         let metrics = autoscaler.spec().metrics().iter().map(|one| {
-            if one.has_container_resource() {
-                one.container_resource()
-            } else {
-                one.resource()
-            }
+            if one.has_container_resource() { one.container_resource() } else { one.resource() }
         });
         let pod = self.open(owners::pods(self.state, target).max_by_key(|pod| pod.meta().created)?);
         let mut shares = metrics.filter(|one| one.target().type_() == "Utilization");
@@ -132,9 +119,7 @@ impl Classifier<'_> {
             let lacks = |resources: &ResourceRequirements| !resources.requests().has(resource);
             let container = each(&pod.value, "/spec/containers").find(|pointer| {
                 let spec = Container::of(at(&pod.value, pointer));
-                let counts = metric
-                    .container_opt()
-                    .is_none_or(|name| name == spec.name());
+                let counts = metric.container_opt().is_none_or(|name| name == spec.name());
                 counts && lacks(spec.resources())
             })?;
             lacks(pod.value.spec().resources()).then_some((container, resource))

@@ -30,8 +30,7 @@ impl Classifier<'_> {
         let is_retrying = value.status().ready() > 0;
         let pods = || owners::pods(self.state, job);
         let mut found = self.sample(pods().filter(|pod| {
-            pod.pod()
-                .is_some_and(|view| !is_retrying || view.phase != Phase::Failed)
+            pod.pod().is_some_and(|view| !is_retrying || view.phase != Phase::Failed)
         }));
         if let Some(failure) = failure {
             return self.failed_job(job, value, failure, found);
@@ -106,18 +105,13 @@ impl Classifier<'_> {
                 .list(Kind::Job, namespace)
                 .into_iter()
                 .filter(|one| WorkloadStatus::of(&one.status()).active() > 0);
-            format!(
-                "The running Jobs: {}.",
-                listed(running.map(|one| &one.key().name))
-            )
+            format!("The running Jobs: {}.", listed(running.map(|one| &one.key().name)))
         });
         let place = queue::place(&job.to_value()).map_or_else(String::new, |place| {
             format!(" It is at place {place} in its namespace's queue.")
         });
-        let summary = format!(
-            "The Job has waited {} for room in the quota.{place}",
-            human(self.age(job))
-        );
+        let summary =
+            format!("The Job has waited {} for room in the quota.{place}", human(self.age(job)));
         let problem = Problem::new(Cause::JobQueued, job.key(), "", summary)
             .info()
             .seen_all(usage)
@@ -133,12 +127,8 @@ impl Classifier<'_> {
         mut found: Vec<Problem>,
     ) -> Vec<Problem> {
         let key = job.key();
-        let verdict = format!(
-            "Job {} failed: {}: {}.",
-            key.name,
-            failure.reason(),
-            failure.message()
-        );
+        let verdict =
+            format!("Job {} failed: {}: {}.", key.name, failure.reason(), failure.message());
         if failure.reason() == "DeadlineExceeded" {
             let summary = format!(
                 "The Job was stopped at its deadline of {}.",
@@ -160,12 +150,7 @@ impl Classifier<'_> {
         let dismissal = format!("{verdict} Deleting the Job dismisses this finding.");
         let finding = Finding {
             workload: workload_of(self.state, job),
-            ..symptom(
-                Cause::JobFailed,
-                key,
-                &dismissal,
-                failure.last_transition_time(),
-            )
+            ..symptom(Cause::JobFailed, key, &dismissal, failure.last_transition_time())
         };
         let failed = found.into_iter().map(|mut problem| {
             if problem.cause == Cause::ContainerFailed {
@@ -179,24 +164,16 @@ impl Classifier<'_> {
     /// Examines the newest run, and the newest failed one unless a later run has succeeded.
     pub(super) fn cron_job(&self, object: &Object, value: &CronJob) -> Vec<Problem> {
         let mut jobs = Vec::from_iter(
-            self.state
-                .owned_by(&object.meta().uid)
-                .filter(|one| one.kind() == Kind::Job),
+            self.state.owned_by(&object.meta().uid).filter(|one| one.kind() == Kind::Job),
         );
         jobs.sort_by_key(|job| std::cmp::Reverse(job.meta().created));
         let succeeded = value.status().last_successful_time();
         let failed_at =
             |job: &Object| holds(&job.to_value(), "Failed", "True")?.last_transition_time();
         let newest = jobs.first().filter(|job| failed_at(job).is_none());
-        let failed = jobs
-            .iter()
-            .find(|job| failed_at(job).is_some_and(|at| Some(at) >= succeeded));
-        let mut found = Vec::from_iter(
-            failed
-                .into_iter()
-                .chain(newest)
-                .flat_map(|job| self.follow(job)),
-        );
+        let failed = jobs.iter().find(|job| failed_at(job).is_some_and(|at| Some(at) >= succeeded));
+        let mut found =
+            Vec::from_iter(failed.into_iter().chain(newest).flat_map(|job| self.follow(job)));
         found.extend(self.uncreated(object, value));
         if !found.iter().any(Problem::is_alarming) {
             found.extend(self.missed_run(object, value));
@@ -211,27 +188,18 @@ impl Classifier<'_> {
             Some(Problem::new(Cause::ScheduleMissed, key, field, summary).fix(edit(advice, key)))
         };
         let schedule = Schedule::parse(spec.schedule(), zone(spec.time_zone())).ok()?;
-        let last = value
-            .status()
-            .last_schedule_time()
-            .unwrap_or(object.meta().created);
+        let last = value.status().last_schedule_time().unwrap_or(object.meta().created);
         let Some(next) = schedule.around(last, self.now).1 else {
             return own(
                 "spec.schedule",
-                format!(
-                    "The schedule {} names no date that exists.",
-                    spec.schedule_json()
-                ),
+                format!("The schedule {} names no date that exists.", spec.schedule_json()),
                 "Correct it",
             );
         };
         self.checked(format!("Its next run is due at {next}."));
         let missed = schedule.around(last, self.now.before(PATIENCE)).0?;
-        if let Some(active) = value
-            .status()
-            .active()
-            .first()
-            .filter(|_| spec.concurrency_policy() == "Forbid")
+        if let Some(active) =
+            value.status().active().first().filter(|_| spec.concurrency_policy() == "Forbid")
         {
             let summary = format!(
                 "Job {} has been running for {}, and concurrencyPolicy Forbid skips all runs until it ends.",
@@ -247,9 +215,7 @@ impl Classifier<'_> {
             let field = "spec.jobTemplate.spec.activeDeadlineSeconds";
             return Some(own(field, summary, &advice)?.info_if(is_first));
         }
-        self.events(object)
-            .first()
-            .filter(|event| event.reason() == "MissSchedule")?;
+        self.events(object).first().filter(|event| event.reason() == "MissSchedule")?;
         // A Compose service is meant to skip the runs that it misses, and has no key for the deadline.
         if object.meta().labels.get(COMPOSE_PROJECT).is_some() {
             self.checked(format!("Its run of {missed} was skipped."));

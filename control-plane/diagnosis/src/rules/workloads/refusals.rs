@@ -17,10 +17,7 @@ use crate::rules::{Classifier, holds};
 use crate::text::escaped;
 
 pub(super) const fn is_missing_reference(refusal: &Refusal) -> bool {
-    matches!(
-        refusal,
-        Refusal::ServiceAccount | Refusal::PriorityClass | Refusal::RuntimeClass
-    )
+    matches!(refusal, Refusal::ServiceAccount | Refusal::PriorityClass | Refusal::RuntimeClass)
 }
 
 fn amount(value: &Value) -> Option<i128> {
@@ -30,27 +27,18 @@ fn amount(value: &Value) -> Option<i128> {
 impl Classifier<'_> {
     /// Why admission refuses a workload's pods.
     pub(super) fn uncreated(&self, object: &Object, value: &Value) -> Option<Problem> {
-        let sets = self
-            .state
-            .owned_by(&object.meta().uid)
-            .filter(|one| one.kind() == Kind::ReplicaSet);
+        let sets =
+            self.state.owned_by(&object.meta().uid).filter(|one| one.kind() == Kind::ReplicaSet);
         let failing = sets.filter(|one| holds(&one.to_value(), "ReplicaFailure", "True").is_some());
-        let creator = failing
-            .max_by_key(|one| one.meta().created)
-            .unwrap_or(object);
+        let creator = failing.max_by_key(|one| one.meta().created).unwrap_or(object);
         let condition = holds(value, "ReplicaFailure", "True");
         let events = self.events(creator);
         let is_verdict = |event: &&Event| {
             event.reason() == "FailedCreate"
                 || (condition.is_none() && event.reason() == "SuccessfulCreate")
         };
-        let event = events
-            .iter()
-            .find(is_verdict)
-            .filter(|event| event.reason() == "FailedCreate");
-        let message = condition
-            .map(|found| found.message())
-            .or(event.map(Event::message));
+        let event = events.iter().find(is_verdict).filter(|event| event.reason() == "FailedCreate");
+        let message = condition.map(|found| found.message()).or(event.map(Event::message));
         let pod = self.open_template(object, value);
         if let Some(Fault::Refused(refusal)) = event.and_then(|one| Fault::of(one)) {
             return Some(pod.refused(&refusal).seen(message?));
@@ -104,10 +92,7 @@ impl Pod<'_> {
                         &format!("Its resources are outside what LimitRange {name} allows."),
                     )
                 };
-                self.above_default(&range)
-                    .unwrap_or_else(outside)
-                    .involving(&range)
-                    .below(&range)
+                self.above_default(&range).unwrap_or_else(outside).involving(&range).below(&range)
             }
             Refusal::ServiceAccount => reference(
                 Kind::ServiceAccount,
@@ -127,15 +112,10 @@ impl Pod<'_> {
 
     fn failed_webhook(&self, webhook: &str) -> Problem {
         let rules = self.rules;
-        let mut readable = rules
-            .state
-            .webhook_configurations()
-            .filter(|one| rules.viewer.may_get(one.key()));
-        let found = readable.find_map(|one| {
-            rules
-                .visit(one, || rules.webhooks(one, Some(webhook)))
-                .pop()
-        });
+        let mut readable =
+            rules.state.webhook_configurations().filter(|one| rules.viewer.may_get(one.key()));
+        let found =
+            readable.find_map(|one| rules.visit(one, || rules.webhooks(one, Some(webhook))).pop());
         let summary =
             format!("Its pods cannot be created, because the webhook {webhook} cannot be called.");
         found.unwrap_or_else(|| {
@@ -146,35 +126,25 @@ impl Pod<'_> {
 
     fn full_quota(&self, quota: &Key, resource: &str) -> Problem {
         let workload = self.source.parse::<Workload>();
-        let obstacle = format!(
-            "ResourceQuota {} has no room for it in {resource}",
-            quota.name
-        );
+        let obstacle = format!("ResourceQuota {} has no room for it in {resource}", quota.name);
         let is_surge = workload.status().replicas() >= workload.spec().replicas();
         if let Some(problem) =
             blocked_surge(self.source, Cause::QuotaExceeded, &obstacle).filter(|_| is_surge)
         {
             return problem.involving(quota).below(quota);
         }
-        let summary = format!(
-            "ResourceQuota {} has no room for more {resource}.",
-            quota.name
-        );
+        let summary = format!("ResourceQuota {} has no room for more {resource}.", quota.name);
         quota_problem(quota, resource, summary).involving(self.source.key())
     }
 
     /// A quota that is below what the pods use already, so that none of them could be replaced.
     pub(super) fn over_quota(&self) -> Option<Problem> {
-        self.rules
-            .list(Kind::ResourceQuota, &self.object.key().namespace)
-            .into_iter()
-            .find_map(|quota| {
+        self.rules.list(Kind::ResourceQuota, &self.object.key().namespace).into_iter().find_map(
+            |quota| {
                 let value = Some(quota.parse::<ResourceQuota>())
                     .filter(|one| !one.spec().has_scopes() && !one.spec().has_scope_selector())?;
                 let mut limits = value.spec().hard().entries().filter(|(name, _)| {
-                    ["pods", "cpu", "memory"]
-                        .iter()
-                        .any(|end| name.ends_with(end))
+                    ["pods", "cpu", "memory"].iter().any(|end| name.ends_with(end))
                 });
                 let (resource, _) = limits
                     .find(|(name, hard)| amount(&value.status().used()[name]) > amount(hard))?;
@@ -183,17 +153,14 @@ impl Pod<'_> {
                     quota.key().name
                 );
                 Some(quota_problem(quota.key(), resource, summary))
-            })
+            },
+        )
     }
 
     /// A request above the limit that a LimitRange supplies.
     fn above_default(&self, range: &Key) -> Option<Problem> {
         let value = self.rules.get(range)?.parse::<LimitRange>();
-        let mut defaults = value
-            .spec()
-            .limits()
-            .iter()
-            .flat_map(|one| one.default().entries());
+        let mut defaults = value.spec().limits().iter().flat_map(|one| one.default().entries());
         let (container, resource, default) = defaults.find_map(|(resource, default)| {
             let container = containers(&self.value).find(|container| {
                 let resources = Container::of(at(&self.value, container)).resources();
@@ -202,12 +169,8 @@ impl Pod<'_> {
             })?;
             Some((container, resource, text(default, "")))
         })?;
-        let request = text(
-            &Container::of(at(&self.value, &container))
-                .resources()
-                .requests()[resource],
-            "",
-        );
+        let request =
+            text(&Container::of(at(&self.value, &container)).resources().requests()[resource], "");
         let summary = format!(
             "LimitRange {} gives it the default {resource} limit {default}, which is below its request of {request}.",
             range.name
@@ -234,18 +197,13 @@ impl Pod<'_> {
             "/spec/affinity/nodeAffinity",
             "No node has the labels that its pods require.",
         );
-        self.unmatched_selector().or(Some(
-            problem.fix(self.advise("Label a node, or correct the rule")),
-        ))
+        self.unmatched_selector()
+            .or(Some(problem.fix(self.advise("Label a node, or correct the rule"))))
     }
 }
 
 fn quota_problem(quota: &Key, resource: &str, summary: String) -> Problem {
-    let problem = Problem::new(
-        Cause::QuotaExceeded,
-        quota,
-        &format!("spec.hard.{resource}"),
-        summary,
-    );
+    let problem =
+        Problem::new(Cause::QuotaExceeded, quota, &format!("spec.hard.{resource}"), summary);
     problem.fix(edit("Request less, or raise the quota", quota))
 }

@@ -20,8 +20,7 @@ const PROGRESS_DEADLINE: Duration = Duration::from_secs(600);
 
 /// Makes a Deployment stop an old pod before it starts a new one.
 pub(in crate::rules) fn without_surge(edit: Edit) -> Edit {
-    edit.set(UNAVAILABLE, 1)
-        .set("/spec/strategy/rollingUpdate/maxSurge", 0)
+    edit.set(UNAVAILABLE, 1).set("/spec/strategy/rollingUpdate/maxSurge", 0)
 }
 
 /// The problem of a Deployment that may stop no old pod before a new one is ready, if `obstacle` prevents that.
@@ -35,12 +34,7 @@ pub(in crate::rules) fn blocked_surge(
     let setting = at(&value, UNAVAILABLE);
     let share = || {
         Some(
-            setting
-                .as_str()?
-                .strip_suffix('%')?
-                .parse::<i64>()
-                .ok()?
-                .saturating_mul(replicas)
+            setting.as_str()?.strip_suffix('%')?.parse::<i64>().ok()?.saturating_mul(replicas)
                 / 100,
         )
     };
@@ -53,11 +47,7 @@ pub(in crate::rules) fn blocked_surge(
     );
     let advice = edit("Set maxUnavailable to 1 and maxSurge to 0", workload.key());
     let problem = Problem::new(cause, workload.key(), &field_of(UNAVAILABLE), summary);
-    Some(
-        problem
-            .fix(advice)
-            .or_try(without_surge(Edit::of(workload)).testable()),
-    )
+    Some(problem.fix(advice).or_try(without_surge(Edit::of(workload)).testable()))
 }
 
 impl Classifier<'_> {
@@ -73,16 +63,12 @@ impl Classifier<'_> {
         let key = object.key();
         let held = |pointer: &str, summary: &str, release: Value| {
             let problem = Problem::new(Cause::RolloutPaused, key, &field_of(pointer), summary);
-            problem
-                .info()
-                .or_try(Edit::of(object).set(pointer, release).testable())
+            problem.info().or_try(Edit::of(object).set(pointer, release).testable())
         };
         let stopping = pods.iter().find(|pod| pod.meta().deletion.is_some());
         // The problem of lost data names both the node and the restore.
         let main_problem = |pod| {
-            self.follow(pod)
-                .into_iter()
-                .min_by_key(|one| one.cause != Cause::VolumeUnavailable)
+            self.follow(pod).into_iter().min_by_key(|one| one.cause != Cause::VolumeUnavailable)
         };
         let delay = seconds(value.spec().min_ready_seconds());
         if value.spec().paused() {
@@ -91,12 +77,8 @@ impl Classifier<'_> {
         } else if let Some(problem) = stopping.copied().and_then(main_problem) {
             problem.seen("Its successor waits until it is gone.")
         } else if int(value, PARTITION) > 0 {
-            held(
-                PARTITION,
-                "The partition keeps the pods below it at their old version.",
-                0.into(),
-            )
-            .fix("Set the partition to 0.")
+            held(PARTITION, "The partition keeps the pods below it at their old version.", 0.into())
+                .fix("Set the partition to 0.")
         } else if text(value, STRATEGY) == "OnDelete" {
             held(
                 STRATEGY,
@@ -118,9 +100,7 @@ impl Classifier<'_> {
                 "",
                 "Pods are still being replaced or started.",
             );
-            problem
-                .info()
-                .fix(format!("Wait for it: {}", command("rollout status", key)))
+            problem.info().fix(format!("Wait for it: {}", command("rollout status", key)))
         }
     }
 
@@ -183,22 +163,14 @@ impl Classifier<'_> {
             _ => updated < wanted,
         };
         let unready = pods.iter().filter_map(|pod| {
-            Some(
-                pod.pod()
-                    .filter(|view| !view.ready)?
-                    .ready_since
-                    .unwrap_or(pod.meta().created),
-            )
+            Some(pod.pod().filter(|view| !view.ready)?.ready_since.unwrap_or(pod.meta().created))
         });
         let since = unready
             .min()
             .filter(|_| is_updating && value.spec().update_strategy().type_() != "OnDelete")?;
         let waited = Some(self.now.since(since)).filter(|waited| *waited >= PROGRESS_DEADLINE)?;
         finding(
-            &format!(
-                "The rollout waits for a pod that has not been ready for {}.",
-                human(waited)
-            ),
+            &format!("The rollout waits for a pod that has not been ready for {}.", human(waited)),
             Some(since),
         )
     }
@@ -207,9 +179,7 @@ impl Classifier<'_> {
 /// A StatefulSet does not update a pod that has started and is not ready, so a fix must also replace that pod.
 fn with_replacement(set: &Object, value: &Workload, pod: &Object, mut problem: Problem) -> Problem {
     let name = &pod.key().name;
-    if pod
-        .pod()
-        .is_some_and(|view| view.phase != skiff_api::Phase::Running)
+    if pod.pod().is_some_and(|view| view.phase != skiff_api::Phase::Running)
         || !problem.chain.iter().all(|one| one.kind != "Node")
     {
         return problem;
@@ -222,11 +192,7 @@ fn with_replacement(set: &Object, value: &Workload, pod: &Object, mut problem: P
         let stuck = format!(
             "The template has changed, but the update waits for pod {name}, which has the old one and is not ready."
         );
-        let repair = Repair {
-            summary,
-            tested: false,
-            requests: vec![replacement(pod)],
-        };
+        let repair = Repair { summary, tested: false, requests: vec![replacement(pod)] };
         let mut stuck = Problem::new(Cause::RolloutStuck, set.key(), "", stuck)
             .seen(problem.summary)
             .or_try([repair]);

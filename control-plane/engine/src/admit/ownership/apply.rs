@@ -92,9 +92,7 @@ fn check(config: &Value, request: &Apply<'_>) -> Result<(), Status> {
     };
     let namespace = text(config, "/metadata/namespace");
     let name = text(config, "/metadata/name");
-    bad(format!(
-        "failed to create typed patch object ({namespace}/{name}; {kind_of}): {why}"
-    ))
+    bad(format!("failed to create typed patch object ({namespace}/{name}; {kind_of}): {why}"))
 }
 
 /// The object's current field owners. If it has none, all its fields are assigned to [`BEFORE_FIRST_APPLY`].
@@ -103,10 +101,7 @@ fn owners(live: &Value, scope: &Scope<'_>) -> Vec<Entry> {
     let known = managed(live).and_then(|entries| entries::read(entries, &version).ok());
     let mut owners = known.unwrap_or_default();
     if owners.is_empty() {
-        let whole = Scope {
-            part: None,
-            ..*scope
-        };
+        let whole = Scope { part: None, ..*scope };
         let manager = whole.manager(BEFORE_FIRST_APPLY, Operation::Update);
         let fields = whole.changes(None, live).set;
         entries::assign(&mut owners, manager, fields, scope.at);
@@ -213,10 +208,7 @@ fn refuse_conflicts(
             field,
         })
     });
-    let details = Details {
-        causes: causes.collect(),
-        ..Details::default()
-    };
+    let details = Details { causes: causes.collect(), ..Details::default() };
     let mut status = Status::failure(Reason::Conflict, message);
     status.details = Some(details);
     Err(status)

@@ -75,11 +75,7 @@ pub(super) fn read(entries: &Value, version: &str) -> Result<Vec<Entry>, Malform
         };
         let time = text("time").to_owned();
         let is_served = group(text("apiVersion")) == group(version);
-        Ok(is_served.then_some(Entry {
-            manager,
-            time,
-            fields,
-        }))
+        Ok(is_served.then_some(Entry { manager, time, fields }))
     });
     read.filter_map(Result::transpose).collect()
 }
@@ -136,11 +132,7 @@ pub(super) fn assign(entries: &mut Vec<Entry>, manager: Manager, fields: Fields,
             entry.fields.unite(fields);
             entry.time = time;
         }
-        None => entries.push(Entry {
-            manager,
-            time,
-            fields,
-        }),
+        None => entries.push(Entry { manager, time, fields }),
     }
 }
 
@@ -149,9 +141,8 @@ pub(super) fn cap(entries: &mut Vec<Entry>) {
     loop {
         let updates = entries.iter().enumerate();
         let updates = updates.filter(|(_, entry)| entry.manager.operation == Operation::Update);
-        let mut updates: Vec<(&str, usize)> = updates
-            .map(|(index, entry)| (entry.time.as_str(), index))
-            .collect();
+        let mut updates: Vec<(&str, usize)> =
+            updates.map(|(index, entry)| (entry.time.as_str(), index)).collect();
         if updates.len() <= UPDATES_MAX {
             return;
         }

@@ -78,10 +78,8 @@ impl fmt::Display for Step {
             Some(("v", value)) => write!(f, "[={value}]"),
             Some(("k", keys)) => {
                 let keys: Map<String, Value> = serde_json::from_str(keys).unwrap_or_default();
-                let keys: Vec<String> = keys
-                    .iter()
-                    .map(|(key, value)| format!("{key}={value}"))
-                    .collect();
+                let keys: Vec<String> =
+                    keys.iter().map(|(key, value)| format!("{key}={value}")).collect();
                 write!(f, "[{}]", keys.join(","))
             }
             Some((_, index)) => write!(f, "[{index}]"),
@@ -93,10 +91,7 @@ impl fmt::Display for Step {
 impl Fields {
     /// The set that contains only the root path.
     pub(super) fn whole() -> Self {
-        Self {
-            is_member: true,
-            ..Self::default()
-        }
+        Self { is_member: true, ..Self::default() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -147,10 +142,7 @@ impl Fields {
             let theirs = other.get(step)?;
             Some((step.clone(), fields.shared(theirs)))
         });
-        Self {
-            is_member: self.is_member && other.is_member,
-            ..both.collect()
-        }
+        Self { is_member: self.is_member && other.is_member, ..both.collect() }
     }
 
     /// All paths in the set, formatted for messages: `.spec.containers[name="web"].image`.
@@ -187,10 +179,7 @@ impl Fields {
                 Ok((step, inner))
             }))
         });
-        Ok(Self {
-            is_member,
-            ..parts.collect::<Result<_, _>>()?
-        })
+        Ok(Self { is_member, ..parts.collect::<Result<_, _>>()? })
     }
 
     /// Appends the set as `fieldsV1` JSON.
@@ -237,10 +226,7 @@ impl FromIterator<(Step, Fields)> for Fields {
             }
             is_same
         });
-        Self {
-            is_member: false,
-            steps,
-        }
+        Self { is_member: false, steps }
     }
 }
 
@@ -272,17 +258,10 @@ mod tests {
     fn field_sets_round_trip() {
         assert_eq!(written(&set(pod())), pod());
         let odd = json!({"k:{ \"b\": 1, \"a\": 2 }": {}, "x:later": {"f:a": {}}, "i:07": {}});
-        assert_eq!(
-            written(&set(odd)),
-            json!({"k:{\"a\":2,\"b\":1}": {}, "i:7": {}})
-        );
-        for wrong in [
-            json!([]),
-            json!({"a": {}}),
-            json!({"k:1": {}}),
-            json!({"v:": {}}),
-            json!({"f:a": 1}),
-        ] {
+        assert_eq!(written(&set(odd)), json!({"k:{\"a\":2,\"b\":1}": {}, "i:7": {}}));
+        for wrong in
+            [json!([]), json!({"a": {}}), json!({"k:1": {}}), json!({"v:": {}}), json!({"f:a": 1})]
+        {
             assert_eq!(Fields::read(&wrong), Err(Malformed), "{wrong}");
         }
     }
@@ -320,11 +299,7 @@ mod tests {
             assert_eq!(&written(&rest), left, "{name}");
             let mut sum = rest.clone();
             sum.unite(set(from.clone()).shared(&set(other.clone())));
-            assert_eq!(
-                &written(&sum),
-                from,
-                "{name}: what stays and what goes are all"
-            );
+            assert_eq!(&written(&sum), from, "{name}: what stays and what goes are all");
         }
     }
 }

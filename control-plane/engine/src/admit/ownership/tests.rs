@@ -17,30 +17,18 @@ struct Shared {
 
 impl Shared {
     fn new(kind: Kind) -> Self {
-        Self {
-            of: kind.into(),
-            seconds: 0,
-            value: None,
-        }
+        Self { of: kind.into(), seconds: 0, value: None }
     }
 
     fn scope<'a>(&mut self, of: &'a Resource) -> Scope<'a> {
         self.seconds += 1;
-        Scope {
-            of,
-            part: None,
-            at: Millis(self.seconds * 1000),
-        }
+        Scope { of, part: None, at: Millis(self.seconds * 1000) }
     }
 
     fn apply(&mut self, manager: &str, config: &Value, force: bool) -> Result<(), Status> {
         let of = self.of.clone();
         let scope = self.scope(&of);
-        let request = Apply {
-            manager,
-            force,
-            scope,
-        };
+        let request = Apply { manager, force, scope };
         let mut new = apply(self.value.clone(), config, &request)?;
         self.record(Writer::Applier, &mut new);
         self.value = Some(new);
@@ -66,9 +54,7 @@ impl Shared {
         let entries = self.value.as_ref().and_then(managed);
         let entries = entries.and_then(Value::as_array).into_iter().flatten();
         let name = |entry: &Value| entry["manager"].as_str().unwrap().to_owned();
-        entries
-            .map(|entry| (name(entry), entry["fieldsV1"].clone()))
-            .collect()
+        entries.map(|entry| (name(entry), entry["fieldsV1"].clone())).collect()
     }
 
     fn at(&self, pointer: &str) -> &Value {
@@ -128,10 +114,8 @@ fn a_manager_owns_what_it_applies() {
 #[test]
 fn all_conflicts_are_reported_by_manager() {
     let mut map = Shared::new(Kind::ConfigMap);
-    map.apply("one", &config_map(json!({"a": "1", "b": "1"})), false)
-        .unwrap();
-    map.apply("two", &config_map(json!({"b": "1", "c": "1"})), false)
-        .unwrap();
+    map.apply("one", &config_map(json!({"a": "1", "b": "1"})), false).unwrap();
+    map.apply("two", &config_map(json!({"b": "1", "c": "1"})), false).unwrap();
     let third = config_map(json!({"a": "2", "b": "2", "c": "2"}));
     let refused = map.apply("three", &third, false).unwrap_err();
     let expected = "Apply failed with 4 conflicts: conflicts with \"one\":\n- .data.a\n- .data.b\n\
@@ -147,9 +131,7 @@ fn a_released_field_is_removed_unless_another_manager_owns_it() {
         {"name": "log", "image": "b"}]));
     let web = |more: Value| {
         let mut web = json!({"name": "web", "image": "a"});
-        web.as_object_mut()
-            .unwrap()
-            .extend(more.as_object().unwrap().clone());
+        web.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         containers(json!([web]))
     };
     let cases = [
@@ -190,11 +172,7 @@ fn a_released_field_is_removed_unless_another_manager_owns_it() {
         value.pointer_mut(probe).unwrap()["periodSeconds"] = 10.into();
         object.write(Writer::Skiff, value);
         object.apply("first", &then, false).unwrap();
-        assert_eq!(
-            object.at("/spec/template/spec/containers"),
-            &expected,
-            "{name}"
-        );
+        assert_eq!(object.at("/spec/template/spec/containers"), &expected, "{name}");
     }
 }
 
@@ -208,9 +186,7 @@ fn fields_written_by_skiff_survive_the_release_of_sibling_fields() {
     value["metadata"]["annotations"]["deployment.kubernetes.io/revision"] = "1".into();
     object.write(Writer::Skiff, value);
     assert_eq!(object.owners().as_object().unwrap().len(), 1);
-    object
-        .apply("kubectl", &deployment(json!({"replicas": 1})), false)
-        .unwrap();
+    object.apply("kubectl", &deployment(json!({"replicas": 1})), false).unwrap();
     let left = json!({"deployment.kubernetes.io/revision": "1"});
     assert_eq!(object.at("/metadata/annotations"), &left);
     let bare = json!({"apiVersion": "apps/v1", "kind": "Deployment"});
@@ -237,11 +213,7 @@ fn items_keep_their_order() {
         object.apply("two", &list(config), false).unwrap();
         let expected = list(expected);
         let pointer = "/spec/template/spec/containers";
-        assert_eq!(
-            Some(object.at(pointer)),
-            expected.pointer(pointer),
-            "{name}"
-        );
+        assert_eq!(Some(object.at(pointer)), expected.pointer(pointer), "{name}");
     }
 }
 
@@ -267,31 +239,11 @@ fn an_invalid_apply_configuration_is_refused() {
     let mut managed = config_map(json!({}));
     managed["metadata"]["managedFields"] = json!([]);
     let cases = [
-        (
-            Kind::Deployment,
-            twice,
-            "containers: duplicate entries for key [name=\"a\"]",
-        ),
-        (
-            Kind::Deployment,
-            nameless,
-            ".spec.template.spec.containers: element 0: ",
-        ),
-        (
-            Kind::ConfigMap,
-            managed,
-            "metadata.managedFields must be nil",
-        ),
-        (
-            Kind::ConfigMap,
-            json!({"kind": "ConfigMap"}),
-            "invalid object type: /, Kind=ConfigMap",
-        ),
-        (
-            Kind::ConfigMap,
-            deployment(json!({})),
-            "invalid object type: apps/v1, Kind=Deployment",
-        ),
+        (Kind::Deployment, twice, "containers: duplicate entries for key [name=\"a\"]"),
+        (Kind::Deployment, nameless, ".spec.template.spec.containers: element 0: "),
+        (Kind::ConfigMap, managed, "metadata.managedFields must be nil"),
+        (Kind::ConfigMap, json!({"kind": "ConfigMap"}), "invalid object type: /, Kind=ConfigMap"),
+        (Kind::ConfigMap, deployment(json!({})), "invalid object type: apps/v1, Kind=Deployment"),
     ];
     for (kind, config, words) in cases {
         let refused = Shared::new(kind).apply("a", &config, true).unwrap_err();
@@ -304,15 +256,9 @@ fn an_invalid_apply_configuration_is_refused() {
 fn managed_fields_are_kept_set_and_cleared() {
     let mut map = Shared::new(Kind::ConfigMap);
     map.write(Writer::Client("create"), config_map(json!({"a": "1"})));
-    assert_eq!(
-        map.owners(),
-        json!({"create": {"f:data": {".": {}, "f:a": {}}}})
-    );
+    assert_eq!(map.owners(), json!({"create": {"f:data": {".": {}, "f:a": {}}}}));
     // A client that does not support server-side apply sends no `managedFields`.
-    map.write(
-        Writer::Client("put"),
-        config_map(json!({"a": "1", "b": "1"})),
-    );
+    map.write(Writer::Client("put"), config_map(json!({"a": "1", "b": "1"})));
     let both = json!({"create": {"f:data": {".": {}, "f:a": {}}}, "put": {"f:data": {"f:b": {}}}});
     assert_eq!(map.owners(), both);
     // Malformed `managedFields` in a request are ignored.
@@ -325,18 +271,13 @@ fn managed_fields_are_kept_set_and_cleared() {
     told["metadata"]["managedFields"][0]["manager"] = "kubectl".into();
     told["metadata"]["managedFields"][0]["operation"] = "Apply".into();
     map.write(Writer::Client("kubectl"), told);
-    map.apply("kubectl", &config_map(json!({"a": "2"})), false)
-        .unwrap();
+    map.apply("kubectl", &config_map(json!({"a": "2"})), false).unwrap();
     let mut reset = map.value.clone().unwrap();
     reset["metadata"]["managedFields"] = json!([{}]);
     map.write(Writer::Client("put"), reset);
     assert_eq!(map.at("/metadata/managedFields"), &Value::Null);
     map.write(Writer::Client("put"), config_map(json!({"c": "1"})));
-    assert_eq!(
-        map.owners(),
-        json!({}),
-        "an object without owners stays so until it is applied to"
-    );
+    assert_eq!(map.owners(), json!({}), "an object without owners stays so until it is applied to");
     let refused = map.apply("kubectl", &config_map(json!({"c": "2"})), false);
     let words = "conflict with \"before-first-apply\" using v1: .data.c";
     assert!(refused.unwrap_err().message.ends_with(words));
@@ -354,34 +295,20 @@ fn kubectl_migrates_from_client_side_apply() {
     let new = config_map(json!({"a": "2", "b": "1"}));
     let start = || {
         let mut map = Shared::new(Kind::ConfigMap);
-        map.write(
-            Writer::Client("kubectl-client-side-apply"),
-            noted(json!({"a": "1", "b": "1"})),
-        );
+        map.write(Writer::Client("kubectl-client-side-apply"), noted(json!({"a": "1", "b": "1"})));
         map
     };
     let mut map = start();
-    assert!(
-        map.apply("helm", &new, false).is_err(),
-        "another one does not"
-    );
+    assert!(map.apply("helm", &new, false).is_err(), "another one does not");
     map.apply("kubectl", &new, false).unwrap();
     let note = map.at("/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration");
-    assert_eq!(
-        serde_json::from_str::<Value>(note.as_str().unwrap()).unwrap(),
-        new
-    );
+    assert_eq!(serde_json::from_str::<Value>(note.as_str().unwrap()).unwrap(), new);
     let mut map = start();
     let mut edited = map.value.clone().unwrap();
     edited["data"]["a"] = "3".into();
     map.write(Writer::Client("edit"), edited);
     let refused = map.apply("kubectl", &new, false).unwrap_err();
-    assert!(
-        refused
-            .message
-            .contains("1 conflict: conflict with \"edit\""),
-        "{refused}"
-    );
+    assert!(refused.message.contains("1 conflict: conflict with \"edit\""), "{refused}");
 }
 
 #[test]
@@ -404,9 +331,7 @@ fn the_oldest_update_entries_are_merged() {
 type Variables = BTreeMap<String, String>;
 
 fn environment(variables: &Variables) -> Value {
-    let env = variables
-        .iter()
-        .map(|(name, value)| json!({"name": name, "value": value}));
+    let env = variables.iter().map(|(name, value)| json!({"name": name, "value": value}));
     let env: Vec<Value> = env.collect();
     containers(json!([{"name": "web", "env": env}]))
 }
@@ -419,8 +344,7 @@ fn found(object: &Shared) -> Variables {
     let env = object.at("/spec/template/spec/containers/0/env");
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let env = env.as_array().into_iter().flatten();
-    env.map(|one| (text(&one["name"]), text(&one["value"])))
-        .collect()
+    env.map(|one| (text(&one["name"]), text(&one["value"]))).collect()
 }
 
 proptest! {

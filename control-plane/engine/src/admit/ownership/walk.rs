@@ -51,12 +51,7 @@ pub(super) fn parts<'v, 's>(value: &'v Value, of: Type<'s>) -> Option<Vec<Part<'
             let of = of.at(*item);
             let part = |value| {
                 let step = item_step(value, of, kind)?;
-                Some(Part {
-                    step,
-                    value,
-                    of,
-                    is_item: true,
-                })
+                Some(Part { step, value, of, is_item: true })
             };
             let parts: Vec<_> = items.iter().map(part).collect::<Option<_>>()?;
             are_distinct(&parts).then_some(parts)
@@ -71,13 +66,7 @@ fn is_atomic(of: Type<'_>) -> bool {
     if let Node::Object(object) = of.node() {
         return object.is_atomic;
     }
-    matches!(
-        of.node(),
-        Node::Map {
-            is_atomic: true,
-            ..
-        }
-    )
+    matches!(of.node(), Node::Map { is_atomic: true, .. })
 }
 
 /// The step that identifies a list item; `None` if the list is atomic or the item has no key.
@@ -165,10 +154,7 @@ fn between(before: Vec<Part<'_, '_>>, after: Vec<Part<'_, '_>>) -> Changes {
         set.push((part.step, inner.set));
     }
     set.extend(after.map(added));
-    Changes {
-        removed: removed.into_iter().collect(),
-        set: set.into_iter().collect(),
-    }
+    Changes { removed: removed.into_iter().collect(), set: set.into_iter().collect() }
 }
 
 /// Sorts the parts by step. An object's fields are already sorted.
@@ -206,9 +192,7 @@ pub(super) fn ambiguity(value: &Value, of: Type<'_>) -> Option<String> {
             Some(step) => drop(seen.insert(step)),
             None if *kind == ListKind::Atomic => return None,
             None => {
-                return Some(format!(
-                    ": element {index}: it has none of the list's key fields"
-                ));
+                return Some(format!(": element {index}: it has none of the list's key fields"));
             }
         }
     }

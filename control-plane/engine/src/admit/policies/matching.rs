@@ -34,12 +34,7 @@ impl Parsed {
             let matching = matching(&spec).clone();
             let selectors = [matching.namespace_selector(), matching.object_selector()]
                 .map(|selector| LabelSelector::from_json(selector).unwrap_or_default());
-            Ok::<_, Infallible>(Self {
-                spec,
-                matching,
-                selectors,
-                programs: OnceLock::new(),
-            })
+            Ok::<_, Infallible>(Self { spec, matching, selectors, programs: OnceLock::new() })
         });
         parsed
     }
@@ -47,30 +42,24 @@ impl Parsed {
     /// The version in which the rules match the request. While a new object has no name, it matches if any name would.
     fn version_for(&self, attempt: &Attempt<'_>) -> Option<Resource> {
         let find = |rules: &[NamedRuleWithOperations], unnamed_matches: bool| {
-            let others = attempt
-                .of
-                .versions()
-                .take_while(|_| self.matching.match_policy() != "Exact");
-            std::iter::once(attempt.of.clone())
-                .chain(others)
-                .find(|of| {
-                    rules.iter().any(|rule| {
-                        rule_covers(rule, attempt.operation.names().0, of, attempt.part)
-                            && match rule.resource_names() {
-                                names if names.is_empty() => true,
-                                _ if attempt.name.is_empty() => unnamed_matches,
-                                names => names.contains(attempt.name),
-                            }
-                    })
+            let others =
+                attempt.of.versions().take_while(|_| self.matching.match_policy() != "Exact");
+            std::iter::once(attempt.of.clone()).chain(others).find(|of| {
+                rules.iter().any(|rule| {
+                    rule_covers(rule, attempt.operation.names().0, of, attempt.part)
+                        && match rule.resource_names() {
+                            names if names.is_empty() => true,
+                            _ if attempt.name.is_empty() => unnamed_matches,
+                            names => names.contains(attempt.name),
+                        }
                 })
+            })
         };
         let included = match self.matching.resource_rules() {
             [] => attempt.of.clone(),
             rules => find(rules, true)?,
         };
-        find(self.matching.exclude_resource_rules(), false)
-            .is_none()
-            .then_some(included)
+        find(self.matching.exclude_resource_rules(), false).is_none().then_some(included)
     }
 }
 
@@ -108,10 +97,8 @@ impl Bound<'_> {
 
 /// Whether the kind is an admission policy or a binding of one.
 pub(super) fn is_policy_or_binding(kind: Kind) -> bool {
-    matches!(
-        kind,
-        Kind::MutatingAdmissionPolicy | Kind::ValidatingAdmissionPolicy
-    ) || bound_policy_kind(kind).is_some()
+    matches!(kind, Kind::MutatingAdmissionPolicy | Kind::ValidatingAdmissionPolicy)
+        || bound_policy_kind(kind).is_some()
 }
 
 /// The bindings whose rules, and whose policy's rules, match the request. Policies and bindings themselves are exempt,
@@ -121,28 +108,23 @@ pub(super) fn bound<'s>(
     state: &'s State,
 ) -> impl Iterator<Item = Bound<'s>> {
     let is_exempt = is_policy_or_binding(attempt.of.kind());
-    state
-        .policy_bindings()
-        .filter(move |_| !is_exempt)
-        .filter_map(move |object| {
-            let kind = bound_policy_kind(object.kind())?;
-            let is_mutating = kind == Kind::MutatingAdmissionPolicy;
-            if is_mutating && attempt.operation == Operation::Delete {
-                return None;
-            }
-            let binding = Parsed::of(object, |spec| BindingSpec::of(spec).match_resources());
-            binding.version_for(attempt)?;
-            let policy = state.get(&Key::cluster(
-                kind,
-                BindingSpec::of(&binding.spec).policy_name(),
-            ))?;
-            let policy = Parsed::of(policy, |spec| PolicySpec::of(spec).match_constraints());
-            Some(Bound {
-                name: &object.key().name,
-                is_mutating,
-                of: policy.version_for(attempt)?,
-                binding,
-                policy,
-            })
+    state.policy_bindings().filter(move |_| !is_exempt).filter_map(move |object| {
+        let kind = bound_policy_kind(object.kind())?;
+        let is_mutating = kind == Kind::MutatingAdmissionPolicy;
+        if is_mutating && attempt.operation == Operation::Delete {
+            return None;
+        }
+        let binding = Parsed::of(object, |spec| BindingSpec::of(spec).match_resources());
+        binding.version_for(attempt)?;
+        let policy =
+            state.get(&Key::cluster(kind, BindingSpec::of(&binding.spec).policy_name()))?;
+        let policy = Parsed::of(policy, |spec| PolicySpec::of(spec).match_constraints());
+        Some(Bound {
+            name: &object.key().name,
+            is_mutating,
+            of: policy.version_for(attempt)?,
+            binding,
+            policy,
         })
+    })
 }

@@ -157,11 +157,7 @@ impl Context<'_> {
 
 /// Applies a policy's `failurePolicy`.
 fn tolerate(bound: &Bound<'_>, result: Result<(), Failure>) -> Result<(), Failure> {
-    if bound.ignores_failures() {
-        Ok(())
-    } else {
-        result
-    }
+    if bound.ignores_failures() { Ok(()) } else { result }
 }
 
 fn copy_cost(object: &Value) -> usize {
@@ -198,9 +194,7 @@ impl Run<'_> {
         if !programs.conditions.is_empty() {
             let request = self.request(bound)?;
             let inputs =
-                context
-                    .attempt
-                    .inputs(context.state, &request, &context.namespace, params);
+                context.attempt.inputs(context.state, &request, &context.namespace, params);
             let mut evaluator = Evaluator::new(&inputs, &programs.variables, self.budget);
             match programs.conditions.hold(&mut evaluator) {
                 Ok(true) => {}
@@ -219,14 +213,8 @@ impl Run<'_> {
             let patch = self
                 .evaluate(program, programs, &request, params)
                 .map_err(|why| Failure::of_expression(source, why));
-            let shown = request
-                .get_mut("object")
-                .map(Value::take)
-                .unwrap_or_default();
-            tolerate(
-                bound,
-                patch.and_then(|patch| self.apply(bound, shown, *patch_type, patch)),
-            )?;
+            let shown = request.get_mut("object").map(Value::take).unwrap_or_default();
+            tolerate(bound, patch.and_then(|patch| self.apply(bound, shown, *patch_type, patch)))?;
         }
         Ok(())
     }
@@ -239,9 +227,7 @@ impl Run<'_> {
         params: &Value,
     ) -> Result<Value, cel::Error> {
         let context = self.context;
-        let inputs = context
-            .attempt
-            .inputs(context.state, request, &context.namespace, params);
+        let inputs = context.attempt.inputs(context.state, request, &context.namespace, params);
         let mut evaluator = Evaluator::new(&inputs, &programs.variables, self.budget);
         evaluator.value(program)?.to_json(self.budget)
     }

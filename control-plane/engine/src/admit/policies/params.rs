@@ -39,10 +39,9 @@ pub(super) fn find<'s>(
     bound: &Bound<'_>,
     namespace: &str,
 ) -> Result<Vec<Option<(Resource, &'s Object)>>, ParamsError> {
-    let (Some(kind), Some(reference)) = (
-        bound.policy.spec.get("paramKind"),
-        bound.binding.spec.get("paramRef"),
-    ) else {
+    let (Some(kind), Some(reference)) =
+        (bound.policy.spec.get("paramKind"), bound.binding.spec.get("paramRef"))
+    else {
         return Ok(vec![None]);
     };
     let reference = ParamRef::of(reference);
@@ -62,18 +61,12 @@ pub(super) fn find<'s>(
                 .filter(|one| selector.matches(&one.meta().labels))
                 .collect()
         }
-        None => state
-            .get(&Key::new(of.kind(), namespace, reference.name()))
-            .into_iter()
-            .collect(),
+        None => state.get(&Key::new(of.kind(), namespace, reference.name())).into_iter().collect(),
     };
     if found.is_empty() && reference.parameter_not_found_action() != "Allow" {
         return Err(ParamsError::NotFound);
     }
-    Ok(found
-        .into_iter()
-        .map(|object| Some((of.clone(), object)))
-        .collect())
+    Ok(found.into_iter().map(|object| Some((of.clone(), object))).collect())
 }
 
 /// Refuses a policy or binding whose author may not read its parameters, since a message can reveal their content.
@@ -105,11 +98,7 @@ pub(crate) fn authorize_params(
     let (group, plural) =
         resource(state, &kind).map_or(("*", "*"), |of| (of.group(), of.kind().info().plural));
     let action = Action::new("get", group, plural, reference.name_opt());
-    if state
-        .policy()
-        .allows(who, reference.namespace(), &action)
-        .is_some()
-    {
+    if state.policy().allows(who, reference.namespace(), &action).is_some() {
         return Ok(());
     }
     let why = format!(

@@ -42,15 +42,12 @@ impl Report {
         for action in texts(actions, "") {
             match action {
                 "Deny" if self.denial.is_none() => {
-                    self.denial = Some(denial(
-                        attempt,
-                        format!("{source} denied request: {message}"),
-                        reason,
-                    ))
+                    self.denial =
+                        Some(denial(attempt, format!("{source} denied request: {message}"), reason))
                 }
-                "Warn" if self.warnings.len() < ENTRIES_MAX => self
-                    .warnings
-                    .push(format!("Validation failed for {source}: {message}")),
+                "Warn" if self.warnings.len() < ENTRIES_MAX => {
+                    self.warnings.push(format!("Validation failed for {source}: {message}"))
+                }
                 "Audit" if self.audited.len() < ENTRIES_MAX => self.audited.push(json!({
                     "message": message, "policy": policy, "binding": binding,
                     "expressionIndex": index, "validationActions": actions,
@@ -88,12 +85,8 @@ pub(super) fn denial(attempt: &Attempt<'_>, message: String, reason: &str) -> St
         _ => Reason::Invalid,
     };
     let (kind, name) = (attempt.of.kind(), attempt.name);
-    let mut status = Status::about(
-        reason,
-        kind,
-        name,
-        Status::forbidden(kind, name, &message).message,
-    );
+    let mut status =
+        Status::about(reason, kind, name, Status::forbidden(kind, name, &message).message);
     // For a 422, kubectl prints only the causes.
     status.details.get_or_insert_default().causes.push(Cause {
         reason: String::new(),

@@ -34,22 +34,13 @@ impl Attempt<'_> {
         let context = Context::new(attempt, state, user(), old);
         let mut requests = BTreeMap::new();
         for one in &all {
-            requests
-                .entry(one.of.api_version())
-                .or_insert_with(|| context.request(&one.of, new));
+            requests.entry(one.of.api_version()).or_insert_with(|| context.request(&one.of, new));
         }
         Ok(cel::metered(|budget| {
             let mut report = Report::default();
             for (bound, programs) in &compiled {
-                let request = requests
-                    .get(&bound.of.api_version())
-                    .unwrap_or(&Value::Null);
-                let mut run = Run {
-                    context: &context,
-                    bound,
-                    budget,
-                    report: &mut report,
-                };
+                let request = requests.get(&bound.of.api_version()).unwrap_or(&Value::Null);
+                let mut run = Run { context: &context, bound, budget, report: &mut report };
                 let programs = programs.as_ref().map_err(Clone::clone);
                 if let Err(why) = programs.and_then(|programs| run.evaluate(programs, request)) {
                     run.error(&why, 0);
@@ -72,9 +63,7 @@ impl Run<'_> {
     fn evaluate(&mut self, programs: &Programs, request: &Value) -> Result<(), Failure> {
         let context = self.context;
         context.for_each_param(self.bound, self.budget, |params| {
-            let inputs = context
-                .attempt
-                .inputs(context.state, request, &context.namespace, params);
+            let inputs = context.attempt.inputs(context.state, request, &context.namespace, params);
             let mut evaluator = Evaluator::new(&inputs, &programs.variables, self.budget);
             match programs.conditions.hold(&mut evaluator) {
                 Ok(true) => self.validate(programs, &mut evaluator)?,
@@ -92,11 +81,8 @@ impl Run<'_> {
         evaluator: &mut Evaluator<'_, 'p>,
     ) -> Result<(), Failure> {
         let spec = AdmissionPolicySpec::of(&self.bound.policy.spec);
-        for (index, (one, (program, message))) in spec
-            .validations()
-            .iter()
-            .zip(&programs.validations)
-            .enumerate()
+        for (index, (one, (program, message))) in
+            spec.validations().iter().zip(&programs.validations).enumerate()
         {
             let source = one.expression();
             match evaluator.is_true(program) {
@@ -149,7 +135,6 @@ impl Run<'_> {
 
     fn violation(&mut self, message: &str, reason: &str, index: usize) {
         self.budget.spend(report::COST);
-        self.report
-            .add(&self.context.attempt, self.bound, message, reason, index);
+        self.report.add(&self.context.attempt, self.bound, message, reason, index);
     }
 }

@@ -65,15 +65,8 @@ fn images_are_pulled_by_their_tag() {
         ("web:latest@sha256:0123", "Always"),
     ];
     for (image, policy) in cases {
-        let pod = stored(
-            Kind::Pod,
-            set(pod(), "/spec/containers/0/image", image.into()),
-        );
-        assert_eq!(
-            pod.to_value()["spec"]["containers"][0]["imagePullPolicy"],
-            policy,
-            "{image}"
-        );
+        let pod = stored(Kind::Pod, set(pod(), "/spec/containers/0/image", image.into()));
+        assert_eq!(pod.to_value()["spec"]["containers"][0]["imagePullPolicy"], policy, "{image}");
     }
 }
 
@@ -82,33 +75,18 @@ fn resources_decide_the_quality_of_service() {
     let cases = [
         ("nothing asked", json!({}), "BestEffort"),
         ("a request", json!({"requests": {"cpu": "1"}}), "Burstable"),
-        (
-            "a limit on one resource",
-            json!({"limits": {"cpu": "1"}}),
-            "Burstable",
-        ),
-        (
-            "limits on both",
-            json!({"limits": {"cpu": "1", "memory": "1Gi"}}),
-            "Guaranteed",
-        ),
+        ("a limit on one resource", json!({"limits": {"cpu": "1"}}), "Burstable"),
+        ("limits on both", json!({"limits": {"cpu": "1", "memory": "1Gi"}}), "Guaranteed"),
         (
             "a smaller request",
             json!({"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "500m"}}),
             "Burstable",
         ),
-        (
-            "numbers",
-            json!({"limits": {"cpu": 1, "memory": 1024}}),
-            "Guaranteed",
-        ),
+        ("numbers", json!({"limits": {"cpu": 1, "memory": 1024}}), "Guaranteed"),
         ("zeros", json!({"requests": {"cpu": "0"}}), "BestEffort"),
     ];
     for (name, resources, class) in cases {
-        let pod = stored(
-            Kind::Pod,
-            set(pod(), "/spec/containers/0/resources", resources),
-        );
+        let pod = stored(Kind::Pod, set(pod(), "/spec/containers/0/resources", resources));
         assert_eq!(pod.to_value()["status"]["qosClass"], class, "{name}");
     }
 }
@@ -126,29 +104,20 @@ fn a_deployment_gets_kubernetes_defaults() {
         "rollingUpdate": {"maxUnavailable": "25%", "maxSurge": "25%"}})
     );
     assert_eq!(spec["template"]["spec"]["restartPolicy"], "Always");
-    assert!(
-        spec["template"]["spec"].get("serviceAccountName").is_none(),
-        "pods only"
-    );
+    assert!(spec["template"]["spec"].get("serviceAccountName").is_none(), "pods only");
     assert_eq!(object["metadata"]["generation"], 1);
     assert_eq!(object["status"], json!({}));
     let recreate = set(deployment(), "/spec/strategy/type", "Recreate".into());
     let recreate = stored(Kind::Deployment, recreate).to_value();
     assert_eq!(recreate["spec"]["strategy"], json!({"type": "Recreate"}));
     let sets = stored(Kind::ReplicaSet, deployment()).to_value();
-    assert_eq!(
-        (&sets["spec"]["replicas"], &sets["status"]),
-        (&json!(1), &json!({"replicas": 0}))
-    );
+    assert_eq!((&sets["spec"]["replicas"], &sets["status"]), (&json!(1), &json!({"replicas": 0})));
 }
 
 #[test]
 fn other_kinds_get_their_defaults() {
     let namespace = stored(Kind::Namespace, json!({"metadata": {"name": "new"}})).to_value();
-    assert_eq!(
-        namespace["metadata"]["labels"],
-        json!({"kubernetes.io/metadata.name": "new"})
-    );
+    assert_eq!(namespace["metadata"]["labels"], json!({"kubernetes.io/metadata.name": "new"}));
     assert_eq!(namespace["spec"], json!({"finalizers": ["kubernetes"]}));
     assert_eq!(namespace["status"], json!({"phase": "Active"}));
     let plain = json!({"metadata": {"name": "s"}, "data": {"a": "MQ=="}, "stringData": {"b": "2", "a": "3"}});
@@ -201,10 +170,7 @@ fn unsupported_pod_fields_cause_warnings() {
     let annotations =
         json!({format!("{old}a"): "unconfined", format!("{old}b"): "runtime/default"});
     assert_eq!(
-        warnings(
-            Kind::Pod,
-            &json!({"metadata": {"annotations": annotations}})
-        ),
+        warnings(Kind::Pod, &json!({"metadata": {"annotations": annotations}})),
         [format!(
             "metadata.annotations[{old}a]: kept, but this version of Skiff does not act on it"
         )]

@@ -9,16 +9,12 @@ fn bound_pod(node: &str, phase: &str) -> Object {
         value["spec"]["nodeName"] = node.into();
     }
     value["status"]["phase"] = phase.into();
-    Object::from_value(value)
-        .unwrap()
-        .with_revision(Revision(7))
+    Object::from_value(value).unwrap().with_revision(Revision(7))
 }
 
 fn with_finalizer(object: &Object, name: &str) -> Object {
     let value = set(object.to_value(), "/metadata/finalizers", json!([name]));
-    Object::from_value(value)
-        .unwrap()
-        .with_revision(Revision(7))
+    Object::from_value(value).unwrap().with_revision(Revision(7))
 }
 
 fn options(value: Value) -> DeleteOptions {
@@ -35,10 +31,7 @@ fn outcome(old: &Object, asked: Value) -> String {
             let deletion = new.meta().deletion.unwrap();
             let due = (deletion.due.0 - NOW.0) / 1000;
             let finalizers = new.meta().finalizers.join(",");
-            format!(
-                "mark +{due}s grace {} [{finalizers}]",
-                deletion.grace.as_secs()
-            )
+            format!("mark +{due}s grace {} [{finalizers}]", deletion.grace.as_secs())
         }
         Err(status) => format!("{} {}", status.code, status.message),
     }
@@ -51,48 +44,23 @@ fn deletion_honours_grace_periods_and_finalizers() {
     let config = stored(Kind::ConfigMap, config_map());
     let cases = [
         ("a plain object goes at once", &config, json!(null), "now"),
-        (
-            "a running pod gets its grace",
-            &running,
-            json!(null),
-            "mark +30s grace 30 []",
-        ),
+        ("a running pod gets its grace", &running, json!(null), "mark +30s grace 30 []"),
         (
             "or the grace asked for",
             &running,
             json!({"gracePeriodSeconds": 5}),
             "mark +5s grace 5 []",
         ),
-        (
-            "none if forced",
-            &running,
-            json!({"gracePeriodSeconds": 0}),
-            "now",
-        ),
+        ("none if forced", &running, json!({"gracePeriodSeconds": 0}), "now"),
         (
             "a negative grace is one second",
             &running,
             json!({"gracePeriodSeconds": -3}),
             "mark +1s grace 1 []",
         ),
-        (
-            "grace is for pods",
-            &config,
-            json!({"gracePeriodSeconds": 9}),
-            "now",
-        ),
-        (
-            "a pod on no node goes at once",
-            &bound_pod("", "Pending"),
-            json!(null),
-            "now",
-        ),
-        (
-            "so does one that has ended",
-            &bound_pod("n1", "Succeeded"),
-            json!(null),
-            "now",
-        ),
+        ("grace is for pods", &config, json!({"gracePeriodSeconds": 9}), "now"),
+        ("a pod on no node goes at once", &bound_pod("", "Pending"), json!(null), "now"),
+        ("so does one that has ended", &bound_pod("n1", "Succeeded"), json!(null), "now"),
         (
             "finalizers hold it",
             &with_finalizer(&config, "example.com/x"),
@@ -155,27 +123,17 @@ fn deletion_honours_grace_periods_and_finalizers() {
 
 #[test]
 fn a_second_deletion_can_only_shorten_the_grace_period() {
-    let Ok(Deletion::Mark(first)) = delete(
-        &bound_pod("n1", "Running"),
-        &options(json!(null)),
-        &request(&state()),
-    ) else {
+    let Ok(Deletion::Mark(first)) =
+        delete(&bound_pod("n1", "Running"), &options(json!(null)), &request(&state()))
+    else {
         panic!("the pod gets its grace");
     };
     assert_eq!(first.meta().generation, 2);
     let cases = [
         ("the same again", json!(null), "unchanged"),
         ("longer", json!({"gracePeriodSeconds": 90}), "unchanged"),
-        (
-            "shorter",
-            json!({"gracePeriodSeconds": 10}),
-            "mark +10s grace 10 []",
-        ),
-        (
-            "the agent has ended it",
-            json!({"gracePeriodSeconds": 0}),
-            "now",
-        ),
+        ("shorter", json!({"gracePeriodSeconds": 10}), "mark +10s grace 10 []"),
+        ("the agent has ended it", json!({"gracePeriodSeconds": 0}), "now"),
     ];
     for (name, asked, expected) in cases {
         assert_eq!(outcome(&first, asked), expected, "{name}");
@@ -190,10 +148,7 @@ fn the_last_finalizer_ends_a_deletion() {
         panic!("the finalizer holds it");
     };
     assert!(!is_removable(&held));
-    let freed = updated(
-        &held,
-        set(held.to_value(), "/metadata/finalizers", json!([])),
-    );
+    let freed = updated(&held, set(held.to_value(), "/metadata/finalizers", json!([])));
     assert!(is_removable(&freed.unwrap()));
 }
 
@@ -204,19 +159,13 @@ fn a_namespace_terminates_before_it_is_removed() {
         panic!("its finalizer holds it");
     };
     assert_eq!(marked.to_value()["status"]["phase"], "Terminating");
-    assert_eq!(
-        marked.to_value()["spec"]["finalizers"],
-        json!(["kubernetes"])
-    );
+    assert_eq!(marked.to_value()["spec"]["finalizers"], json!(["kubernetes"]));
     assert!(!is_removable(&marked));
     assert_eq!(outcome(&marked, json!(null)), "unchanged");
     let empty = Object::from_value(set(marked.to_value(), "/spec/finalizers", json!([]))).unwrap();
     assert!(is_removable(&empty));
     assert_eq!(outcome(&empty, json!(null)), "now");
-    let system = stored(
-        Kind::Namespace,
-        json!({"metadata": {"name": "kube-system"}}),
-    );
+    let system = stored(Kind::Namespace, json!({"metadata": {"name": "kube-system"}}));
     assert_eq!(
         outcome(&system, json!(null)),
         "403 namespaces \"kube-system\" is forbidden: this namespace may not be deleted"
@@ -236,11 +185,7 @@ fn wrong_options_are_refused() {
             400,
             "DeleteOptions: gracePeriodSeconds must be a number",
         ),
-        (
-            json!({"preconditions": {"uid": 7}}),
-            400,
-            "DeleteOptions: preconditions must be strings",
-        ),
+        (json!({"preconditions": {"uid": 7}}), 400, "DeleteOptions: preconditions must be strings"),
     ];
     for (value, code, message) in cases {
         let status = DeleteOptions::parse(&value).unwrap_err();

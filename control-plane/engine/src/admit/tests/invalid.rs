@@ -14,10 +14,7 @@ fn a_wrong_name_is_refused_exactly_as_recorded() {
     assert_eq!(status.message, recorded);
     assert_eq!((status.code, status.reason.as_str()), (422, "Invalid"));
     let details = status.details.unwrap();
-    assert_eq!(
-        (details.name.as_str(), details.kind.as_str()),
-        ("Bad_Name", "ConfigMap")
-    );
+    assert_eq!((details.name.as_str(), details.kind.as_str()), ("Bad_Name", "ConfigMap"));
     assert_eq!(details.causes[0].reason, "FieldValueInvalid");
     assert_eq!(details.causes[0].field, "metadata.name");
 }
@@ -41,10 +38,7 @@ fn metadata_is_validated() {
         assert_eq!(found, expected, "{path}");
     }
     assert_eq!(
-        causes(created(
-            Kind::Namespace,
-            json!({"metadata": {"name": "a.b"}})
-        )),
+        causes(created(Kind::Namespace, json!({"metadata": {"name": "a.b"}}))),
         format!("metadata.name: Invalid value: \"a.b\": {LABEL}")
     );
 }
@@ -54,11 +48,7 @@ fn metadata_is_validated() {
 fn pods_are_validated() {
     let web = "/spec/containers/0";
     let cases = [
-        (
-            "/spec/containers",
-            json!([]),
-            "spec.containers: Required value",
-        ),
+        ("/spec/containers", json!([]), "spec.containers: Required value"),
         (
             "/spec/containers/0/resizePolicy",
             json!([{"resourceName": "disk", "restartPolicy": "NotRequired"}]),
@@ -74,16 +64,8 @@ fn pods_are_validated() {
             json!([{"conditionType": "/warm"}]),
             "spec.readinessGates[0].conditionType: Invalid value: \"/warm\": prefix part must be non-empty",
         ),
-        (
-            "/spec/containers/0/name",
-            json!(null),
-            "spec.containers[0].name: Required value",
-        ),
-        (
-            "/spec/containers/0/image",
-            json!(""),
-            "spec.containers[0].image: Required value",
-        ),
+        ("/spec/containers/0/name", json!(null), "spec.containers[0].name: Required value"),
+        ("/spec/containers/0/image", json!(""), "spec.containers[0].image: Required value"),
         (
             "/spec/containers/0/image",
             json!(" web"),
@@ -304,21 +286,10 @@ fn pods_are_validated() {
         &format!("{web}/volumeMounts"),
         json!([{"name": "v", "mountPath": "/v", "mountPropagation": "Bidirectional"}]),
     );
-    let shared = set(
-        shared,
-        "/spec/volumes",
-        json!([{"name": "v", "emptyDir": {}}]),
-    );
+    let shared = set(shared, "/spec/volumes", json!([{"name": "v", "emptyDir": {}}]));
     let privileged = json!({"privileged": true});
-    let allowed = set(
-        shared.clone(),
-        &format!("{web}/securityContext"),
-        privileged,
-    );
-    assert_eq!(
-        causes(created(Kind::Pod, allowed)),
-        "admitted pods/shop/front@0"
-    );
+    let allowed = set(shared.clone(), &format!("{web}/securityContext"), privileged);
+    assert_eq!(causes(created(Kind::Pod, allowed)), "admitted pods/shop/front@0");
     assert_eq!(
         causes(created(Kind::Pod, shared)),
         "spec.containers[0].volumeMounts[0].mountPropagation: Forbidden: Bidirectional mount propagation is available only to privileged containers"
@@ -337,22 +308,10 @@ fn dns_config_cannot_inject_resolv_conf_lines() {
             json!({"searches": ["a\nnameserver 6.6.6.6"]}),
             "spec.dnsConfig.searches[0]: Invalid value",
         ),
-        (
-            json!({"searches": vec!["a"; 33]}),
-            "spec.dnsConfig.searches: Invalid value",
-        ),
-        (
-            json!({"nameservers": ["dns.shop"]}),
-            "spec.dnsConfig.nameservers[0]: Invalid value",
-        ),
-        (
-            json!({"nameservers": vec!["1.2.3.4"; 4]}),
-            "spec.dnsConfig.nameservers: Invalid value",
-        ),
-        (
-            json!({"options": [{"value": "1"}]}),
-            "spec.dnsConfig.options[0].name: Required value",
-        ),
+        (json!({"searches": vec!["a"; 33]}), "spec.dnsConfig.searches: Invalid value"),
+        (json!({"nameservers": ["dns.shop"]}), "spec.dnsConfig.nameservers[0]: Invalid value"),
+        (json!({"nameservers": vec!["1.2.3.4"; 4]}), "spec.dnsConfig.nameservers: Invalid value"),
+        (json!({"options": [{"value": "1"}]}), "spec.dnsConfig.options[0].name: Required value"),
         (
             json!({"options": [{"name": "ndots", "value": "1\nsearch x"}]}),
             "spec.dnsConfig.options[0].value: Invalid value",
@@ -375,11 +334,7 @@ fn workloads_are_validated() {
             json!(-1),
             "spec.replicas: Invalid value: -1: must be greater than or equal to 0",
         ),
-        (
-            "/spec/selector",
-            json!(null),
-            "spec.selector: Required value",
-        ),
+        ("/spec/selector", json!(null), "spec.selector: Required value"),
         (
             "/spec/selector",
             json!({}),
@@ -453,23 +408,15 @@ fn workloads_are_validated() {
     ];
     for (path, value, expected) in cases {
         assert_eq!(
-            causes(created(
-                Kind::Deployment,
-                set(deployment(), path, value.clone())
-            )),
+            causes(created(Kind::Deployment, set(deployment(), path, value.clone()))),
             expected,
             "{path} {value}"
         );
     }
-    let status = created(
-        Kind::Deployment,
-        set(deployment(), "/spec/replicas", json!(-1)),
-    )
-    .unwrap_err();
+    let status =
+        created(Kind::Deployment, set(deployment(), "/spec/replicas", json!(-1))).unwrap_err();
     assert!(
-        status
-            .message
-            .starts_with("Deployment.apps \"front\" is invalid: spec.replicas: "),
+        status.message.starts_with("Deployment.apps \"front\" is invalid: spec.replicas: "),
         "{status}"
     );
 }
@@ -486,10 +433,7 @@ fn boundary_values_are_admitted() {
                 json!({"maxUnavailable": "100%", "maxSurge": 0}),
             ),
         ),
-        (
-            Kind::Deployment,
-            set(deployment(), "/spec/replicas", json!(0)),
-        ),
+        (Kind::Deployment, set(deployment(), "/spec/replicas", json!(0))),
         (
             Kind::Pod,
             set(
@@ -498,10 +442,7 @@ fn boundary_values_are_admitted() {
                 json!({"requests": {"cpu": "1"}, "limits": {"cpu": "1000m"}}),
             ),
         ),
-        (
-            Kind::Pod,
-            set(pod(), "/spec/terminationGracePeriodSeconds", json!(0)),
-        ),
+        (Kind::Pod, set(pod(), "/spec/terminationGracePeriodSeconds", json!(0))),
         (
             Kind::Pod,
             set(
@@ -518,10 +459,7 @@ fn boundary_values_are_admitted() {
                 json!([{"name": "s", "image": "x", "restartPolicy": "Always", "livenessProbe": {"exec": {"command": ["x"]}}}]),
             ),
         ),
-        (
-            Kind::ConfigMap,
-            set(config_map(), "/metadata/name", json!("a".repeat(253))),
-        ),
+        (Kind::ConfigMap, set(config_map(), "/metadata/name", json!("a".repeat(253)))),
         (
             Kind::ConfigMap,
             set(
@@ -530,14 +468,8 @@ fn boundary_values_are_admitted() {
                 json!({"example.com/a_b.c": "", "x": "v".repeat(63)}),
             ),
         ),
-        (
-            Kind::ConfigMap,
-            set(config_map(), "/data", json!({"all": "x".repeat(1 << 20)})),
-        ),
-        (
-            Kind::Event,
-            json!({"metadata": {"name": "e"}, "involvedObject": {"namespace": "shop"}}),
-        ),
+        (Kind::ConfigMap, set(config_map(), "/data", json!({"all": "x".repeat(1 << 20)}))),
+        (Kind::Event, json!({"metadata": {"name": "e"}, "involvedObject": {"namespace": "shop"}})),
     ];
     for (kind, value) in cases {
         assert_eq!(created(kind, value).err(), None);
@@ -546,41 +478,27 @@ fn boundary_values_are_admitted() {
 
 #[test]
 fn every_wrong_field_is_named_at_once() {
-    let bad = set(
-        set(deployment(), "/spec/replicas", json!(-1)),
-        "/metadata/name",
-        "Bad".into(),
-    );
+    let bad = set(set(deployment(), "/spec/replicas", json!(-1)), "/metadata/name", "Bad".into());
     let bad = set(bad, "/spec/template/spec/containers/0/image", json!(""));
     let status = created(Kind::Deployment, bad).unwrap_err();
     assert_eq!(status.details.as_ref().unwrap().causes.len(), 3);
     assert!(
-        status
-            .message
-            .starts_with("Deployment.apps \"Bad\" is invalid: [metadata.name: "),
+        status.message.starts_with("Deployment.apps \"Bad\" is invalid: [metadata.name: "),
         "{status}"
     );
     assert!(
-        status
-            .message
-            .ends_with("spec.template.spec.containers[0].image: Required value]"),
+        status.message.ends_with("spec.template.spec.containers[0].image: Required value]"),
         "{status}"
     );
 }
 
 #[test]
 fn a_thousand_wrong_fields_get_a_short_answer() {
-    let many: Value = (0..1000)
-        .map(|n| (format!("{n}!"), json!("")))
-        .collect::<Map<_, _>>()
-        .into();
+    let many: Value = (0..1000).map(|n| (format!("{n}!"), json!(""))).collect::<Map<_, _>>().into();
     let status = created(Kind::ConfigMap, set(config_map(), "/metadata/labels", many)).unwrap_err();
     let causes = status.details.unwrap().causes;
     assert_eq!(causes.len(), 129);
-    assert_eq!(
-        causes[128].message,
-        "Too many: 872 more problems are not listed"
-    );
+    assert_eq!(causes[128].message, "Too many: 872 more problems are not listed");
 }
 
 #[test]
@@ -630,20 +548,8 @@ fn a_body_must_belong_to_its_path() {
             400,
             "the namespace of the provided object does not match the namespace sent on the request",
         ),
-        (
-            "no map",
-            "shop",
-            json!([1]),
-            400,
-            "the body of the request must be a map",
-        ),
-        (
-            "no such namespace",
-            "moon",
-            config_map(),
-            404,
-            "namespaces \"moon\" not found",
-        ),
+        ("no map", "shop", json!([1]), 400, "the body of the request must be a map"),
+        ("no such namespace", "moon", config_map(), 404, "namespaces \"moon\" not found"),
         (
             "a namespace that goes",
             "going",
@@ -654,15 +560,8 @@ fn a_body_must_belong_to_its_path() {
     ];
     for (name, namespace, value, code, message) in cases {
         let status = create(Kind::ConfigMap, namespace, value, &request(&state)).unwrap_err();
-        assert_eq!(
-            (status.code, status.message.as_str()),
-            (code, message),
-            "{name}"
-        );
+        assert_eq!((status.code, status.message.as_str()), (code, message), "{name}");
     }
     let status = create(Kind::Pod, "going", pod(), &request(&state)).unwrap_err();
-    assert_eq!(
-        status.details.unwrap().causes[0].reason,
-        "NamespaceTerminating"
-    );
+    assert_eq!(status.details.unwrap().causes[0].reason, "NamespaceTerminating");
 }

@@ -21,10 +21,7 @@ fn specs() -> impl Strategy<Value = Value> {
         json!({"tcpSocket": {"port": "web"}, "periodSeconds": 0}),
         json!({"exec": {"command": ["x"]}, "timeoutSeconds": 9}),
     ]);
-    let ports = maybe(vec![
-        json!([{"containerPort": 80, "name": "web"}]),
-        json!([]),
-    ]);
+    let ports = maybe(vec![json!([{"containerPort": 80, "name": "web"}]), json!([])]);
     let volumes = maybe(vec![
         json!([{"name": "v"}]),
         json!([{"name": "v", "secret": {"secretName": "s"}}, {"name": "w", "hostPath": {"path": "/x"}}]),
@@ -33,11 +30,9 @@ fn specs() -> impl Strategy<Value = Value> {
     (resources, probe, ports, volumes, image, any::<bool>()).prop_map(
         |(resources, probe, ports, volumes, image, host)| {
             let mut container = json!({"name": "a", "image": image});
-            for (name, value) in [
-                ("resources", resources),
-                ("readinessProbe", probe),
-                ("ports", ports),
-            ] {
+            for (name, value) in
+                [("resources", resources), ("readinessProbe", probe), ("ports", ports)]
+            {
                 if let Some(value) = value {
                     container[name] = value;
                 }
@@ -141,10 +136,7 @@ fn junk() -> impl Strategy<Value = Value> {
             prop::collection::vec(inner.clone(), 0..3).prop_map(Value::from),
             prop::collection::vec((keys, inner), 0..3).prop_map(|pairs| {
                 Value::Object(
-                    pairs
-                        .into_iter()
-                        .map(|(key, value)| (key.to_owned(), value))
-                        .collect(),
+                    pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
                 )
             }),
         ]

@@ -10,10 +10,7 @@ fn shop() -> State {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
     State::restore(
         Revision(1),
-        [
-            Object::from_value(namespace).unwrap(),
-            stored(Kind::LimitRange, range),
-        ],
+        [Object::from_value(namespace).unwrap(), stored(Kind::LimitRange, range)],
     )
 }
 

@@ -45,14 +45,8 @@ fn refused(kind: Kind, good: &Value, rows: &[(&str, Value, &str)]) {
 fn defaulting_is_idempotent_and_an_unchanged_object_stays_unchanged() {
     for (kind, good) in [
         (Kind::Service, service()),
-        (
-            Kind::Service,
-            set(service(), "/spec/type", json!("LoadBalancer")),
-        ),
-        (
-            Kind::Service,
-            set(service(), "/spec/clusterIP", json!("None")),
-        ),
+        (Kind::Service, set(service(), "/spec/type", json!("LoadBalancer"))),
+        (Kind::Service, set(service(), "/spec/clusterIP", json!("None"))),
         (Kind::EndpointSlice, slice()),
         (Kind::Endpoints, endpoints()),
         (Kind::Ingress, ingress()),
@@ -70,19 +64,12 @@ fn defaulting_is_idempotent_and_an_unchanged_object_stays_unchanged() {
 #[test]
 fn a_status_is_not_written_on_the_main_path() {
     for (kind, good) in [
-        (
-            Kind::Service,
-            set(service(), "/spec/type", json!("LoadBalancer")),
-        ),
+        (Kind::Service, set(service(), "/spec/type", json!("LoadBalancer"))),
         (Kind::Ingress, ingress()),
     ] {
         let brought = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.7"}]}});
         let new = stored(kind, set(good, "/status", brought.clone()));
-        assert_eq!(
-            new.to_value()["status"],
-            json!({"loadBalancer": {}}),
-            "{kind}"
-        );
+        assert_eq!(new.to_value()["status"], json!({"loadBalancer": {}}), "{kind}");
         let change = set(new.to_value(), "/status", brought.clone());
         let reported = update_status(&new, change, &request(&state())).unwrap();
         assert_eq!(reported.to_value()["status"], brought);
@@ -96,11 +83,7 @@ fn a_status_is_not_written_on_the_main_path() {
         );
         assert_eq!(kept.unwrap().to_value()["status"], brought);
         let bad = json!({"loadBalancer": {"ingress": [{"ip": "here"}, {"hostname": "192.0.2.7"}]}});
-        let status = update_status(
-            &new,
-            set(new.to_value(), "/status", bad),
-            &request(&state()),
-        );
+        let status = update_status(&new, set(new.to_value(), "/status", bad), &request(&state()));
         assert_eq!(
             causes(status),
             "status.loadBalancer.ingress[0].ip: Invalid value: \"here\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)\nstatus.loadBalancer.ingress[1].hostname: Invalid value: \"192.0.2.7\": must be a DNS name, not an IP address"

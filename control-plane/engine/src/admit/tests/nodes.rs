@@ -45,11 +45,7 @@ fn a_pod_cidr_is_inside_the_cluster_range_and_overlaps_no_other_node() {
     }
     let both = json!({"podCIDR": "10.42.1.0/24", "podCIDRs": ["10.42.1.0/24", "10.42.2.0/24"]});
     let refused = create(Kind::Node, "", node(both, json!([])), &request(&state)).unwrap_err();
-    assert!(
-        refused.message.contains("spec.podCIDRs"),
-        "{}",
-        refused.message
-    );
+    assert!(refused.message.contains("spec.podCIDRs"), "{}", refused.message);
 }
 
 #[test]
@@ -62,26 +58,10 @@ fn a_node_address_must_be_a_valid_host_address() {
         ("InternalIP", "n1", "must be a valid IP address"),
         ("InternalIP", "0.0.0.0", "may not be unspecified"),
         ("ExternalIP", "224.0.0.251", "may not be a multicast"),
-        (
-            "InternalIP",
-            "255.255.255.255",
-            "may not be a multicast or broadcast",
-        ),
-        (
-            "InternalIP",
-            "10.42.9.9",
-            "range for the cluster's pods, 10.42.0.0/16",
-        ),
-        (
-            "ExternalIP",
-            "10.43.0.1",
-            "range for the cluster's services, 10.43.0.0/16",
-        ),
-        (
-            "InternalIP",
-            "::ffff:10.43.0.1",
-            "range for the cluster's services",
-        ),
+        ("InternalIP", "255.255.255.255", "may not be a multicast or broadcast"),
+        ("InternalIP", "10.42.9.9", "range for the cluster's pods, 10.42.0.0/16"),
+        ("ExternalIP", "10.43.0.1", "range for the cluster's services, 10.43.0.0/16"),
+        ("InternalIP", "::ffff:10.43.0.1", "range for the cluster's services"),
     ];
     let state = cluster();
     let bare = node(json!({}), json!([]));
@@ -112,10 +92,7 @@ fn unchanged_node_ranges_and_addresses_are_not_revalidated() {
 #[test]
 fn a_replaced_node_keeps_its_key() {
     let key = json!({skiff_api::identity::PUBLIC_KEY: "abc"});
-    let old = stored(
-        Kind::Node,
-        json!({"metadata": {"name": "n1", "annotations": key}}),
-    );
+    let old = stored(Kind::Node, json!({"metadata": {"name": "n1", "annotations": key}}));
     let new = updated(&old, json!({"metadata": {"name": "n1"}})).unwrap();
     assert_eq!(new.to_value()["metadata"]["annotations"], key);
 }

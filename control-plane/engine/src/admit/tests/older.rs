@@ -7,9 +7,7 @@ const ENV: &str = "/spec/template/spec/containers/0/env";
 /// An admitted object, with one field then changed without admission.
 fn older(kind: Kind, value: Value, path: &str, field: Value) -> Object {
     let value = set(stored(kind, value).to_value(), path, field);
-    Object::from_value(received(kind, value))
-        .unwrap()
-        .with_revision(Revision(7))
+    Object::from_value(received(kind, value)).unwrap().with_revision(Revision(7))
 }
 
 fn variable(resource: &str) -> Value {
@@ -21,42 +19,12 @@ fn only_new_errors_block_an_update() {
     let wrong = variable("limit.cpu");
     let old = older(Kind::Deployment, deployment(), ENV, json!([wrong]));
     for (name, path, value, is_admitted) in [
-        (
-            "a finalizer",
-            "/metadata/finalizers",
-            json!(["a.test/b"]),
-            true,
-        ),
-        (
-            "the image",
-            "/spec/template/spec/containers/0/image",
-            json!("web:2"),
-            true,
-        ),
-        (
-            "the error moves in its list",
-            ENV,
-            json!([{"name": "B"}, wrong]),
-            true,
-        ),
-        (
-            "the error is corrected",
-            ENV,
-            json!([variable("limits.cpu")]),
-            true,
-        ),
-        (
-            "another wrong value",
-            ENV,
-            json!([variable("limit.memory")]),
-            false,
-        ),
-        (
-            "the same error once more",
-            ENV,
-            json!([wrong, wrong]),
-            false,
-        ),
+        ("a finalizer", "/metadata/finalizers", json!(["a.test/b"]), true),
+        ("the image", "/spec/template/spec/containers/0/image", json!("web:2"), true),
+        ("the error moves in its list", ENV, json!([{"name": "B"}, wrong]), true),
+        ("the error is corrected", ENV, json!([variable("limits.cpu")]), true),
+        ("another wrong value", ENV, json!([variable("limit.memory")]), false),
+        ("the same error once more", ENV, json!([wrong, wrong]), false),
         ("an error elsewhere", "/spec/replicas", json!(-1), false),
     ] {
         let result = updated(&old, set(old.to_value(), path, value));
@@ -66,12 +34,7 @@ fn only_new_errors_block_an_update() {
 
 #[test]
 fn more_stored_errors_than_a_response_lists_hide_no_new_one() {
-    let old = older(
-        Kind::Deployment,
-        deployment(),
-        ENV,
-        vec![variable("limit.cpu"); 300].into(),
-    );
+    let old = older(Kind::Deployment, deployment(), ENV, vec![variable("limit.cpu"); 300].into());
     updated(&old, old.to_value()).unwrap();
     let new = set(old.to_value(), "/spec/revisionHistoryLimit", json!(-1));
     assert!(causes(updated(&old, new)).starts_with("spec.revisionHistoryLimit"));
@@ -79,11 +42,7 @@ fn more_stored_errors_than_a_response_lists_hide_no_new_one() {
 
 #[test]
 fn a_controllers_pod_may_have_the_errors_of_its_template_but_none_from_a_webhook() {
-    let built = set(
-        pod(),
-        "/spec/containers/0/env",
-        json!([variable("limit.cpu")]),
-    );
+    let built = set(pod(), "/spec/containers/0/env", json!([variable("limit.cpu")]));
     let admit = |value| create_from(Some(&built), Kind::Pod, "shop", value, &request(&state()));
     admit(built.clone()).unwrap();
     admit(set(built.clone(), "/spec/hostname", json!("Not Valid"))).unwrap_err();
@@ -94,21 +53,14 @@ fn a_controllers_pod_may_have_the_errors_of_its_template_but_none_from_a_webhook
 fn a_new_default_leaves_an_unchanged_pod_spec_alone() {
     let resources = json!({"requests": {"cpu": "100u"}});
     for (kind, manifest, path) in [
-        (
-            Kind::Deployment,
-            deployment(),
-            "/spec/template/spec/containers/0/resources",
-        ),
+        (Kind::Deployment, deployment(), "/spec/template/spec/containers/0/resources"),
         (Kind::Pod, pod(), "/spec/containers/0/resources"),
     ] {
         let manifest = set(manifest, path, resources.clone());
         let today = stored(kind, manifest.clone()).to_value();
         assert_eq!(today.pointer(path).unwrap()["requests"]["cpu"], "1m");
         let old = older(kind, manifest.clone(), path, resources.clone());
-        assert!(
-            updated(&old, manifest).unwrap().same_content(&old),
-            "{kind:?}"
-        );
+        assert!(updated(&old, manifest).unwrap().same_content(&old), "{kind:?}");
     }
 }
 

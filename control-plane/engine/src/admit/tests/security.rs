@@ -8,10 +8,7 @@ fn labelled(name: &str, value: &str) -> State {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace",
         "metadata": {"name": "shop", "labels": labels}});
     let pod = json!({"metadata": {"name": "old"}, "spec": on_host()});
-    let objects = [
-        Object::from_value(namespace).unwrap(),
-        stored(Kind::Pod, pod),
-    ];
+    let objects = [Object::from_value(namespace).unwrap(), stored(Kind::Pod, pod)];
     State::restore(Revision(1), objects)
 }
 
@@ -38,10 +35,7 @@ fn pods_that_violate_the_namespace_level_are_refused() {
     let state = labelled("audit", "baseline");
     let taken = try_in(&state).unwrap();
     let [said] = expected;
-    let expected = SecurityFindings {
-        warnings: Vec::new(),
-        audit: Some(said),
-    };
+    let expected = SecurityFindings { warnings: Vec::new(), audit: Some(said) };
     assert_eq!(security_findings(&state, None, &taken), expected);
 }
 
@@ -112,10 +106,7 @@ fn a_stricter_level_names_the_pods_that_it_would_refuse() {
         let mut value = before.to_value();
         *value.pointer_mut(path).unwrap() = level.into();
         let now = updated(before, value).unwrap();
-        assert_eq!(
-            security_findings(&state, Some(before), &now).warnings,
-            expected
-        );
+        assert_eq!(security_findings(&state, Some(before), &now).warnings, expected);
     }
 }
 
@@ -127,9 +118,7 @@ fn ephemeral_containers_are_only_added_and_only_within_the_rules() {
         ephemeral_containers(old, set(old.to_value(), LIST, list), &request(&state))
     };
     let (plain, first) = (stored(Kind::Pod, pod()), json!({"name": "e", "image": "x"}));
-    let old = with(&plain, json!([first]))
-        .unwrap()
-        .with_revision(Revision(7));
+    let old = with(&plain, json!([first])).unwrap().with_revision(Revision(7));
     let second = |path, value| json!([first, set(json!({"name": "f", "image": "x"}), path, value)]);
     with(&old, second("/tty", json!(true))).unwrap();
     let cases = [
@@ -137,31 +126,18 @@ fn ephemeral_containers_are_only_added_and_only_within_the_rules() {
         (json!([{"name": "e", "image": "y"}]), "may not be changed"),
         (second("/name", json!("e")), "Duplicate"),
         (second("/targetContainerName", json!("e")), "Not found"),
-        (
-            second("/ports", json!([{"containerPort": 1}])),
-            "cannot be set",
-        ),
-        (
-            second("/securityContext", json!({"privileged": true})),
-            "violates PodSecurity",
-        ),
+        (second("/ports", json!([{"containerPort": 1}])), "cannot be set"),
+        (second("/securityContext", json!({"privileged": true})), "violates PodSecurity"),
     ];
     for (list, words) in cases {
         let message = with(&old, list).unwrap_err().message;
         assert!(message.contains(words), "{words}: {message}");
     }
     assert_eq!(updated(&plain, old.to_value()).unwrap_err().code, 422);
-    assert_eq!(
-        created(Kind::Pod, set(pod(), LIST, json!([first])))
-            .unwrap_err()
-            .code,
-        422
-    );
+    assert_eq!(created(Kind::Pod, set(pod(), LIST, json!([first]))).unwrap_err().code, 422);
     let sly = set(old.to_value(), "/spec/hostPID", json!(true));
     assert_eq!(
-        ephemeral_containers(&old, sly, &request(&state))
-            .unwrap()
-            .to_value()["spec"],
+        ephemeral_containers(&old, sly, &request(&state)).unwrap().to_value()["spec"],
         old.to_value()["spec"]
     );
 }

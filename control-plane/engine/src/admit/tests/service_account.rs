@@ -15,10 +15,7 @@ fn shop() -> State {
         account("default", json!([{"name": "team"}])),
         account("robot", json!([])),
     ];
-    State::restore(
-        Revision(1),
-        objects.map(|one| Object::from_value(one).unwrap()),
-    )
+    State::restore(Revision(1), objects.map(|one| Object::from_value(one).unwrap()))
 }
 
 #[test]
@@ -27,37 +24,17 @@ fn a_pod_without_pull_secrets_gets_those_of_its_account() {
     let cases = [
         // Columns: case name, pod spec, expected pull secrets after admission.
         ("it names no account", json!({}), json!([{"name": "team"}])),
-        (
-            "it has its own",
-            json!({"imagePullSecrets": own}),
-            own.clone(),
-        ),
-        (
-            "its own list is empty",
-            json!({"imagePullSecrets": []}),
-            json!([{"name": "team"}]),
-        ),
-        (
-            "an account without",
-            json!({"serviceAccountName": "robot"}),
-            Value::Null,
-        ),
-        (
-            "the old spelling",
-            json!({"serviceAccount": "robot"}),
-            Value::Null,
-        ),
+        ("it has its own", json!({"imagePullSecrets": own}), own.clone()),
+        ("its own list is empty", json!({"imagePullSecrets": []}), json!([{"name": "team"}])),
+        ("an account without", json!({"serviceAccountName": "robot"}), Value::Null),
+        ("the old spelling", json!({"serviceAccount": "robot"}), Value::Null),
     ];
     for (name, spec, expected) in cases {
         let mut pod = pod();
         let fields = spec.as_object().unwrap().clone();
         pod["spec"].as_object_mut().unwrap().extend(fields);
         let made = create(Kind::Pod, "shop", pod, &request(&shop())).unwrap();
-        assert_eq!(
-            made.to_value()["spec"]["imagePullSecrets"],
-            expected,
-            "{name}"
-        );
+        assert_eq!(made.to_value()["spec"]["imagePullSecrets"], expected, "{name}");
     }
 }
 
@@ -90,11 +67,7 @@ fn volumes(pod: &Object) -> [String; 2] {
 
 fn with_mount(path: &str) -> Value {
     let pod = set(pod(), "/spec/volumes", json!([{"name": "v"}]));
-    set(
-        pod,
-        "/spec/containers/0/volumeMounts",
-        json!([{"name": "v", "mountPath": path}]),
-    )
+    set(pod, "/spec/containers/0/volumeMounts", json!([{"name": "v", "mountPath": path}]))
 }
 
 #[test]
@@ -108,34 +81,18 @@ fn a_new_pod_has_the_token_volume_unless_it_opts_out() {
     state.insert(Object::from_value(account).unwrap());
     for (name, pod, expected) in [
         ("a plain pod", pod(), token),
-        (
-            "another volume",
-            with_mount("/v"),
-            "v kube-api-access-skiff",
-        ),
+        ("another volume", with_mount("/v"), "v kube-api-access-skiff"),
         ("the path is taken", with_mount("/run/secrets"), "v"),
         ("the pod opts out", set(pod(), AUTOMOUNT, false.into()), ""),
         ("the account opts out", private(), ""),
-        (
-            "the pod overrides its account",
-            set(private(), AUTOMOUNT, true.into()),
-            token,
-        ),
-        (
-            "a copy of a pod",
-            stored(Kind::Pod, pod()).to_value(),
-            token,
-        ),
+        ("the pod overrides its account", set(private(), AUTOMOUNT, true.into()), token),
+        ("a copy of a pod", stored(Kind::Pod, pod()).to_value(), token),
     ] {
         let made = create(Kind::Pod, "shop", pod, &request(&state)).unwrap();
         assert_eq!(volumes(&made), [expected; 2], "{name}");
     }
     let (world, _) = crate::controllers::world::with(Kind::ReplicaSet, json!({}));
-    assert_eq!(
-        volumes(&world.active()[0]),
-        [token; 2],
-        "a controller's pod"
-    );
+    assert_eq!(volumes(&world.active()[0]), [token; 2], "a controller's pod");
 }
 
 #[test]
@@ -143,9 +100,7 @@ fn an_update_neither_removes_nor_adds_the_token_volume() {
     let new = stored(Kind::Pod, with_mount("/v"));
     let mut older = new.to_value();
     crate::policy::token_volume::remove(&mut older);
-    let older = Object::from_value(older)
-        .unwrap()
-        .with_revision(Revision(7));
+    let older = Object::from_value(older).unwrap().with_revision(Revision(7));
     assert_eq!(volumes(&older), ["v"; 2]);
     for old in [new, older] {
         let replaced = updated(&old, with_mount("/v")).unwrap();

@@ -21,12 +21,7 @@ fn a_status_leaves_the_spec_alone() {
         "Pod \"front\" is invalid: status.phase: Unsupported value: \"Lost\": supported values: \"Failed\", \"Pending\", \"Running\", \"Succeeded\", \"Unknown\""
     );
     let stale = json!({"metadata": {"uid": "another"}, "status": {}});
-    assert_eq!(
-        update_status(&old, stale, &request(&state()))
-            .unwrap_err()
-            .code,
-        409
-    );
+    assert_eq!(update_status(&old, stale, &request(&state())).unwrap_err().code, 409);
 }
 
 #[test]
@@ -35,10 +30,7 @@ fn metadata_that_comes_with_a_status_is_kept() {
         "annotations": {"a": "b"}, "ownerReferences": []});
     // The last column is the metadata field that a status update must not change, in addition to the server-managed
     // fields.
-    let cases = [
-        (Kind::Pod, pod(), "ownerReferences"),
-        (Kind::Deployment, deployment(), "labels"),
-    ];
+    let cases = [(Kind::Pod, pod(), "ownerReferences"), (Kind::Deployment, deployment(), "labels")];
     for (kind, object, kept) in cases {
         let old = stored(kind, object);
         let mut value = old.to_value();
@@ -49,21 +41,13 @@ fn metadata_that_comes_with_a_status_is_kept() {
         let takes_labels = new["metadata"]["labels"] == brought["labels"];
         assert_eq!(takes_labels, kind == Kind::Pod);
         for field in ["uid", "generation", "creationTimestamp", kept] {
-            assert_eq!(
-                new["metadata"][field], old["metadata"][field],
-                "{kind}: {field}"
-            );
+            assert_eq!(new["metadata"][field], old["metadata"][field], "{kind}: {field}");
         }
     }
     let old = stored(Kind::Pod, pod());
     let mut wrong = old.to_value();
     wrong["metadata"]["labels"] = json!({"x": "no label!"});
-    assert_eq!(
-        update_status(&old, wrong, &request(&state()))
-            .unwrap_err()
-            .code,
-        422
-    );
+    assert_eq!(update_status(&old, wrong, &request(&state())).unwrap_err().code, 422);
 }
 
 #[test]
@@ -85,22 +69,10 @@ fn a_workload_is_read_and_written_as_a_scale() {
             "spec": {"replicas": 3},
             "status": {"replicas": 0, "selector": "app=front,env in (a,b),!old,tier=web"}})
     );
-    let wanted = set(
-        read_scale(&Kind::Deployment.into(), &old),
-        "/spec/replicas",
-        json!(5),
-    );
+    let wanted = set(read_scale(&Kind::Deployment.into(), &old), "/spec/replicas", json!(5));
     let new = scale(&old, wanted, &request(&state())).unwrap();
-    assert_eq!(
-        (&new.to_value()["spec"]["replicas"], new.meta().generation),
-        (&json!(5), 2)
-    );
-    let same = scale(
-        &old,
-        read_scale(&Kind::Deployment.into(), &old),
-        &request(&state()),
-    )
-    .unwrap();
+    assert_eq!((&new.to_value()["spec"]["replicas"], new.meta().generation), (&json!(5), 2));
+    let same = scale(&old, read_scale(&Kind::Deployment.into(), &old), &request(&state())).unwrap();
     assert!(same.same_content(&old));
     let refused = [
         (
@@ -108,11 +80,7 @@ fn a_workload_is_read_and_written_as_a_scale() {
             422,
             "Scale.autoscaling \"front\" is invalid: spec.replicas: Invalid value: -1: must be greater than or equal to 0",
         ),
-        (
-            json!({"kind": "Pod"}),
-            400,
-            "Pod cannot be handled as a Scale",
-        ),
+        (json!({"kind": "Pod"}), 400, "Pod cannot be handled as a Scale"),
         (
             json!({"spec": {"replicas": "two"}}),
             400,
@@ -134,14 +102,9 @@ fn a_workload_is_read_and_written_as_a_scale() {
 fn a_pod_is_bound_once() {
     let old = stored(Kind::Pod, pod());
     let to = |node: &str| json!({"metadata": {"name": "front"}, "target": {"kind": "Node", "name": node}});
-    let bound = bind(&old, &to("n1"), &request(&state()))
-        .unwrap()
-        .with_revision(Revision(8));
+    let bound = bind(&old, &to("n1"), &request(&state())).unwrap().with_revision(Revision(8));
     assert_eq!(bound.pod().unwrap().node.as_deref(), Some("n1"));
-    assert_eq!(
-        bound.to_value()["status"]["conditions"][0]["type"],
-        "PodScheduled"
-    );
+    assert_eq!(bound.to_value()["status"]["conditions"][0]["type"], "PodScheduled");
     let refused = [
         (
             &bound,
@@ -149,12 +112,7 @@ fn a_pod_is_bound_once() {
             409,
             "Operation cannot be fulfilled on pods \"front\": pod front is already assigned to node \"n1\"",
         ),
-        (
-            &old,
-            to(""),
-            422,
-            "Pod \"front\" is invalid: target.name: Required value",
-        ),
+        (&old, to(""), 422, "Pod \"front\" is invalid: target.name: Required value"),
         (
             &old,
             json!({"target": {"kind": "Planet", "name": "x"}}),
@@ -186,27 +144,12 @@ fn a_resize_changes_cpu_and_memory() {
     let resized = |path: &str, value: Value| {
         resize(&old, set(old.to_value(), path, value), &request(&state()))
     };
-    let new = resized(
-        "/spec/containers/0/resources/requests",
-        amounts("200m", "128Mi"),
-    )
-    .unwrap();
+    let new = resized("/spec/containers/0/resources/requests", amounts("200m", "128Mi")).unwrap();
     let value = new.to_value();
-    assert_eq!(
-        value["spec"]["containers"][0]["resources"]["requests"],
-        amounts("200m", "128Mi")
-    );
+    assert_eq!(value["spec"]["containers"][0]["resources"]["requests"], amounts("200m", "128Mi"));
     assert_eq!(value["metadata"]["generation"], 2);
-    assert_eq!(
-        new.pod().unwrap().requests.cpu_millicores,
-        200,
-        "as the scheduler counts"
-    );
-    let main_path = set(
-        old.to_value(),
-        "/spec/containers/0/resources/requests/cpu",
-        json!("200m"),
-    );
+    assert_eq!(new.pod().unwrap().requests.cpu_millicores, 200, "as the scheduler counts");
+    let main_path = set(old.to_value(), "/spec/containers/0/resources/requests/cpu", json!("200m"));
     assert!(updated(&old, main_path).is_err());
 }
 
@@ -251,10 +194,7 @@ fn a_resize_is_refused_for_anything_else() {
         );
     }
     assert_eq!(
-        causes(resized(
-            "/spec/initContainers/0/resources/requests/cpu",
-            json!("300m")
-        )),
+        causes(resized("/spec/initContainers/0/resources/requests/cpu", json!("300m"))),
         "spec.initContainers[0].resources: Forbidden: resources for non-sidecar init containers are immutable"
     );
 }
@@ -266,11 +206,7 @@ fn a_resize_keeps_the_quality_of_service() {
     let old = stored(Kind::Pod, guaranteed);
     let limit = "/spec/containers/0/resources/limits/cpu";
     assert_eq!(
-        causes(resize(
-            &old,
-            set(old.to_value(), limit, json!("1")),
-            &request(&state())
-        )),
+        causes(resize(&old, set(old.to_value(), limit, json!("1")), &request(&state()))),
         "spec: Invalid value: \"Guaranteed\": Pod QOS Class may not change as a result of resizing"
     );
 }

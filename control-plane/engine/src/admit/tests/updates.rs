@@ -13,11 +13,7 @@ fn message(result: Result<Object, Status>) -> String {
 #[test]
 fn an_update_keeps_server_owned_fields() {
     let running = json!({"phase": "Running", "qosClass": "BestEffort"});
-    let old = set(
-        stored(Kind::Pod, pod()).to_value(),
-        "/status",
-        running.clone(),
-    );
+    let old = set(stored(Kind::Pod, pod()).to_value(), "/status", running.clone());
     let old = Object::from_value(old).unwrap().with_revision(Revision(9));
     let change = json!({"metadata": {"name": "front", "labels": {"a": "b"}}, "status": {"phase": "Failed"},
         "spec": {"containers": [{"name": "web", "image": "web:2"}]}});
@@ -35,24 +31,16 @@ fn generations_count_changes_of_the_spec_only() {
     let old = stored(Kind::Deployment, deployment());
     let same = updated(&old, old.to_value()).unwrap();
     assert!(same.same_content(&old), "nothing changed");
-    let labelled = updated(
-        &old,
-        set(old.to_value(), "/metadata/labels", json!({"a": "b"})),
-    )
-    .unwrap();
+    let labelled =
+        updated(&old, set(old.to_value(), "/metadata/labels", json!({"a": "b"}))).unwrap();
     assert_eq!(labelled.meta().generation, 1);
     let scaled = updated(&old, set(old.to_value(), "/spec/replicas", json!(3))).unwrap();
     assert_eq!(scaled.meta().generation, 2);
-    let plain = updated(
-        &stored(Kind::ConfigMap, config_map()),
-        set(config_map(), "/data/b", json!("2")),
-    );
+    let plain =
+        updated(&stored(Kind::ConfigMap, config_map()), set(config_map(), "/data/b", json!("2")));
     assert_eq!(plain.unwrap().meta().generation, 0, "config maps have none");
     let node = stored(Kind::Node, json!({"metadata": {"name": "n1"}}));
-    let cordoned = updated(
-        &node,
-        set(node.to_value(), "/spec/unschedulable", json!(true)),
-    );
+    let cordoned = updated(&node, set(node.to_value(), "/spec/unschedulable", json!(true)));
     assert_eq!(cordoned.unwrap().meta().generation, 0, "nor do nodes");
 }
 
@@ -89,18 +77,12 @@ fn an_update_must_be_about_the_same_object() {
         let status = updated(&old, set(config_map(), path, value)).unwrap_err();
         assert_eq!((status.code, status.message.as_str()), (code, expected));
     }
-    assert!(
-        updated(&old, old.to_value()).is_ok(),
-        "its own resourceVersion"
-    );
+    assert!(updated(&old, old.to_value()).is_ok(), "its own resourceVersion");
 }
 
 #[test]
 fn a_pod_spec_is_mostly_immutable() {
-    let old = stored(
-        Kind::Pod,
-        set(pod(), "/spec/activeDeadlineSeconds", json!(50)),
-    );
+    let old = stored(Kind::Pod, set(pod(), "/spec/activeDeadlineSeconds", json!(50)));
     let fixed = |field: &str| {
         format!(
             "Pod \"front\" is invalid: spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\nchanged: spec.{field}"
@@ -114,52 +96,32 @@ fn a_pod_spec_is_mostly_immutable() {
         ("/spec/containers/1", json!({"name": "b", "image": "b"}), "Pod \"front\" is invalid: spec.containers: Forbidden: pod updates may not add or remove containers".into()),
     ];
     for (path, value, expected) in refused {
-        assert_eq!(
-            message(updated(&old, set(old.to_value(), path, value))),
-            expected
-        );
+        assert_eq!(message(updated(&old, set(old.to_value(), path, value))), expected);
     }
     let allowed = [
         ("/spec/containers/0/image", json!("web:2")),
         ("/spec/activeDeadlineSeconds", json!(40)),
-        (
-            "/spec/tolerations",
-            json!([{"key": "a", "operator": "Exists"}]),
-        ),
+        ("/spec/tolerations", json!([{"key": "a", "operator": "Exists"}])),
         ("/metadata/labels", json!({"a": "b"})),
         ("/metadata/finalizers", json!(["example.com/wait"])),
     ];
     for (path, value) in allowed {
-        assert!(
-            updated(&old, set(old.to_value(), path, value)).is_ok(),
-            "{path}"
-        );
+        assert!(updated(&old, set(old.to_value(), path, value)).is_ok(), "{path}");
     }
     let tolerant = updated(
         &old,
-        set(
-            old.to_value(),
-            "/spec/tolerations",
-            json!([{"key": "a", "operator": "Exists"}]),
-        ),
+        set(old.to_value(), "/spec/tolerations", json!([{"key": "a", "operator": "Exists"}])),
     )
     .unwrap();
     assert_eq!(
-        message(updated(
-            &tolerant,
-            set(tolerant.to_value(), "/spec/tolerations", json!([]))
-        )),
+        message(updated(&tolerant, set(tolerant.to_value(), "/spec/tolerations", json!([])))),
         "Pod \"front\" is invalid: spec.tolerations: Forbidden: existing toleration can not be modified except its tolerationSeconds"
     );
 }
 
 #[test]
 fn scheduling_gates_can_only_be_removed() {
-    let gated = set(
-        pod(),
-        "/spec/schedulingGates",
-        json!([{"name": "a"}, {"name": "b"}]),
-    );
+    let gated = set(pod(), "/spec/schedulingGates", json!([{"name": "a"}, {"name": "b"}]));
     let old = stored(Kind::Pod, gated);
     let gates = |list: Value| updated(&old, set(old.to_value(), "/spec/schedulingGates", list));
     assert!(gates(json!([{"name": "b"}])).is_ok() && gates(Value::Null).is_ok());
@@ -171,26 +133,17 @@ fn scheduling_gates_can_only_be_removed() {
 
 #[test]
 fn some_fields_never_change() {
-    let frozen = stored(
-        Kind::ConfigMap,
-        set(config_map(), "/immutable", json!(true)),
-    );
+    let frozen = stored(Kind::ConfigMap, set(config_map(), "/immutable", json!(true)));
     let typed = stored(Kind::Secret, secret());
     let deployed = stored(Kind::Deployment, deployment());
-    let other = set(
-        deployment(),
-        "/spec/selector/matchLabels",
-        json!({"b": "1"}),
-    );
+    let other = set(deployment(), "/spec/selector/matchLabels", json!({"b": "1"}));
     let other = set(other, "/spec/template/metadata/labels", json!({"b": "1"}));
     let dying = set(
         stored(Kind::ConfigMap, config_map()).to_value(),
         "/metadata/deletionTimestamp",
         "2026-11-23T01:46:49Z".into(),
     );
-    let dying = Object::from_value(dying)
-        .unwrap()
-        .with_revision(Revision(7));
+    let dying = Object::from_value(dying).unwrap().with_revision(Revision(7));
     let cases = [
         (
             &frozen,
@@ -214,21 +167,14 @@ fn some_fields_never_change() {
         ),
         (
             &dying,
-            set(
-                dying.to_value(),
-                "/metadata/finalizers",
-                json!(["example.com/late"]),
-            ),
+            set(dying.to_value(), "/metadata/finalizers", json!(["example.com/late"])),
             "ConfigMap \"settings\" is invalid: metadata.finalizers: Forbidden: no new finalizers can be added if the object is being deleted, found new finalizers []string{\"example.com/late\"}",
         ),
     ];
     for (old, value, expected) in cases {
         assert_eq!(message(updated(old, value)), expected);
     }
-    assert!(
-        updated(&typed, json!({"metadata": {"name": "keys"}})).is_ok(),
-        "the type is kept"
-    );
+    assert!(updated(&typed, json!({"metadata": {"name": "keys"}})).is_ok(), "the type is kept");
 }
 
 #[test]
@@ -262,16 +208,8 @@ fn app_armor_annotations_are_immutable() {
     let cases = [
         (&none, &usual, "may not add AppArmor"),
         (&usual, &none, "may not remove or update"),
-        (
-            &usual,
-            &json!({key: "unconfined"}),
-            "may not remove or update",
-        ),
-        (
-            &usual,
-            &json!({key: "runtime/default", "a": "b"}),
-            "admitted",
-        ),
+        (&usual, &json!({key: "unconfined"}), "may not remove or update"),
+        (&usual, &json!({key: "runtime/default", "a": "b"}), "admitted"),
     ];
     for (before, after, expected) in cases {
         let annotated = |pod, with: &Value| set(pod, "/metadata/annotations", with.clone());

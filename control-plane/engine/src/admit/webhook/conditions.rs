@@ -44,10 +44,7 @@ impl Attempt<'_> {
             Ok(true) => Ok(true),
             Err(why) if !to.hook.fails_open => Err(Status::failure(
                 Reason::Forbidden,
-                format!(
-                    "admission webhook {:?} cannot be matched: {why}",
-                    to.hook.name
-                ),
+                format!("admission webhook {:?} cannot be matched: {why}", to.hook.name),
             )),
             Ok(false) | Err(_) => Ok(false),
         }
@@ -61,28 +58,16 @@ impl Attempt<'_> {
         namespace: &'v Value,
         params: &'v Value,
     ) -> [Val<'v>; 7] {
-        let who = Subject {
-            user: self.user,
-            groups: self.groups,
-        };
-        let target = [
-            "/resource/group",
-            "/resource/resource",
-            "/subResource",
-            "/namespace",
-            "/name",
-        ];
+        let who = Subject { user: self.user, groups: self.groups };
+        let target =
+            ["/resource/group", "/resource/resource", "/subResource", "/namespace", "/name"];
         [
             Val::untyped(skiff_api::json::at(request, "/object")),
             Val::untyped(skiff_api::json::at(request, "/oldObject")),
             Val::untyped(request),
             Val::untyped(namespace),
             Authorizer::value(state.policy(), who, [""; 5]),
-            Authorizer::value(
-                state.policy(),
-                who,
-                target.map(|pointer| text(request, pointer)),
-            ),
+            Authorizer::value(state.policy(), who, target.map(|pointer| text(request, pointer))),
             Val::untyped(params),
         ]
     }
@@ -98,10 +83,7 @@ fn compile(
         let (name, mut errors) = (hook.field("name").text(), Errors::default());
         let conditions = Conditions::compile(&hook, false, budget, &mut errors);
         let fault = errors.lines().next().map(|line| {
-            format!(
-                "admission webhook {name:?} has an invalid condition: {}",
-                excerpt(&line)
-            )
+            format!("admission webhook {name:?} has an invalid condition: {}", excerpt(&line))
         });
         all.insert(name.to_owned(), (conditions, fault));
     }

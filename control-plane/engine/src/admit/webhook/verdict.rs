@@ -34,9 +34,7 @@ impl Verdict {
     /// Why the body is not a valid response. The call then counts as failed.
     pub fn read(from: &Match<'_>, uid: &str, body: &[u8]) -> Result<Self, String> {
         let review: Value = serde_json::from_slice(body).map_err(|err| err.to_string())?;
-        let response = review
-            .get("response")
-            .ok_or("webhook response was absent")?;
+        let response = review.get("response").ok_or("webhook response was absent")?;
         let found = text(response, "/uid");
         if found != uid && from.hook.review_version == "v1" {
             return Err(format!("expected response.uid={uid:?}, got {found:?}"));
@@ -47,15 +45,12 @@ impl Verdict {
                 return Err("validating webhook may not return response.patch".into());
             }
             patch => {
-                let patch = STANDARD
-                    .decode(patch)
-                    .map_err(|err| format!("response.patch: {err}"))?;
+                let patch =
+                    STANDARD.decode(patch).map_err(|err| format!("response.patch: {err}"))?;
                 serde_json::from_slice(&patch).map_err(|err| format!("response.patch: {err}"))?
             }
         };
-        let warnings = items(response, "/warnings")
-            .iter()
-            .filter_map(Value::as_str);
+        let warnings = items(response, "/warnings").iter().filter_map(Value::as_str);
         let warnings = warnings.map(|one| one.chars().take(WARNING_LETTERS_MAX).collect());
         Ok(Self {
             denial: (!flag(response, "/allowed"))
@@ -69,10 +64,7 @@ impl Verdict {
     #[must_use]
     pub fn failed(from: &Match<'_>, why: &str) -> Self {
         let why = format!("failed calling webhook {:?}: {why}", from.hook.name);
-        Self {
-            denial: (!from.hook.fails_open).then(|| internal(&why)),
-            ..Self::default()
-        }
+        Self { denial: (!from.hook.fails_open).then(|| internal(&why)), ..Self::default() }
     }
 }
 
@@ -93,15 +85,10 @@ impl Attempt<'_> {
                 by.hook.name
             ))
         };
-        let patched = patch::apply(
-            Dialect::Json,
-            Type::any(),
-            self.shown(&by.of, object),
-            patch.into(),
-        );
+        let patched =
+            patch::apply(Dialect::Json, Type::any(), self.shown(&by.of, object), patch.into());
         let mut patched = patched.map_err(|err| wrong(err.to_string()))?;
-        self.conform_mutated(&by.of, object, &mut patched)
-            .map_err(|err| wrong(err.to_string()))?;
+        self.conform_mutated(&by.of, object, &mut patched).map_err(|err| wrong(err.to_string()))?;
         Ok(patched)
     }
 
@@ -156,10 +143,7 @@ pub(in crate::admit) enum Malformed {
 }
 
 fn internal(why: &str) -> Status {
-    Status::failure(
-        Reason::InternalError,
-        format!("Internal error occurred: {why}"),
-    )
+    Status::failure(Reason::InternalError, format!("Internal error occurred: {why}"))
 }
 
 fn denial(name: &str, status: &Value) -> Status {

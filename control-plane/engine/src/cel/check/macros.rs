@@ -58,11 +58,9 @@ fn standard(expanded: &ComprehensionExpr) -> Option<Macro<'_>> {
         (Expr::Literal(LiteralValue::Boolean(_)), [_, body]) => (Fold::Exists, None, body),
         (Expr::Literal(LiteralValue::Int(_)), [body, _, _]) => (Fold::ExistsOne, None, body),
         (Expr::List(_), [_, added]) => (Fold::List, None, operands(added).first()?),
-        (Expr::List(_), [filter, sum, _]) => (
-            Fold::List,
-            Some(filter),
-            operands(operands(sum).last()?).first()?,
-        ),
+        (Expr::List(_), [filter, sum, _]) => {
+            (Fold::List, Some(filter), operands(operands(sum).last()?).first()?)
+        }
         _ => return None,
     };
     Some(Macro {
@@ -93,16 +91,10 @@ impl<'a> Checker<'a> {
             }
         };
         let skips_key = !has_pairs && !matches!(of, Type::Map(..));
-        let types = [key.clone(), of.item().clone()]
-            .into_iter()
-            .skip(skips_key.into());
+        let types = [key.clone(), of.item().clone()].into_iter().skip(skips_key.into());
         let outer = self.locals.len();
-        self.locals
-            .extend(found.variables.iter().copied().zip(types));
-        let filter = found
-            .filter
-            .map(|filter| self.boolean(filter))
-            .transpose()?;
+        self.locals.extend(found.variables.iter().copied().zip(types));
+        let filter = found.filter.map(|filter| self.boolean(filter)).transpose()?;
         let (body, each) = match fold {
             Fold::All | Fold::Exists | Fold::ExistsOne => (self.boolean(found.body)?, Type::Bool),
             _ => self.check(found.body)?,
@@ -117,18 +109,6 @@ impl<'a> Checker<'a> {
             Fold::SortBy => of,
             Fold::OptMap => Type::optional(each),
         };
-        Ok((
-            Node::Loop(
-                Loop {
-                    fold,
-                    has_pairs,
-                    range,
-                    filter,
-                    body,
-                }
-                .into(),
-            ),
-            result,
-        ))
+        Ok((Node::Loop(Loop { fold, has_pairs, range, filter, body }.into()), result))
     }
 }

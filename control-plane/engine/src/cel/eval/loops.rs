@@ -20,18 +20,14 @@ impl<'a> Evaluator<'_, 'a> {
         let steps = range.entries(budget)?.filter_map(|entry| {
             let step = entry.and_then(|(key, value)| {
                 let first = if binds_key { key } else { value.clone() };
-                Ok(self
-                    .step(each, &first, &value)?
-                    .map(|result| (first, result)))
+                Ok(self.step(each, &first, &value)?.map(|result| (first, result)))
             });
             step.transpose()
         });
         match each.fold {
-            Fold::All | Fold::Exists => logic(
-                each.fold == Fold::Exists,
-                steps.map(|step| Ok(step?.1)),
-                budget,
-            ),
+            Fold::All | Fold::Exists => {
+                logic(each.fold == Fold::Exists, steps.map(|step| Ok(step?.1)), budget)
+            }
             Fold::ExistsOne => {
                 let count: Result<usize> =
                     steps.map(|step| step?.1.as_bool().map(usize::from)).sum();
@@ -39,9 +35,7 @@ impl<'a> Evaluator<'_, 'a> {
             }
             Fold::List => Val::list(steps.map(|step| Ok(step?.1)), budget),
             Fold::MapValues => Val::map(
-                steps
-                    .map(|step| budget.items(1).and(step))
-                    .collect::<Result<_>>()?,
+                steps.map(|step| budget.items(1).and(step)).collect::<Result<_>>()?,
                 budget,
             ),
             Fold::MapEntries => {
@@ -76,10 +70,7 @@ impl<'a> Evaluator<'_, 'a> {
         if each.has_pairs {
             self.locals.push(second.clone());
         }
-        let passes = each
-            .filter
-            .as_ref()
-            .map_or(Ok(true), |filter| self.eval(filter)?.as_bool());
+        let passes = each.filter.as_ref().map_or(Ok(true), |filter| self.eval(filter)?.as_bool());
         let result = passes.and_then(|passes| passes.then(|| self.eval(&each.body)).transpose());
         self.locals.truncate(outer);
         result

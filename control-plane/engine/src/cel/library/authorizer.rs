@@ -66,9 +66,8 @@ impl<'a> Authorizer<'a> {
             ];
             (format!("system:serviceaccount:{namespace}:{name}"), groups)
         });
-        let who = account
-            .as_ref()
-            .map_or(self.requester, |(user, groups)| Subject { user, groups });
+        let who =
+            account.as_ref().map_or(self.requester, |(user, groups)| Subject { user, groups });
         if who.groups.iter().any(|group| group == MASTERS) {
             return Some(Text::Borrowed(""));
         }
@@ -81,9 +80,7 @@ impl<'a> Authorizer<'a> {
             path: self.path.as_deref(),
         };
         let binding = &self.policy.allows(who, &self.namespace, &action)?.binding;
-        Some(Text::Shared(
-            format!("RBAC: allowed by {} {:?}", binding.kind, binding.name).into(),
-        ))
+        Some(Text::Shared(format!("RBAC: allowed by {} {:?}", binding.kind, binding.name).into()))
     }
 }
 
@@ -110,11 +107,7 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
         // RBAC rules have no selectors.
         ("fieldSelector" | "labelSelector", [Val::Str(_)]) => {}
         ("check", [Val::Str(verb)]) => {
-            let copied = next
-                .account
-                .iter()
-                .flatten()
-                .chain([&next.resource, &next.subresource]);
+            let copied = next.account.iter().flatten().chain([&next.resource, &next.subresource]);
             budget.charge(CHECK_COST + copied.map(|text| text.len()).sum::<usize>())?;
             next.allowed_by = next.check(verb);
         }

@@ -27,12 +27,8 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
     let converted = match (name, value) {
         ("type", _) => Some(Val::Type(value.type_name())),
         _ if name == "dyn" || name == value.type_name() => Some(value.clone()),
-        ("int", _) => whole(value)
-            .and_then(|whole| whole.try_into().ok())
-            .map(Val::Int),
-        ("uint", _) => whole(value)
-            .and_then(|whole| whole.try_into().ok())
-            .map(Val::Uint),
+        ("int", _) => whole(value).and_then(|whole| whole.try_into().ok()).map(Val::Int),
+        ("uint", _) => whole(value).and_then(|whole| whole.try_into().ok()).map(Val::Uint),
         ("double", Val::Int(value)) => Some(Val::Double(*value as f64)),
         ("double", Val::Uint(value)) => Some(Val::Double(*value as f64)),
         ("double", Val::Str(text)) => text.parse().ok().map(Val::Double),
@@ -46,10 +42,7 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
         _ => None,
     };
     converted.ok_or_else(|| {
-        failed(format!(
-            "type conversion error from '{}' to '{name}'",
-            value.type_name()
-        ))
+        failed(format!("type conversion error from '{}' to '{name}'", value.type_name()))
     })
 }
 
@@ -92,10 +85,7 @@ pub(in crate::cel) fn to_text(value: &Val<'_>) -> Result<String> {
 
 /// Rewrites `1e6` as `1e+06`.
 pub(super) fn go_exponent(number: &str) -> String {
-    match number
-        .split_once('e')
-        .map(|(digits, power)| (digits, power.parse::<i32>()))
-    {
+    match number.split_once('e').map(|(digits, power)| (digits, power.parse::<i32>())) {
         Some((digits, Ok(power))) => format!("{digits}e{power:+03}"),
         _ => number.to_owned(),
     }
@@ -116,8 +106,7 @@ pub(super) fn optionals<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Re
         ("hasValue", [value]) => Ok(unwrap(value)?.is_some().into()),
         ("value", [value]) => unwrap(value)?.ok_or_else(|| failed("optional.none() dereference")),
         (_, [list]) => Val::list(
-            list.items(budget)?
-                .filter_map(|item| item.and_then(|item| unwrap(&item)).transpose()),
+            list.items(budget)?.filter_map(|item| item.and_then(|item| unwrap(&item)).transpose()),
             budget,
         ),
         _ => Err(no_overload()),

@@ -47,9 +47,7 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
         ("sort", []) => {
             budget.items(2 * count)?;
             sorted(
-                items
-                    .map(|item| item.map(|item| (item.clone(), item)))
-                    .collect::<Result<_>>()?,
+                items.map(|item| item.map(|item| (item.clone(), item))).collect::<Result<_>>()?,
                 budget,
             )
         }
@@ -62,9 +60,7 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
                 (Ok(start), Ok(end)) if start <= end && end <= count => {
                     Val::list(items.take(end).skip(start), budget)
                 }
-                _ => Err(failed(format!(
-                    "cannot slice({start}, {end}) a list of {count} items"
-                ))),
+                _ => Err(failed(format!("cannot slice({start}, {end}) a list of {count} items"))),
             }
         }
         ("flatten", []) => Val::list_of(flatten(list, 1, Vec::new(), budget)?, &Type::Dyn),
@@ -96,11 +92,7 @@ fn reduce<'a>(name: &str, list: &Val<'a>, budget: &Budget) -> Result<Val<'a>> {
             _ => result,
         };
     }
-    Ok(if name == "isSorted" {
-        true.into()
-    } else {
-        result
-    })
+    Ok(if name == "isSorted" { true.into() } else { result })
 }
 
 fn sets<'a>(name: &str, a: &Val<'a>, b: &Val<'a>, budget: &Budget) -> Result<bool> {
@@ -181,9 +173,7 @@ pub(super) fn concatenate<'a>(a: &Val<'a>, b: &Val<'a>, budget: &Budget) -> Resu
             let key = |item: &Val<'a>| {
                 Val::list(
                     names.iter().map(|name| {
-                        Ok(item
-                            .get(&name.as_str().into(), budget)?
-                            .unwrap_or(Val::Null))
+                        Ok(item.get(&name.as_str().into(), budget)?.unwrap_or(Val::Null))
                     }),
                     budget,
                 )

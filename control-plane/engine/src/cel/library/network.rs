@@ -68,19 +68,13 @@ const fn is_link_local(ip: IpAddr) -> bool {
 
 /// As in Kubernetes, an IPv4-mapped IPv6 address is invalid.
 fn ip(text: &str) -> Result<IpAddr> {
-    let parsed = text
-        .parse()
-        .ok()
-        .filter(|ip: &IpAddr| ip.to_canonical() == *ip);
+    let parsed = text.parse().ok().filter(|ip: &IpAddr| ip.to_canonical() == *ip);
     parsed.ok_or_else(|| failed(format!("invalid IP address \"{}\"", excerpt(text))))
 }
 
 fn cidr(text: &str) -> Result<IpNet> {
     let (address, bits) = text.split_once('/').unwrap_or_default();
-    let length = bits
-        .parse()
-        .ok()
-        .filter(|length: &u8| length.to_string() == bits);
+    let length = bits.parse().ok().filter(|length: &u8| length.to_string() == bits);
     let parsed = length.and_then(|length| IpNet::new(ip(address).ok()?, length).ok());
     parsed.ok_or_else(|| failed(format!("invalid CIDR range \"{}\"", excerpt(text))))
 }

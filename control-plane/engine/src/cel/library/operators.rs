@@ -71,20 +71,15 @@ pub(super) fn arithmetic<'a>(name: &str, a: &Val<'a>, b: &Val<'a>) -> Result<Val
             integer(name, *a, *b).map(Val::Duration)
         }
         ("_+_", Val::Timestamp(time), Val::Duration(nanos))
-        | ("_+_", Val::Duration(nanos), Val::Timestamp(time)) => time
-            .checked_add(SignedDuration::from_nanos(*nanos))
-            .ok()
-            .map(Val::Timestamp),
-        ("_-_", Val::Timestamp(time), Val::Duration(nanos)) => time
-            .checked_sub(SignedDuration::from_nanos(*nanos))
-            .ok()
-            .map(Val::Timestamp),
-        ("_-_", Val::Timestamp(a), Val::Timestamp(b)) => a
-            .duration_since(*b)
-            .as_nanos()
-            .try_into()
-            .ok()
-            .map(Val::Duration),
+        | ("_+_", Val::Duration(nanos), Val::Timestamp(time)) => {
+            time.checked_add(SignedDuration::from_nanos(*nanos)).ok().map(Val::Timestamp)
+        }
+        ("_-_", Val::Timestamp(time), Val::Duration(nanos)) => {
+            time.checked_sub(SignedDuration::from_nanos(*nanos)).ok().map(Val::Timestamp)
+        }
+        ("_-_", Val::Timestamp(a), Val::Timestamp(b)) => {
+            a.duration_since(*b).as_nanos().try_into().ok().map(Val::Duration)
+        }
         _ => return Err(no_overload()),
     };
     result.ok_or_else(|| failed("integer overflow"))

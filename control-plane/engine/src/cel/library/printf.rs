@@ -14,23 +14,19 @@ pub(super) fn call<'a>(_: &str, args: &[Val<'a>], budget: &Budget) -> Result<Val
     let (mut out, mut rest, mut values) = (String::new(), &**template, values.items(budget)?);
     while let Some((before, clause)) = rest.split_once('%') {
         out.push_str(before);
-        let start = clause
-            .find(|letter: char| letter != '.' && !letter.is_ascii_digit())
-            .unwrap_or(0);
+        let start =
+            clause.find(|letter: char| letter != '.' && !letter.is_ascii_digit()).unwrap_or(0);
         let (precision, after) = clause.split_at(start);
         let verb;
-        (verb, rest) = after
-            .split_at_checked(1)
-            .ok_or_else(|| failed("could not parse formatting clause"))?;
+        (verb, rest) =
+            after.split_at_checked(1).ok_or_else(|| failed("could not parse formatting clause"))?;
         if verb == "%" {
             out.push('%');
             continue;
         }
         let precision = precision.strip_prefix('.').map_or(Ok(6), str::parse::<u8>);
         let precision = usize::from(precision.map_err(|_| failed("invalid precision"))?);
-        let value = values
-            .next()
-            .ok_or_else(|| failed("too few arguments for the format"))??;
+        let value = values.next().ok_or_else(|| failed("too few arguments for the format"))??;
         if verb == "s" {
             write(&value, false, &mut out, budget)?;
         } else {
@@ -47,9 +43,7 @@ pub(super) fn call<'a>(_: &str, args: &[Val<'a>], budget: &Budget) -> Result<Val
 fn number(verb: &str, precision: usize, value: &Val<'_>) -> Option<String> {
     let hex = |bytes: &[u8]| {
         let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        digits
-            .map(|digit| char::from_digit(digit.into(), 16))
-            .collect()
+        digits.map(|digit| char::from_digit(digit.into(), 16)).collect()
     };
     let (sign, magnitude) = match (verb, value) {
         ("X", _) => return Some(number("x", precision, value)?.to_ascii_uppercase()),

@@ -36,32 +36,16 @@ pub(super) const FORMATS: &str = "
 pub(super) fn quantities<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<Val<'a>> {
     const ONE: i128 = 1_000_000_000;
     budget.charge(8 + args.iter().map(Val::byte_count).sum::<usize>() / 4)?;
-    let parse = |text: &str| {
-        quantity::billionths(text)
-            .ok()
-            .filter(|_| text.trim() == text)
-    };
-    let integer = |amount: i128| {
-        i64::try_from(amount / ONE)
-            .ok()
-            .filter(|_| amount % ONE == 0)
-    };
+    let parse = |text: &str| quantity::billionths(text).ok().filter(|_| text.trim() == text);
+    let integer = |amount: i128| i64::try_from(amount / ONE).ok().filter(|_| amount % ONE == 0);
     let sum = |a: i128, b: i128| {
-        let result = if name == "add" {
-            a.checked_add(b)
-        } else {
-            a.checked_sub(b)
-        };
-        result
-            .map(|result| Val::Quantity(result.into()))
-            .ok_or_else(|| failed("quantity overflow"))
+        let result = if name == "add" { a.checked_add(b) } else { a.checked_sub(b) };
+        result.map(|result| Val::Quantity(result.into())).ok_or_else(|| failed("quantity overflow"))
     };
     Ok(match (name, args) {
         ("isQuantity", [Val::Str(text)]) => parse(text).is_some().into(),
         ("quantity", [Val::Str(text)]) => Val::Quantity(
-            parse(text)
-                .ok_or_else(|| failed(quantity::InvalidQuantity.to_string()))?
-                .into(),
+            parse(text).ok_or_else(|| failed(quantity::InvalidQuantity.to_string()))?.into(),
         ),
         ("isInteger", [Val::Quantity(amount)]) => integer(**amount).is_some().into(),
         ("asInteger", [Val::Quantity(amount)]) => {
@@ -82,11 +66,7 @@ pub(super) fn quantities<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> R
 }
 
 pub(super) fn versions<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<Val<'a>> {
-    let number = |part: u64| {
-        part.try_into()
-            .map(Val::Int)
-            .map_err(|_| failed("integer overflow"))
-    };
+    let number = |part: u64| part.try_into().map(Val::Int).map_err(|_| failed("integer overflow"));
     budget.charge(16 + args.iter().map(Val::byte_count).sum::<usize>() / 2)?;
     let text = match (name, args) {
         ("major", [Val::Semver(version)]) => return number(version.major),
@@ -99,22 +79,16 @@ pub(super) fn versions<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Res
     match (name, Version::parse(&text)) {
         ("isSemver", parsed) => Ok(parsed.is_ok().into()),
         ("semver", Ok(version)) => Ok(Val::Semver(version.into())),
-        ("semver", Err(why)) => Err(failed(format!(
-            "invalid version \"{}\": {why}",
-            excerpt(&text)
-        ))),
+        ("semver", Err(why)) => {
+            Err(failed(format!("invalid version \"{}\": {why}", excerpt(&text))))
+        }
         _ => Err(no_overload()),
     }
 }
 
 /// Rewrites `v01.2` as `1.2.0`.
 fn normalize(text: &str) -> String {
-    let parts = text
-        .strip_prefix('v')
-        .unwrap_or(text)
-        .splitn(3, '.')
-        .chain(["0", "0"])
-        .take(3);
+    let parts = text.strip_prefix('v').unwrap_or(text).splitn(3, '.').chain(["0", "0"]).take(3);
     let parts = parts.map(|mut part| {
         while let Some(rest) = part
             .strip_prefix('0')

@@ -47,17 +47,12 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
         }
         ("indexOf", [Val::Str(part), Val::Int(start)]) => {
             let (before, after) = cut(text, *start)?;
-            index(
-                text,
-                after.find(&**part).map(|offset| before.len() + offset),
-            )
+            index(text, after.find(&**part).map(|offset| before.len() + offset))
         }
         ("lastIndexOf", [Val::Str(part)]) => index(text, text.rfind(&**part)),
         ("lastIndexOf", [Val::Str(part), Val::Int(last)]) => {
             let end = cut(text, *last)?.0.len() + part.len();
-            let searched = (0..=end.min(text.len()))
-                .rev()
-                .find_map(|end| text.get(..end));
+            let searched = (0..=end.min(text.len())).rev().find_map(|end| text.get(..end));
             index(text, searched.and_then(|searched| searched.rfind(&**part)))
         }
         ("split", [Val::Str(separator), most @ ..]) => {
@@ -83,13 +78,8 @@ fn limit(args: &[Val<'_>]) -> Result<usize> {
 
 /// Splits before the character at `index`.
 fn cut(text: &str, index: i64) -> Result<(&str, &str)> {
-    let mut offsets = text
-        .char_indices()
-        .map(|(offset, _)| offset)
-        .chain([text.len()]);
-    let offset = usize::try_from(index)
-        .ok()
-        .and_then(|index| offsets.nth(index));
+    let mut offsets = text.char_indices().map(|(offset, _)| offset).chain([text.len()]);
+    let offset = usize::try_from(index).ok().and_then(|index| offsets.nth(index));
     offset
         .map(|offset| text.split_at(offset))
         .ok_or_else(|| failed(format!("index out of range: {index}")))
@@ -104,13 +94,8 @@ fn index<'a>(text: &str, offset: Option<usize>) -> Val<'a> {
 fn split<'a>(text: &str, separator: &str, most: usize, budget: &Budget) -> Result<Val<'a>> {
     // An empty separator splits between characters; Rust also matches it at both ends.
     let parts = text.splitn(most.saturating_add(separator.is_empty().into()), separator);
-    let parts = parts
-        .filter(|part| !separator.is_empty() || !part.is_empty())
-        .take(most);
-    Val::list(
-        parts.map(|part| budget.items(1).map(|()| Val::text(part))),
-        budget,
-    )
+    let parts = parts.filter(|part| !separator.is_empty() || !part.is_empty()).take(most);
+    Val::list(parts.map(|part| budget.items(1).map(|()| Val::text(part))), budget)
 }
 
 pub(super) fn quote(text: &str) -> String {

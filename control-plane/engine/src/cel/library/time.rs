@@ -28,10 +28,9 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
         }
         ("duration", [Val::Str(text)]) => formats::go_duration(text).map(Val::Duration),
         ("timestamp", [Val::Str(text)]) => formats::date_time(text).map(Val::Timestamp),
-        ("timestamp", [Val::Int(seconds)]) => EPOCH
-            .checked_add(SignedDuration::from_secs(*seconds))
-            .ok()
-            .map(Val::Timestamp),
+        ("timestamp", [Val::Int(seconds)]) => {
+            EPOCH.checked_add(SignedDuration::from_secs(*seconds)).ok().map(Val::Timestamp)
+        }
         ("getHours", [Val::Duration(nanos)]) => Some(Val::Int(nanos / 3_600_000_000_000)),
         ("getMinutes", [Val::Duration(nanos)]) => Some(Val::Int(nanos / 60_000_000_000)),
         ("getSeconds", [Val::Duration(nanos)]) => Some(Val::Int(nanos / 1_000_000_000)),
@@ -41,13 +40,9 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
             budget.charge(ZONE_COST)?;
             let zone = zone(place)
                 .ok_or_else(|| failed(format!("unknown time zone {}", excerpt(place))))?;
-            let instant = TimeZone::UTC
-                .to_timestamp(*time)
-                .unwrap_or(jiff::Timestamp::MAX);
+            let instant = TimeZone::UTC.to_timestamp(*time).unwrap_or(jiff::Timestamp::MAX);
             let offset = SignedDuration::from_secs(zone.to_offset(instant).seconds().into());
-            time.checked_add(offset)
-                .ok()
-                .and_then(|local| part(name, local))
+            time.checked_add(offset).ok().and_then(|local| part(name, local))
         }
         _ => return Err(no_overload()),
     };

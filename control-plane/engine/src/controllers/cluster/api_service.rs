@@ -16,12 +16,7 @@ use crate::{Draft, State, Write};
 pub fn local(object: &Object, now: Millis) -> Option<Write> {
     let mut draft = Draft::of(object);
     let message = "Local APIServices are always available";
-    let available = Condition {
-        kind: AVAILABLE,
-        status: "True",
-        reason: "Local",
-        message,
-    };
+    let available = Condition { kind: AVAILABLE, status: "True", reason: "Local", message };
     condition::set(draft.status_mut(), &available, now);
     condition::remove(draft.status_mut(), STORES_OBJECTS);
     draft.write()
@@ -41,27 +36,13 @@ pub fn checked(
     };
     let mut draft = Draft::of(&api.object);
     let stored = draft.status_mut();
-    condition::set(
-        stored,
-        &Condition {
-            kind: AVAILABLE,
-            status,
-            reason,
-            message,
-        },
-        now,
-    );
+    condition::set(stored, &Condition { kind: AVAILABLE, status, reason, message }, now);
     match discovered {
         Ok(list) if deletable(list).next().is_some() => {
             let message = "the deletion of a namespace waits for this API";
             condition::set(
                 stored,
-                &Condition {
-                    kind: STORES_OBJECTS,
-                    status,
-                    reason: "Discovered",
-                    message,
-                },
+                &Condition { kind: STORES_OBJECTS, status, reason: "Discovered", message },
                 now,
             );
         }
@@ -75,11 +56,7 @@ fn failure_reason(state: &State, api: &ExtensionApi) -> &'static str {
     let Some(service) = state.get(&api.service).map(Object::parse::<Service>) else {
         return "ServiceNotFound";
     };
-    let has_port = service
-        .spec()
-        .ports()
-        .iter()
-        .any(|one| *one.port_json() == api.port);
+    let has_port = service.spec().ports().iter().any(|one| *one.port_json() == api.port);
     match backends(state, &api.service, api.port) {
         Ok(_) => "FailedDiscoveryCheck",
         Err(_) if has_port => "MissingEndpoints",

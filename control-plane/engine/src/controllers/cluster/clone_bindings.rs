@@ -70,9 +70,7 @@ mod tests {
     use crate::controllers::world::World;
 
     fn binding(namespace: &str, labels: &Value, role: &str, users: &[&str]) -> Value {
-        let users = users
-            .iter()
-            .map(|name| json!({"kind": "User", "name": name}));
+        let users = users.iter().map(|name| json!({"kind": "User", "name": name}));
         let own = json!({"kind": "ServiceAccount", "name": "app", "namespace": namespace});
         json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
             "metadata": {"name": "team", "namespace": namespace, "labels": labels},
@@ -85,24 +83,9 @@ mod tests {
         let (copied, own) = (json!({CLONE_OF: "shop"}), json!({}));
         let all = "ann bob app";
         let cases = [
-            (
-                "unchanged",
-                &copied,
-                Some(("edit", vec!["ann", "bob"])),
-                all,
-            ),
-            (
-                "one removed",
-                &copied,
-                Some(("edit", vec!["ann", "eve"])),
-                "ann app",
-            ),
-            (
-                "another role",
-                &copied,
-                Some(("view", vec!["ann", "bob"])),
-                "app",
-            ),
+            ("unchanged", &copied, Some(("edit", vec!["ann", "bob"])), all),
+            ("one removed", &copied, Some(("edit", vec!["ann", "eve"])), "ann app"),
+            ("another role", &copied, Some(("view", vec!["ann", "bob"])), "app"),
             ("deleted", &copied, None, "app"),
             ("made in the clone", &own, None, all),
         ];

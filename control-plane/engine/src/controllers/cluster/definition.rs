@@ -42,10 +42,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         return result;
     };
     let kind = definition.definition().map(|defined| defined.kind);
-    let mut objects = kind
-        .into_iter()
-        .flat_map(|kind| state.list(kind, None))
-        .peekable();
+    let mut objects = kind.into_iter().flat_map(|kind| state.list(kind, None)).peekable();
     if objects.peek().is_some() {
         let deletions = objects.filter_map(|object| delete(state, object, stamper));
         result.writes.extend(deletions.take(BURST));
@@ -100,11 +97,8 @@ mod tests {
             State::restore(Revision(1), [definition.clone(), bolt("a"), bolt("b"), nut]);
         assert_eq!(state.kinds().last(), Some(kind));
         // Removing the CRD has no effect until the controller has deleted its custom resources.
-        let early = Command {
-            term: 1,
-            at: skiff_api::Millis(0),
-            writes: vec![Write::remove(&definition)],
-        };
+        let early =
+            Command { term: 1, at: skiff_api::Millis(0), writes: vec![Write::remove(&definition)] };
         assert!(state.apply(&early).changes.is_empty());
         let mut stamper = Stamper::new(skiff_api::Millis(0), 7);
         let mut passes = 0;
@@ -113,19 +107,13 @@ mod tests {
             if writes.is_empty() {
                 break;
             }
-            let command = Command {
-                writes,
-                ..early.clone()
-            };
+            let command = Command { writes, ..early.clone() };
             assert_eq!(state.apply(&command).changes.len(), [2, 1, 1][passes]);
             passes += 1;
         }
         assert!(state.is_empty());
         // Creating a custom resource has no effect once its CRD is deleted.
-        let late = Command {
-            writes: vec![Write::create(bolt("c"))],
-            ..early
-        };
+        let late = Command { writes: vec![Write::create(bolt("c"))], ..early };
         assert!(state.apply(&late).changes.is_empty());
     }
 }

@@ -20,16 +20,9 @@ pub(crate) const CONTROLLER: Controller = Controller {
     wakes: |_, change| Vec::from_iter((change.revision.0 % CHECK_EVERY == 0).then(Key::least)),
     resync: |_| vec![Key::least()],
     reconcile: |state, _, stamper| {
-        let writes = Vec::from_iter(
-            surplus(state, EVENTS_MAX)
-                .into_iter()
-                .take(BURST)
-                .map(Write::remove),
-        );
-        Reconciliation {
-            requeue_at: (writes.len() == BURST).then(|| stamper.at()),
-            writes,
-        }
+        let writes =
+            Vec::from_iter(surplus(state, EVENTS_MAX).into_iter().take(BURST).map(Write::remove));
+        Reconciliation { requeue_at: (writes.len() == BURST).then(|| stamper.at()), writes }
     },
 };
 
@@ -48,9 +41,8 @@ fn surplus(state: &State, most: usize) -> Vec<&Object> {
         left -= kept;
         if kept < events.len() {
             events.sort_by_cached_key(|event| {
-                let is_warning = event
-                    .parse_if::<Event>("Warning")
-                    .is_some_and(|one| one.type_() == "Warning");
+                let is_warning =
+                    event.parse_if::<Event>("Warning").is_some_and(|one| one.type_() == "Warning");
                 (is_warning, event.revision())
             });
             surplus.extend(events.iter().take(events.len() - kept));
@@ -75,21 +67,14 @@ mod tests {
             ("busy", "b", "Normal"),
             ("busy", "a", "Normal"),
         ];
-        let events = oldest_first
-            .iter()
-            .zip(1..)
-            .map(|((namespace, name, severity), revision)| {
-                let event = json!({"apiVersion": "v1", "kind": "Event", "type": severity,
+        let events = oldest_first.iter().zip(1..).map(|((namespace, name, severity), revision)| {
+            let event = json!({"apiVersion": "v1", "kind": "Event", "type": severity,
                 "metadata": {"namespace": namespace, "name": name}});
-                Object::from_value(event)
-                    .unwrap()
-                    .with_revision(Revision(revision))
-            });
+            Object::from_value(event).unwrap().with_revision(Revision(revision))
+        });
         let state = State::restore(Revision(5), events);
         for (most, expected) in [(5, ""), (4, "c"), (2, "cba")] {
-            let names = surplus(&state, most)
-                .into_iter()
-                .map(|event| &*event.key().name);
+            let names = surplus(&state, most).into_iter().map(|event| &*event.key().name);
             assert_eq!(names.collect::<String>(), expected, "{most}");
         }
     }

@@ -58,9 +58,8 @@ fn overflow_cutoff<'a>(
     events: impl Iterator<Item = &'a Object>,
     bytes_max: usize,
 ) -> Option<Millis> {
-    let mut sizes: Vec<(Millis, usize)> = events
-        .map(|event| (event.meta().created, event.body().len()))
-        .collect();
+    let mut sizes: Vec<(Millis, usize)> =
+        events.map(|event| (event.meta().created, event.body().len())).collect();
     if sizes.iter().map(|(_, bytes)| bytes).sum::<usize>() <= bytes_max {
         return None;
     }

@@ -28,12 +28,7 @@ const ORPHAN: &str = "orphan";
 /// The maximum number of dependents deleted or released by one command. The next pass continues.
 const BURST: usize = 500;
 
-pub(crate) const CONTROLLER: Controller = Controller {
-    name: "garbage",
-    wakes,
-    resync,
-    reconcile,
-};
+pub(crate) const CONTROLLER: Controller = Controller { name: "garbage", wakes, resync, reconcile };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let mut keys = Vec::new();

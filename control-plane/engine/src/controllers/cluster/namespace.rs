@@ -47,12 +47,8 @@ const BURST: usize = 500;
 /// are already gone. Kubernetes waits five seconds.
 const DELAY: Duration = Duration::from_secs(3);
 
-pub(crate) const CONTROLLER: Controller = Controller {
-    name: "namespace",
-    wakes,
-    resync: |state| all(state, Kind::Namespace),
-    reconcile,
-};
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "namespace", wakes, resync: |state| all(state, Kind::Namespace), reconcile };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let key = change.key();
@@ -63,20 +59,12 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         return all(state, Kind::Namespace);
     }
     if key.kind == Kind::APIService {
-        return keys_of(
-            state
-                .list(Kind::Namespace, None)
-                .filter(|one| is_deleted(one)),
-        );
+        return keys_of(state.list(Kind::Namespace, None).filter(|one| is_deleted(one)));
     }
     let namespace = Key::cluster(Kind::Namespace, &key.namespace);
     let is_terminating = state.get(&namespace).is_some_and(is_deleted);
     let account = key.kind == Kind::ServiceAccount && change.now.is_none();
-    if is_terminating || account || &*key.name == ROOT_CA {
-        vec![namespace]
-    } else {
-        Vec::new()
-    }
+    if is_terminating || account || &*key.name == ROOT_CA { vec![namespace] } else { Vec::new() }
 }
 
 fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {

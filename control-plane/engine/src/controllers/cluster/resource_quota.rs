@@ -12,13 +12,9 @@ pub(crate) const CONTROLLER: Controller = Controller {
     wakes,
     resync: |state| all(state, Kind::ResourceQuota),
     reconcile: |state, key, _| {
-        let report = state
-            .get(key)
-            .and_then(|quota| Quota::read(state, quota, &|_| true).report().write());
-        Reconciliation {
-            writes: report.into_iter().collect(),
-            requeue_at: None,
-        }
+        let report =
+            state.get(key).and_then(|quota| Quota::read(state, quota, &|_| true).report().write());
+        Reconciliation { writes: report.into_iter().collect(), requeue_at: None }
     },
 };
 

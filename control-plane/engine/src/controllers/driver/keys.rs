@@ -14,10 +14,7 @@ pub struct Keys<T> {
 
 impl<T> Default for Keys<T> {
     fn default() -> Self {
-        Self {
-            ready: BTreeSet::new(),
-            later: BTreeMap::new(),
-        }
+        Self { ready: BTreeSet::new(), later: BTreeMap::new() }
     }
 }
 
@@ -35,19 +32,13 @@ impl<T: Copy + Ord> Keys<T> {
 
     /// Removes and returns up to `most` keys that are due.
     pub fn take(&mut self, now: T, most: usize) -> Vec<Key> {
-        let due: Vec<Key> = self
-            .later
-            .iter()
-            .filter(|(_, at)| **at <= now)
-            .map(|(key, _)| key.clone())
-            .collect();
+        let due: Vec<Key> =
+            self.later.iter().filter(|(_, at)| **at <= now).map(|(key, _)| key.clone()).collect();
         for key in due {
             self.later.remove(&key);
             self.ready.insert(key);
         }
-        std::iter::from_fn(|| self.ready.pop_first())
-            .take(most)
-            .collect()
+        std::iter::from_fn(|| self.ready.pop_first()).take(most).collect()
     }
 
     /// Whether any key is queued for immediate processing.

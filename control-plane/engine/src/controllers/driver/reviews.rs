@@ -45,11 +45,7 @@ pub fn user(pod: &Object) -> &'static str {
 /// The pod that a write creates, if any.
 #[must_use]
 pub fn new_pod(write: &Write) -> Option<&Object> {
-    let Write::Put {
-        expect: Expect::Absent,
-        object,
-    } = write
-    else {
+    let Write::Put { expect: Expect::Absent, object } = write else {
         return None;
     };
     (object.kind() == Kind::Pod).then_some(object)

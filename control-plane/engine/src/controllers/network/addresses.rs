@@ -89,12 +89,7 @@ pub fn reconcile(
     seen: &Observations,
     stamper: &mut Stamper,
 ) -> (Vec<Write>, Problems) {
-    let mut out = Output {
-        state,
-        stamper,
-        writes: Vec::new(),
-        problems: Problems::new(),
-    };
+    let mut out = Output { state, stamper, writes: Vec::new(), problems: Problems::new() };
     let mut services = Vec::new();
     for object in balanced(state) {
         let value = object.parse::<Service>();
@@ -192,13 +187,10 @@ impl Output<'_> {
         {
             return;
         }
-        draft
-            .edit::<Service>()
-            .status_mut()
-            .set_load_balancer(match ingress.is_empty() {
-                true => json!({}),
-                false => json!({"ingress": ingress}),
-            });
+        draft.edit::<Service>().status_mut().set_load_balancer(match ingress.is_empty() {
+            true => json!({}),
+            false => json!({"ingress": ingress}),
+        });
         self.writes.extend(draft.write());
     }
 
@@ -220,8 +212,7 @@ impl Output<'_> {
     fn record(&mut self, note: &Note<'_>) {
         let namespace = &*note.about.key().namespace;
         if namespace.is_empty() || accepts_new_objects(self.state, namespace) {
-            self.writes
-                .push(event::record(self.state, note, self.stamper));
+            self.writes.push(event::record(self.state, note, self.stamper));
         }
     }
 }

@@ -117,11 +117,7 @@ impl AnnotationChange {
             Phase::Promoted => format!("at {at}"),
             Phase::RolledBack => format!("at {at}: {}", self.why),
         };
-        let status = Status {
-            phase: self.phase,
-            service: service.to_owned(),
-            detail,
-        };
+        let status = Status { phase: self.phase, service: service.to_owned(), detail };
         let mut draft = Draft::of(ingress);
         draft.annotate(WEIGHT, Some(&self.weight_percent.to_string()));
         draft.annotate(STATUS, Some(&status.to_string()));
@@ -131,12 +127,7 @@ impl AnnotationChange {
 
 impl CanaryDecision {
     fn waits(message: String) -> Self {
-        Self {
-            change: None,
-            severity: Severity::Normal,
-            reason: "CanaryWaiting",
-            message,
-        }
+        Self { change: None, severity: Severity::Normal, reason: "CanaryWaiting", message }
     }
 }
 
@@ -144,9 +135,8 @@ impl CanaryDecision {
 fn begin(state: &State, ingress: &Object, auto: &Auto) -> Option<CanaryDecision> {
     // Wait until the Services have ready pods. Otherwise the first requests would fail, and the canary would be rolled
     // back permanently.
-    let missing = auto
-        .services()
-        .find(|service| !is_ready(state, &ingress.key().namespace, service));
+    let missing =
+        auto.services().find(|service| !is_ready(state, &ingress.key().namespace, service));
     if let Some(service) = missing {
         let message = format!("Service {service} has no ready endpoint yet");
         return Some(CanaryDecision::waits(message));
@@ -221,11 +211,7 @@ fn decide_step(auto: &Auto, memory: &CanaryStepStats) -> Option<CanaryDecision> 
     };
     let (weight_percent, phase, why) = change;
     Some(CanaryDecision {
-        change: Some(AnnotationChange {
-            weight_percent,
-            phase,
-            why,
-        }),
+        change: Some(AnnotationChange { weight_percent, phase, why }),
         severity,
         reason,
         message,

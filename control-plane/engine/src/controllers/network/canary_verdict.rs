@@ -94,11 +94,7 @@ pub fn evaluate_step(settings: &Settings, observed: &StepObservation<'_>) -> Ver
     }
     if observed.canary.requests() < settings.requests {
         let is_over = observed.age >= settings.interval;
-        return Verdict::Wait(if is_over {
-            Pending::FewRequests
-        } else {
-            Pending::Young
-        });
+        return Verdict::Wait(if is_over { Pending::FewRequests } else { Pending::Young });
     }
     let faults = [errors(settings, observed), latency(settings, observed)];
     let of = |wanted| faults.iter().find(|(evidence, _)| *evidence == wanted);
@@ -114,9 +110,7 @@ pub fn evaluate_step(settings: &Settings, observed: &StepObservation<'_>) -> Ver
     if observed.weight_percent >= 100 {
         return Verdict::Promote;
     }
-    let next = observed
-        .weight_percent
-        .saturating_add(settings.step_percent);
+    let next = observed.weight_percent.saturating_add(settings.step_percent);
     Verdict::Advance(next.min(100))
 }
 
@@ -131,10 +125,7 @@ fn errors(settings: &Settings, observed: &StepObservation<'_>) -> (Evidence, Fau
 /// Compares latencies. If the stable version had no requests, there is no baseline and no fault.
 fn latency(settings: &Settings, observed: &StepObservation<'_>) -> (Evidence, Fault) {
     let (canary_micros, stable_micros) = (p99_micros(observed.canary), p99_micros(observed.stable));
-    let fault = Fault::Latency {
-        canary_micros,
-        stable_micros,
-    };
+    let fault = Fault::Latency { canary_micros, stable_micros };
     if observed.stable.requests() == 0 {
         return (Evidence::None, fault);
     }
@@ -204,10 +195,7 @@ impl fmt::Display for Fault {
                 }
                 f.write_str(&stable.describe(STABLE))
             }
-            Self::Latency {
-                canary_micros,
-                stable_micros,
-            } => write!(
+            Self::Latency { canary_micros, stable_micros } => write!(
                 f,
                 "its p99 latency is {}, compared with {} for the stable version",
                 millis(*canary_micros),

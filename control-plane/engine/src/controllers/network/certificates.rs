@@ -105,9 +105,7 @@ impl NeededCertificate {
         let has = |stored: &StoredCertificate, host: &String| {
             stored.hosts.split(',').any(|own| own == host)
         };
-        self.stored
-            .as_ref()
-            .is_some_and(|stored| self.hosts.iter().all(|host| has(stored, host)))
+        self.stored.as_ref().is_some_and(|stored| self.hosts.iter().all(|host| has(stored, host)))
     }
 
     /// The existing certificate that a new order at the ACME server `directory` would replace. `None` if the existing
@@ -138,10 +136,8 @@ pub struct IssuedCertificate {
 /// current ACME server; a certificate from a different server is ordered again.
 #[must_use]
 pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Certificates {
-    let asking: Vec<&Object> = state
-        .list(Kind::Ingress, None)
-        .filter(|one| requests_certificate(one))
-        .collect();
+    let asking: Vec<&Object> =
+        state.list(Kind::Ingress, None).filter(|one| requests_certificate(one)).collect();
     if asking.is_empty() {
         return Certificates::default();
     }
@@ -168,9 +164,9 @@ pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Cert
                         Some(stored) if is_current(&stored, &hosts, directory, now) => {
                             found.current.push(stored)
                         }
-                        stored => found
-                            .lacking
-                            .push(lacking(state, ingress, hosts, secret, stored)),
+                        stored => {
+                            found.lacking.push(lacking(state, ingress, hosts, secret, stored))
+                        }
                     }
                 }
                 Some(first) if !hosts.is_subset(first) => found.lacking.push(NeededCertificate {
@@ -223,13 +219,7 @@ fn lacking(
     } else {
         refusal(state, ingress, &hosts)
     };
-    NeededCertificate {
-        ingress: ingress.clone(),
-        secret,
-        hosts,
-        refused,
-        stored,
-    }
+    NeededCertificate { ingress: ingress.clone(), secret, hosts, refused, stored }
 }
 
 /// The reason why no certificate can be ordered for these hosts; `None` if one can.
@@ -238,9 +228,7 @@ fn refusal(state: &State, ingress: &Object, hosts: &BTreeSet<String>) -> Option<
         return Some("the Ingress's `spec.tls` entry lists no hosts".to_owned());
     }
     if let Some(host) = hosts.iter().find(|host| host.starts_with("*.")) {
-        return Some(format!(
-            "{host} needs a DNS-01 challenge, which Skiff does not support"
-        ));
+        return Some(format!("{host} needs a DNS-01 challenge, which Skiff does not support"));
     }
     let ingresses = host_names::served(state, state.list(Kind::Ingress, None));
     let mut owners = host_names::recorded(state);
@@ -279,9 +267,7 @@ pub fn certificate(
     draft.annotate(HOSTS, Some(&host_list(&lacking.hosts)));
     draft.annotate(DIRECTORY, Some(&issued.directory));
     draft.annotate(RENEW_AT, Some(&issued.renew_at.rfc3339()));
-    draft
-        .edit::<Secret>()
-        .set_data(json!({"tls.crt": issued.chain, "tls.key": issued.key}));
+    draft.edit::<Secret>().set_data(json!({"tls.crt": issued.chain, "tls.key": issued.key}));
     draft.write()
 }
 
@@ -318,9 +304,7 @@ mod tests {
         let day = Duration::from_secs(24 * 3600);
         for _ in 0..2 {
             assert_eq!(said(&world), ["web=a.example,b.example"]);
-            let lacking = certificates(&world.state, None, world.now)
-                .lacking
-                .remove(0);
+            let lacking = certificates(&world.state, None, world.now).lacking.remove(0);
             let issued = IssuedCertificate {
                 chain: "eA==".to_owned(),
                 key: "eQ==".to_owned(),
@@ -337,11 +321,7 @@ mod tests {
         }
         let more = json!([{"hosts": ["c.example"], "secretName": "web"}]);
         world.put(ingress("a", more));
-        assert_eq!(
-            said(&world)[0],
-            "web=c.example",
-            "other hosts, another certificate"
-        );
+        assert_eq!(said(&world)[0], "web=c.example", "other hosts, another certificate");
         assert!(
             said(&world)[1]
                 .ends_with("the Secret is already used for c.example; choose another secretName")
@@ -351,38 +331,24 @@ mod tests {
     #[test]
     fn only_a_certificate_known_to_be_of_another_authority_is_ordered_again() {
         let mut world = World::new(1);
-        world.put(ingress(
-            "a",
-            json!([{"hosts": ["a.example"], "secretName": "web"}]),
-        ));
+        world.put(ingress("a", json!([{"hosts": ["a.example"], "secretName": "web"}])));
         world.put(json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "web", "namespace": "d",
             "annotations": {HOSTS: "a.example", RENEW_AT: "2999-01-01T00:00:00Z"}}}));
-        let of_older_version = certificates(&world.state, Some("ca"), world.now)
-            .current
-            .remove(0);
-        world.apply(
-            of_older_version
-                .with_directory("staging")
-                .into_iter()
-                .collect(),
-        );
+        let of_older_version = certificates(&world.state, Some("ca"), world.now).current.remove(0);
+        world.apply(of_older_version.with_directory("staging").into_iter().collect());
         for unchanged in [Some("staging"), None] {
             let current = certificates(&world.state, unchanged, world.now).current;
             assert!(current[0].with_directory("staging").is_none());
         }
-        let lacking = certificates(&world.state, Some("ca"), world.now)
-            .lacking
-            .remove(0);
+        let lacking = certificates(&world.state, Some("ca"), world.now).lacking.remove(0);
         assert!(lacking.replaced("ca").is_none() && lacking.replaced("staging").is_some());
     }
 
     #[test]
     fn impossible_certificate_requests_are_reported() {
         let mut world = World::new(1);
-        world.put(
-            json!({"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/tls",
-            "metadata": {"name": "own", "namespace": "d"}, "data": {}}),
-        );
+        world.put(json!({"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/tls",
+            "metadata": {"name": "own", "namespace": "d"}, "data": {}}));
         let cases = [
             (
                 json!([{"hosts": ["a.example"], "secretName": "own"}]),
@@ -392,22 +358,17 @@ mod tests {
                 json!([{"hosts": ["*.a.example"], "secretName": "s"}]),
                 "s=*.a.example: *.a.example needs a DNS-01 challenge",
             ),
-            (
-                json!([{"secretName": "s"}]),
-                "s=: the Ingress's `spec.tls` entry lists no hosts",
-            ),
+            (json!([{"secretName": "s"}]), "s=: the Ingress's `spec.tls` entry lists no hosts"),
             (json!([{"hosts": ["a.example"]}]), ""),
             (
                 json!([{"hosts": ["taken.example"], "secretName": "s"}]),
                 "s=taken.example: taken.example belongs to another namespace",
             ),
         ];
-        world.put(
-            json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+        world.put(json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
             "metadata": {"name": "web", "namespace": "shop", "uid": "u",
                 "creationTimestamp": "2020-01-01T00:00:00Z"},
-            "spec": {"rules": [{"host": "taken.example"}]}}),
-        );
+            "spec": {"rules": [{"host": "taken.example"}]}}));
         for (tls, expected) in cases {
             let warned = crate::kinds::warnings(Kind::Ingress, &ingress("a", tls.clone()));
             assert_eq!(warned.is_empty(), !expected.is_empty(), "never silence");

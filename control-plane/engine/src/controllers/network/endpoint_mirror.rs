@@ -58,11 +58,8 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         return result;
     };
     let mut old = slices(state, endpoints);
-    let contents = if is_to_be_mirrored(state, endpoints) {
-        contents(&endpoints.parse())
-    } else {
-        Vec::new()
-    };
+    let contents =
+        if is_to_be_mirrored(state, endpoints) { contents(&endpoints.parse()) } else { Vec::new() };
     let mut names = BTreeSet::new();
     for content in contents {
         let draft = match take_best_match(&mut old, &content) {
@@ -84,9 +81,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
 fn is_to_be_mirrored(state: &State, endpoints: &Object) -> bool {
     let key = endpoints.key();
     let service = state.get(&Key::new(Kind::Service, &key.namespace, &key.name));
-    let unselected = service
-        .and_then(Object::service)
-        .is_some_and(|view| view.selector.is_empty());
+    let unselected = service.and_then(Object::service).is_some_and(|view| view.selector.is_empty());
     let is_lock = || endpoints.annotation(LEADER).is_some();
     unselected && endpoints.meta().labels.get(SKIP) != Some("true") && !is_lock()
 }
@@ -162,15 +157,10 @@ fn take_best_match<'a>(
     let wanted: BTreeSet<&str> = content.endpoints.iter().filter_map(ip).collect();
     let fitness = |value: &EndpointSlice| {
         let endpoints = value.endpoints().iter();
-        let kept = endpoints
-            .filter_map(|one| ip(one))
-            .filter(|ip| wanted.contains(ip));
+        let kept = endpoints.filter_map(|one| ip(one)).filter(|ip| wanted.contains(ip));
         (Port::all(value.ports_json()) == content.ports, kept.count())
     };
-    let values = slices
-        .iter()
-        .map(|slice| slice.parse::<EndpointSlice>())
-        .enumerate();
+    let values = slices.iter().map(|slice| slice.parse::<EndpointSlice>()).enumerate();
     let can = values.filter(|(_, value)| value.address_type() == content.family);
     let ranked = can.map(|(index, value)| (fitness(&value), std::cmp::Reverse(index)));
     let (_, std::cmp::Reverse(index)) = ranked.max()?;
@@ -228,10 +218,7 @@ mod tests {
     fn slices(world: &World) -> Vec<String> {
         let spell = |slice: &Object| {
             let value = slice.to_value();
-            Kind::EndpointSlice
-                .schema()
-                .conform(&mut value.clone())
-                .unwrap();
+            Kind::EndpointSlice.schema().conform(&mut value.clone()).unwrap();
             let endpoints = value["endpoints"].as_array().unwrap().iter();
             let addresses: Vec<String> = endpoints
                 .map(|one| {
@@ -263,19 +250,13 @@ mod tests {
             ]),
         ));
         settle(&mut world);
-        let first = [
-            "IPv4 5432: 10.0.0.1 10.0.0.2- 10.0.0.3",
-            "IPv4 9187: 10.0.0.1",
-            "IPv6 5432: fd00::3",
-        ];
+        let first =
+            ["IPv4 5432: 10.0.0.1 10.0.0.2- 10.0.0.3", "IPv4 9187: 10.0.0.1", "IPv6 5432: fd00::3"];
         assert_eq!(slices(&world), first);
         let made = world.list(Kind::EndpointSlice);
         let value = made.first().unwrap().to_value();
         let labels = &value["metadata"]["labels"];
-        assert_eq!(
-            *labels,
-            json!({"of": "db", SERVICE_NAME: "db", MANAGED_BY: MANAGER})
-        );
+        assert_eq!(*labels, json!({"of": "db", SERVICE_NAME: "db", MANAGED_BY: MANAGER}));
         assert_eq!(value["metadata"]["ownerReferences"][0]["kind"], "Endpoints");
 
         world.change(&key, |value| {
@@ -316,9 +297,8 @@ mod tests {
         world.put(endpoints("many", json!([subset(&ips, &[], 80)])));
         settle(&mut world);
         let sizes = world.list(Kind::EndpointSlice);
-        let sizes = sizes
-            .iter()
-            .map(|slice| slice.to_value()["endpoints"].as_array().unwrap().len());
+        let sizes =
+            sizes.iter().map(|slice| slice.to_value()["endpoints"].as_array().unwrap().len());
         let mut sizes: Vec<usize> = sizes.collect();
         sizes.sort_unstable();
         assert_eq!(sizes, [50, 100, 100]);
@@ -334,11 +314,7 @@ mod tests {
         let service = world.list(Kind::Service).remove(0);
         let endpoints = world.list(Kind::Endpoints).remove(0);
         for object in [slice, service, endpoints] {
-            let change = Change {
-                revision: Revision::default(),
-                was: Some(object),
-                now: None,
-            };
+            let change = Change { revision: Revision::default(), was: Some(object), now: None };
             let keys = wakes(&world.state, &change);
             assert_eq!(keys, [Key::new(Kind::Endpoints, "d", "db")]);
         }

@@ -53,9 +53,9 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let generation = |side: &Option<Object>| side.as_ref().map(|object| object.meta().generation);
     if change.key().kind == Kind::Deployment && generation(&change.was) != generation(&change.now) {
         let services = state.list(Kind::Service, Some(&change.key().namespace));
-        keys.extend(keys_of(services.filter(|service| {
-            project::deployment(service).as_ref() == Some(change.key())
-        })));
+        keys.extend(keys_of(
+            services.filter(|service| project::deployment(service).as_ref() == Some(change.key())),
+        ));
     }
     keys
 }
@@ -84,14 +84,7 @@ fn endpoint_fields(pod: &Object) -> impl PartialEq + '_ {
         // Whether an unhealthy pod of a project gets visitors depends on fields that the view lacks.
         let is_unhealthy = view.phase == Phase::Running && !view.ready;
         let revision = is_unhealthy.then(|| pod.revision());
-        (
-            view.ip,
-            view.ready,
-            view.lost,
-            view.phase,
-            view.node.as_deref(),
-            revision,
-        )
+        (view.ip, view.ready, view.lost, view.phase, view.node.as_deref(), revision)
     });
     (&meta.uid, &meta.labels, meta.deletion.is_some(), view)
 }
@@ -117,9 +110,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         return result;
     };
     let slices = slices(state, service);
-    let selected = service
-        .service()
-        .is_some_and(|view| !view.selector.is_empty());
+    let selected = service.service().is_some_and(|view| !view.selector.is_empty());
     if !selected && slices.is_empty() {
         return result;
     }
@@ -127,9 +118,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     let groups = groups(state, service, &value);
     let holders = project::replicas(state, service, &value).map(|count| {
         result.change(with_addresses(state, service, count));
-        let before = slices
-            .iter()
-            .find_map(|slice| slice.annotation(replicas::HOLDERS));
+        let before = slices.iter().find_map(|slice| slice.annotation(replicas::HOLDERS));
         let before = before.unwrap_or_default();
         let before: Vec<&str> = before.split(',').collect();
         let members = groups.iter().flat_map(|(_, members)| members).collect();

@@ -25,12 +25,8 @@ const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 /// This controller's `managed-by` label value.
 const MANAGER: &str = "endpoint-controller";
 
-pub(crate) const CONTROLLER: Controller = Controller {
-    name: "endpoints",
-    wakes,
-    resync: |state| all(state, Kind::Service),
-    reconcile,
-};
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "endpoints", wakes, resync: |state| all(state, Kind::Service), reconcile };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let key = change.key();
@@ -82,10 +78,7 @@ fn write(
     }
     let mut remaining = ADDRESSES_MAX;
     let listed = |member: &&Member<'_>| publish || !member.terminating;
-    let all: usize = groups
-        .iter()
-        .map(|(_, members)| members.iter().filter(listed).count())
-        .sum();
+    let all: usize = groups.iter().map(|(_, members)| members.iter().filter(listed).count()).sum();
     let subsets: Vec<Value> = groups
         .iter()
         .filter_map(|(ports, members)| {
@@ -145,11 +138,7 @@ mod tests {
         let mut world = World::new(1);
         let object = |kind| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "db", "namespace": "d"}});
         let written = world.put(object("Endpoints"));
-        let change = |was, now| Change {
-            revision: Revision::default(),
-            was,
-            now,
-        };
+        let change = |was, now| Change { revision: Revision::default(), was, now };
         let made = change(None, Some(written));
         assert_eq!(wakes(&world.state, &made), []);
         let service = world.put(object("Service"));
@@ -158,10 +147,7 @@ mod tests {
         world.step(&CONTROLLER, &key);
         assert_eq!(world.list(Kind::Endpoints).len(), 1);
         world.apply(vec![Write::remove(&service)]);
-        assert_eq!(
-            wakes(&world.state, &change(Some(service), None)),
-            std::slice::from_ref(&key)
-        );
+        assert_eq!(wakes(&world.state, &change(Some(service), None)), std::slice::from_ref(&key));
         world.step(&CONTROLLER, &key);
         assert_eq!(world.list(Kind::Endpoints), []);
     }

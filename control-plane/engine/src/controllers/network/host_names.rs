@@ -112,10 +112,7 @@ mod tests {
     fn a_name_outlasts_its_ingress_and_ends_with_its_namespace() {
         let (mut world, shop) = with_shop();
         let refusal = take(&mut world).unwrap_err();
-        assert!(
-            refusal.contains("`skiff gateway transfer shop.test d`"),
-            "{refusal}"
-        );
+        assert!(refusal.contains("`skiff gateway transfer shop.test d`"), "{refusal}");
         world.settle();
         remove(&mut world, &Key::new(Kind::Ingress, "shop", "web"));
         world.settle();

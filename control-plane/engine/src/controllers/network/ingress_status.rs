@@ -53,9 +53,7 @@ pub fn ingress_statuses(
         let why = elsewhere(ingress_class::named(draft.get()), &classes);
         let has_no_controller = matches!(why, Some(Elsewhere::Unknown(_) | Elsewhere::NoDefault));
         let why = why.map(|why| format!("Skiff's gateways do not serve this Ingress: {why}"));
-        let note = why
-            .as_deref()
-            .map(|why| warning(ingress, SOURCE, "NotServed", why));
+        let note = why.as_deref().map(|why| warning(ingress, SOURCE, "NotServed", why));
         let known = draft.get::<Ingress>().status().load_balancer().ingress();
         let wanted = if why.is_none() { &here[..] } else { &[] };
         if let Some(note) = note.filter(|_| has_no_controller && known.is_empty())
@@ -76,14 +74,11 @@ pub fn ingress_statuses(
         {
             continue;
         }
-        draft
-            .edit::<Ingress>()
-            .status_mut()
-            .set_load_balancer(if wanted.is_empty() {
-                json!({})
-            } else {
-                json!({ "ingress": wanted })
-            });
+        draft.edit::<Ingress>().status_mut().set_load_balancer(if wanted.is_empty() {
+            json!({})
+        } else {
+            json!({ "ingress": wanted })
+        });
         writes.extend(note.map(|note| event::record(state, &note, stamper)));
         writes.extend(draft.write());
     }
@@ -91,9 +86,7 @@ pub fn ingress_statuses(
 }
 
 fn entry((address, ports): (&String, &BTreeSet<u16>)) -> Value {
-    let ports = ports
-        .iter()
-        .map(|port| json!({"port": port, "protocol": "TCP"}));
+    let ports = ports.iter().map(|port| json!({"port": port, "protocol": "TCP"}));
     let ports: Vec<Value> = ports.collect();
     match address.parse::<IpAddr>() {
         Ok(ip) => json!({"ip": ip.to_string(), "ports": ports}),
@@ -176,10 +169,7 @@ mod tests {
                 &[("10.0.0.2", 80), ("10.0.0.1", 80), ("10.0.0.1", 443)],
                 "a=10.0.0.1:80:443,10.0.0.2:80 b=10.0.0.1 c=10.0.0.1:80:443,10.0.0.2:80",
             ),
-            (
-                &[("edge.example", 80)],
-                "a=edge.example:80 b=10.0.0.1 c=edge.example:80",
-            ),
+            (&[("edge.example", 80)], "a=edge.example:80 b=10.0.0.1 c=edge.example:80"),
             (&[], "a= b=10.0.0.1 c="),
         ];
         for (reached, expected) in steps {
@@ -210,20 +200,12 @@ mod tests {
             let mut world = World::new(1);
             world.put(ingress("a", before, ""));
             settle(&mut world, &[("10.0.0.1", 80)]);
-            let mut moved = world
-                .state
-                .list(Kind::Ingress, None)
-                .next()
-                .unwrap()
-                .to_value();
+            let mut moved = world.state.list(Kind::Ingress, None).next().unwrap().to_value();
             moved["spec"]["ingressClassName"] = "other".into();
             world.put(moved);
             settle(&mut world, &[("10.0.0.1", 80)]);
             assert_eq!(
-                (
-                    statuses(&world).as_str(),
-                    world.event_messages("NotServed").len()
-                ),
+                (statuses(&world).as_str(), world.event_messages("NotServed").len()),
                 ("a=", 1)
             );
         }
@@ -236,10 +218,8 @@ mod tests {
         world.put(ingress("b", None, ""));
         settle(&mut world, &[("10.0.0.1", 80)]);
         assert_eq!(statuses(&world), "a=10.0.0.1:80 b=10.0.0.1:80");
-        world.put(
-            json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass",
-            "metadata": {"name": "other"}, "spec": {"controller": "example.com/other"}}),
-        );
+        world.put(json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass",
+            "metadata": {"name": "other"}, "spec": {"controller": "example.com/other"}}));
         // The gateway's address may have changed at the same time.
         settle(&mut world, &[("10.0.0.7", 80)]);
         assert_eq!(statuses(&world), "a=10.0.0.7:80 b=");

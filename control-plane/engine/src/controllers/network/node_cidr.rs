@@ -22,12 +22,8 @@ const SOURCE: &str = "cidrAllocator";
 /// The maximum number of nodes updated by one command. The next pass continues.
 const BURST: usize = 500;
 
-pub(crate) const CONTROLLER: Controller = Controller {
-    name: "node_cidr",
-    wakes,
-    resync: |_| vec![all_nodes()],
-    reconcile,
-};
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "node_cidr", wakes, resync: |_| vec![all_nodes()], reconcile };
 
 /// The single work queue key that stands for all nodes. Its name is empty, so it cannot collide with a real node.
 fn all_nodes() -> Key {
@@ -101,9 +97,7 @@ mod tests {
     /// Formats each node as `name=podCIDR`.
     fn ranges(world: &World) -> Vec<String> {
         let nodes = world.state.list(Kind::Node, None);
-        nodes
-            .map(|node| format!("{}={}", node.key().name, range(node).unwrap_or("-")))
-            .collect()
+        nodes.map(|node| format!("{}={}", node.key().name, range(node).unwrap_or("-"))).collect()
     }
 
     fn node(world: &mut World, name: &str, cidr: Option<&str>) {
@@ -130,25 +124,15 @@ mod tests {
         world.step(&CONTROLLER, &all_nodes());
         assert_eq!(ranges(&world).last().unwrap(), "n5=-");
         let events = || world.state.list(Kind::Event, Some("default"));
-        let told: Vec<_> = events()
-            .map(|event| event.to_value()["message"].clone())
-            .collect();
+        let told: Vec<_> = events().map(|event| event.to_value()["message"].clone()).collect();
         assert_eq!(
             told,
             ["Node n5 has no addresses for its pods: every /24 range of 10.9.0.0/22 is in use"]
         );
-        let n2 = world
-            .state
-            .get(&Key::cluster(Kind::Node, "n2"))
-            .unwrap()
-            .clone();
+        let n2 = world.state.get(&Key::cluster(Kind::Node, "n2")).unwrap().clone();
         world.apply(vec![crate::Write::remove(&n2)]);
         world.step(&CONTROLLER, &all_nodes());
-        assert_eq!(
-            ranges(&world).last().unwrap(),
-            "n5=10.9.1.0/24",
-            "left by n2"
-        );
+        assert_eq!(ranges(&world).last().unwrap(), "n5=10.9.1.0/24", "left by n2");
     }
 
     #[test]

@@ -40,9 +40,7 @@ fn reconcile(state: &State, key: &Key, _: &mut Stamper) -> Reconciliation {
         record.retain(|port, _| open.contains_key(port));
     }
     for (port, nodes) in open {
-        let is_still_there = record
-            .get(&port)
-            .is_some_and(|node| nodes.contains(&node.as_str()));
+        let is_still_there = record.get(&port).is_some_and(|node| nodes.contains(&node.as_str()));
         if !is_still_there && let Some(node) = nodes.first() {
             record.insert(port, (*node).to_owned());
         }

@@ -81,9 +81,7 @@ impl LeaseGrantor {
             let (uid, extension) = (&pod.meta().uid, node.back_within.unwrap_or_default());
             // If the node has reduced the lease's extension (its restart grace period), restart the lease. The agent
             // then has one more lease period to shorten its own deadline.
-            let known = before
-                .remove(uid)
-                .filter(|lease| lease.extension <= extension);
+            let known = before.remove(uid).filter(|lease| lease.extension <= extension);
             let mut lease = known.unwrap_or_else(|| Lease {
                 answered: None,
                 renewed: now,
@@ -91,9 +89,7 @@ impl LeaseGrantor {
                 length: lease_length(pod),
             });
             lease.extension = extension;
-            let new_heartbeat = sent
-                .get(&**name)
-                .filter(|sent| lease.answered != Some(**sent));
+            let new_heartbeat = sent.get(&**name).filter(|sent| lease.answered != Some(**sent));
             let is_stranded = (!node.ready || (node.disk_pressure && has_node_with_space(state)))
                 && pod.meta().controller().is_some()
                 && pod.pod().is_some_and(|view| view.stranded);

@@ -190,8 +190,7 @@ fn unchanged(node: &Object, silence: Duration, now: Millis) -> Option<UpdatedNod
         let is_first =
             |taint: &&Taint| &*taint.key == UNREACHABLE && taint.effect == Effect::NoSchedule;
         let since = view.taints.iter().find(is_first)?.added?;
-        node.is_reported_unreachable()
-            .then_some((Health::Unreachable, Some(since)))?
+        node.is_reported_unreachable().then_some((Health::Unreachable, Some(since)))?
     };
     taints::are_set(view, since.is_some(), now).then(|| UpdatedNode {
         node: node.clone(),
@@ -233,33 +232,16 @@ fn update_node(
         Health::Restarting(until) => restart_grace::notice(&draft, until),
         Health::Ready | Health::Unready | Health::Reconnected => None,
     };
-    if let Some(NodeNotice {
-        reason,
-        severity,
-        message,
-    }) = notice
-    {
-        let unknown = Condition {
-            kind: "Ready",
-            status: "Unknown",
-            reason,
-            message: &message,
-        };
+    if let Some(NodeNotice { reason, severity, message }) = notice {
+        let unknown = Condition { kind: "Ready", status: "Unknown", reason, message: &message };
         condition::set(draft.status_mut(), &unknown, now);
         let (reason, message) = match severity {
             Severity::Normal => (reason, message),
-            Severity::Warning => (
-                "NodeNotReady",
-                format!("Node {name} status is now: NodeNotReady. {message}"),
-            ),
+            Severity::Warning => {
+                ("NodeNotReady", format!("Node {name} status is now: NodeNotReady. {message}"))
+            }
         };
-        let note = Note {
-            about: node,
-            severity,
-            reason,
-            message: &message,
-            source: SOURCE,
-        };
+        let note = Note { about: node, severity, reason, message: &message, source: SOURCE };
         result.note(state, &note, stamper);
     }
     let since = taints::set(&mut draft, health, now);

@@ -19,22 +19,14 @@ const BURST: usize = 500;
 /// How long a pod that was created with a `nodeName` waits for that node to join. Kubernetes waits 40 to 60 seconds.
 const JOIN_WAIT: Duration = Duration::from_secs(60);
 
-pub(crate) const CONTROLLER: Controller = Controller {
-    name: "pod_gc",
-    wakes,
-    resync,
-    reconcile,
-};
+pub(crate) const CONTROLLER: Controller = Controller { name: "pod_gc", wakes, resync, reconcile };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
     match change.key().kind {
         Kind::Node if change.now.is_none() => vec![change.key().clone()],
-        Kind::Pod => change
-            .now
-            .as_ref()
-            .and_then(|pod| missing_node(state, pod))
-            .into_iter()
-            .collect(),
+        Kind::Pod => {
+            change.now.as_ref().and_then(|pod| missing_node(state, pod)).into_iter().collect()
+        }
         _ => Vec::new(),
     }
 }

@@ -74,9 +74,7 @@ pub(crate) fn reserve_conversion(
 ) -> Result<Write, String> {
     let subject = CopiedClaim::read(state, claim)?;
     subject.check_unused(Purpose::Move)?;
-    let used = subject
-        .volume
-        .and_then(|volume| volume::used(&volume.to_value()));
+    let used = subject.volume.and_then(|volume| volume::used(&volume.to_value()));
     if used.map(i64::unsigned_abs) > Some(replicated::image_bytes(&subject.claim.to_value())) {
         return Err("the claim holds more than it requests, and the size of a replicated volume is enforced; raise its storage request first".into());
     }
@@ -133,9 +131,7 @@ pub(crate) fn follow_backups(state: &State, claim: &Value, volume: &mut Draft) {
             (annotation(&copy, TAKEN).to_owned(), destination)
         })
         .max();
-    let (taken, destination) = newest
-        .filter(|(taken, _)| taken.as_str() >= created)
-        .unzip();
+    let (taken, destination) = newest.filter(|(taken, _)| taken.as_str() >= created).unzip();
     volume.annotate(LAST_BACKUP, destination.as_deref());
     volume.annotate(LAST_BACKUP_AT, taken.as_deref());
 }
@@ -145,9 +141,7 @@ fn how_to_stop(state: &State, pod: &Object) -> &'static str {
     let set = controller_key(pod, Kind::StatefulSet).and_then(|key| state.get(&key));
 
     if set.is_some_and(|set| {
-        set.parse_spec::<WorkloadSpec>()
-            .persistent_volume_claim_retention_policy()
-            .when_scaled()
+        set.parse_spec::<WorkloadSpec>().persistent_volume_claim_retention_policy().when_scaled()
             == "Delete"
     }) {
         "scaling its StatefulSet down DELETES the claim, so set `whenScaled: Retain` before you stop it"
@@ -158,18 +152,13 @@ fn how_to_stop(state: &State, pod: &Object) -> &'static str {
 
 impl<'a> CopiedClaim<'a> {
     fn read(state: &'a State, claim: &Key) -> Result<Self, String> {
-        let claim = state
-            .get(claim)
-            .ok_or_else(|| format!("claim {} does not exist", claim.name))?;
+        let claim =
+            state.get(claim).ok_or_else(|| format!("claim {} does not exist", claim.name))?;
         let volume = bound_volume(state, &claim.to_value());
         if volume.is_some_and(|volume| DataLocation::of(&volume.to_value()).is_none()) {
             return Err("the claim's volume is not a local volume provisioned by Skiff".into());
         }
-        Ok(Self {
-            state,
-            claim,
-            volume,
-        })
+        Ok(Self { state, claim, volume })
     }
 
     fn group(&self, writes: Vec<Write>) -> Write {
@@ -259,9 +248,7 @@ impl<'a> CopiedClaim<'a> {
             return Err(format!("node {node} does not exist or is not ready"));
         }
         if purpose != Purpose::Restore && own == Some(node) {
-            return Err(format!(
-                "the claim's data is on node {node}; choose a different node"
-            ));
+            return Err(format!("the claim's data is on node {node}; choose a different node"));
         }
         if purpose == Purpose::Move
             && annotation(&volume, BACKUP_TO).strip_prefix("node/") == Some(node)
@@ -281,9 +268,7 @@ impl<'a> CopiedClaim<'a> {
         stamper: &mut Stamper,
     ) -> Result<Vec<Write>, String> {
         replicated::mode_refusal(&self.claim.parse()).map_or(Ok(()), Err)?;
-        let data = self
-            .volume
-            .and_then(|volume| DataLocation::of(&volume.to_value()));
+        let data = self.volume.and_then(|volume| DataLocation::of(&volume.to_value()));
         let own = data.as_ref().map(|data| data.node.as_str());
         let node = match node.or(own.filter(|own| check_node(self.state, own).is_ok())) {
             Some(node) => node,
@@ -304,18 +289,12 @@ impl<'a> CopiedClaim<'a> {
         let mut claim = Draft::of(self.claim);
         let mut copy = draft_for(claim.get(), &name, Some(node), stamper);
         // This directory may become the claim's while the copy gets the old one, so it must not have the copy's name.
-        copy.edit::<PersistentVolume>()
-            .spec_mut()
-            .set_local(match purpose {
-                Purpose::Backup => local_source(&name),
-                Purpose::Restore | Purpose::Move => {
-                    local_source(&format!("data-{}", stamper.uid()))
-                }
-            });
+        copy.edit::<PersistentVolume>().spec_mut().set_local(match purpose {
+            Purpose::Backup => local_source(&name),
+            Purpose::Restore | Purpose::Move => local_source(&format!("data-{}", stamper.uid())),
+        });
         // No StorageClass has this name, so the scheduler never matches the copy to a claim.
-        copy.edit::<PersistentVolume>()
-            .spec_mut()
-            .set_storage_class_name("copy.skiff.io");
+        copy.edit::<PersistentVolume>().spec_mut().set_storage_class_name("copy.skiff.io");
         copy.annotate(COPY_OF, Some(&self.name()));
         copy.annotate(PURPOSE, Some(&format!("{purpose:?}")));
         if purpose == Purpose::Move {
@@ -356,25 +335,17 @@ impl<'a> CopiedClaim<'a> {
         });
         let is_read = self.is_restoring(stamper.at());
         let replaced = others.filter(|old| !is_read && is_replaced(&old.to_value()));
-        let deletions = replaced
-            .filter_map(|old| delete(self.state, old, stamper))
-            .collect();
+        let deletions = replaced.filter_map(|old| delete(self.state, old, stamper)).collect();
         Ok([writes([copy, volume]), deletions].concat())
     }
 
     fn switch(&self, name: &str, stamper: &mut Stamper) -> Result<Vec<Write>, String> {
         let copy = Draft::of(self.copy(name)?);
         if !annotation(&copy.value, TAKEN).is_empty() {
-            return Err(format!(
-                "the data has already been copied to PersistentVolume {name}"
-            ));
+            return Err(format!("the data has already been copied to PersistentVolume {name}"));
         }
         let is_move = annotation(&copy.value, PURPOSE) == "Move";
-        self.check_unused(if is_move {
-            Purpose::Move
-        } else {
-            Purpose::Restore
-        })?;
+        self.check_unused(if is_move { Purpose::Move } else { Purpose::Restore })?;
         if is_move && annotation(&self.claim.to_value(), MOVING) != name {
             return Err("a pod used the claim during the copy, so the move was cancelled".into());
         }

@@ -42,11 +42,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         let Some(name) = claim_name(&value, volume).filter(|_| template.is_object()) else {
             continue;
         };
-        let existing = state.get(&Key::new(
-            Kind::PersistentVolumeClaim,
-            &key.namespace,
-            &name,
-        ));
+        let existing = state.get(&Key::new(Kind::PersistentVolumeClaim, &key.namespace, &name));
         let owner = existing.and_then(|claim| claim.meta().controller());
         let message = match existing {
             Some(_) if owner.is_some_and(|owner| owner.uid == pod.meta().uid) => continue,

@@ -20,21 +20,16 @@ pub fn restored(state: &State) -> impl Iterator<Item = Object> {
         Role::of(volume) == Role::Live && data_name(volume).is_some() && Hold::of(volume).is_none()
     };
     let volumes = state.list(Kind::PersistentVolume, None).map(Draft::of);
-    volumes
-        .filter(move |draft| needs_hold(&draft.value))
-        .map(|mut draft| {
-            draft.annotate(HELD, Some(Hold::Unconfirmed.as_str()));
-            draft.object()
-        })
+    volumes.filter(move |draft| needs_hold(&draft.value)).map(|mut draft| {
+        draft.annotate(HELD, Some(Hold::Unconfirmed.as_str()));
+        draft.object()
+    })
 }
 
 /// The unknown data that claims were using last.
 pub fn rivals(state: &State) -> impl Iterator<Item = Value> {
     let volumes = state.list(Kind::PersistentVolume, None);
-    volumes
-        .filter(|one| may_contain(one, FORMER_ROLE))
-        .map(Object::to_value)
-        .filter(was_live)
+    volumes.filter(|one| may_contain(one, FORMER_ROLE)).map(Object::to_value).filter(was_live)
 }
 
 /// The writes that follow from a node's report, once its unknown data is in the state.
@@ -69,11 +64,7 @@ fn is_stale(volume: &Value, node: &str) -> bool {
 
 fn is_superseded(state: &State, volume: &Value, answer: &Inventory) -> bool {
     let name = data_name(volume).unwrap_or_default();
-    let label = answer
-        .report
-        .directories
-        .get(name)
-        .or(answer.report.images.get(name));
+    let label = answer.report.directories.get(name).or(answer.report.images.get(name));
     match label.map(|label| label.role) {
         Some(Role::Live) => false,
         Some(Role::Copy | Role::Replaced) => true,

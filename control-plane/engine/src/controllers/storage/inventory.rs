@@ -46,10 +46,7 @@ pub(super) fn claim_of(volume: &Value) -> String {
 #[must_use]
 pub fn labels(state: &State) -> BTreeMap<String, Labels> {
     let mut all = BTreeMap::<_, Labels>::new();
-    for volume in state
-        .list(Kind::PersistentVolume, None)
-        .map(Object::parse::<PersistentVolume>)
-    {
+    for volume in state.list(Kind::PersistentVolume, None).map(Object::parse::<PersistentVolume>) {
         let role = Role::of(&volume);
         let is_certain = role != Role::Unknown && volume::health::Hold::of(&volume).is_none();
         let Some(name) = data_name(&volume).filter(|_| is_certain) else {
@@ -73,15 +70,10 @@ pub fn labels(state: &State) -> BTreeMap<String, Labels> {
 
 /// The volumes with data on a node.
 pub(super) fn held<'a>(state: &'a State, node: &str) -> Vec<(&'a Object, Value)> {
-    let volumes = state
-        .list(Kind::PersistentVolume, None)
-        .filter(|one| may_contain(one, node));
+    let volumes = state.list(Kind::PersistentVolume, None).filter(|one| may_contain(one, node));
     let is_held =
         |value: &Value| data_name(value).is_some() && holders(value).iter().any(|one| one == node);
-    volumes
-        .map(|one| (one, one.to_value()))
-        .filter(|(_, value)| is_held(value))
-        .collect()
+    volumes.map(|one| (one, one.to_value())).filter(|(_, value)| is_held(value)).collect()
 }
 
 /// The writes that follow from a node's report. `before` is the state from before the node was asked: a volume that has
@@ -117,27 +109,18 @@ pub fn reconcile(
         }
     }
     let mut known = BTreeSet::from_iter(
-        earlier
-            .iter()
-            .chain(&volumes)
-            .filter_map(|(_, value)| data_name(value))
-            .map(str::to_owned),
+        earlier.iter().chain(&volumes).filter_map(|(_, value)| data_name(value)).map(str::to_owned),
     );
     if report.images.keys().any(|name| !known.contains(name)) {
         // The replication controller is responsible for every image of a volume that exists.
-        let all = [before, state]
-            .into_iter()
-            .flat_map(|state| state.list(Kind::PersistentVolume, None));
+        let all =
+            [before, state].into_iter().flat_map(|state| state.list(Kind::PersistentVolume, None));
         known.extend(
             all.filter_map(|one| volume::replicated::image(&one.to_value()).map(str::to_owned)),
         );
     }
-    let room = UNKNOWN_MAX.saturating_sub(
-        volumes
-            .iter()
-            .filter(|(_, value)| is_unknown(value))
-            .count(),
-    );
+    let room =
+        UNKNOWN_MAX.saturating_sub(volumes.iter().filter(|(_, value)| is_unknown(value)).count());
     let found = report.directories.iter().chain(&report.images);
     let found = found.filter(|(name, _)| {
         name.len() <= NAME_MAX && volume::is_directory_name(name) && known.insert((*name).clone())
@@ -147,11 +130,7 @@ pub fn reconcile(
         draft.annotate(IMAGE, report.images.contains_key(name).then_some("true"));
         writes.push(draft.create());
     }
-    writes.extend(
-        report
-            .disk
-            .and_then(|disk| free_space(before, state, node, disk, stamper)),
-    );
+    writes.extend(report.disk.and_then(|disk| free_space(before, state, node, disk, stamper)));
     writes
 }
 
@@ -169,14 +148,10 @@ fn free_space(
         let since = value.metadata().deletion_timestamp();
         since.is_some_and(|since| stamper.at().since(since) < PURGE_WAIT)
     });
-    let expiring = volumes
-        .iter()
-        .filter(|(_, value)| trash::expiry(PersistentVolume::of(value)).is_some());
+    let expiring =
+        volumes.iter().filter(|(_, value)| trash::expiry(PersistentVolume::of(value)).is_some());
     let (oldest, _) = expiring.min_by_key(|(object, _)| object.meta().created)?;
-    let why = format!(
-        "node {node} has only {} MiB of disk space left",
-        disk.free_bytes >> 20
-    );
+    let why = format!("node {node} has only {} MiB of disk space left", disk.free_bytes >> 20);
     (!is_purging && stamper.at().since(oldest.meta().created) >= AGE_MIN)
         .then(|| trash::expire(state, oldest, Severity::Warning, &why, stamper))
 }
@@ -198,30 +173,17 @@ fn unknown(node: &str, directory: &str, label: &Label, stamper: &mut Stamper) ->
         Some(node),
         stamper,
     );
-    draft
-        .edit::<PersistentVolume>()
-        .spec_mut()
-        .set_local(local_source(directory));
-    draft
-        .edit::<PersistentVolume>()
-        .spec_mut()
-        .set_persistent_volume_reclaim_policy("Retain");
+    draft.edit::<PersistentVolume>().spec_mut().set_local(local_source(directory));
+    draft.edit::<PersistentVolume>().spec_mut().set_persistent_volume_reclaim_policy("Retain");
     let is_named = label
         .claim
         .split_once('/')
         .is_some_and(|(namespace, name)| trash::is_claim_name(namespace, name));
-    draft.annotate(
-        COPY_OF,
-        Some(if is_named { &label.claim } else { NO_CLAIM }),
-    );
+    draft.annotate(COPY_OF, Some(if is_named { &label.claim } else { NO_CLAIM }));
     draft.annotate(PURPOSE, Some("Unknown"));
     let taken = Millis::parse(&label.taken).filter(|taken| *taken <= stamper.at());
     // A backup without a time was never recorded as complete.
-    let role = if label.role == Role::Backup && taken.is_none() {
-        Role::Copy
-    } else {
-        label.role
-    };
+    let role = if label.role == Role::Backup && taken.is_none() { Role::Copy } else { label.role };
     draft.annotate(FORMER_ROLE, json!(role).as_str());
     draft.annotate(TAKEN, Some(&taken.unwrap_or(stamper.at()).rfc3339()));
     draft.annotate(USED, Some("0"));

@@ -103,9 +103,7 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
             plan.assignments.entry(node.into()).or_default();
         }
     }
-    let mut is_cluster_idle = !all
-        .iter()
-        .any(|(.., record)| is_scrubbing(record, stamper.at()));
+    let mut is_cluster_idle = !all.iter().any(|(.., record)| is_scrubbing(record, stamper.at()));
     for (object, value, stored) in &all {
         let value = PersistentVolume::of(value);
         let claim = bound_claim(state, value);
@@ -145,11 +143,7 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
 /// Whether a scrub is requested, can run, and is not late. A late one must not hold back those of other volumes.
 fn is_scrubbing(record: &Record, now: Millis) -> bool {
     // A request's ID is its time.
-    let requested = record
-        .scrub
-        .request
-        .as_ref()
-        .map(|one| one.id.cast_signed());
+    let requested = record.scrub.request.as_ref().map(|one| one.id.cast_signed());
     requested.is_some_and(|at| now.since(Millis(at)) < work_deadline(record))
         && record.health != Health::Unavailable
         && record.unchecked().next().is_none()
@@ -216,8 +210,7 @@ impl<'a> Volume<'a> {
 
     /// The same, if no other in-sync copy has proved to be newer.
     fn promotable(&self, node: &str) -> Option<&'a Report> {
-        self.serving(node)
-            .filter(|_| self.newer_copy(node).is_none())
+        self.serving(node).filter(|_| self.newer_copy(node).is_none())
     }
 
     fn is_served(&self) -> bool {
@@ -251,9 +244,7 @@ impl<'a> Volume<'a> {
     }
 
     fn reserved_bytes(&self, node: &str) -> u64 {
-        let report = self
-            .report(node)
-            .filter(|report| self.placement().can_serve(node, report));
+        let report = self.report(node).filter(|report| self.placement().can_serve(node, report));
         report.map_or(0, |report| report.reserved_bytes)
     }
 
@@ -287,9 +278,7 @@ impl<'a> Volume<'a> {
                 && known.epoch < self.placement().epoch
                 && known.primary == node
                 && let Some(assignments) = plan.assignments.get_mut(node)
-                && assignments
-                    .iter()
-                    .all(|one| one.assignment.name != self.image)
+                && assignments.iter().all(|one| one.assignment.name != self.image)
             {
                 assignments.push(Instruction::from(Assignment {
                     name: self.image.into(),
@@ -327,9 +316,7 @@ impl<'a> Volume<'a> {
 
     /// Deletes all images of a deleted volume, and then lets the object go.
     fn delete_images(&self, plan: &mut Plan) {
-        let images = self
-            .reports()
-            .map(|(node, _)| (node.into(), self.image.into()));
+        let images = self.reports().map(|(node, _)| (node.into(), self.image.into()));
         plan.removals.extend(images);
         let is_clean = |node| {
             let answer = self.seen.nodes.get(node);

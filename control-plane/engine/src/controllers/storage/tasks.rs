@@ -32,10 +32,7 @@ impl DataLocation {
     /// The location of the directory or image `name` on a node.
     #[must_use]
     pub fn new(node: &str, name: &str) -> Self {
-        Self {
-            node: node.into(),
-            path: format!("/volumes/{name}"),
-        }
+        Self { node: node.into(), path: format!("/volumes/{name}") }
     }
 
     /// The location of a managed volume's directory, or of a replicated volume's primary; `None` for other volumes.
@@ -53,10 +50,7 @@ impl DataLocation {
     pub fn secondary(state: &State, volume: &Value) -> Option<Self> {
         let record = Record::of(volume)?;
         let is_usable = |node: &&str| *node != record.placement.primary && is_ready(state, node);
-        Some(Self::new(
-            record.healthy().find(is_usable)?,
-            replicated::image(volume)?,
-        ))
+        Some(Self::new(record.healthy().find(is_usable)?, replicated::image(volume)?))
     }
 }
 
@@ -76,10 +70,9 @@ pub enum VolumeTask {
 pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<VolumeTask> {
     let volume = volume.parse::<PersistentVolume>();
     let is_up = |data: &DataLocation| is_ready(state, &data.node);
-    let (Some(claim), Some(data)) = (
-        bound_claim(state, &volume),
-        DataLocation::of(&volume).filter(is_up),
-    ) else {
+    let (Some(claim), Some(data)) =
+        (bound_claim(state, &volume), DataLocation::of(&volume).filter(is_up))
+    else {
         let data = removal(state, &volume).filter(is_up);
         return data.map(VolumeTask::Remove).into_iter().collect();
     };
@@ -118,9 +111,8 @@ pub(crate) fn removal(state: &State, volume: &PersistentVolume) -> Option<DataLo
     let others = state
         .list(Kind::PersistentVolume, None)
         .filter(|other| *other.key().name != *json::name(volume));
-    let mut others = others
-        .filter(|other| may_contain(other, name))
-        .map(Object::parse::<PersistentVolume>);
+    let mut others =
+        others.filter(|other| may_contain(other, name)).map(Object::parse::<PersistentVolume>);
     if others.any(|other| {
         managed_location(&other) == managed_location(volume)
             && other.spec().csi().volume_handle() == handle
@@ -135,10 +127,7 @@ pub(crate) fn removal(state: &State, volume: &PersistentVolume) -> Option<DataLo
         None => return None,
     };
     DataLocation::of(volume).or_else(|| {
-        Some(DataLocation {
-            node: node.into(),
-            path: format!("/docker-volumes/{handle}"),
-        })
+        Some(DataLocation { node: node.into(), path: format!("/docker-volumes/{handle}") })
     })
 }
 

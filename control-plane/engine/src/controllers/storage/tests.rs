@@ -24,10 +24,8 @@ use crate::policy::volume::*;
 fn world() -> World {
     let mut world = World::new(1);
     for name in ["n1", "n2"] {
-        world.put(
-            json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name},
-            "status": {"conditions": [{"type": "Ready", "status": "True"}]}}),
-        );
+        world.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name},
+            "status": {"conditions": [{"type": "Ready", "status": "True"}]}}));
     }
     let mut stamper = world.stamper();
     world.apply(vec![first_class(&world.state, &mut stamper).unwrap()]);
@@ -72,17 +70,13 @@ fn in_use() -> (World, Object) {
 }
 
 fn bound(world: &World) -> Object {
-    bound_volume(&world.state, &world.state.get(&key()).unwrap().to_value())
-        .unwrap()
-        .clone()
+    bound_volume(&world.state, &world.state.get(&key()).unwrap().to_value()).unwrap().clone()
 }
 
 fn delete(world: &mut World, key: &Key) {
     let mut stamper = world.stamper();
-    let write = world
-        .state
-        .get(key)
-        .and_then(|object| copies::delete(&world.state, object, &mut stamper));
+    let write =
+        world.state.get(key).and_then(|object| copies::delete(&world.state, object, &mut stamper));
     world.apply(write.into_iter().collect());
 }
 
@@ -108,53 +102,24 @@ fn step(world: &mut World, step: &Step) -> Result<String, String> {
 }
 
 fn reserve(world: &mut World, purpose: Purpose) -> Result<String, String> {
-    step(
-        world,
-        &Step::Reserve {
-            node: Some("n2".into()),
-            purpose,
-        },
-    )
+    step(world, &Step::Reserve { node: Some("n2".into()), purpose })
 }
 
 #[test]
 fn a_claim_is_bound_to_a_matching_volume_or_gets_an_event() {
     let on_n2 = json!({"nodeAffinity": {"required": {"nodeSelectorTerms": [
         {"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n2"]}]}]}}});
-    let (plain, reserved) = (
-        json!({}),
-        json!({"claimRef": {"namespace": "e", "name": "c"}}),
-    );
+    let (plain, reserved) = (json!({}), json!({"claimRef": {"namespace": "e", "name": "c"}}));
     let cases = [
         // Columns: case name, claim spec, spec of the volume `v`, expected prefix of the bound volume's name or of the
         // failure reason.
         ("one that fits", &plain, &plain, "v"),
-        (
-            "too small",
-            &plain,
-            &json!({"capacity": {"storage": "1Gi"}}),
-            "pvc-",
-        ),
+        ("too small", &plain, &json!({"capacity": {"storage": "1Gi"}}), "pvc-"),
         ("of another node", &plain, &on_n2, "pvc-"),
-        (
-            "of another mode",
-            &json!({"accessModes": ["ReadWriteMany"]}),
-            &plain,
-            "pvc-",
-        ),
+        ("of another mode", &json!({"accessModes": ["ReadWriteMany"]}), &plain, "pvc-"),
         ("reserved", &plain, &reserved, "pvc-"),
-        (
-            "reserved and named",
-            &json!({"volumeName": "v"}),
-            &reserved,
-            "FailedBinding",
-        ),
-        (
-            "no such class",
-            &json!({"storageClassName": "x"}),
-            &plain,
-            "ProvisioningFailed",
-        ),
+        ("reserved and named", &json!({"volumeName": "v"}), &reserved, "FailedBinding"),
+        ("no such class", &json!({"storageClassName": "x"}), &plain, "ProvisioningFailed"),
         (
             "other labels",
             &json!({"selector": {"matchLabels": {"a": "b"}}}),
@@ -167,10 +132,7 @@ fn a_claim_is_bound_to_a_matching_volume_or_gets_an_event() {
         world.put(volume("v", offered));
         world.put(claim("c", asked));
         world.settle();
-        assert!(
-            may_contain(world.state.get(&key()).unwrap(), "Pending"),
-            "{name}"
-        );
+        assert!(may_contain(world.state.get(&key()).unwrap(), "Pending"), "{name}");
         start_pod(&mut world);
         let claim = world.state.get(&key()).unwrap().to_value();
         let found = claim["status"]["conditions"][0]["reason"]
@@ -208,23 +170,14 @@ fn invalid_volumes_are_refused() {
         (json!({}), ""),
         (json!({"volumeMode": "Block"}), "spec.volumeMode"),
         (json!({"persistentVolumeReclaimPolicy": "Recycle"}), ""),
-        (
-            json!({"hostPath": {"path": "volumes/../pki"}}),
-            "spec.hostPath.path",
-        ),
-        (
-            json!({"csi": {"driver": "ebs.csi.aws.com"}}),
-            "spec.csi.volumeHandle",
-        ),
+        (json!({"hostPath": {"path": "volumes/../pki"}}), "spec.hostPath.path"),
+        (json!({"csi": {"driver": "ebs.csi.aws.com"}}), "spec.csi.volumeHandle"),
         (json!({"local": {"path": "/d"}}), "nodeSelectorTerms"),
     ];
     for (spec, expected) in cases {
         let (kind, mut errors) = (Kind::PersistentVolume, Errors::default());
         (crate::kinds::rules(kind).validate)(&At::root(&volume("v", &spec)), &mut errors);
-        let said = errors
-            .into_result(kind, "v")
-            .err()
-            .map(|status| status.message);
+        let said = errors.into_result(kind, "v").err().map(|status| status.message);
         assert!(
             said.map_or(expected.is_empty(), |said| !expected.is_empty()
                 && said.contains(expected)),
@@ -255,9 +208,7 @@ fn data_is_deleted_only_after_a_deletion_and_after_its_pods() {
         assert!(removals(&mut world).is_empty(), "{name}");
         world.apply(vec![Write::remove(&pod)]);
         assert!(removals(&mut world).is_empty(), "{name}");
-        world.now = world
-            .now
-            .after(skiff_objects::settings::TRASH_RETENTION.default());
+        world.now = world.now.after(skiff_objects::settings::TRASH_RETENTION.default());
         assert_eq!(removals(&mut world).len(), expected, "{name}");
         assert!(world.state.get(&key()).is_none(), "{name}");
     }
@@ -275,11 +226,7 @@ fn a_bound_volume_outlasts_its_deletion() {
 #[test]
 fn a_move_fails_if_a_pod_came_and_went_meanwhile() {
     let (mut world, pod) = in_use();
-    assert!(
-        reserve(&mut world, Purpose::Move)
-            .unwrap_err()
-            .contains("pod p uses")
-    );
+    assert!(reserve(&mut world, Purpose::Move).unwrap_err().contains("pod p uses"));
     world.apply(vec![Write::remove(&pod)]);
     let stale = reserve(&mut world, Purpose::Move).unwrap();
     let pod = start_pod(&mut world);
@@ -296,18 +243,11 @@ fn a_move_fails_if_a_pod_came_and_went_meanwhile() {
     let moved = bound(&world).to_value();
     let (node, directory) = managed_location(&moved).unwrap();
     assert_eq!(node, "n2");
-    assert_ne!(
-        directory, copy,
-        "live data has the name of a disposable copy"
-    );
+    assert_ne!(directory, copy, "live data has the name of a disposable copy");
     step(&mut world, &Step::Discard(copy)).unwrap();
     assert_eq!(removals(&mut world), ["n1"]);
     world.now = world.now.after(copies::COPY_MAX * 2);
-    assert_eq!(
-        removals(&mut world).len(),
-        1,
-        "the stale copy may hold data"
-    );
+    assert_eq!(removals(&mut world).len(), 1, "the stale copy may hold data");
 }
 
 #[test]
@@ -321,9 +261,7 @@ fn a_backup_is_replaced_only_by_a_complete_one_and_no_claim_takes_it() {
         world.put(claim("thief", &json!({"volumeName": copy})));
         assert_eq!(removals(&mut world).len(), replaced);
         assert!(
-            world
-                .event_messages("FailedBinding")
-                .contains(&format!("volume {copy} is a copy"))
+            world.event_messages("FailedBinding").contains(&format!("volume {copy} is a copy"))
         );
     }
 }
@@ -408,34 +346,10 @@ proptest! {
 #[test]
 fn a_claim_is_given_up_only_on_a_node_that_has_failed() {
     let cases = [
-        (
-            "its agent is stopped",
-            "Unknown",
-            "unreachable",
-            "NoSchedule",
-            false,
-        ),
-        (
-            "its agent has just started",
-            "False",
-            "not-ready",
-            "NoSchedule",
-            false,
-        ),
-        (
-            "it is unreachable",
-            "Unknown",
-            "unreachable",
-            "NoExecute",
-            true,
-        ),
-        (
-            "its Docker stays down",
-            "False",
-            "not-ready",
-            "NoExecute",
-            true,
-        ),
+        ("its agent is stopped", "Unknown", "unreachable", "NoSchedule", false),
+        ("its agent has just started", "False", "not-ready", "NoSchedule", false),
+        ("it is unreachable", "Unknown", "unreachable", "NoExecute", true),
+        ("its Docker stays down", "False", "not-ready", "NoExecute", true),
     ];
     for (name, ready, taint, effect, expected) in cases {
         let (mut world, _) = in_use();

@@ -78,23 +78,13 @@ pub(super) fn reclaim(
         draft.annotate(RETENTION, Some("0"));
         return Some(terminate(volume, draft, stamper.at()));
     }
-    let kept = new_entry(
-        draft.get(),
-        claim,
-        Role::Deleted,
-        Some(stamper.at().after(retention)),
-        stamper,
-    );
+    let kept =
+        new_entry(draft.get(), claim, Role::Deleted, Some(stamper.at().after(retention)), stamper);
     Some(kept.create().and(forget(volume, stamper.at())))
 }
 
 fn terminate(volume: &Object, mut draft: Draft, now: Millis) -> Write {
-    if draft
-        .get::<PersistentVolume>()
-        .metadata()
-        .finalizers()
-        .is_empty()
-    {
+    if draft.get::<PersistentVolume>().metadata().finalizers().is_empty() {
         return Write::remove(volume);
     }
     if volume.meta().deletion.is_none() {
@@ -108,10 +98,7 @@ fn terminate(volume: &Object, mut draft: Draft, now: Millis) -> Write {
 /// Deletes a PersistentVolume and leaves its data alone.
 pub(super) fn forget(volume: &Object, now: Millis) -> Write {
     let mut draft = Draft::of(volume);
-    draft
-        .edit::<PersistentVolume>()
-        .spec_mut()
-        .set_persistent_volume_reclaim_policy("Retain");
+    draft.edit::<PersistentVolume>().spec_mut().set_persistent_volume_reclaim_policy("Retain");
     draft.retain("finalizers", |one| one != VOLUME_PROTECTION);
     // Another finalizer may keep the object, but an image must have only one placement.
     draft.annotate(volume::replicated::RECORD, None);
@@ -121,10 +108,7 @@ pub(super) fn forget(volume: &Object, now: Millis) -> Write {
 /// A new PersistentVolume for the data of `volume`.
 fn successor(volume: &PersistentVolume, name: &str, stamper: &mut Stamper) -> Draft {
     let mut draft = Draft::new(Kind::PersistentVolume, "", name, stamper)
-        .with_meta(
-            "annotations",
-            volume.metadata().annotations().clone().into(),
-        )
+        .with_meta("annotations", volume.metadata().annotations().clone().into())
         .with_meta("finalizers", json!([VOLUME_PROTECTION]))
         .with("spec", volume.spec().clone().into());
     entry(&mut draft.value, "spec").remove("claimRef");
@@ -144,10 +128,7 @@ fn new_entry(
 ) -> Draft {
     let mut draft = successor(volume, &format!("trash-{}", stamper.uid()), stamper);
     // No StorageClass has this name, so the scheduler never matches the volume to a claim.
-    draft
-        .edit::<PersistentVolume>()
-        .spec_mut()
-        .set_storage_class_name("trash.skiff.io");
+    draft.edit::<PersistentVolume>().spec_mut().set_storage_class_name("trash.skiff.io");
     draft.annotate(COPY_OF, Some(&super::inventory::claim_of(volume)));
     draft.annotate(PURPOSE, Some(&format!("{role:?}")));
     draft.annotate(TAKEN, Some(&stamper.at().rfc3339()));
@@ -225,20 +206,9 @@ pub fn decide(
     stamper: &mut Stamper,
 ) -> Result<Write, String> {
     match operation {
-        Operation::Restore {
-            volume,
-            namespace,
-            claim,
-            restart_pods,
-        } => {
+        Operation::Restore { volume, namespace, claim, restart_pods } => {
             let claim = Key::new(Kind::PersistentVolumeClaim, namespace, claim);
-            restore(
-                state,
-                unclaimed(state, volume)?,
-                &claim,
-                *restart_pods,
-                stamper,
-            )
+            restore(state, unclaimed(state, volume)?, &claim, *restart_pods, stamper)
         }
         Operation::Purge(name) => {
             let volume = unclaimed(state, name)?;
@@ -273,10 +243,9 @@ fn unclaimed<'a>(state: &'a State, name: &str) -> Result<&'a Object, String> {
         .list(Kind::PersistentVolume, None)
         .filter(|other| other.key() != found.key() && other.meta().deletion.is_none());
     match others.find(|other| data.is_some() && DataLocation::of(&other.to_value()) == data) {
-        Some(other) => Err(format!(
-            "the data of pv/{name} is also that of pv/{}",
-            other.key().name
-        )),
+        Some(other) => {
+            Err(format!("the data of pv/{name} is also that of pv/{}", other.key().name))
+        }
         None => Ok(found),
     }
 }

@@ -62,17 +62,13 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         result.change(draft);
     } else if expiry.is_some_and(|expiry| expiry <= stamper.at()) {
         let why = "its time in the trash has ended";
-        result
-            .writes
-            .push(trash::expire(state, object, Severity::Normal, why, stamper));
+        result.writes.push(trash::expire(state, object, Severity::Normal, why, stamper));
     } else if meta.deletion.is_some()
         && is_protected
         && !has_images
         && removal(state, volume).is_none()
     {
-        result
-            .writes
-            .push(remove_finalizer(object, VOLUME_PROTECTION));
+        result.writes.push(remove_finalizer(object, VOLUME_PROTECTION));
     } else if meta.deletion.is_none() && is_abandoned(object, stamper.at()) {
         result.writes.extend(trash::reclaim(
             state,

@@ -47,10 +47,8 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
             .filter(|claim| !crate::policy::volume::is_bound(claim))
             .map(|claim| claim.key().clone())
     };
-    let is_placed = |pod: Option<&Object>| {
-        pod.and_then(Object::pod)
-            .is_some_and(|pod| pod.node.is_some())
-    };
+    let is_placed =
+        |pod: Option<&Object>| pod.and_then(Object::pod).is_some_and(|pod| pod.node.is_some());
     let failed = |node: Option<&Object>| node.and_then(Object::node).map(has_failed);
     match change.key().kind {
         Kind::PersistentVolumeClaim => vec![change.key().clone()],
@@ -112,12 +110,8 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         return result;
     };
     let event = report(state, claim, draft.edit(), problem, stamper);
-    let own = draft
-        .write()
-        .or_else(|| other.is_some().then(|| Write::unchanged(claim)));
-    result
-        .writes
-        .extend(own.into_iter().chain(other).chain(event).reduce(Write::and));
+    let own = draft.write().or_else(|| other.is_some().then(|| Write::unchanged(claim)));
+    result.writes.extend(own.into_iter().chain(other).chain(event).reduce(Write::and));
     result
 }
 
@@ -132,14 +126,13 @@ fn sync_binding(
     let mut found = match found.and_then(mountable) {
         Ok(found) => found,
         Err(problem) => {
-            let was_bound = matches!(
-                claim.get::<PersistentVolumeClaim>().status().phase(),
-                "Bound" | "Lost"
-            );
-            claim
-                .edit::<PersistentVolumeClaim>()
-                .status_mut()
-                .set_phase(if was_bound { "Lost" } else { "Pending" });
+            let was_bound =
+                matches!(claim.get::<PersistentVolumeClaim>().status().phase(), "Bound" | "Lost");
+            claim.edit::<PersistentVolumeClaim>().status_mut().set_phase(if was_bound {
+                "Lost"
+            } else {
+                "Pending"
+            });
             return (None, Some(problem));
         }
     };
@@ -155,10 +148,10 @@ fn sync_binding(
     let has_room = volume::directory(volume).is_some()
         || image_bytes >= Some(volume::request(claim).unsigned_abs());
     if has_room && volume::request(claim) > volume::capacity(volume) {
-        volume.spec_mut().capacity_mut().insert(
-            "storage",
-            claim.spec().resources().requests().text("storage"),
-        );
+        volume
+            .spec_mut()
+            .capacity_mut()
+            .insert("storage", claim.spec().resources().requests().text("storage"));
     }
     bind(claim, volume);
     let problem = match record {
@@ -184,10 +177,7 @@ fn replication_problem(record: Record) -> Option<ClaimProblem> {
 /// Keeps a claim waiting if its volume cannot be mounted. A new, empty volume in its place would look like lost data.
 fn mountable(volume: Draft) -> Result<Draft, ClaimProblem> {
     match unsupported(volume.get()) {
-        Some(why) => Err((
-            "Unsupported",
-            format!("volume {}: {why}", json::name(&volume.value)),
-        )),
+        Some(why) => Err(("Unsupported", format!("volume {}: {why}", json::name(&volume.value)))),
         None => Ok(volume),
     }
 }
@@ -215,11 +205,7 @@ fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<ClaimProble
 }
 
 fn advice(state: &State, claim: &Value) -> String {
-    let key = Key::new(
-        Kind::PersistentVolumeClaim,
-        json::namespace(claim),
-        json::name(claim),
-    );
+    let key = Key::new(Kind::PersistentVolumeClaim, json::namespace(claim), json::name(claim));
     points::advice(state, &key)
 }
 
@@ -289,20 +275,9 @@ fn report(
     } else {
         (Severity::Warning, "True")
     };
-    let attention = Condition {
-        kind: ATTENTION,
-        status: word,
-        reason,
-        message,
-    };
+    let attention = Condition { kind: ATTENTION, status: word, reason, message };
     condition::set(status, &attention, stamper.at());
-    let note = Note {
-        about,
-        severity,
-        reason,
-        message,
-        source: "persistentvolume-controller",
-    };
+    let note = Note { about, severity, reason, message, source: "persistentvolume-controller" };
     has_changed.then(|| event::record(state, &note, stamper))
 }
 

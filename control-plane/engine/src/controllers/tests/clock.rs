@@ -15,10 +15,7 @@ fn a_pod_that_failed_in_the_future_is_replaced() {
         let failed = world.active()[0].key().clone();
         world.exit(&failed, 1);
         world.wait(CORRECTION);
-        assert!(
-            world.active().iter().any(|pod| *pod.key() != failed),
-            "{kind:?}"
-        );
+        assert!(world.active().iter().any(|pod| *pod.key() != failed), "{kind:?}");
     }
 }
 
@@ -45,12 +42,7 @@ fn events_from_the_future_are_deleted() {
     let (mut world, _) = with(Kind::Deployment, json!({}));
     assert_ne!(world.list(Kind::Event), []);
     world.wait(CORRECTION);
-    assert!(
-        world
-            .list(Kind::Event)
-            .iter()
-            .all(|event| event.meta().created <= world.now)
-    );
+    assert!(world.list(Kind::Event).iter().all(|event| event.meta().created <= world.now));
 }
 
 #[test]

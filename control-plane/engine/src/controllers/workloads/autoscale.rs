@@ -102,9 +102,8 @@ pub fn pass(
                 memory.0.extend(before.remove_entry(uid));
                 continue;
             } else {
-                let known = before
-                    .remove(uid)
-                    .filter(|known| known.target == target.object.meta().uid);
+                let known =
+                    before.remove(uid).filter(|known| known.target == target.object.meta().uid);
                 let mut history =
                     known.unwrap_or_else(|| decision.new_history(&target, measured.clock));
                 decision.running(&target, measured, &mut history);
@@ -120,9 +119,8 @@ pub fn pass(
 /// metrics, so it can run between the regular autoscaling passes.
 pub fn wake(state: &State, traffic: &Traffics, stamper: &mut Stamper) -> Vec<Write> {
     let held = traffic.0.iter().filter(|(_, traffic)| traffic.is_held);
-    let namespaces: BTreeSet<_> = held
-        .filter_map(|(service, _)| service.split('/').next())
-        .collect();
+    let namespaces: BTreeSet<_> =
+        held.filter_map(|(service, _)| service.split('/').next()).collect();
     let mut writes = Vec::new();
     for namespace in namespaces {
         for autoscaler in state.list(Kind::HorizontalPodAutoscaler, Some(namespace)) {
@@ -141,9 +139,7 @@ pub fn wake(state: &State, traffic: &Traffics, stamper: &mut Stamper) -> Vec<Wri
 /// The Services whose gateway metrics an autoscaler uses.
 fn services(autoscaler: &HorizontalPodAutoscaler) -> impl Iterator<Item = String> {
     let metrics = autoscaler.spec().metrics().iter();
-    let sources = metrics
-        .map(|metric| metric.object())
-        .filter(|source| is_from_gateways(source));
+    let sources = metrics.map(|metric| metric.object()).filter(|source| is_from_gateways(source));
     sources.map(|source| metric::service(autoscaler, source))
 }
 

@@ -60,16 +60,9 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         result: Reconciliation::default(),
     };
     let active = pass.review();
-    let started = pass
-        .due()
-        .map(|at| pass.start(at, &active))
-        .unwrap_or_default();
-    let CronJobPass {
-        draft, mut result, ..
-    } = pass;
-    result
-        .writes
-        .extend(draft.write().into_iter().chain(started).reduce(Write::and));
+    let started = pass.due().map(|at| pass.start(at, &active)).unwrap_or_default();
+    let CronJobPass { draft, mut result, .. } = pass;
+    result.writes.extend(draft.write().into_iter().chain(started).reduce(Write::and));
     result.requeue_if_written(stamper.at());
     result
 }
@@ -99,16 +92,9 @@ impl<'a> CronJobPass<'a> {
             if let Some(done) = done
                 .filter(|done| Some(order(*done)) > self.status().last_successful_time().map(order))
             {
-                self.draft
-                    .edit::<CronJob>()
-                    .status_mut()
-                    .set_last_successful_time(done);
+                self.draft.edit::<CronJob>().status_mut().set_last_successful_time(done);
             }
-            let left = if end.type_() == "Complete" {
-                &mut successes
-            } else {
-                &mut failures
-            };
+            let left = if end.type_() == "Complete" { &mut successes } else { &mut failures };
             *left -= 1;
             if *left < 0 {
                 let write = self.delete(job);
@@ -168,15 +154,10 @@ impl<'a> CronJobPass<'a> {
     /// so that it counts again if the current clock turns out to be the wrong one.
     fn scheduled_since(&mut self) -> Millis {
         let now = self.stamper.at();
-        let last = self
-            .status()
-            .last_schedule_time()
-            .unwrap_or(self.owner.meta().created);
+        let last = self.status().last_schedule_time().unwrap_or(self.owner.meta().created);
         let last = Some(last).filter(|last| !is_future(*last, now));
         let rescheduled = Millis::parse(annotation(&self.draft.value, RESCHEDULED));
-        let since = last
-            .max(rescheduled)
-            .filter(|since| !is_future(*since, now));
+        let since = last.max(rescheduled).filter(|since| !is_future(*since, now));
         since.unwrap_or_else(|| {
             self.draft.annotate(RESCHEDULED, Some(&now.rfc3339()));
             now
@@ -193,10 +174,7 @@ impl<'a> CronJobPass<'a> {
             self.record_once(at, Severity::Normal, "JobAlreadyActive", message);
             return Vec::new();
         }
-        self.draft
-            .edit::<CronJob>()
-            .status_mut()
-            .set_last_schedule_time(at);
+        self.draft.edit::<CronJob>().status_mut().set_last_schedule_time(at);
         if !annotation(&self.draft.value, RESCHEDULED).is_empty() {
             self.draft.annotate(RESCHEDULED, None);
         }
@@ -225,20 +203,10 @@ impl<'a> CronJobPass<'a> {
 
     fn delete(&mut self, job: &Object) -> Option<Write> {
         let with_pods = Some(Propagation::Background);
-        let write = deletion::delete(
-            self.state,
-            job,
-            DeletionMode::Graceful,
-            with_pods,
-            self.stamper,
-        )?;
+        let write =
+            deletion::delete(self.state, job, DeletionMode::Graceful, with_pods, self.stamper)?;
         let message = format!("Deleted job {}", job.key().name);
-        self.record_once(
-            job.meta().created,
-            Severity::Normal,
-            "SuccessfulDelete",
-            &message,
-        );
+        self.record_once(job.meta().created, Severity::Normal, "SuccessfulDelete", &message);
         Some(write)
     }
 
@@ -248,13 +216,8 @@ impl<'a> CronJobPass<'a> {
 
     /// Records an Event, unless an identical one was recorded at or after `since`.
     fn record_once(&mut self, since: Millis, severity: Severity, reason: &str, message: &str) {
-        let note = Note {
-            about: self.owner,
-            severity,
-            reason,
-            message,
-            source: "cronjob-controller",
-        };
+        let note =
+            Note { about: self.owner, severity, reason, message, source: "cronjob-controller" };
         if event::last_recorded(self.state, &note) < Some(since) {
             self.result.note(self.state, &note, self.stamper);
         }

@@ -68,12 +68,7 @@ impl<'a> NodePods<'a> {
                 .position(|pod| !is_deleted(pod) && !has_ended(pod) && latest.has(pod) == is_new);
             place.map(|place| pods.remove(place))
         };
-        Self {
-            node,
-            new: take(true),
-            old: take(false),
-            spare: pods,
-        }
+        Self { node, new: take(true), old: take(false), spare: pods }
     }
 
     fn serving(&self) -> Option<&'a Object> {
@@ -94,11 +89,9 @@ pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     for node in set.state.list(Kind::Node, None) {
         let name = &*node.key().name;
         match eligibility(node) {
-            DaemonEligibility::Wanted => targets.push(NodePods::new(
-                name,
-                strays.remove(name).unwrap_or_default(),
-                &latest,
-            )),
+            DaemonEligibility::Wanted => {
+                targets.push(NodePods::new(name, strays.remove(name).unwrap_or_default(), &latest))
+            }
             DaemonEligibility::Kept => kept += usize::from(strays.remove(name).is_some()),
             DaemonEligibility::Unwanted => {}
         }
@@ -123,15 +116,11 @@ pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
 
 fn tolerate(spec: &mut PodSpec) {
     let mut all = spec.tolerations().to_vec();
-    let network = spec
-        .host_network()
-        .then_some(("network-unavailable", "NoSchedule"));
+    let network = spec.host_network().then_some(("network-unavailable", "NoSchedule"));
     for (key, effect) in TOLERATED.into_iter().chain(network) {
         let key = format!("node.kubernetes.io/{key}");
         all.retain(|other| other.key() != key || other.effect() != effect);
-        all.push(Toleration(
-            json!({"key": key, "operator": "Exists", "effect": effect}),
-        ));
+        all.push(Toleration(json!({"key": key, "operator": "Exists", "effect": effect})));
     }
     spec.set_tolerations(all);
 }
@@ -151,21 +140,14 @@ fn node_of(pod: &Object) -> String {
 fn roll<'a>(set: &mut Workload<'_>, targets: &[NodePods<'a>]) -> Vec<&'a str> {
     let strategy = set.spec.update_strategy();
     let nodes = i64::try_from(targets.len()).unwrap_or(i64::MAX);
-    let bound = |name| {
-        strategy
-            .rolling_update()
-            .get(name)
-            .map_or(0, |most| scaled(most, nodes, Round::Up))
-    };
+    let bound =
+        |name| strategy.rolling_update().get(name).map_or(0, |most| scaled(most, nodes, Round::Up));
     let surges = bound("maxSurge") > 0;
     let mut left = bound(if surges { "maxSurge" } else { "maxUnavailable" });
     for node_pods in targets {
         let is_down = !node_pods.serving().is_some_and(|pod| set.is_available(pod));
-        left -= i64::from(if surges {
-            node_pods.old.and(node_pods.new).is_some()
-        } else {
-            is_down
-        });
+        left -=
+            i64::from(if surges { node_pods.old.and(node_pods.new).is_some() } else { is_down });
     }
     let mut need_pod = Vec::new();
     for node_pods in targets {
@@ -183,11 +165,7 @@ fn roll<'a>(set: &mut Workload<'_>, targets: &[NodePods<'a>]) -> Vec<&'a str> {
                     continue;
                 }
                 left -= i64::from(is_up);
-                if surges && is_up {
-                    need_pod.push(node_pods.node)
-                } else {
-                    set.delete(old)
-                }
+                if surges && is_up { need_pod.push(node_pods.node) } else { set.delete(old) }
             }
             (None | Some(_), _) => {}
         }
@@ -198,9 +176,8 @@ fn roll<'a>(set: &mut Workload<'_>, targets: &[NodePods<'a>]) -> Vec<&'a str> {
 fn report(set: &mut Workload<'_>, targets: &[NodePods<'_>], misplaced: usize) {
     let serving = || targets.iter().filter_map(NodePods::serving);
     let available = serving().filter(|pod| set.is_available(pod)).count();
-    let updated = targets
-        .iter()
-        .filter(|node_pods| node_pods.new.is_some() && node_pods.old.is_none());
+    let updated =
+        targets.iter().filter(|node_pods| node_pods.new.is_some() && node_pods.old.is_none());
     set.report("desiredNumberScheduled", Some(targets.len()));
     set.report("currentNumberScheduled", Some(serving().count()));
     let ready = serving().filter(|pod| is_ready(pod)).count();

@@ -65,9 +65,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     let Some(deployment) = state.get(key) else {
         return result;
     };
-    result
-        .writes
-        .extend(reload::reconcile(state, deployment, stamper));
+    result.writes.extend(reload::reconcile(state, deployment, stamper));
     let Some(mut rollout) = Rollout::read(state, deployment, &mut result) else {
         result.requeue_if_written(stamper.at());
         return result;

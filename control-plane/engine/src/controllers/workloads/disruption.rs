@@ -56,27 +56,12 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         report["disruptedPods"][&**pod] = at.rfc3339().into();
         result.requeue(at.after(DELETION_TIMEOUT));
     }
-    let (status, reason) = if allowed > 0 {
-        ("True", "SufficientPods")
-    } else {
-        ("False", "InsufficientPods")
-    };
-    let message = &format!(
-        "{} pods are healthy, and {} are required",
-        budget.healthy, budget.needed
-    );
-    let disruption_allowed = Condition {
-        kind: "DisruptionAllowed",
-        status,
-        reason,
-        message,
-    };
-    condition::set_observed(
-        &mut report,
-        &disruption_allowed,
-        object.meta().generation,
-        now,
-    );
+    let (status, reason) =
+        if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
+    let message =
+        &format!("{} pods are healthy, and {} are required", budget.healthy, budget.needed);
+    let disruption_allowed = Condition { kind: "DisruptionAllowed", status, reason, message };
+    condition::set_observed(&mut report, &disruption_allowed, object.meta().generation, now);
     result.change(draft.with("status", report));
     result
 }

@@ -84,10 +84,7 @@ impl ExclusiveData {
         };
         let all = volumes.iter().map(|(_, data)| data.clone());
         let replicated = all.filter(is_replicated).collect();
-        Self {
-            volumes,
-            replicated,
-        }
+        Self { volumes, replicated }
     }
 
     /// The first volume that a failover cannot take from the pod.
@@ -198,16 +195,16 @@ impl ExclusiveData {
 fn is_exclusive(state: &State, namespace: &str, volume: &Volume, data: &Data) -> bool {
     match data {
         // A claim that does not exist yet will most likely be ReadWriteOnce.
-        Data::Claim(name) => state
-            .get(&Key::new(Kind::PersistentVolumeClaim, namespace, name))
-            .is_none_or(|claim| {
+        Data::Claim(name) => {
+            state.get(&Key::new(Kind::PersistentVolumeClaim, namespace, name)).is_none_or(|claim| {
                 !claim
                     .parse::<PersistentVolumeClaim>()
                     .spec()
                     .access_modes()
                     .iter()
                     .any(|mode| mode == "ReadWriteMany")
-            }),
+            })
+        }
         Data::HostPath(path) => holds_data(path, volume.host_path().type_()),
         _ => true,
     }

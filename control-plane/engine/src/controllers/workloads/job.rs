@@ -34,12 +34,7 @@ const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 /// The label and annotation that hold a pod's completion index.
 const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 
-pub(crate) const CONTROLLER: Controller = Controller {
-    name: "job",
-    wakes,
-    resync,
-    reconcile,
-};
+pub(crate) const CONTROLLER: Controller = Controller { name: "job", wakes, resync, reconcile };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let (mut keys, object) = (workload::wakes(state, change, Kind::Job), change.object());
@@ -180,12 +175,7 @@ fn is_suspended(job: &mut Workload<'_>) -> bool {
             true => ("True", "JobSuspended", "Job suspended"),
             false => ("False", "JobResumed", "Job resumed"),
         };
-        let suspended = Condition {
-            kind: "Suspended",
-            status,
-            reason,
-            message,
-        };
+        let suspended = Condition { kind: "Suspended", status, reason, message };
         job.declare(Severity::Normal, &suspended);
         job.report("startTime", None::<Value>);
     }
@@ -194,17 +184,9 @@ fn is_suspended(job: &mut Workload<'_>) -> bool {
 
 /// Deletes a Job `ttlSecondsAfterFinished` after it has finished.
 fn expire(mut job: Workload<'_>, pods: &[&Object], ended: Millis) -> Reconciliation {
-    let late = pods
-        .iter()
-        .filter(|pod| is_tracked(pod) && (has_ended(pod) || is_deleted(pod)));
-    job.result
-        .writes
-        .extend(late.take(BURST).map(|pod| remove_finalizer(pod, TRACKING)));
-    let life = job
-        .spec
-        .ttl_seconds_after_finished_json()
-        .as_u64()
-        .map(Duration::from_secs);
+    let late = pods.iter().filter(|pod| is_tracked(pod) && (has_ended(pod) || is_deleted(pod)));
+    job.result.writes.extend(late.take(BURST).map(|pod| remove_finalizer(pod, TRACKING)));
+    let life = job.spec.ttl_seconds_after_finished_json().as_u64().map(Duration::from_secs);
     if life.is_some_and(|life| job.is_due(ended.after(life))) {
         let (mode, with_pods) = (DeletionMode::Graceful, Some(Propagation::Background));
         let write = deletion::delete(job.state, job.owner, mode, with_pods, job.stamper);

@@ -21,11 +21,7 @@ const KINDS: [Kind; 2] = [Kind::ReplicaSet, Kind::ReplicationController];
 
 pub(crate) const CONTROLLER: Controller = Controller {
     name: "replica_set",
-    wakes: |state, change| {
-        KINDS
-            .map(|kind| workload::wakes(state, change, kind))
-            .concat()
-    },
+    wakes: |state, change| KINDS.map(|kind| workload::wakes(state, change, kind)).concat(),
     resync: |state| KINDS.map(|kind| all(state, kind)).concat(),
     reconcile: workload::reconcile,
 };
@@ -37,9 +33,8 @@ pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     let (mut ended, others): (Vec<Object>, Vec<Object>) = staying.partition(has_ended);
     let completed = take_completed(set, &mut ended, desired);
     let desired = desired.saturating_sub(completed);
-    let (lost, mut active): (Vec<Object>, Vec<Object>) = others
-        .into_iter()
-        .partition(|pod| is_lost(pod) && !set.exclusive.is_held_by(pod));
+    let (lost, mut active): (Vec<Object>, Vec<Object>) =
+        others.into_iter().partition(|pod| is_lost(pod) && !set.exclusive.is_held_by(pod));
     if set.may_change_pods() {
         let (old, fresh): (Vec<Object>, Vec<Object>) =
             ended.into_iter().partition(|pod| set.may_replace(pod));
@@ -73,10 +68,7 @@ fn take_completed(set: &mut Workload<'_>, ended: &mut Vec<Object>, desired: usiz
     }
     let completed = Vec::from_iter(ended.extract_if(.., has_succeeded));
     if set.may_change_pods() {
-        completed
-            .iter()
-            .skip(desired)
-            .for_each(|pod| set.delete(pod));
+        completed.iter().skip(desired).for_each(|pod| set.delete(pod));
     }
     completed.len().min(desired)
 }
@@ -85,9 +77,7 @@ fn take_completed(set: &mut Workload<'_>, ended: &mut Vec<Object>, desired: usiz
 fn prune_terminated(set: &mut Workload<'_>, mut finished: Vec<Object>) {
     finished.sort_by_key(|pod| (std::cmp::Reverse(pod.meta().created), pod.key().clone()));
     for pod in finished.iter().skip(FAILED_KEPT) {
-        set.result
-            .writes
-            .extend(deletion::delete_pod(set.state, pod, set.stamper));
+        set.result.writes.extend(deletion::delete_pod(set.state, pod, set.stamper));
     }
 }
 
@@ -112,10 +102,7 @@ fn grow(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desir
             (None, None) => {
                 let pod = set.next_pod("");
                 let created = set.create(pod);
-                model = created
-                    .as_ref()
-                    .filter(|pod| is_unbound(pod))
-                    .and_then(Model::of);
+                model = created.as_ref().filter(|pod| is_unbound(pod)).and_then(Model::of);
                 created
             }
         };
@@ -134,11 +121,7 @@ fn shrink(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], des
     let mut pairs = replacements::undecided(set.state, active, set.now());
     // Older versions of Skiff also created replacements for pods that write to a single-writer volume. Delete such
     // replacements without waiting.
-    let holds = |index: usize| {
-        active
-            .get(index)
-            .is_some_and(|pod| set.exclusive.is_held_by(pod))
-    };
+    let holds = |index: usize| active.get(index).is_some_and(|pod| set.exclusive.is_held_by(pod));
     pairs.retain(|pair| !holds(pair.original));
     if let Some(until) = pairs.iter().map(|pair| pair.until).min() {
         set.result.requeue(until);
@@ -154,9 +137,7 @@ fn shrink(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], des
 
 fn report(set: &mut Workload<'_>, active: &[Object], completed: usize) {
     let labels = Labels::from_json(set.spec.template().metadata().get("labels"));
-    let labelled = active
-        .iter()
-        .filter(|pod| pod.meta().labels.contains(&labels));
+    let labelled = active.iter().filter(|pod| pod.meta().labels.contains(&labels));
     let available = active.iter().filter(|pod| set.is_available(pod)).count();
     set.report("replicas", Some(active.len() + completed));
     set.count("fullyLabeledReplicas", labelled.count() + completed);

@@ -67,10 +67,7 @@ pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     let name = &set.owner.key().name;
     let start = set.spec.ordinals().start();
     let members = StatefulSetPods {
-        pods: pods
-            .iter()
-            .filter_map(|pod| Some((ordinal(name, &pod.key().name)?, *pod)))
-            .collect(),
+        pods: pods.iter().filter_map(|pod| Some((ordinal(name, &pod.key().name)?, *pod))).collect(),
         wanted: start..start + set.spec.replicas(),
         partition: start + set.spec.update_strategy().rolling_update().partition(),
         current: current.unwrap_or_else(|| latest.clone()),
@@ -126,16 +123,10 @@ impl StatefulSetPods<'_> {
         let name = format!("{}-{ordinal}", owner.name);
         let key = Key::new(Kind::Pod, &owner.namespace, &name);
         if set.state.get(&key).is_some() {
-            set.refuse(format!(
-                "pod {name} exists and does not belong to this StatefulSet"
-            ));
+            set.refuse(format!("pod {name} exists and does not belong to this StatefulSet"));
             return None;
         }
-        let revision = if ordinal < self.partition {
-            &self.current
-        } else {
-            &self.latest
-        };
+        let revision = if ordinal < self.partition { &self.current } else { &self.latest };
         let mut pod = set
             .pod(&revision.template, &name)
             .with_meta("generateName", format!("{}-", owner.name).into())
@@ -144,9 +135,7 @@ impl StatefulSetPods<'_> {
             .with_label("apps.kubernetes.io/pod-index", &ordinal.to_string());
         pod.edit::<Pod>().spec_mut().set_hostname(name);
         if !set.spec.service_name().is_empty() {
-            pod.edit::<Pod>()
-                .spec_mut()
-                .set_subdomain(set.spec.service_name());
+            pod.edit::<Pod>().spec_mut().set_subdomain(set.spec.service_name());
         }
         let new_claims = claims::provide(set, pod.edit())?;
         if json::annotation(&pod.value, fence::FENCED).is_empty()
@@ -160,9 +149,8 @@ impl StatefulSetPods<'_> {
     /// Deletes the pods outside the desired ordinals. Returns whether updates may proceed.
     fn shrink(&self, set: &mut Workload<'_>) -> bool {
         let all = self.pods.iter();
-        let mut surplus = all
-            .filter(|(ordinal, _)| !self.wanted.contains(ordinal))
-            .map(|(_, pod)| *pod);
+        let mut surplus =
+            all.filter(|(ordinal, _)| !self.wanted.contains(ordinal)).map(|(_, pod)| *pod);
         if !self.is_ordered {
             surplus.rev().for_each(|pod| set.delete(pod));
             return true;
@@ -179,12 +167,8 @@ impl StatefulSetPods<'_> {
                 let message = format!(
                     "Pod {last} is not removed while it and {lower} are both unavailable; delete it to proceed"
                 );
-                let note = warning(
-                    set.owner,
-                    "statefulset-controller",
-                    "ScaleDownBlocked",
-                    &message,
-                );
+                let note =
+                    warning(set.owner, "statefulset-controller", "ScaleDownBlocked", &message);
                 set.result.note_once(set.state, &note, set.stamper);
             }
         }
@@ -197,22 +181,13 @@ impl StatefulSetPods<'_> {
             return;
         }
         let replicas = self.wanted.end - self.wanted.start;
-        let most = set
-            .spec
-            .update_strategy()
-            .rolling_update()
-            .get("maxUnavailable");
+        let most = set.spec.update_strategy().rolling_update().get("maxUnavailable");
         let most = most.map_or(1, |most| scaled(most, replicas, Round::Down).max(1));
         let pods = || self.pods.range(self.wanted.clone());
-        let available: i64 = pods()
-            .map(|(_, pod)| i64::from(set.is_available(pod)))
-            .sum();
+        let available: i64 = pods().map(|(_, pod)| i64::from(set.is_available(pod))).sum();
         let mut left = most - (replicas - available);
         let mut is_first = true;
-        for (ordinal, pod) in pods()
-            .rev()
-            .take_while(|(ordinal, _)| **ordinal >= self.partition)
-        {
+        for (ordinal, pod) in pods().rev().take_while(|(ordinal, _)| **ordinal >= self.partition) {
             let is_outdated = !self.latest.has(pod) && !self.needs_replacing(set, *ordinal, pod);
             let is_available = set.is_available(pod);
             // Deleting an unavailable pod does not reduce availability, so it may exceed `maxUnavailable` once all
@@ -228,28 +203,16 @@ impl StatefulSetPods<'_> {
     fn report(&self, set: &mut Workload<'_>) {
         let pods = || self.pods.values();
         let of = |revision: &TemplateRevision| {
-            pods()
-                .filter(|pod| !is_deleted(pod) && revision.has(pod))
-                .count()
+            pods().filter(|pod| !is_deleted(pod) && revision.has(pod)).count()
         };
         let is_done = self.pods.keys().copied().eq(self.wanted.clone())
             && pods().all(|pod| is_ready(pod) && self.latest.has(pod));
         let current = if is_done { &self.latest } else { &self.current };
-        if set
-            .draft
-            .get::<skiff_objects::Workload>()
-            .status()
-            .current_revision()
-            != current.label
-        {
+        if set.draft.get::<skiff_objects::Workload>().status().current_revision() != current.label {
             set.result.requeue(set.now());
         }
         let available = pods().filter(|pod| set.is_available(pod)).count();
-        let collisions = set
-            .draft
-            .get::<skiff_objects::Workload>()
-            .status()
-            .collision_count();
+        let collisions = set.draft.get::<skiff_objects::Workload>().status().collision_count();
         set.report("collisionCount", Some(collisions));
         set.report("replicas", Some(self.pods.len()));
         set.report("availableReplicas", Some(available));

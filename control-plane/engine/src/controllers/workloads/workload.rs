@@ -91,9 +91,7 @@ pub fn workload(
     if matches!(key.kind, Kind::StatefulSet | Kind::DaemonSet) {
         let revisions = Kind::ControllerRevision;
         adoption::claim(state, owner, &selector, revisions, &mut result);
-        result
-            .writes
-            .extend(reload::reconcile(state, owner, stamper));
+        result.writes.extend(reload::reconcile(state, owner, stamper));
     }
     if !result.writes.is_empty() {
         result.requeue(stamper.at());
@@ -237,13 +235,7 @@ impl Workload<'_> {
         let since = pod.pod().and_then(|view| view.ready_since);
         // If the node's clock is ahead, count from the pod's creation, which a server has dated.
         let now = self.now();
-        let since = since.map(|at| {
-            if is_future(at, now) {
-                pod.meta().created
-            } else {
-                at
-            }
-        });
+        let since = since.map(|at| if is_future(at, now) { pod.meta().created } else { at });
         is_ready(pod)
             && (min_ready.is_zero()
                 || since.is_none_or(|since| self.is_due(delay_end(since, min_ready, now))))
@@ -359,20 +351,14 @@ impl Workload<'_> {
     }
 
     fn record_pod_events(&mut self, reason: &str, verb: &str, pods: &[Object]) {
-        let single = if pods.len() > POD_EVENTS_MAX {
-            POD_EVENTS_MAX - 1
-        } else {
-            POD_EVENTS_MAX
-        };
+        let single = if pods.len() > POD_EVENTS_MAX { POD_EVENTS_MAX - 1 } else { POD_EVENTS_MAX };
         for pod in pods.iter().take(single) {
             let message = format!("{verb} pod: {}", pod.key().name);
             self.note(Severity::Normal, reason, &message);
         }
         if pods.len() > single {
-            let message = format!(
-                "(combined from similar events): {verb} {} pods",
-                pods.len() - single
-            );
+            let message =
+                format!("(combined from similar events): {verb} {} pods", pods.len() - single);
             self.note(Severity::Normal, reason, &message);
         }
     }

@@ -17,11 +17,7 @@ pub(in crate::kinds) static RULES: Rules = Rules {
     columns: &[
         NAME,
         Column::number("Mutations", |policy, _| {
-            MutatingAdmissionPolicy::of(policy)
-                .spec()
-                .mutations()
-                .len()
-                .into()
+            MutatingAdmissionPolicy::of(policy).spec().mutations().len().into()
         }),
         PARAM_KIND,
         AGE,
@@ -46,11 +42,7 @@ pub(crate) enum PatchType {
 
 /// Each patch type with its name, and the field that holds its expression.
 const PATCH_TYPES: [(PatchType, &str, &str); 2] = [
-    (
-        PatchType::ApplyConfiguration,
-        "ApplyConfiguration",
-        "applyConfiguration",
-    ),
+    (PatchType::ApplyConfiguration, "ApplyConfiguration", "applyConfiguration"),
     (PatchType::JsonPatch, "JSONPatch", "jsonPatch"),
 ];
 
@@ -83,10 +75,7 @@ pub(super) fn compile_mutations(
     budget: &Budget,
     errors: &mut Errors,
 ) -> Vec<(PatchType, Program)> {
-    let declared = Declarations {
-        has_patch_types: true,
-        ..declared
-    };
+    let declared = Declarations { has_patch_types: true, ..declared };
     let mut programs = Vec::new();
     for mutation in spec.field("mutations").each() {
         let chosen = mutation.field("patchType");
@@ -101,13 +90,7 @@ pub(super) fn compile_mutations(
                 PatchType::ApplyConfiguration => Type::OBJECT,
                 PatchType::JsonPatch => Type::list(Type::JSON_PATCH),
             };
-            let program = compile(
-                &field.field("expression"),
-                declared,
-                &wanted,
-                budget,
-                errors,
-            );
+            let program = compile(&field.field("expression"), declared, &wanted, budget, errors);
             programs.extend(program.map(|program| (patch_type, program)));
         }
     }

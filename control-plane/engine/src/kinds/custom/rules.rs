@@ -75,10 +75,7 @@ pub(super) fn validate(
         Ok(all) => all,
         Err(busy) => return errors.abort(busy.into()),
     };
-    let Some(root) = all
-        .as_ref()
-        .and_then(|all| all.get(of.version())?.root.as_ref())
-    else {
+    let Some(root) = all.as_ref().and_then(|all| all.get(of.version())?.root.as_ref()) else {
         return;
     };
     if errors.has_structural_error() {
@@ -159,11 +156,7 @@ impl Walk<'_> {
                 _ if is_lenient && (found.is_err() || !rule.is_transition) && was_broken() => {}
                 Ok(Some(message)) => self.report(node, rule, at, &message),
                 Err(why) => {
-                    let name = if rule.message.is_empty() {
-                        &rule.source
-                    } else {
-                        &rule.message
-                    };
+                    let name = if rule.message.is_empty() { &rule.source } else { &rule.message };
                     self.charge_report(at);
                     self.errors.invalid_as(
                         at,
@@ -195,14 +188,11 @@ impl Walk<'_> {
             }
         }
         // Items without keys have no old value, so nothing in an unchanged list of them can fail.
-        if let Some(each) = node
-            .each
-            .as_ref()
-            .filter(|_| !is_unchanged || !node.list_keys.is_empty())
+        if let Some(each) =
+            node.each.as_ref().filter(|_| !is_unchanged || !node.list_keys.is_empty())
         {
             let old = OldItems::new(&node.list_keys, old);
-            at.each()
-                .try_for_each(|item| self.visit(each, &item, old.find(&item), false))?;
+            at.each().try_for_each(|item| self.visit(each, &item, old.find(&item), false))?;
         }
         Ok(())
     }
@@ -217,23 +207,17 @@ impl Walk<'_> {
     ) -> Result<Option<String>, Error> {
         let typed = |value| Val::typed(value, &node.of, self.budget);
         let old = old.and_then(|old| typed(old).ok());
-        let old = if rule.is_old_optional {
-            Val::optional(old)?
-        } else {
-            old.unwrap_or(Val::Null)
-        };
+        let old = if rule.is_old_optional { Val::optional(old)? } else { old.unwrap_or(Val::Null) };
         let inputs = [typed(value)?, old];
         let mut evaluator = Evaluator::new(&inputs, &[], self.budget);
         if evaluator.is_true(&rule.program)? {
             return Ok(None);
         }
-        Ok(Some(
-            match evaluator.message(rule.message_expression.as_ref()) {
-                Some(computed) => computed,
-                None if rule.message.is_empty() => format!("failed rule: {}", rule.source),
-                None => rule.message.clone(),
-            },
-        ))
+        Ok(Some(match evaluator.message(rule.message_expression.as_ref()) {
+            Some(computed) => computed,
+            None if rule.message.is_empty() => format!("failed rule: {}", rule.source),
+            None => rule.message.clone(),
+        }))
     }
 
     fn charge_report(&self, at: &At<'_, '_>) {
@@ -246,11 +230,7 @@ impl Walk<'_> {
             Some(scalar @ (Value::Bool(_) | Value::Number(_))) => scalar.clone(),
             _ => node.type_name.as_str().into(),
         };
-        let at = if rule.field_path.is_empty() {
-            at
-        } else {
-            &at.field(&rule.field_path)
-        };
+        let at = if rule.field_path.is_empty() { at } else { &at.field(&rule.field_path) };
         self.charge_report(at);
         match rule.reason.as_str() {
             "FieldValueForbidden" => self.errors.forbidden(at, message),

@@ -12,11 +12,7 @@ use crate::object::field::{At, Errors};
 use crate::object::names;
 
 pub(super) fn default(definition: &mut Value) {
-    fill(
-        child(entry(definition, "spec"), "conversion"),
-        "strategy",
-        "None",
-    );
+    fill(child(entry(definition, "spec"), "conversion"), "strategy", "None");
     if let Some(service) = definition.pointer_mut("/spec/conversion/webhook/clientConfig/service") {
         fill(map(service), "port", 443);
     }
@@ -32,17 +28,12 @@ pub(super) fn validate(old: Option<&Object>, spec: &At<'_, '_>, errors: &mut Err
         }
     }
     let (strategy, webhook) = (conversion.field("strategy"), conversion.field("webhook"));
-    let (client, versions) = (
-        webhook.field("clientConfig"),
-        webhook.field("conversionReviewVersions"),
-    );
+    let (client, versions) =
+        (webhook.field("clientConfig"), webhook.field("conversionReviewVersions"));
     errors.one_of(&strategy, &["None", "Webhook"]);
     if strategy.text() != "Webhook" {
         if client.exists() || versions.len() > 0 {
-            errors.forbidden(
-                &webhook,
-                "should not be set when strategy is not set to Webhook",
-            );
+            errors.forbidden(&webhook, "should not be set when strategy is not set to Webhook");
         }
         return;
     }

@@ -7,14 +7,7 @@ use crate::kinds::webhooks::each;
 use crate::object::field::At;
 
 /// Keywords whose value is a schema or a list of schemas.
-const NESTED: [&str; 6] = [
-    "items",
-    "additionalProperties",
-    "not",
-    "allOf",
-    "anyOf",
-    "oneOf",
-];
+const NESTED: [&str; 6] = ["items", "additionalProperties", "not", "allOf", "anyOf", "oneOf"];
 
 /// Whether a keyword is kept when its value is empty or false; `None` if it is unknown.
 fn keeps_empty(keyword: &str) -> Option<bool> {
@@ -77,13 +70,8 @@ fn rule_keeps_empty(field: &str) -> Option<bool> {
 }
 
 pub(super) fn prune_all(definition: &mut Value) {
-    let versions = definition
-        .get_mut("spec")
-        .into_iter()
-        .flat_map(|spec| each(spec, "versions"));
-    versions
-        .filter_map(|version| version.pointer_mut("/schema/openAPIV3Schema"))
-        .for_each(prune);
+    let versions = definition.get_mut("spec").into_iter().flat_map(|spec| each(spec, "versions"));
+    versions.filter_map(|version| version.pointer_mut("/schema/openAPIV3Schema")).for_each(prune);
 }
 
 fn prune(schema: &mut Value) {
@@ -91,9 +79,9 @@ fn prune(schema: &mut Value) {
     for (keyword, value) in schema.as_object_mut().into_iter().flatten() {
         match (keyword.as_str(), value) {
             ("properties", Value::Object(all)) => all.values_mut().for_each(prune),
-            ("x-kubernetes-validations", Value::Array(rules)) => rules
-                .iter_mut()
-                .for_each(|rule| retain(rule, rule_keeps_empty)),
+            ("x-kubernetes-validations", Value::Array(rules)) => {
+                rules.iter_mut().for_each(|rule| retain(rule, rule_keeps_empty))
+            }
             (other, _) if !NESTED.contains(&other) => {}
             (_, Value::Array(all)) => all.iter_mut().for_each(prune),
             (_, one) => prune(one),
@@ -124,21 +112,17 @@ pub(super) fn warn(schema: &At<'_, '_>, found: &mut Warnings) {
     for (keyword, _) in schema.entries() {
         let value = schema.field(keyword);
         match keyword {
-            "properties" => value
-                .entries()
-                .for_each(|(name, _)| warn(&value.key(name), found)),
+            "properties" => value.entries().for_each(|(name, _)| warn(&value.key(name), found)),
             "x-kubernetes-validations" => {
                 for rule in value.each() {
-                    let unknown = rule
-                        .entries()
-                        .filter(|(name, _)| rule_keeps_empty(name).is_none());
+                    let unknown =
+                        rule.entries().filter(|(name, _)| rule_keeps_empty(name).is_none());
                     unknown.for_each(|(name, _)| found.add(&rule.field(name), DROPPED));
                 }
             }
-            _ if NESTED.contains(&keyword) => value
-                .each()
-                .chain([value])
-                .for_each(|one| warn(&one, found)),
+            _ if NESTED.contains(&keyword) => {
+                value.each().chain([value]).for_each(|one| warn(&one, found))
+            }
             _ if keeps_empty(keyword).is_none() => found.add(&value, DROPPED),
             _ => {}
         }

@@ -10,14 +10,8 @@ use crate::kinds::custom;
 use crate::object::field::{At, Errors};
 
 /// JSON Schema keywords that are not allowed for custom resources.
-const FORBIDDEN: [&str; 6] = [
-    "$ref",
-    "id",
-    "additionalItems",
-    "definitions",
-    "dependencies",
-    "patternProperties",
-];
+const FORBIDDEN: [&str; 6] =
+    ["$ref", "id", "additionalItems", "definitions", "dependencies", "patternProperties"];
 /// Keywords whose subschemas only validate values and do not declare types.
 const ALTERNATIVES: [&str; 3] = ["allOf", "anyOf", "oneOf"];
 const EMBEDDED: &str = "x-kubernetes-embedded-resource";
@@ -40,10 +34,7 @@ pub(super) fn validate(schema: &At<'_, '_>, has_status: bool, errors: &mut Error
     }
     resource(schema, errors);
     if schema.field("nullable").is_true() {
-        errors.forbidden(
-            &schema.field("nullable"),
-            "nullable cannot be true at the root",
-        );
+        errors.forbidden(&schema.field("nullable"), "nullable cannot be true at the root");
     }
     if has_status {
         for keyword in ALTERNATIVES.into_iter().chain([
@@ -63,12 +54,8 @@ pub(super) fn validate(schema: &At<'_, '_>, has_status: bool, errors: &mut Error
     let properties = schema.field("properties");
     let meta = properties.key("metadata");
     let fields = meta.field("properties");
-    if meta
-        .entries()
-        .any(|(keyword, _)| !matches!(keyword, "type" | "properties"))
-        || fields
-            .entries()
-            .any(|(name, _)| !matches!(name, "name" | "generateName"))
+    if meta.entries().any(|(keyword, _)| !matches!(keyword, "type" | "properties"))
+        || fields.entries().any(|(name, _)| !matches!(name, "name" | "generateName"))
     {
         errors.forbidden(&meta, "must not specify anything other than name and generateName, but metadata is implicitly specified");
     }
@@ -92,11 +79,7 @@ fn resource(schema: &At<'_, '_>, errors: &mut Errors) {
         "must not be used at the root of a resource",
     );
     let properties = schema.field("properties");
-    for (name, wanted) in [
-        ("apiVersion", "string"),
-        ("kind", "string"),
-        ("metadata", "object"),
-    ] {
+    for (name, wanted) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {
         let field = properties.key(name);
         if field.exists() && field.field("type").text() != wanted {
             errors.invalid(&field.field("type"), &format!("must be {wanted}"));
@@ -110,24 +93,15 @@ fn structural(schema: &At<'_, '_>, errors: &mut Errors) {
     match of.text() {
         "" if is(INT_OR_STRING) || is(PRESERVES) => {}
         "" => errors.required(&of, "must not be empty for specified object fields"),
-        _ => errors.one_of(
-            &of,
-            &["array", "boolean", "integer", "number", "object", "string"],
-        ),
+        _ => errors.one_of(&of, &["array", "boolean", "integer", "number", "object", "string"]),
     }
     checks(schema, errors);
     extensions(schema, errors);
     list_type(schema, errors);
     custom::validate_default(schema, errors);
-    let (properties, each) = (
-        schema.field("properties"),
-        schema.field("additionalProperties"),
-    );
+    let (properties, each) = (schema.field("properties"), schema.field("additionalProperties"));
     if properties.exists() && each.exists() && !each.is_true() {
-        errors.forbidden(
-            &each,
-            "additionalProperties and properties are mutual exclusive",
-        );
+        errors.forbidden(&each, "additionalProperties and properties are mutual exclusive");
     }
     for (name, _) in properties.entries() {
         structural(&properties.key(name), errors);
@@ -146,11 +120,7 @@ fn structural(schema: &At<'_, '_>, errors: &mut Errors) {
 
 fn extensions(schema: &At<'_, '_>, errors: &mut Errors) {
     let (of, preserves) = (schema.field("type"), schema.field(PRESERVES));
-    for (keyword, wanted) in [
-        (LIST_TYPE, "array"),
-        (MAP_TYPE, "object"),
-        (EMBEDDED, "object"),
-    ] {
+    for (keyword, wanted) in [(LIST_TYPE, "array"), (MAP_TYPE, "object"), (EMBEDDED, "object")] {
         if schema.field(keyword).exists() && of.text() != wanted {
             errors.invalid(&of, &format!("must be {wanted} if {keyword} is specified"));
         }
@@ -161,10 +131,7 @@ fn extensions(schema: &At<'_, '_>, errors: &mut Errors) {
         errors.invalid(&preserves, "must be true or undefined");
     }
     if preserves.is_true() && schema.field(INT_OR_STRING).is_true() {
-        errors.invalid(
-            &preserves,
-            "must be false if x-kubernetes-int-or-string is true",
-        );
+        errors.invalid(&preserves, "must be false if x-kubernetes-int-or-string is true");
     }
     if schema.field(EMBEDDED).is_true() {
         resource(schema, errors);
@@ -184,10 +151,7 @@ fn list_type(schema: &At<'_, '_>, errors: &mut Errors) {
         schema.field("items"),
     );
     if keys.len() > 0 && kind.text() != "map" {
-        errors.invalid(
-            &kind,
-            "must be map if x-kubernetes-list-map-keys is non-empty",
-        );
+        errors.invalid(&kind, "must be map if x-kubernetes-list-map-keys is non-empty");
     }
     if matches!(kind.text(), "set" | "map") && items.field("nullable").is_true() {
         errors.forbidden(
@@ -216,11 +180,7 @@ fn list_type(schema: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn list_keys(keys: &At<'_, '_>, items: &At<'_, '_>, errors: &mut Errors) {
-    let required: BTreeSet<&str> = items
-        .field("required")
-        .each()
-        .map(|name| name.text())
-        .collect();
+    let required: BTreeSet<&str> = items.field("required").each().map(|name| name.text()).collect();
     let (properties, mut seen) = (items.field("properties"), BTreeSet::new());
     for key in keys.each() {
         errors.unique(&key, &mut seen);
@@ -240,10 +200,7 @@ fn list_keys(keys: &At<'_, '_>, items: &At<'_, '_>, errors: &mut Errors) {
 
 /// Checks the keywords that validate values, including the `allOf`, `anyOf`, `oneOf` and `not` subschemas.
 fn checks(schema: &At<'_, '_>, errors: &mut Errors) {
-    for part in FORBIDDEN
-        .into_iter()
-        .filter(|part| schema.field(part).exists())
-    {
+    for part in FORBIDDEN.into_iter().filter(|part| schema.field(part).exists()) {
         errors.forbidden(&schema.field(part), &format!("{part} is not supported"));
     }
     if schema.field("uniqueItems").is_true() {
@@ -255,10 +212,7 @@ fn checks(schema: &At<'_, '_>, errors: &mut Errors) {
     if pattern.exists()
         && let Err(why) = definition::pattern(pattern.text())
     {
-        errors.invalid(
-            &pattern,
-            &format!("must be a valid regular expression, but isn't: {why}"),
-        );
+        errors.invalid(&pattern, &format!("must be a valid regular expression, but isn't: {why}"));
     }
     for name in ALTERNATIVES {
         let all = schema.field(name);

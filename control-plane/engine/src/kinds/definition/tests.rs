@@ -23,15 +23,10 @@ fn wrong(value: &Value) -> String {
     let state = State::restore(Revision(1), [Object::from_value(other).unwrap()]);
     validate(&At::root(value), &mut errors);
     validate_among(&state, None, &At::root(value), &mut errors);
-    let status = errors
-        .into_result(Kind::CustomResourceDefinition, "x")
-        .err();
+    let status = errors.into_result(Kind::CustomResourceDefinition, "x").err();
     let details = status.and_then(|status| status.details);
     let fields = details.into_iter().flat_map(|details| details.causes);
-    fields
-        .map(|cause| cause.field)
-        .collect::<Vec<_>>()
-        .join(" ")
+    fields.map(|cause| cause.field).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -41,31 +36,15 @@ fn a_definition_describes_its_kind() {
     let schema = "spec.versions[0].schema.openAPIV3Schema";
     let cases: [(&str, Wrong, String); 13] = [
         ("a good one", |_| {}, String::new()),
-        (
-            "another name",
-            |v| v["metadata"]["name"] = "a.b.c".into(),
-            "metadata.name".into(),
-        ),
-        (
-            "a scope of its own",
-            |v| v["spec"]["scope"] = "World".into(),
-            "spec.scope".into(),
-        ),
-        (
-            "no versions",
-            |v| v["spec"]["versions"] = json!([]),
-            "spec.versions".into(),
-        ),
+        ("another name", |v| v["metadata"]["name"] = "a.b.c".into(), "metadata.name".into()),
+        ("a scope of its own", |v| v["spec"]["scope"] = "World".into(), "spec.scope".into()),
+        ("no versions", |v| v["spec"]["versions"] = json!([]), "spec.versions".into()),
         (
             "nothing stored",
             |v| v["spec"]["versions"][0]["storage"] = false.into(),
             "spec.versions".into(),
         ),
-        (
-            "no schema",
-            |v| v["spec"]["versions"][0]["schema"] = json!({}),
-            schema.into(),
-        ),
+        ("no schema", |v| v["spec"]["versions"][0]["schema"] = json!({}), schema.into()),
         (
             "a field without a type",
             |v| {

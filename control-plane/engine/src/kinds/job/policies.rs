@@ -12,18 +12,11 @@ pub(super) fn validate(spec: &At<'_, '_>, errors: &mut Errors) {
     indexes(spec, errors);
     let (failure, success) = (spec.field("podFailurePolicy"), spec.field("successPolicy"));
     let (failures, successes) = (failure.field("rules"), success.field("rules"));
-    for rules in [&failures, &successes]
-        .into_iter()
-        .filter(|rules| rules.len() > RULES_MAX)
-    {
+    for rules in [&failures, &successes].into_iter().filter(|rules| rules.len() > RULES_MAX) {
         errors.too_many(rules, RULES_MAX);
     }
-    failures
-        .each()
-        .for_each(|rule| failure_rule(spec, &rule, errors));
-    successes
-        .each()
-        .for_each(|rule| success_rule(spec, &rule, errors));
+    failures.each().for_each(|rule| failure_rule(spec, &rule, errors));
+    successes.each().for_each(|rule| success_rule(spec, &rule, errors));
     if success.exists() && successes.len() == 0 {
         errors.required(&successes, "at least one rule is required");
     }
@@ -39,17 +32,12 @@ pub(super) fn validate(spec: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn indexes(spec: &At<'_, '_>, errors: &mut Errors) {
-    let [completions, parallelism, by_index, most] = [
-        "completions",
-        "parallelism",
-        "backoffLimitPerIndex",
-        "maxFailedIndexes",
-    ]
-    .map(|name| spec.field(name));
+    let [completions, parallelism, by_index, most] =
+        ["completions", "parallelism", "backoffLimitPerIndex", "maxFailedIndexes"]
+            .map(|name| spec.field(name));
     if spec.field("completionMode").text() != "Indexed" {
-        for field in [by_index, most, spec.field("successPolicy")]
-            .iter()
-            .filter(|field| field.exists())
+        for field in
+            [by_index, most, spec.field("successPolicy")].iter().filter(|field| field.exists())
         {
             errors.invalid(field, "requires indexed completion mode");
         }
@@ -64,18 +52,11 @@ fn indexes(spec: &At<'_, '_>, errors: &mut Errors) {
     if most.int() > completions.int() {
         errors.invalid(&most, "must be less than or equal to completions");
     }
-    let failing = by_index
-        .exists()
-        .then_some(if most.exists() { most } else { completions });
-    for count in failing
-        .into_iter()
-        .chain([parallelism])
-        .filter(|count| count.int() > Some(INDEXES_MAX))
+    let failing = by_index.exists().then_some(if most.exists() { most } else { completions });
+    for count in
+        failing.into_iter().chain([parallelism]).filter(|count| count.int() > Some(INDEXES_MAX))
     {
-        errors.invalid(
-            &count,
-            &format!("must be less than or equal to {INDEXES_MAX}"),
-        );
+        errors.invalid(&count, &format!("must be less than or equal to {INDEXES_MAX}"));
     }
 }
 
@@ -87,10 +68,8 @@ fn failure_rule(spec: &At<'_, '_>, rule: &At<'_, '_>, errors: &mut Errors) {
         errors.invalid(&action, "requires the backoffLimitPerIndex to be set");
     }
     if codes.exists() == (patterns.len() > 0) {
-        errors.invalid(
-            rule,
-            "specifying exactly one of OnExitCodes and OnPodConditions is required",
-        );
+        errors
+            .invalid(rule, "specifying exactly one of OnExitCodes and OnPodConditions is required");
     }
     for pattern in patterns.each() {
         errors.check(&pattern.field("type"), names::qualified);
@@ -105,17 +84,10 @@ fn failure_rule(spec: &At<'_, '_>, rule: &At<'_, '_>, errors: &mut Errors) {
     if values.len() == 0 {
         errors.required(&values, "at least one value is required");
     }
-    if !values
-        .each()
-        .map(|code| code.int())
-        .is_sorted_by(|a, b| a < b)
-    {
+    if !values.each().map(|code| code.int()).is_sorted_by(|a, b| a < b) {
         errors.invalid(&values, "must be ordered and unique");
     }
-    for zero in values
-        .each()
-        .filter(|code| code.int() == Some(0) && operator.text() == "In")
-    {
+    for zero in values.each().filter(|code| code.int() == Some(0) && operator.text() == "In") {
         errors.invalid(&zero, "must not be 0 for the In operator");
     }
     let is_in = |list| {
@@ -135,25 +107,18 @@ fn failure_rule(spec: &At<'_, '_>, rule: &At<'_, '_>, errors: &mut Errors) {
 
 fn success_rule(spec: &At<'_, '_>, rule: &At<'_, '_>, errors: &mut Errors) {
     let (indexes, count) = (rule.field("succeededIndexes"), rule.field("succeededCount"));
-    let size = |at: &At<'_, '_>| {
-        at.int()
-            .and_then(|number| usize::try_from(number).ok())
-            .unwrap_or(0)
-    };
+    let size =
+        |at: &At<'_, '_>| at.int().and_then(|number| usize::try_from(number).ok()).unwrap_or(0);
     let mut most = size(&spec.field("completions"));
     if indexes.exists() {
         match Indexes::parse(indexes.text()).filter(|set| (1..=most).contains(&set.end())) {
             Some(set) => most = set.len(),
-            None => errors.invalid(
-                &indexes,
-                "must be ascending indexes below completions, such as 0,2-4",
-            ),
+            None => errors
+                .invalid(&indexes, "must be ascending indexes below completions, such as 0,2-4"),
         }
     } else if !count.exists() {
-        errors.required(
-            rule,
-            "at least one of succeededCount or succeededIndexes must be specified",
-        );
+        errors
+            .required(rule, "at least one of succeededCount or succeededIndexes must be specified");
     }
     errors.non_negative(&count);
     if size(&count) > most {

@@ -30,10 +30,7 @@ pub(super) fn validate(
     if differs(&ranges, old.spec().pod_cidrs()) {
         let mut all = ranges.each();
         if all.next().is_none_or(|first| first.text() != range.text()) || all.next().is_some() {
-            errors.invalid(
-                &ranges,
-                "must contain exactly one entry, equal to spec.podCIDR",
-            );
+            errors.invalid(&ranges, "must contain exactly one entry, equal to spec.podCIDR");
         }
     }
     if differs(&addresses, old.status().addresses_json()) {

@@ -109,10 +109,7 @@ fn ports(container: &At<'_, '_>, pod: &Pod<'_, '_>, errors: &mut Errors) {
         if let Some(number) = outer.int().filter(|number| *number != 0) {
             port_number(&outer, errors);
             if pod.host_network && inner.int() != Some(number) {
-                errors.invalid(
-                    &outer,
-                    "must match `containerPort` when `hostNetwork` is true",
-                );
+                errors.invalid(&outer, "must match `containerPort` when `hostNetwork` is true");
             }
         }
         errors.one_of(&port.field("protocol"), &PROTOCOLS);
@@ -145,15 +142,8 @@ fn environment(variable: &At<'_, '_>, errors: &mut Errors) {
     if !variable.field("value").text().is_empty() {
         errors.invalid_as(&from, "", "may not be specified when `value` is not empty");
     }
-    const SOURCES: [&str; 4] = [
-        "fieldRef",
-        "resourceFieldRef",
-        "configMapKeyRef",
-        "secretKeyRef",
-    ];
-    let found = SOURCES
-        .into_iter()
-        .filter(|source| from.field(source).exists());
+    const SOURCES: [&str; 4] = ["fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef"];
+    let found = SOURCES.into_iter().filter(|source| from.field(source).exists());
     match found.count() {
         0 => errors.invalid_as(&from, "", NO_SOURCE),
         1 => {}
@@ -179,11 +169,7 @@ fn environment_from(source: &At<'_, '_>, errors: &mut Errors) {
     let (map, secret) = (source.field("configMapRef"), source.field("secretRef"));
     match (map.exists(), secret.exists()) {
         (false, false) => {
-            errors.invalid_as(
-                source,
-                "",
-                "must specify one of: `configMapRef` or `secretRef`",
-            );
+            errors.invalid_as(source, "", "must specify one of: `configMapRef` or `secretRef`");
         }
         (true, true) => errors.invalid_as(source, "", SEVERAL_SOURCES),
         (true, false) | (false, true) => {}
@@ -213,10 +199,7 @@ fn mounts(container: &At<'_, '_>, pod: &Pod<'_, '_>, errors: &mut Errors) {
         relative_path(&inner, errors);
         relative_path(&expression, errors);
         if inner.exists() && expression.exists() {
-            errors.invalid(
-                &expression,
-                "subPathExpr and subPath are mutually exclusive",
-            );
+            errors.invalid(&expression, "subPathExpr and subPath are mutually exclusive");
         }
         propagation(&mount, container, errors);
         recursive_read_only(&mount, errors);
@@ -224,19 +207,12 @@ fn mounts(container: &At<'_, '_>, pod: &Pod<'_, '_>, errors: &mut Errors) {
 }
 
 fn devices(container: &At<'_, '_>, pod: &Pod<'_, '_>, errors: &mut Errors) {
-    let (devices, mounts) = (
-        container.field("volumeDevices"),
-        container.field("volumeMounts"),
-    );
+    let (devices, mounts) = (container.field("volumeDevices"), container.field("volumeMounts"));
     if devices.len() == 0 {
         return;
     }
-    let [mut names, mut paths] = ["name", "mountPath"].map(|field| {
-        mounts
-            .each()
-            .map(|mount| mount.field(field).text())
-            .collect()
-    });
+    let [mut names, mut paths] = ["name", "mountPath"]
+        .map(|field| mounts.each().map(|mount| mount.field(field).text()).collect());
     for device in devices.each() {
         let (name, path) = (device.field("name"), device.field("devicePath"));
         if !pod.volumes.contains(name.text()) {

@@ -26,10 +26,7 @@ pub(super) fn pod(spec: &mut Fields) {
     fill(spec, "serviceAccountName", "default");
     mirror_service_account(spec);
     tolerations::complete(spec);
-    let host_network = spec
-        .get("hostNetwork")
-        .and_then(Value::as_bool)
-        .unwrap_or(false);
+    let host_network = spec.get("hostNetwork").and_then(Value::as_bool).unwrap_or(false);
     for list in ["initContainers", "containers"] {
         for container in each(spec, list) {
             requests_from_limits(container);
@@ -99,15 +96,9 @@ fn pull_policy(image: Option<&Value>) -> &'static str {
     let image = ImageName::parse(image);
     let is_inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-/".contains(c);
     let is_valid = image.name.len() <= IMAGE_NAME_BYTES_MAX
-        && image
-            .name
-            .starts_with(|c: char| c.is_ascii_alphanumeric() || c == '[')
+        && image.name.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '[')
         && image.repository().chars().all(is_inner);
-    if image.is_latest() && is_valid {
-        "Always"
-    } else {
-        "IfNotPresent"
-    }
+    if image.is_latest() && is_valid { "Always" } else { "IfNotPresent" }
 }
 
 fn probe(probe: &mut Fields) {
@@ -118,10 +109,7 @@ fn probe(probe: &mut Fields) {
         ("successThreshold", 1),
         ("failureThreshold", 3),
     ] {
-        if probe
-            .get(name)
-            .is_none_or(|value| value.as_i64() == Some(0))
-        {
+        if probe.get(name).is_none_or(|value| value.as_i64() == Some(0)) {
             probe.insert(name.into(), standard.into());
         }
     }

@@ -31,9 +31,8 @@ const RESOURCES: [&str; 6] = [
     "requests.ephemeral-storage",
     "requests.memory",
 ];
-const SIZE_DIVISORS: [&str; 13] = [
-    "1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei",
-];
+const SIZE_DIVISORS: [&str; 13] =
+    ["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
 
 /// Validates a `fieldRef`, if it is present. It may name one of `paths`, or a single label or annotation.
 pub(super) fn field(reference: &At<'_, '_>, paths: &[&str], errors: &mut Errors) {
@@ -42,10 +41,7 @@ pub(super) fn field(reference: &At<'_, '_>, paths: &[&str], errors: &mut Errors)
     }
     errors.one_of_if_set(&reference.field("apiVersion"), &["v1"]);
     let path = reference.field("fieldPath");
-    let entry = path
-        .text()
-        .strip_suffix("']")
-        .and_then(|rest| rest.split_once("['"));
+    let entry = path.text().strip_suffix("']").and_then(|rest| rest.split_once("['"));
     match entry {
         Some(("metadata.labels", key)) => errors.problems(&path, key, &names::qualified(key)),
         Some(("metadata.annotations", key)) => {

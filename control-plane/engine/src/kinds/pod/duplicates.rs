@@ -34,36 +34,21 @@ pub(super) fn find(spec: &At<'_, '_>, found: &mut Warnings) {
 /// Warns about files of a volume that have the same path, or of which one would be the other's directory.
 fn files(volume: &At<'_, '_>, found: &mut Warnings) {
     let mut paths = Vec::new();
-    for source in volume
-        .field("projected")
-        .field("sources")
-        .each()
-        .chain([*volume])
-    {
+    for source in volume.field("projected").field("sources").each().chain([*volume]) {
         for kind in ["configMap", "secret", "downwardAPI"] {
             let source = source.field(kind);
-            paths.extend(
-                source
-                    .field("items")
-                    .each()
-                    .map(|item| item.field("path").text()),
-            );
+            paths.extend(source.field("items").each().map(|item| item.field("path").text()));
         }
         paths.push(source.field("serviceAccountToken").field("path").text());
     }
-    paths
-        .iter_mut()
-        .for_each(|path| *path = path.trim_end_matches('/'));
+    paths.iter_mut().for_each(|path| *path = path.trim_end_matches('/'));
     paths.retain(|path| !path.is_empty());
     // In this order, the files below a path follow it directly.
     paths.sort_by(|a, b| a.split('/').cmp(b.split('/')));
     for (outer, inner) in paths.iter().zip(paths.iter().skip(1)) {
         let rest = inner.strip_prefix(outer);
         if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
-            found.add(
-                volume,
-                &format!("overlapping paths: {inner:?} with {outer:?}"),
-            );
+            found.add(volume, &format!("overlapping paths: {inner:?} with {outer:?}"));
         }
     }
 }
@@ -138,21 +123,9 @@ mod tests {
         let port = "port definition with spec.containers[0].ports[0]";
         let second = "spec.containers[0].ports[1]";
         let cases = [
-            (
-                "env",
-                env(json!({"name": "A", "value": "2"})),
-                hides.to_owned(),
-            ),
-            (
-                "env",
-                env(json!({"name": "A", "value": "$(A)"})),
-                hides.to_owned(),
-            ),
-            (
-                "env",
-                env(json!({"name": "A", "value": "$(A)2"})),
-                String::new(),
-            ),
+            ("env", env(json!({"name": "A", "value": "2"})), hides.to_owned()),
+            ("env", env(json!({"name": "A", "value": "$(A)"})), hides.to_owned()),
+            ("env", env(json!({"name": "A", "value": "$(A)2"})), String::new()),
             (
                 "ports",
                 json!([{"containerPort": 80}, {"containerPort": 80, "protocol": "TCP"}]),
@@ -189,22 +162,14 @@ mod tests {
             json!({"sources": [{"serviceAccountToken": {"path": "a"}}, {"secret": items(&["a"])}]});
         let same = r#"spec.volumes[0]: overlapping paths: "a" with "a""#;
         let cases = [
-            (
-                "volumes",
-                json!([{"configMap": items(&["a", "b", "a"])}]),
-                same,
-            ),
+            ("volumes", json!([{"configMap": items(&["a", "b", "a"])}]), same),
             ("volumes", json!([{"projected": projected}]), same),
             (
                 "volumes",
                 json!([{"secret": items(&["a/b", "a.b", "a"])}]),
                 r#"spec.volumes[0]: overlapping paths: "a/b" with "a""#,
             ),
-            (
-                "volumes",
-                json!([{"downwardAPI": items(&["a", "ab", "b/a"])}]),
-                "",
-            ),
+            ("volumes", json!([{"downwardAPI": items(&["a", "ab", "b/a"])}]), ""),
             (
                 "imagePullSecrets",
                 json!([{"name": "a"}, {"name": "a"}]),

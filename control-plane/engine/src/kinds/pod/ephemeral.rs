@@ -52,10 +52,7 @@ pub(super) fn forbid(pod: &At<'_, '_>, detail: &str, errors: &mut Errors) {
 pub(crate) fn validate_additions(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let (was, is) = (old.field("spec"), new.field("spec"));
     let list = is.field("ephemeralContainers");
-    let now = BTreeMap::from_iter(
-        list.each()
-            .map(|one| (one.field("name").text(), one.value())),
-    );
+    let now = BTreeMap::from_iter(list.each().map(|one| (one.field("name").text(), one.value())));
     for container in was.field("ephemeralContainers").each() {
         let name = container.field("name").text();
         let how = match now.get(name) {
@@ -63,9 +60,7 @@ pub(crate) fn validate_additions(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mu
             Some(_) => "changed",
             None => "removed",
         };
-        errors.forbidden(
-            &list,
-            &format!("existing ephemeral containers {name:?} may not be {how}"),
-        );
+        errors
+            .forbidden(&list, &format!("existing ephemeral containers {name:?} may not be {how}"));
     }
 }

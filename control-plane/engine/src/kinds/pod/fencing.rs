@@ -19,18 +19,11 @@ pub(super) fn validate_update(old: &Object, new: &At<'_, '_>, errors: &mut Error
     let meta = new.field("metadata");
     let annotations = meta.field("annotations");
     let word = annotations.key(FENCED);
-    if old
-        .pod()
-        .is_some_and(|view| view.fenced != (word.text() == "true"))
-    {
+    if old.pod().is_some_and(|view| view.fenced != (word.text() == "true")) {
         errors.invalid(&word, "field is immutable");
     }
     let length = annotations.key(FENCING_LEASE);
-    if settings::FENCING_LEASE
-        .parse(length.text())
-        .unwrap_or(LEASE)
-        != lease_length(old)
-    {
+    if settings::FENCING_LEASE.parse(length.text()).unwrap_or(LEASE) != lease_length(old) {
         errors.invalid(&length, "field is immutable");
     }
 }

@@ -45,10 +45,7 @@ pub(super) fn projected(at: &At<'_, '_>, errors: &mut Errors) {
     let mut paths = BTreeSet::new();
     for source in at.field("sources").each() {
         if source.len() > 1 {
-            errors.forbidden(
-                &source,
-                "may not specify more than 1 volume type per source",
-            );
+            errors.forbidden(&source, "may not specify more than 1 volume type per source");
         }
         for (kind, _) in source.entries() {
             let one = source.field(kind);
@@ -74,10 +71,7 @@ fn token(at: &At<'_, '_>, errors: &mut Errors) {
     if lifetime.int().is_some_and(|seconds| seconds < 600) {
         errors.invalid(&lifetime, "may not specify a duration less than 10 minutes");
     } else if lifetime.int() > Some(1 << 32) {
-        errors.invalid(
-            &lifetime,
-            "may not specify a duration larger than 2^32 seconds",
-        );
+        errors.invalid(&lifetime, "may not specify a duration larger than 2^32 seconds");
     }
 }
 
@@ -94,9 +88,6 @@ fn file(item: &At<'_, '_>, errors: &mut Errors) {
 
 fn mode(at: &At<'_, '_>, errors: &mut Errors) {
     if at.int().is_some_and(|mode| !(0..=0o777).contains(&mode)) {
-        errors.invalid(
-            at,
-            "must be a number between 0 and 0777 (octal), both inclusive",
-        );
+        errors.invalid(at, "must be a number between 0 and 0777 (octal), both inclusive");
     }
 }

@@ -20,11 +20,7 @@ pub(super) fn take_placement(
 ) {
     let selector = spec.field("nodeSelector");
     let is_kept = |(key, value)| selector.key(key).value() == Some(value);
-    if !At::root(before)
-        .field("nodeSelector")
-        .entries()
-        .all(is_kept)
-    {
+    if !At::root(before).field("nodeSelector").entries().all(is_kept) {
         let detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
         errors.invalid(&selector, detail);
     }

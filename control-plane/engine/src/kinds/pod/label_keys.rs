@@ -14,10 +14,7 @@ pub(super) fn merge(pod: &mut Value) {
         return;
     }
     let labels = pod.metadata().labels().clone();
-    for side in [
-        "/spec/affinity/podAffinity",
-        "/spec/affinity/podAntiAffinity",
-    ] {
+    for side in ["/spec/affinity/podAffinity", "/spec/affinity/podAntiAffinity"] {
         let Some(Value::Object(side)) = pod.pointer_mut(side) else {
             continue;
         };
@@ -36,11 +33,7 @@ pub(super) fn merge(pod: &mut Value) {
 
 fn merge_term(term: &mut Map<String, Value>, labels: &Value) {
     for (list, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
-        let keys = term
-            .get(list)
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten();
+        let keys = term.get(list).and_then(Value::as_array).into_iter().flatten();
         let added: Vec<Value> = keys
             .filter_map(|key| Some(json!({"key": key, "operator": operator, "values": [labels.get(key.as_str()?)?]})))
             .collect();
@@ -49,11 +42,7 @@ fn merge_term(term: &mut Map<String, Value>, labels: &Value) {
         };
         if let Value::Array(all) = map(selector).entry("matchExpressions").or_insert(json!([])) {
             let known: std::collections::BTreeSet<_> = all.iter().map(Value::to_string).collect();
-            all.extend(
-                added
-                    .into_iter()
-                    .filter(|one| !known.contains(&one.to_string())),
-            );
+            all.extend(added.into_iter().filter(|one| !known.contains(&one.to_string())));
         }
     }
 }

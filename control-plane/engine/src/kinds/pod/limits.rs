@@ -25,10 +25,7 @@ fn bounds(state: &State, namespace: &str, of: &str) -> Vec<(Refusal, Value)> {
         for item in range.parse::<LimitRange>().spec().limits() {
             if item.type_() == of {
                 let name = range.key().name.to_string();
-                found.push((
-                    Refusal::LimitRange { name },
-                    as_enforced(item.clone().into()),
-                ));
+                found.push((Refusal::LimitRange { name }, as_enforced(item.clone().into())));
             }
         }
     }
@@ -56,9 +53,7 @@ pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
 fn apply_defaults(item: &Value, pod: &mut Value) {
     for containers in ["initContainers", "containers"] {
         for container in each(entry(pod, "spec"), containers) {
-            let resources = container
-                .entry("resources")
-                .or_insert_with(|| serde_json::json!({}));
+            let resources = container.entry("resources").or_insert_with(|| serde_json::json!({}));
             for (list, source) in [("limits", "/default"), ("requests", "/defaultRequest")] {
                 for (name, amount) in entries(item, source) {
                     fill(entry(resources, list), name, amount.clone());
@@ -70,12 +65,7 @@ fn apply_defaults(item: &Value, pod: &mut Value) {
 
 /// Rejects a pod that violates a LimitRange, reporting the first violation.
 pub(crate) fn admit(state: &State, namespace: &str, pod: &Pod) -> Result<(), Refused> {
-    let containers = || {
-        pod.spec()
-            .init_containers()
-            .iter()
-            .chain(pod.spec().containers())
-    };
+    let containers = || pod.spec().init_containers().iter().chain(pod.spec().containers());
     for (code, item) in bounds(state, namespace, "Container") {
         let checked =
             containers().try_for_each(|one| check(&item, |list, name| amount(one, list, name)));
@@ -101,10 +91,8 @@ pub(crate) fn admit_claim(
 ) -> Result<(), Refused> {
     let size = |_: &str, resource: &str| amount(claim.spec(), "requests", resource);
     for (code, item) in bounds(state, namespace, "PersistentVolumeClaim") {
-        check(&item, size).map_err(|why| Refused {
-            code,
-            message: why.replace("but limit", "but request"),
-        })?;
+        check(&item, size)
+            .map_err(|why| Refused { code, message: why.replace("but limit", "but request") })?;
     }
     Ok(())
 }
@@ -116,11 +104,7 @@ pub(crate) fn admit_template(
     name: &str,
     template: &Value,
 ) -> Result<(), Refused> {
-    if state
-        .list(Kind::LimitRange, Some(namespace))
-        .next()
-        .is_none()
-    {
+    if state.list(Kind::LimitRange, Some(namespace)).next().is_none() {
         return Ok(());
     }
     let mut plain = template.clone();
@@ -137,16 +121,11 @@ pub(crate) fn admit_template(
         return admit(state, namespace, Pod::of(&pod)).map_err(|why| why.about(Kind::Pod, name));
     };
     let mut pod = plain.clone();
-    let cause = bounds(state, namespace, "Container")
-        .into_iter()
-        .find(|(_, item)| {
-            apply_defaults(item, &mut pod);
-            validate(&pod).is_err()
-        });
-    Err(Refused {
-        code: cause.map_or(Refusal::Other, |(code, _)| code),
-        message: invalid.message,
-    })
+    let cause = bounds(state, namespace, "Container").into_iter().find(|(_, item)| {
+        apply_defaults(item, &mut pod);
+        validate(&pod).is_err()
+    });
+    Err(Refused { code: cause.map_or(Refusal::Other, |(code, _)| code), message: invalid.message })
 }
 
 /// A resource's amount in a container or pod spec, in thousandths. `list` is `requests` or `limits`.
@@ -159,10 +138,7 @@ fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Result<(),
     let (of, item) = (text(item, "/type"), At::root(item));
     for list in ["min", "max", "maxLimitRequestRatio"] {
         for (name, bound) in item.field(list).entries() {
-            if bound
-                .as_str()
-                .is_some_and(|text| !quantity::is_well_formed(text))
-            {
+            if bound.as_str().is_some_and(|text| !quantity::is_well_formed(text)) {
                 return Err(format!(
                     "a LimitRange of this namespace has {list}[{name}]: {bound}, which is not a quantity; \
                      correct it with `skiff edit limitrange`"
@@ -195,10 +171,7 @@ fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Result<(),
     let ratios = item.field("maxLimitRequestRatio");
     for (name, _) in ratios.entries() {
         let ratio = ratios.key(name);
-        let rule = format!(
-            "{name} max limit to request ratio per {of} is {}",
-            ratio.text()
-        );
+        let rule = format!("{name} max limit to request ratio per {of} is {}", ratio.text());
         let positive = |what: &str| {
             let found = amount(&format!("{what}s"), name).filter(|found| *found > 0);
             found.ok_or_else(|| format!("{rule}, but no {what} is specified or {what} is 0"))

@@ -46,12 +46,7 @@ pub(super) fn validate(spec: &At<'_, '_>, container: &At<'_, '_>, errors: &mut E
 
 /// Rejects probes and hooks on a non-sidecar init container.
 pub(super) fn forbid(container: &At<'_, '_>, errors: &mut Errors) {
-    for name in [
-        "lifecycle",
-        "livenessProbe",
-        "readinessProbe",
-        "startupProbe",
-    ] {
+    for name in ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"] {
         let detail = "may not be set for init containers without restartPolicy=Always";
         errors.forbidden_if_set(&container.field(name), detail);
     }
@@ -63,11 +58,7 @@ fn is_signal(name: &str) -> bool {
         return false;
     };
     let steps = name.strip_prefix("RTMIN+").or(name.strip_prefix("RTMAX-"));
-    let is_step = |steps: &str| {
-        steps
-            .parse()
-            .is_ok_and(|steps: u8| (1..=15).contains(&steps))
-    };
+    let is_step = |steps: &str| steps.parse().is_ok_and(|steps: u8| (1..=15).contains(&steps));
     ["RTMIN", "RTMAX"].contains(&name)
         || SIGNALS.split(' ').any(|known| known == name)
         || steps.is_some_and(is_step)

@@ -21,9 +21,7 @@ pub(super) fn class(spec: &At<'_, '_>) -> &'static str {
         count(spec);
     } else {
         for list in ["containers", "initContainers"] {
-            spec.field(list)
-                .each()
-                .for_each(|container| count(&container));
+            spec.field(list).each().for_each(|container| count(&container));
         }
     }
     match (any, all) {
@@ -35,7 +33,5 @@ pub(super) fn class(spec: &At<'_, '_>) -> &'static str {
 
 /// A resource's quantity in `requests` or `limits`. Zero counts as unset.
 fn amount(name: &str, list: &At<'_, '_>) -> Option<i64> {
-    resources::parse(name, list.field(name).text())
-        .ok()
-        .filter(|amount| *amount > 0)
+    resources::parse(name, list.field(name).text()).ok().filter(|amount| *amount > 0)
 }

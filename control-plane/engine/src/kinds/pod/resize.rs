@@ -52,10 +52,7 @@ pub(crate) fn validate_resize(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut E
             container(&was, &is, may_resize, errors);
         }
     }
-    let (before, after) = (
-        without_resizable(was.value()),
-        without_resizable(is.value()),
-    );
+    let (before, after) = (without_resizable(was.value()), without_resizable(is.value()));
     if before != after {
         let changed = update::differing_fields(&before, &after).join(", ");
         let detail = format!("only cpu and memory resources are mutable\nchanged: {changed}");
@@ -72,10 +69,7 @@ fn has_same_names(was: &At<'_, '_>, is: &At<'_, '_>, errors: &mut Errors) -> boo
     for (was, is) in was.each().zip(is.each()) {
         let name = is.field("name");
         if name.text() != was.field("name").text() {
-            errors.forbidden(
-                &name,
-                "containers may not be renamed or reordered on resize",
-            );
+            errors.forbidden(&name, "containers may not be renamed or reordered on resize");
             same = false;
         }
     }

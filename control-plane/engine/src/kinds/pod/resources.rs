@@ -28,10 +28,7 @@ pub(super) fn validate(resources: &At<'_, '_>, errors: &mut Errors) {
             let detail = format!("must be equal to {name} limit of {}", limit.text());
             errors.invalid_as(&requests, request.text(), &detail);
         } else if asked > allowed {
-            let detail = format!(
-                "must be less than or equal to {name} limit of {}",
-                limit.text()
-            );
+            let detail = format!("must be less than or equal to {name} limit of {}", limit.text());
             errors.invalid_as(&requests, request.text(), &detail);
         }
     }
@@ -52,11 +49,7 @@ pub(in crate::kinds) fn amounts(list: &At<'_, '_>, errors: &mut Errors) {
 /// If a pod has pod-level limits, its missing pod-level requests default to what its containers request, or else to
 /// the limits.
 pub(super) fn default_pod_level(spec: &mut Map<String, Value>) {
-    let Some(limits) = spec
-        .get("resources")
-        .and_then(|whole| whole.get("limits"))
-        .cloned()
-    else {
+    let Some(limits) = spec.get("resources").and_then(|whole| whole.get("limits")).cloned() else {
         return;
     };
     let pod = Value::Object(spec.clone());
@@ -65,9 +58,7 @@ pub(super) fn default_pod_level(spec: &mut Map<String, Value>) {
         {
             0 => limits.get(name).cloned(),
             sum if name == "cpu" => Some(quantity::format_millicores(sum).into()),
-            sum => quantity::canonical(&quantity::format_bytes(sum))
-                .ok()
-                .map(Value::from),
+            sum => quantity::canonical(&quantity::format_bytes(sum)).ok().map(Value::from),
         };
         if let Some(request) = request {
             fill(child(child(spec, "resources"), "requests"), name, request);
@@ -78,11 +69,7 @@ pub(super) fn default_pod_level(spec: &mut Map<String, Value>) {
 /// A container's entry in `requests` or `limits`; 0 if it has none.
 fn amount_of(container: &Value, list: &str, name: &str) -> i64 {
     let container = At::root(container);
-    parse(
-        name,
-        container.field("resources").field(list).key(name).text(),
-    )
-    .unwrap_or(0)
+    parse(name, container.field("resources").field(list).key(name).text()).unwrap_or(0)
 }
 
 /// Validates pod-level resources. Quotas and the scheduler use them instead of the containers' resources.
@@ -101,10 +88,7 @@ pub(super) fn validate_pod_level(spec: &At<'_, '_>, errors: &mut Errors) {
                 let all = ["containers", "initContainers"]
                     .into_iter()
                     .filter_map(|list| pod[list].as_array());
-                (
-                    all.flatten().map(of).max().unwrap_or(0),
-                    "each container's limit",
-                )
+                (all.flatten().map(of).max().unwrap_or(0), "each container's limit")
             };
             let at = amounts.key(name);
             if parse(name, at.text()).is_ok_and(|amount| amount < needed) {
@@ -130,11 +114,7 @@ pub(in crate::kinds) fn check_name(at: &At<'_, '_>, name: &str, errors: &mut Err
     }
     errors.problems(at, name, &names::qualified(name));
     if !name.contains('/') {
-        errors.invalid_as(
-            at,
-            name,
-            "must be a standard resource type or fully qualified",
-        );
+        errors.invalid_as(at, name, "must be a standard resource type or fully qualified");
         errors.invalid_as(at, name, "must be a standard resource for containers");
     }
 }
@@ -150,9 +130,5 @@ pub(super) fn amount(name: &str, at: &At<'_, '_>, errors: &mut Errors) {
 
 /// Parses a quantity: CPU in millicores, everything else in whole units.
 pub(super) fn parse(name: &str, text: &str) -> Result<i64, InvalidQuantity> {
-    if name == "cpu" {
-        quantity::millicores(text)
-    } else {
-        quantity::units(text)
-    }
+    if name == "cpu" { quantity::millicores(text) } else { quantity::units(text) }
 }

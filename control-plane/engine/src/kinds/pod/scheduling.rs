@@ -41,10 +41,7 @@ fn node_affinity(affinity: &At<'_, '_>, errors: &mut Errors) {
             node_selector_term(&one, errors);
         }
     }
-    for preferred in affinity
-        .field("preferredDuringSchedulingIgnoredDuringExecution")
-        .each()
-    {
+    for preferred in affinity.field("preferredDuringSchedulingIgnoredDuringExecution").each() {
         weight(&preferred, errors);
         term(&preferred.field("preference"), errors);
     }
@@ -93,10 +90,7 @@ fn requirement(expression: &At<'_, '_>, errors: &mut Errors) {
     let (operator, values) = (expression.field("operator"), expression.field("values"));
     match operator.text() {
         "In" | "NotIn" if values.len() == 0 => {
-            errors.required(
-                &values,
-                "must be specified when `operator` is 'In' or 'NotIn'",
-            );
+            errors.required(&values, "must be specified when `operator` is 'In' or 'NotIn'");
         }
         "Exists" | "DoesNotExist" if values.len() > 0 => {
             let detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
@@ -133,10 +127,7 @@ fn tolerate(toleration: &At<'_, '_>, errors: &mut Errors) {
         _ => errors.not_supported(&operator, &["Equal", "Exists"]),
     }
     if toleration.field("tolerationSeconds").exists() && effect.text() != "NoExecute" {
-        errors.invalid(
-            &effect,
-            "effect must be 'NoExecute' when `tolerationSeconds` is set",
-        );
+        errors.invalid(&effect, "effect must be 'NoExecute' when `tolerationSeconds` is set");
     }
     if !effect.text().is_empty() && !EFFECTS.contains(&effect.text()) {
         errors.not_supported(&effect, &EFFECTS);

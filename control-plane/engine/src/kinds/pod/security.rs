@@ -19,10 +19,7 @@ pub(super) fn pod(spec: &At<'_, '_>, errors: &mut Errors) {
     both(&context, errors);
     errors.one_of_if_set(&context.field("supplementalGroupsPolicy"), &GROUP_POLICIES);
     errors.one_of_if_set(&context.field("fsGroupChangePolicy"), &VOLUME_POLICIES);
-    errors.one_of_if_set(
-        &context.field("seLinuxChangePolicy"),
-        &["MountOption", "Recursive"],
-    );
+    errors.one_of_if_set(&context.field("seLinuxChangePolicy"), &["MountOption", "Recursive"]);
     sysctls(spec, &context.field("sysctls"), errors);
     let (host, shared) = (spec.field("hostPID"), spec.field("shareProcessNamespace"));
     if host.is_true() && shared.is_true() {
@@ -47,10 +44,7 @@ pub(super) fn container(spec: &At<'_, '_>, context: &At<'_, '_>, errors: &mut Er
         errors.invalid_as(context, context.value(), detail);
     }
     let capabilities = context.field("capabilities");
-    let is_admin = capabilities
-        .field("add")
-        .each()
-        .any(|one| one.text() == "CAP_SYS_ADMIN");
+    let is_admin = capabilities.field("add").each().any(|one| one.text() == "CAP_SYS_ADMIN");
     if is_admin && escalation.exists() && !escalation.is_true() {
         let detail =
             "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
@@ -104,10 +98,7 @@ fn profile(profile: &At<'_, '_>, of: &str, errors: &mut Errors) {
         "Localhost" => no_backsteps(&name, errors),
         known if !PROFILES.contains(&known) => errors.not_supported(&kind, &PROFILES),
         _ if name.exists() => {
-            errors.invalid(
-                &name,
-                &format!("can only be set when {of} type is Localhost"),
-            );
+            errors.invalid(&name, &format!("can only be set when {of} type is Localhost"));
         }
         _ => {}
     }
@@ -136,10 +127,7 @@ fn sysctls(spec: &At<'_, '_>, sysctls: &At<'_, '_>, errors: &mut Errors) {
             ("fs.mqueue.", "hostIPC"),
         ] {
             if spelled.starts_with(beginning) && spec.field(host).is_true() {
-                errors.invalid(
-                    &name,
-                    &format!("may not be specified when '{host}' is true"),
-                );
+                errors.invalid(&name, &format!("may not be specified when '{host}' is true"));
             }
         }
         if !seen.insert(spelled) {
@@ -157,8 +145,6 @@ fn is_sysctl(name: &str) -> bool {
         && name.split(['.', '/']).all(|part| {
             part.starts_with(is_inner)
                 && part.ends_with(is_inner)
-                && part
-                    .chars()
-                    .all(|letter| is_inner(letter) || matches!(letter, '-' | '_'))
+                && part.chars().all(|letter| is_inner(letter) || matches!(letter, '-' | '_'))
         })
 }

@@ -13,11 +13,7 @@ const RESTART_POLICIES: [&str; 3] = ["Always", "OnFailure", "Never"];
 pub(in crate::kinds) fn template(template: &At<'_, '_>, errors: &mut Errors) {
     metadata::validate_template(&template.field("metadata"), errors);
     validate(&template.field("spec"), errors);
-    super::ephemeral::forbid(
-        template,
-        "ephemeral containers not allowed in pod template",
-        errors,
-    );
+    super::ephemeral::forbid(template, "ephemeral containers not allowed in pod template", errors);
 }
 
 /// Checks the spec of a pod.
@@ -34,11 +30,7 @@ pub(super) fn pod(pod: &At<'_, '_>, errors: &mut Errors) {
 
 fn validate(spec: &At<'_, '_>, errors: &mut Errors) {
     let volumes = volume::validate(&spec.field("volumes"), errors);
-    let pod = Pod {
-        spec,
-        volumes,
-        host_network: spec.field("hostNetwork").is_true(),
-    };
+    let pod = Pod { spec, volumes, host_network: spec.field("hostNetwork").is_true() };
     container::validate(&pod, errors);
     errors.one_of(&spec.field("restartPolicy"), &RESTART_POLICIES);
     dns::validate(spec, errors);
@@ -54,10 +46,7 @@ fn validate(spec: &At<'_, '_>, errors: &mut Errors) {
     errors.check_unless_empty(&spec.field("subdomain"), names::dns_label);
     errors.check_unless_empty(&spec.field("priorityClassName"), names::dns_subdomain);
     errors.check_if_set(&spec.field("runtimeClassName"), names::dns_subdomain);
-    errors.one_of_if_set(
-        &spec.field("preemptionPolicy"),
-        &["Never", "PreemptLowerPriority"],
-    );
+    errors.one_of_if_set(&spec.field("preemptionPolicy"), &["Never", "PreemptLowerPriority"]);
     if spec.field("os").exists() {
         errors.one_of(&spec.field("os").field("name"), &["linux", "windows"]);
     }
@@ -72,10 +61,7 @@ fn validate(spec: &At<'_, '_>, errors: &mut Errors) {
 
 fn numbers(spec: &At<'_, '_>, errors: &mut Errors) {
     let deadline = spec.field("activeDeadlineSeconds");
-    if deadline
-        .int()
-        .is_some_and(|seconds| !(1..=i64::from(i32::MAX)).contains(&seconds))
-    {
+    if deadline.int().is_some_and(|seconds| !(1..=i64::from(i32::MAX)).contains(&seconds)) {
         errors.invalid(&deadline, "must be between 1 and 2147483647, inclusive");
     }
 }

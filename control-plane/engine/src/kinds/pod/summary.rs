@@ -18,9 +18,7 @@ pub(super) const COLUMNS: &[Column] = &[
         format!("{}/{}", summary.ready, summary.total).into()
     }),
     Column::text("Status", |pod, _| Summary::of(Pod::of(pod)).reason.into()),
-    Column::text("Restarts", |pod, now| {
-        Summary::of(Pod::of(pod)).restarts.text(now).into()
-    }),
+    Column::text("Restarts", |pod, now| Summary::of(Pod::of(pod)).restarts.text(now).into()),
     AGE,
     Column::text("IP", |pod, _| {
         let ip = match text(pod, "/status/podIPs/0/ip") {
@@ -30,18 +28,12 @@ pub(super) const COLUMNS: &[Column] = &[
         or_none(ip).into()
     })
     .wide(),
-    Column::text("Node", |pod, _| {
-        or_none(Pod::of(pod).spec().node_name()).into()
-    })
-    .wide(),
+    Column::text("Node", |pod, _| or_none(Pod::of(pod).spec().node_name()).into()).wide(),
     Column::text("Nominated Node", |pod, _| {
         or_none(Pod::of(pod).status().nominated_node_name()).into()
     })
     .wide(),
-    Column::text("Readiness Gates", |pod, _| {
-        readiness_gates(Pod::of(pod)).into()
-    })
-    .wide(),
+    Column::text("Readiness Gates", |pod, _| readiness_gates(Pod::of(pod)).into()).wide(),
 ];
 
 #[derive(Default)]
@@ -68,11 +60,7 @@ impl Restarts {
     fn text(self, now: Millis) -> String {
         match self.last {
             Some(last) if self.count != 0 => {
-                format!(
-                    "{} ({} ago)",
-                    self.count,
-                    age::human(now.0.saturating_sub(last.0))
-                )
+                format!("{} ({} ago)", self.count, age::human(now.0.saturating_sub(last.0)))
             }
             Some(_) | None => self.count.to_string(),
         }
@@ -86,10 +74,7 @@ impl Summary {
         if reason.is_empty() {
             reason = phase;
         }
-        if pod
-            .condition("PodScheduled")
-            .is_some_and(|c| c.reason() == "SchedulingGated")
-        {
+        if pod.condition("PodScheduled").is_some_and(|c| c.reason() == "SchedulingGated") {
             reason = "SchedulingGated";
         }
         let init = pod.spec().init_containers().iter();
@@ -120,9 +105,7 @@ impl Summary {
         let specs = pod.spec().init_containers();
         let mut of_sidecars = Restarts::default();
         for (index, container) in pod.status().init_container_statuses().iter().enumerate() {
-            let spec = specs
-                .iter()
-                .find(|spec| spec.name_opt() == container.name_opt());
+            let spec = specs.iter().find(|spec| spec.name_opt() == container.name_opt());
             let sidecar = spec.is_some_and(is_sidecar);
             self.restarts.add(container);
             if sidecar {

@@ -51,10 +51,7 @@ fn term(term: &At<'_, '_>, errors: &mut Errors) {
     for name in term.field("namespaces").each() {
         errors.check(&name, names::dns_label);
     }
-    for keys in [
-        term.field("matchLabelKeys"),
-        term.field("mismatchLabelKeys"),
-    ] {
+    for keys in [term.field("matchLabelKeys"), term.field("mismatchLabelKeys")] {
         if keys.len() > 0 && !selector.exists() {
             errors.forbidden(&keys, "must not be specified when labelSelector is not set");
         }
@@ -76,10 +73,7 @@ fn spread(constraint: &At<'_, '_>, errors: &mut Errors) {
     }
     errors.one_of(&action, &ACTIONS);
     if domains.exists() && action.text() != "DoNotSchedule" {
-        errors.invalid(
-            &domains,
-            "can only use minDomains if whenUnsatisfiable=DoNotSchedule",
-        );
+        errors.invalid(&domains, "can only use minDomains if whenUnsatisfiable=DoNotSchedule");
     }
     for policy in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {
         errors.one_of_if_set(&constraint.field(policy), &POLICIES);

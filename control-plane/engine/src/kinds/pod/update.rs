@@ -21,34 +21,20 @@ pub(in crate::kinds) fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, erro
     if was.value() == is.value() {
         return;
     }
-    deadline(
-        &was.field("activeDeadlineSeconds"),
-        &is.field("activeDeadlineSeconds"),
-        errors,
-    );
+    deadline(&was.field("activeDeadlineSeconds"), &is.field("activeDeadlineSeconds"), errors);
     tolerations(&was.field("tolerations"), &is.field("tolerations"), errors);
-    gates(
-        &was.field("schedulingGates"),
-        &is.field("schedulingGates"),
-        errors,
-    );
+    gates(&was.field("schedulingGates"), &is.field("schedulingGates"), errors);
     let mut counts_differ = false;
     for list in ["containers", "initContainers"] {
         if was.field(list).len() != is.field(list).len() {
             counts_differ = true;
-            errors.forbidden(
-                &is.field(list),
-                "pod updates may not add or remove containers",
-            );
+            errors.forbidden(&is.field(list), "pod updates may not add or remove containers");
         }
     }
     if counts_differ {
         return;
     }
-    let (mut before, mut after) = (
-        without_changeable(was.value()),
-        without_changeable(is.value()),
-    );
+    let (mut before, mut after) = (without_changeable(was.value()), without_changeable(is.value()));
     if was.field("schedulingGates").len() > 0 {
         super::gated::take_placement(&is, &mut before, &mut after, errors);
     }
@@ -63,10 +49,7 @@ fn app_armor(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let (was, is) = (old.field("annotations"), new.field("annotations"));
     for (key, profile) in was.entries() {
         if key.starts_with(APP_ARMOR) && is.key(key).value() != Some(profile) {
-            errors.forbidden(
-                &is.key(key),
-                "may not remove or update AppArmor annotations",
-            );
+            errors.forbidden(&is.key(key), "may not remove or update AppArmor annotations");
         }
     }
     for (key, _) in is.entries() {
@@ -91,9 +74,7 @@ fn deadline(was: &At<'_, '_>, is: &At<'_, '_>, errors: &mut Errors) {
 /// Scheduling gates can be removed but not added.
 fn gates(was: &At<'_, '_>, is: &At<'_, '_>, errors: &mut Errors) {
     let names: BTreeSet<&str> = was.each().map(|gate| gate.field("name").text()).collect();
-    let added = is
-        .each()
-        .find(|gate| !names.contains(gate.field("name").text()));
+    let added = is.each().find(|gate| !names.contains(gate.field("name").text()));
     if let Some(gate) = added {
         let name = gate.field("name").text().to_owned();
         let detail = format!("only deletion is allowed, but found new scheduling gate '{name}'");
@@ -108,10 +89,7 @@ fn tolerations(was: &At<'_, '_>, is: &At<'_, '_>, errors: &mut Errors) {
         value.to_string()
     };
     let kept: BTreeSet<String> = is.each().map(|toleration| bare(&toleration)).collect();
-    if was
-        .each()
-        .any(|toleration| !kept.contains(&bare(&toleration)))
-    {
+    if was.each().any(|toleration| !kept.contains(&bare(&toleration))) {
         let detail = "existing toleration can not be modified except its tolerationSeconds";
         errors.forbidden(is, detail);
     }

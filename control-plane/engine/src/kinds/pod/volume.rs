@@ -49,10 +49,7 @@ pub(super) fn validate<'v>(volumes: &At<'_, 'v>, errors: &mut Errors) -> BTreeSe
             Some((kind, _)) => source(kind, &volume.field(kind), errors),
         }
         for (kind, _) in sources {
-            errors.forbidden(
-                &volume.field(kind),
-                "may not specify more than 1 volume type",
-            );
+            errors.forbidden(&volume.field(kind), "may not specify more than 1 volume type");
         }
     }
     seen
@@ -74,9 +71,7 @@ pub(in crate::kinds) fn source(kind: &str, at: &At<'_, '_>, errors: &mut Errors)
         "projected" => files::projected(at, errors),
         "csi" => {
             let (driver, secret) = (at.field("driver"), at.field("nodePublishSecretRef"));
-            errors.check_required(&driver, |name| {
-                names::dns_subdomain(&name.to_ascii_lowercase())
-            });
+            errors.check_required(&driver, |name| names::dns_subdomain(&name.to_ascii_lowercase()));
             errors.at_most_bytes(&driver, 63);
             if secret.exists() {
                 errors.check_required(&secret.field("name"), names::dns_subdomain);
@@ -110,11 +105,7 @@ pub(in crate::kinds) fn source(kind: &str, at: &At<'_, '_>, errors: &mut Errors)
 /// Requires the strings and lists that the schema of a volume source marks as required.
 fn required_fields(kind: &str, source: &At<'_, '_>, errors: &mut Errors) {
     let of = schema::kubernetes("core.v1.Volume").map(|volume| volume.below(kind).1);
-    for field in of
-        .iter()
-        .flat_map(|of| of.fields())
-        .filter(|field| field.is_required)
-    {
+    for field in of.iter().flat_map(|of| of.fields()).filter(|field| field.is_required) {
         let at = source.field(&field.name);
         if at.text().is_empty() && at.len() == 0 && at.int().is_none() {
             errors.required(&at, "");

@@ -24,10 +24,7 @@ pub(in crate::kinds) fn warn(pod: &At<'_, '_>, found: &mut Warnings) {
         }
     }
     if let Some(Err(why)) = pod.value().map(Hook::of) {
-        found.add(
-            &annotations,
-            &format!("{why}; backups of the pod's claims will fail"),
-        );
+        found.add(&annotations, &format!("{why}; backups of the pod's claims will fail"));
     }
     let spec = pod.field("spec");
     old_labels(&spec, found);

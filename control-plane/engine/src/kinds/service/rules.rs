@@ -183,10 +183,8 @@ fn cluster_ips(spec: &At<'_, '_>, headless: bool, errors: &mut Errors) {
         }
         return;
     }
-    let parsed: Option<Vec<IpAddr>> = list
-        .each()
-        .map(|one| address::address(&one, errors))
-        .collect();
+    let parsed: Option<Vec<IpAddr>> =
+        list.each().map(|one| address::address(&one, errors)).collect();
     if list.len() > 2 {
         errors.invalid_as(&list, shown, "may only hold up to 2 values");
     }
@@ -212,10 +210,7 @@ fn cluster_ips(spec: &At<'_, '_>, headless: bool, errors: &mut Errors) {
 
 /// The cluster is IPv4-only, so IPv6 and `RequireDualStack` are rejected, as in any single-stack cluster.
 fn families(spec: &At<'_, '_>, errors: &mut Errors) {
-    let is_manual = spec
-        .value()
-        .and_then(Value::as_object)
-        .is_some_and(super::is_manual);
+    let is_manual = spec.value().and_then(Value::as_object).is_some_and(super::is_manual);
     let (families, policy) = (spec.field("ipFamilies"), spec.field("ipFamilyPolicy"));
     let mut seen = BTreeSet::new();
     for one in families.each() {
@@ -247,10 +242,8 @@ fn balanced(spec: &At<'_, '_>, of: Option<Type>, errors: &mut Errors) {
     for one in ranges.each() {
         address::range(&one, errors);
     }
-    let (allocate, class) = (
-        spec.field("allocateLoadBalancerNodePorts"),
-        spec.field("loadBalancerClass"),
-    );
+    let (allocate, class) =
+        (spec.field("allocateLoadBalancerNodePorts"), spec.field("loadBalancerClass"));
     if !is_balanced && allocate.exists() {
         errors.forbidden(&allocate, ONLY_BALANCED);
     }
@@ -273,10 +266,7 @@ fn balanced(spec: &At<'_, '_>, of: Option<Type>, errors: &mut Errors) {
 }
 
 fn policies(spec: &At<'_, '_>, of: Option<Type>, errors: &mut Errors) {
-    let (outer, inner) = (
-        spec.field("externalTrafficPolicy"),
-        spec.field("internalTrafficPolicy"),
-    );
+    let (outer, inner) = (spec.field("externalTrafficPolicy"), spec.field("internalTrafficPolicy"));
     let from_outside = of.is_some_and(Type::has_node_ports)
         || (of == Some(Type::ClusterIp) && spec.field("externalIPs").len() > 0);
     if from_outside && !POLICIES.contains(&outer.text()) {

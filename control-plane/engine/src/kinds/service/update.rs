@@ -29,11 +29,9 @@ pub(super) fn keep(before: &Value, value: &mut Value) {
             keep_addresses(old, new);
             keep_families(old, new);
         }
-        (false, true) => drop_same(
-            old,
-            new,
-            &["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"],
-        ),
+        (false, true) => {
+            drop_same(old, new, &["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"])
+        }
         (true, _) => {}
     }
     match (was.has_node_ports(), is.has_node_ports()) {
@@ -50,16 +48,10 @@ pub(super) fn keep(before: &Value, value: &mut Value) {
         (false, _) => {}
     }
     if was == Type::LoadBalancer && is != Type::LoadBalancer {
-        drop_same(
-            old,
-            new,
-            &["allocateLoadBalancerNodePorts", "loadBalancerClass"],
-        );
+        drop_same(old, new, &["allocateLoadBalancerNodePorts", "loadBalancerClass"]);
     }
     if is != Type::LoadBalancer
-        || new
-            .get("externalTrafficPolicy")
-            .is_none_or(|policy| policy != "Local")
+        || new.get("externalTrafficPolicy").is_none_or(|policy| policy != "Local")
     {
         drop_same(old, new, &["healthCheckNodePort"]);
     } else if let Some(port) = old.get("healthCheckNodePort") {
@@ -102,20 +94,14 @@ fn keep_addresses(old: &Fields, new: &mut Fields) {
         // applied.
         new.remove("clusterIPs");
     } else if was == is && !new.contains_key("clusterIPs") {
-        new.extend(
-            old.get("clusterIPs")
-                .map(|v| ("clusterIPs".into(), v.clone())),
-        );
+        new.extend(old.get("clusterIPs").map(|v| ("clusterIPs".into(), v.clone())));
     }
 }
 
 /// A port without a `nodePort` keeps the one that the old port of the same name had.
 fn keep_node_ports(old: &Fields, new: &mut Fields) {
     fn name(port: &Fields) -> String {
-        port.get("name")
-            .and_then(Value::as_str)
-            .unwrap_or("")
-            .into()
+        port.get("name").and_then(Value::as_str).unwrap_or("").into()
     }
     let number = |port: &Fields| port.get("nodePort").and_then(Value::as_i64).unwrap_or(0);
     let ports = old.get("ports").and_then(Value::as_array);
@@ -167,10 +153,7 @@ pub(super) fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut E
             errors.invalid_as(&class, class.value(), "may not change once set");
         }
     }
-    if [old, new]
-        .iter()
-        .all(|spec| spec.field("healthCheckNodePort").exists())
-    {
+    if [old, new].iter().all(|spec| spec.field("healthCheckNodePort").exists()) {
         errors.immutable(&old, &new, &["healthCheckNodePort"]);
     }
     if was == Some(Type::ExternalName) || is == Some(Type::ExternalName) {

@@ -29,11 +29,7 @@ pub(super) fn apply(object: Value, patch: Value) -> Result<Value, PatchError> {
             operations.len()
         )));
     }
-    let mut document = Document {
-        root: object,
-        copied: 0,
-        moved: 0,
-    };
+    let mut document = Document { root: object, copied: 0, moved: 0 };
     for operation in operations {
         document.perform(Operation::parse(operation)?)?;
     }
@@ -64,14 +60,8 @@ impl Operation {
             "replace" => Self::Replace { path, value },
             "test" => Self::Test { path, value },
             "remove" => Self::Remove { path },
-            "move" => Self::Move {
-                from: source()?,
-                path,
-            },
-            "copy" => Self::Copy {
-                from: source()?,
-                path,
-            },
+            "move" => Self::Move { from: source()?, path },
+            "copy" => Self::Copy { from: source()?, path },
             other => return Err(PatchError::Malformed(format!("Unexpected kind: {other}"))),
         })
     }
@@ -86,20 +76,13 @@ struct Pointer {
 impl Pointer {
     fn parse(text: String) -> Result<Self, PatchError> {
         if text.is_empty() {
-            return Ok(Self {
-                text,
-                tokens: Vec::new(),
-            });
+            return Ok(Self { text, tokens: Vec::new() });
         }
         let Some(rest) = text.strip_prefix('/') else {
-            return Err(malformed(&format!(
-                "path \"{text}\" does not begin with '/'"
-            )));
+            return Err(malformed(&format!("path \"{text}\" does not begin with '/'")));
         };
-        let tokens: Vec<String> = rest
-            .split('/')
-            .map(|token| token.replace("~1", "/").replace("~0", "~"))
-            .collect();
+        let tokens: Vec<String> =
+            rest.split('/').map(|token| token.replace("~1", "/").replace("~0", "~")).collect();
         if tokens.len() > DEPTH_MAX {
             return Err(too_deep());
         }
@@ -162,9 +145,7 @@ impl Document {
     }
 
     fn find(&self, path: &Pointer) -> Option<&Value> {
-        path.tokens
-            .iter()
-            .try_fold(&self.root, |at, token| step(at, token))
+        path.tokens.iter().try_fold(&self.root, |at, token| step(at, token))
     }
 
     /// The map or list that contains the path's target; `None` for the document root.
@@ -256,10 +237,7 @@ impl Document {
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
         };
         let slot = slot.ok_or_else(|| {
-            missing(&format!(
-                "replace operation does not apply: doc is missing key: {}",
-                path.text
-            ))
+            missing(&format!("replace operation does not apply: doc is missing key: {}", path.text))
         })?;
         *slot = value;
         Ok(())
@@ -277,9 +255,7 @@ fn step<'a>(at: &'a Value, token: &str) -> Option<&'a Value> {
 /// Parses an array index. As in kube-apiserver, a negative one counts back from `end`.
 fn position(token: &str, end: usize) -> Option<usize> {
     let index: isize = token.parse().ok()?;
-    usize::try_from(index)
-        .ok()
-        .or_else(|| end.checked_add_signed(index))
+    usize::try_from(index).ok().or_else(|| end.checked_add_signed(index))
 }
 
 /// JSON equality, comparing numbers by value so that 1 equals 1.0.
@@ -293,8 +269,7 @@ fn same(a: &Value, b: &Value) -> bool {
         }
         (Value::Object(a), Value::Object(b)) => {
             a.len() == b.len()
-                && a.iter()
-                    .all(|(key, value)| b.get(key).is_some_and(|other| same(value, other)))
+                && a.iter().all(|(key, value)| b.get(key).is_some_and(|other| same(value, other)))
         }
         (a, b) => a == b,
     }
@@ -315,10 +290,7 @@ fn weight(value: &Value) -> usize {
     1 + match value {
         Value::String(text) => text.len(),
         Value::Array(list) => list.iter().map(weight).sum(),
-        Value::Object(map) => map
-            .iter()
-            .map(|(key, value)| key.len() + weight(value))
-            .sum(),
+        Value::Object(map) => map.iter().map(|(key, value)| key.len() + weight(value)).sum(),
         Value::Null | Value::Bool(_) | Value::Number(_) => 0,
     }
 }
@@ -326,10 +298,9 @@ fn weight(value: &Value) -> usize {
 fn text(fields: &mut Map<String, Value>, name: &str) -> Result<String, PatchError> {
     match fields.remove(name) {
         Some(Value::String(text)) => Ok(text),
-        Some(other) => Err(malformed(&format!(
-            "{name} must be a string, not a {}",
-            type_name(&other)
-        ))),
+        Some(other) => {
+            Err(malformed(&format!("{name} must be a string, not a {}", type_name(&other))))
+        }
         None => Err(malformed(&format!("an operation has no {name}"))),
     }
 }

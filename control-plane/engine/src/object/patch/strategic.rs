@@ -43,10 +43,7 @@ impl<'s> Rule<'s> {
     /// The merge rule for a list field. `of` is the schema of the enclosing type, and `key` is the field's name.
     fn of(of: Type<'s>, key: &str) -> Self {
         let (field, list) = of.below(key);
-        Self {
-            merge: field.map_or(&Merge::Replace, |field| &field.merge),
-            item: list.item(),
-        }
+        Self { merge: field.map_or(&Merge::Replace, |field| &field.merge), item: list.item() }
     }
 }
 
@@ -149,9 +146,7 @@ fn retain_keys(original: &mut Fields, patch: &mut Fields) -> Result<(), PatchErr
 fn delete_from_sets(original: &mut Fields, patch: &mut Fields) -> Result<(), PatchError> {
     for (name, doomed) in take_directives(patch, DELETE_FROM) {
         let Value::Array(doomed) = doomed else {
-            return Err(PatchError::Malformed(
-                "invalid patch format of primitive list".into(),
-            ));
+            return Err(PatchError::Malformed("invalid patch format of primitive list".into()));
         };
         match original.get_mut(&name) {
             Some(Value::Array(current)) => list::subtract(current, &doomed),
@@ -245,13 +240,9 @@ fn cleaned(fields: Fields) -> Result<Fields, PatchError> {
 
 /// Whether a list item is only a directive, such as `{"$patch": "replace"}`, which applies to the list itself.
 fn is_bare_directive(item: &Value) -> bool {
-    item.as_object()
-        .is_some_and(|fields| fields.len() == 1 && fields.contains_key(PATCH))
+    item.as_object().is_some_and(|fields| fields.len() == 1 && fields.contains_key(PATCH))
 }
 
 fn expected(what: &str, found: &Value) -> PatchError {
-    PatchError::Malformed(format!(
-        "expected a {what}, but received a {}",
-        type_name(found)
-    ))
+    PatchError::Malformed(format!("expected a {what}, but received a {}", type_name(found)))
 }

@@ -26,52 +26,21 @@ fn merge_patch_does_what_the_rfc_shows() {
     // The examples of RFC 7386, appendix A, in which the patch is an object.
     let cases = [
         (json!({"a": "b"}), json!({"a": "c"}), json!({"a": "c"})),
-        (
-            json!({"a": "b"}),
-            json!({"b": "c"}),
-            json!({"a": "b", "b": "c"}),
-        ),
+        (json!({"a": "b"}), json!({"b": "c"}), json!({"a": "b", "b": "c"})),
         (json!({"a": "b"}), json!({"a": null}), json!({})),
-        (
-            json!({"a": "b", "b": "c"}),
-            json!({"a": null}),
-            json!({"b": "c"}),
-        ),
+        (json!({"a": "b", "b": "c"}), json!({"a": null}), json!({"b": "c"})),
         (json!({"a": ["b"]}), json!({"a": "c"}), json!({"a": "c"})),
         (json!({"a": "c"}), json!({"a": ["b"]}), json!({"a": ["b"]})),
-        (
-            json!({"a": {"b": "c"}}),
-            json!({"a": {"b": "d", "c": null}}),
-            json!({"a": {"b": "d"}}),
-        ),
-        (
-            json!({"a": [{"b": "c"}]}),
-            json!({"a": [1]}),
-            json!({"a": [1]}),
-        ),
-        (
-            json!({"e": null}),
-            json!({"a": 1}),
-            json!({"e": null, "a": 1}),
-        ),
-        (
-            json!([1, 2]),
-            json!({"a": "b", "c": null}),
-            json!({"a": "b"}),
-        ),
-        (
-            json!({}),
-            json!({"a": {"bb": {"ccc": null}}}),
-            json!({"a": {"bb": {}}}),
-        ),
+        (json!({"a": {"b": "c"}}), json!({"a": {"b": "d", "c": null}}), json!({"a": {"b": "d"}})),
+        (json!({"a": [{"b": "c"}]}), json!({"a": [1]}), json!({"a": [1]})),
+        (json!({"e": null}), json!({"a": 1}), json!({"e": null, "a": 1})),
+        (json!([1, 2]), json!({"a": "b", "c": null}), json!({"a": "b"})),
+        (json!({}), json!({"a": {"bb": {"ccc": null}}}), json!({"a": {"bb": {}}})),
     ];
     for (object, patch, expected) in cases {
         assert_eq!(merge_patch(object, patch.clone()), Ok(expected), "{patch}");
     }
-    assert!(matches!(
-        merge_patch(json!({}), json!([])),
-        Err(PatchError::Malformed(_))
-    ));
+    assert!(matches!(merge_patch(json!({}), json!([])), Err(PatchError::Malformed(_))));
 }
 
 #[test]
@@ -210,10 +179,7 @@ fn a_json_patch_that_does_not_fit_says_where() {
             json!([{"op": "remove", "path": "/x"}]),
             "error in remove for path: '/x': Unable to remove nonexistent key: x: missing value",
         ),
-        (
-            json!([{"op": "test", "path": "/n", "value": 2}]),
-            "testing value /n failed: test failed",
-        ),
+        (json!([{"op": "test", "path": "/n", "value": 2}]), "testing value /n failed: test failed"),
         (
             json!([{"op": "add", "path": "/list/7", "value": 2}]),
             "error in add for path: '/list/7': Unable to access invalid index: 7: invalid index referenced",
@@ -230,22 +196,13 @@ fn a_json_patch_that_does_not_fit_says_where() {
             json!([{"op": "move", "from": "/map", "path": "/map/in"}]),
             "move operation does not apply: /map/in is inside of /map",
         ),
-        (
-            json!([{"op": "jump", "path": "/n"}]),
-            "Unexpected kind: jump",
-        ),
+        (json!([{"op": "jump", "path": "/n"}]), "Unexpected kind: jump"),
         (
             json!([{"op": "add", "path": "n", "value": 1}]),
             "error decoding patch: path \"n\" does not begin with '/'",
         ),
-        (
-            json!([{"path": "/n"}]),
-            "error decoding patch: an operation has no op",
-        ),
-        (
-            json!({"op": "add"}),
-            "error decoding patch: expected a slice, but received a map",
-        ),
+        (json!([{"path": "/n"}]), "error decoding patch: an operation has no op"),
+        (json!({"op": "add"}), "error decoding patch: expected a slice, but received a map"),
     ];
     for (patch, expected) in cases {
         let object = json!({"n": 1, "list": [1], "map": {"in": 1}});
@@ -259,32 +216,18 @@ fn a_json_patch_that_does_not_fit_says_where() {
 fn a_small_json_patch_cannot_make_a_large_object() {
     let mut bomb = vec![json!({"op": "add", "path": "/a", "value": "x".repeat(1000)})];
     bomb.extend((0..64).map(|n| json!({"op": "copy", "from": "", "path": format!("/c{n}")})));
-    assert!(matches!(
-        json_patch(json!({}), json!(bomb)),
-        Err(PatchError::TooLarge(_))
-    ));
+    assert!(matches!(json_patch(json!({}), json!(bomb)), Err(PatchError::TooLarge(_))));
     let list = json!({"list": vec![0; 20_000]});
-    let push: Vec<Value> = (0..1000)
-        .map(|_| json!({"op": "add", "path": "/list/0", "value": 1}))
-        .collect();
-    assert!(matches!(
-        json_patch(list, json!(push)),
-        Err(PatchError::TooLarge(_))
-    ));
-    let nest: Vec<Value> = (0..DEPTH_MAX + 1)
-        .map(|_| json!({"op": "copy", "from": "/a", "path": "/a/a"}))
-        .collect();
-    assert!(matches!(
-        json_patch(json!({"a": {}}), json!(nest)),
-        Err(PatchError::TooLarge(_))
-    ));
-    let many: Vec<Value> = (0..10_001)
-        .map(|_| json!({"op": "test", "path": "/a", "value": 1}))
-        .collect();
+    let push: Vec<Value> =
+        (0..1000).map(|_| json!({"op": "add", "path": "/list/0", "value": 1})).collect();
+    assert!(matches!(json_patch(list, json!(push)), Err(PatchError::TooLarge(_))));
+    let nest: Vec<Value> =
+        (0..DEPTH_MAX + 1).map(|_| json!({"op": "copy", "from": "/a", "path": "/a/a"})).collect();
+    assert!(matches!(json_patch(json!({"a": {}}), json!(nest)), Err(PatchError::TooLarge(_))));
+    let many: Vec<Value> =
+        (0..10_001).map(|_| json!({"op": "test", "path": "/a", "value": 1})).collect();
     assert_eq!(
-        json_patch(json!({"a": 1}), json!(many))
-            .unwrap_err()
-            .to_string(),
+        json_patch(json!({"a": 1}), json!(many)).unwrap_err().to_string(),
         "The allowed maximum operations in a JSON patch is 10000, got 10001"
     );
 }

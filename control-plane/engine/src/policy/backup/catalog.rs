@@ -131,10 +131,7 @@ impl Backup {
 
     /// The claims in one state.
     pub fn claims_that_are(&self, state: Coverage) -> impl Iterator<Item = &str> {
-        let found = self
-            .claims
-            .iter()
-            .filter(move |(_, claim)| claim.state == state);
+        let found = self.claims.iter().filter(move |(_, claim)| claim.state == state);
         found.map(|(name, _)| name.as_str())
     }
 
@@ -171,8 +168,7 @@ impl Backup {
             ("schedule", &self.schedule),
             ("cluster", &self.cluster),
         ];
-        all.map(|(key, value)| (key.to_owned(), value.clone()))
-            .into()
+        all.map(|(key, value)| (key.to_owned(), value.clone())).into()
     }
 
     /// The labels for the snapshot of the objects.
@@ -180,14 +176,9 @@ impl Backup {
     pub fn labels_of_objects(&self) -> Labels {
         let mut labels = self.labels();
         labels.extend(
-            self.namespaces
-                .iter()
-                .map(|name| (format!("namespace/{name}"), "included".into())),
+            self.namespaces.iter().map(|name| (format!("namespace/{name}"), "included".into())),
         );
-        labels.extend(
-            self.includes_images
-                .then(|| ("images".into(), "included".into())),
-        );
+        labels.extend(self.includes_images.then(|| ("images".into(), "included".into())));
         for name in &self.missing_namespaces {
             labels.insert(format!("missing/{name}"), "namespace".into());
         }
@@ -229,30 +220,23 @@ impl Backup {
         self.ended = (&self.ended).max(&data.ended).clone();
         data.hook = labels.contains_key("hook");
         match labels.get("claim") {
-            Some(name) => drop(self.claims.insert(
-                name.clone(),
-                Claim {
-                    state: Coverage::Saved,
-                    data: Some(data),
-                },
-            )),
+            Some(name) => drop(
+                self.claims
+                    .insert(name.clone(), Claim { state: Coverage::Saved, data: Some(data) }),
+            ),
             None if labels.contains_key(IMAGES_OF) => self.images = Some(data),
             None if labels.contains_key(CONTROL_PLANE_OF) => self.control_plane = Some(data),
             None => self.objects = Some(data),
         }
         for (key, value) in labels {
-            self.namespaces
-                .extend(key.strip_prefix("namespace/").map(str::to_owned));
-            self.missing_namespaces
-                .extend(key.strip_prefix("missing/").map(str::to_owned));
+            self.namespaces.extend(key.strip_prefix("namespace/").map(str::to_owned));
+            self.missing_namespaces.extend(key.strip_prefix("missing/").map(str::to_owned));
             if key.starts_with("unsaved/") {
                 self.unsaved.extend(Unsaved::from_label(value));
             }
             if let Some(name) = key.strip_prefix("claim/") {
                 let state = serde_json::from_value(json!(value)).unwrap_or(Coverage::Missing);
-                self.claims
-                    .entry(name.to_owned())
-                    .or_insert(Claim { state, data: None });
+                self.claims.entry(name.to_owned()).or_insert(Claim { state, data: None });
             }
         }
         self.includes_images |= labels.contains_key("images");
@@ -268,21 +252,11 @@ pub fn backups(snapshots: impl IntoIterator<Item = (Labels, Data)>) -> Vec<Backu
     let mut all = BTreeMap::new();
     for (labels, data) in snapshots {
         let mut parts = [IMAGES_OF, CONTROL_PLANE_OF].into_iter();
-        let id = parts
-            .find(|part| labels.contains_key(*part))
-            .unwrap_or("backup");
+        let id = parts.find(|part| labels.contains_key(*part)).unwrap_or("backup");
         let found = [id, "began", "schedule", "cluster"].map(|key| labels.get(key).cloned());
         if let [Some(id), Some(time), Some(schedule), Some(cluster)] = found {
-            let new = Backup {
-                id,
-                time,
-                schedule,
-                cluster,
-                ..Backup::default()
-            };
-            all.entry((new.began(), new.id.clone()))
-                .or_insert(new)
-                .add(&labels, data);
+            let new = Backup { id, time, schedule, cluster, ..Backup::default() };
+            all.entry((new.began(), new.id.clone())).or_insert(new).add(&labels, data);
         }
     }
     all.into_values().collect()

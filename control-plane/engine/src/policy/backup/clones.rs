@@ -50,9 +50,7 @@ pub fn expiry(namespace: &Value) -> Option<Millis> {
     let metadata = namespace.metadata();
     metadata.labels().get(CLONE_OF)?;
     // Zero is more likely to mean "never" than "now".
-    let ttl = settings::CLONE_TTL
-        .given(namespace)
-        .filter(|ttl| !ttl.is_zero())?;
+    let ttl = settings::CLONE_TTL.given(namespace).filter(|ttl| !ttl.is_zero())?;
     let from = match has_newer_ttl(namespace) {
         true => Millis::parse(annotation(namespace, TTL_FROM)),
         false => metadata.creation_timestamp(),
@@ -63,9 +61,7 @@ pub fn expiry(namespace: &Value) -> Option<Millis> {
 /// Whether the [`TTL`] is valid, and was ignored up to 0.2.0, which knew days only alone.
 fn has_newer_ttl(namespace: &Value) -> bool {
     let text = annotation(namespace, TTL);
-    let is_days = text
-        .strip_suffix('d')
-        .is_some_and(|days| days.parse::<u16>().is_ok());
+    let is_days = text.strip_suffix('d').is_some_and(|days| days.parse::<u16>().is_ok());
     text.contains('d') && !is_days && settings::CLONE_TTL.given(namespace).is_some()
 }
 
@@ -75,9 +71,7 @@ pub(crate) fn admit_ttl(old: Option<&Value>, new: &mut Value) {
         return;
     }
     let created = new.metadata().creation_timestamp_text().to_owned();
-    new.metadata_mut()
-        .annotations_mut()
-        .insert(TTL_FROM, created);
+    new.metadata_mut().annotations_mut().insert(TTL_FROM, created);
 }
 
 /// Starts a [`TTL`] that was stored while it had no effect. Counted from the creation, it could delete the clone at once.
@@ -116,11 +110,7 @@ mod tests {
             world.wait(7200);
             world.settle();
             let left = world.state.get(namespace.key());
-            assert_eq!(
-                left.is_some_and(|one| one.meta().deletion.is_none()),
-                stays,
-                "{name}"
-            );
+            assert_eq!(left.is_some_and(|one| one.meta().deletion.is_none()), stays, "{name}");
         }
     }
 }

@@ -49,12 +49,8 @@ const TRANSIENT: [Kind; 8] = [
     Kind::VolumeAttachment,
 ];
 /// The cluster-scoped kinds that objects in a namespace may need.
-const SHARED: [Kind; 4] = [
-    Kind::CustomResourceDefinition,
-    Kind::StorageClass,
-    Kind::PriorityClass,
-    Kind::RuntimeClass,
-];
+const SHARED: [Kind; 4] =
+    [Kind::CustomResourceDefinition, Kind::StorageClass, Kind::PriorityClass, Kind::RuntimeClass];
 
 /// Whether Skiff stores the volume's data, and can therefore back it up.
 #[must_use]
@@ -86,10 +82,7 @@ pub fn objects<'a>(state: &'a State, namespaces: &BTreeSet<String>) -> Vec<&'a O
     // A deleted claim stays in use for as long as its pod runs.
     let is_live = |object: &Object| {
         object.meta().deletion.is_none()
-            || matches!(
-                object.kind(),
-                Kind::PersistentVolumeClaim | Kind::PersistentVolume
-            )
+            || matches!(object.kind(), Kind::PersistentVolumeClaim | Kind::PersistentVolume)
     };
     state
         .objects()
@@ -99,15 +92,10 @@ pub fn objects<'a>(state: &'a State, namespaces: &BTreeSet<String>) -> Vec<&'a O
 
 /// Whether a cluster creates the object by itself.
 pub fn is_derived(state: &State, object: &Object) -> bool {
-    let Key {
-        kind,
-        namespace,
-        name,
-    } = object.key();
+    let Key { kind, namespace, name } = object.key();
     let controller = object.meta().controller();
-    let parent = controller
-        .and_then(skiff_api::Owner::served_kind)
-        .filter(|kind| !kind.is_custom());
+    let parent =
+        controller.and_then(skiff_api::Owner::served_kind).filter(|kind| !kind.is_custom());
     let starts = |starts: &[&str]| starts.iter().any(|start| name.starts_with(start));
     let has = |object: &Object, pointer| !json::at(&object.to_value(), pointer).is_null();
     match *kind {
@@ -134,11 +122,7 @@ pub fn is_derived(state: &State, object: &Object) -> bool {
         }
         Kind::ClusterRole | Kind::ClusterRoleBinding | Kind::Role => {
             let value = object.to_value();
-            value
-                .metadata()
-                .labels()
-                .entries()
-                .any(|(key, _)| key == "kubernetes.io/bootstrapping")
+            value.metadata().labels().entries().any(|(key, _)| key == "kubernetes.io/bootstrapping")
         }
         Kind::PersistentVolume => !annotation(&object.to_value(), volume::COPY_OF).is_empty(),
         Kind::PriorityClass => starts(&["system-"]),
@@ -178,16 +162,9 @@ pub fn may_be_unused(state: &State, claim: &Key, volume: &Value) -> bool {
 pub fn running_users(state: &State, claim: &Key) -> Vec<Object> {
     let is_running = |pod: &Object| {
         let value = pod.parse::<Pod>();
-        value
-            .status()
-            .container_statuses()
-            .iter()
-            .any(|one| one.state().has_running())
+        value.status().container_statuses().iter().any(|one| one.state().has_running())
     };
-    active_users(state, claim)
-        .map(|(pod, _)| pod.clone())
-        .filter(is_running)
-        .collect()
+    active_users(state, claim).map(|(pod, _)| pod.clone()).filter(is_running).collect()
 }
 
 /// Whether a pod asks for a hook.
@@ -200,26 +177,19 @@ pub fn has_hook(pod: &Object) -> bool {
 fn unprepared_claims(pod: &Object) -> BTreeSet<String> {
     let value = pod.parse::<Pod>();
     let written = exclusive::written(value.spec()).filter(|_| !has_hook(pod));
-    written
-        .filter_map(|(one, _)| volume::claim_name(&value, one))
-        .collect()
+    written.filter_map(|(one, _)| volume::claim_name(&value, one)).collect()
 }
 
 /// Whether a claim of these pods needs no pause. One pod's hook says nothing about what another pod writes.
 #[must_use]
 pub fn hooks_replace_pause(pods: &[Object], claim: &str) -> bool {
-    pods.iter().any(has_hook)
-        && !pods
-            .iter()
-            .any(|pod| unprepared_claims(pod).contains(claim))
+    pods.iter().any(has_hook) && !pods.iter().any(|pod| unprepared_claims(pod).contains(claim))
 }
 
 /// A warning if a pod's data is saved at several instants.
 #[must_use]
 pub fn split_warning(pod: &Object) -> Option<String> {
-    let Key {
-        namespace, name, ..
-    } = pod.key();
+    let Key { namespace, name, .. } = pod.key();
     (unprepared_claims(pod).len() > 1).then(|| {
         format!("the claims of pod {namespace}/{name} are saved one after another; if they must match, give it a {HOOK}")
     })
@@ -228,9 +198,7 @@ pub fn split_warning(pod: &Object) -> Option<String> {
 /// The longest pause for a claim. Its annotation can lower the schedule's limit, but not turn the pause off.
 #[must_use]
 pub fn pause_max(claim: &Object, limit: Duration) -> Duration {
-    let own = settings::BACKUP_MAX_PAUSE
-        .stored(claim)
-        .filter(|own| !own.is_zero());
+    let own = settings::BACKUP_MAX_PAUSE.stored(claim).filter(|own| !own.is_zero());
     own.map_or(limit, |own| own.min(limit))
 }
 
@@ -270,22 +238,13 @@ impl Hook {
         let command = command(script)
             .ok_or_else(|| format!("{HOOK} must be a shell command or a JSON array of strings"))?;
         let wanted = annotation(pod, HOOK_CONTAINER);
-        let containers = pod
-            .spec()
-            .containers()
-            .iter()
-            .chain(pod.spec().init_containers());
-        let container = containers
-            .map(|one| one.name())
-            .find(|name| wanted.is_empty() || *name == wanted);
+        let containers = pod.spec().containers().iter().chain(pod.spec().init_containers());
+        let container =
+            containers.map(|one| one.name()).find(|name| wanted.is_empty() || *name == wanted);
         let container = container
             .ok_or_else(|| format!("{HOOK_CONTAINER} must name a container of the pod"))?
             .to_owned();
         let timeout = settings::BACKUP_HOOK_TIMEOUT.of(pod);
-        Ok(Some(Self {
-            container,
-            command,
-            timeout,
-        }))
+        Ok(Some(Self { container, command, timeout }))
     }
 }

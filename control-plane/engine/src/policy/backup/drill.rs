@@ -145,9 +145,7 @@ impl Drill {
     #[must_use]
     pub fn record(&self, state: &State, namespace: &str, result: &Outcome) -> Option<Write> {
         let mut config = Draft::of(state.get(&key(namespace))?);
-        Self::read(ConfigMap::of(&config.value))
-            .ok()
-            .filter(|stored| stored == self)?;
+        Self::read(ConfigMap::of(&config.value)).ok().filter(|stored| stored == self)?;
         entry(&mut config.value, "data").insert("result".into(), json!(result).to_string().into());
         config.write()
     }
@@ -169,14 +167,8 @@ pub fn all(state: &State) -> impl Iterator<Item = (&str, Result<Drill, Damaged>)
 pub fn due(state: &State, now: Millis) -> impl Iterator<Item = (&str, Drill)> {
     all(state).filter_map(move |(namespace, drill)| {
         let drill = drill.ok().filter(|drill| drill.due(now) <= now)?;
-        let schedule = drill
-            .settings
-            .schedule
-            .as_deref()
-            .and_then(|name| Stored::get(state, name));
-        schedule
-            .is_none_or(|schedule| !schedule.is_due(now))
-            .then_some((namespace, drill))
+        let schedule = drill.settings.schedule.as_deref().and_then(|name| Stored::get(state, name));
+        schedule.is_none_or(|schedule| !schedule.is_due(now)).then_some((namespace, drill))
     })
 }
 

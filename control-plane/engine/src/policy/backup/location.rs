@@ -45,10 +45,7 @@ impl FromStr for Location {
         if !names::dns_subdomain(node).is_empty() || !is_directory_name(name) {
             return Err(InvalidLocation);
         }
-        Ok(Self::Node {
-            node: node.into(),
-            name: name.into(),
-        })
+        Ok(Self::Node { node: node.into(), name: name.into() })
     }
 }
 

@@ -76,15 +76,11 @@ fn is_usable(copy: &Value) -> bool {
 #[must_use]
 pub fn in_volumes(volumes: &[Value]) -> Vec<Point> {
     let bound = volumes.iter().filter(|one| Role::of(one) == Role::Live);
-    let bound: BTreeMap<String, &Value> = bound
-        .filter_map(|one| Some((name_of(&volume::claim_ref(one)?), one)))
-        .collect();
+    let bound: BTreeMap<String, &Value> =
+        bound.filter_map(|one| Some((name_of(&volume::claim_ref(one)?), one))).collect();
     // The last backups come first, so that they win against others of the same second.
-    let mut points = Vec::from_iter(
-        bound
-            .iter()
-            .filter_map(|(claim, live)| last_backup(claim, live, volumes)),
-    );
+    let mut points =
+        Vec::from_iter(bound.iter().filter_map(|(claim, live)| last_backup(claim, live, volumes)));
     for copy in volumes.iter().filter(|one| is_usable(one)) {
         let claim = annotation(copy, COPY_OF);
         let live = bound.get(claim).copied().unwrap_or(&Value::Null);
@@ -110,9 +106,7 @@ fn sorted(mut points: Vec<Point>) -> Vec<Point> {
 
 fn last_backup(claim: &str, live: &Value, volumes: &[Value]) -> Option<Point> {
     let location = Some(annotation(live, LAST_BACKUP)).filter(|last| !last.is_empty())?;
-    let copy = volumes
-        .iter()
-        .find(|one| Some(json::name(one)) == location.strip_prefix("pv/"));
+    let copy = volumes.iter().find(|one| Some(json::name(one)) == location.strip_prefix("pv/"));
     Some(Point {
         claim: claim.into(),
         location: location.into(),
@@ -138,11 +132,7 @@ fn standing(copy: &Value, live: &Value, volumes: &[Value]) -> Standing {
     } else {
         Role::of(copy) == Role::Deleted
     };
-    if is_eligible {
-        Standing::Eligible
-    } else {
-        Standing::OnRequest
-    }
+    if is_eligible { Standing::Eligible } else { Standing::OnRequest }
 }
 
 /// The restore points of the claims in a namespace, or of all claims if it is empty.
@@ -181,9 +171,7 @@ fn collect(state: &State, is_relevant: impl Fn(&&Object) -> bool) -> Vec<Point> 
         points.extend(record.entries(state));
     }
     // The backups of a restored state are no newer than the data that it holds back.
-    let superseded = volumes
-        .iter()
-        .filter(|one| Hold::of(one) == Some(Hold::Superseded));
+    let superseded = volumes.iter().filter(|one| Hold::of(one) == Some(Hold::Superseded));
     for claim in superseded.filter_map(volume::claim_ref) {
         for point in points
             .iter_mut()
@@ -216,24 +204,19 @@ pub fn advice(state: &State, claim: &Key) -> String {
 pub fn advice_from(points: &[Point], claim: &Key) -> String {
     let command = format!("skiff volume restore {} -n {}", claim.name, claim.namespace);
     let name = name_of(claim);
-    let newest = |standing| {
-        points
-            .iter()
-            .find(|point| point.claim == name && point.standing == standing)
-    };
+    let newest =
+        |standing| points.iter().find(|point| point.claim == name && point.standing == standing);
     match (newest(Standing::Eligible), newest(Standing::Unreachable)) {
         (Some(point), _) if point.role == Role::Unknown => {
             format!("run `{command}` for the newer data in {}", point.location)
         }
-        (Some(point), _) if point.role == Role::Deleted => format!(
-            "run `{command}` for the data that was deleted at {}",
-            point.taken
-        ),
+        (Some(point), _) if point.role == Role::Deleted => {
+            format!("run `{command}` for the data that was deleted at {}", point.taken)
+        }
         (Some(point), _) => format!("run `{command}` for the backup of {}", point.taken),
-        (None, Some(point)) => format!(
-            "run `{command} --from {}` when the node of that data is back",
-            point.location
-        ),
+        (None, Some(point)) => {
+            format!("run `{command} --from {}` when the node of that data is back", point.location)
+        }
         (None, None) if points.iter().any(|point| point.claim == name) => {
             format!("run `{command}` to see the data that you can choose with --from")
         }

@@ -75,9 +75,7 @@ pub struct Run {
 
 impl Status {
     pub(super) fn read(secret: &Secret) -> Result<Self, Damaged> {
-        let bytes = STANDARD
-            .decode(secret.data().text("status"))
-            .map_err(|_| Damaged)?;
+        let bytes = STANDARD.decode(secret.data().text("status")).map_err(|_| Damaged)?;
         let mut status: Self = serde_json::from_slice(&bytes).map_err(|_| Damaged)?;
         status.note_saved_claims();
         Ok(status)
@@ -99,8 +97,7 @@ impl Status {
                 false => self.saved_empty.remove(claim),
             };
         }
-        self.saved_empty
-            .retain(|claim| self.saved.contains_key(claim));
+        self.saved_empty.retain(|claim| self.saved.contains_key(claim));
     }
 
     /// The node that has the repository, unless it is in a bucket.

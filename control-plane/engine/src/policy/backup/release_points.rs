@@ -106,10 +106,7 @@ struct StoredData {
 
 impl From<&release::Release> for ReleaseId {
     fn from(release: &release::Release) -> Self {
-        Self {
-            number: release.number,
-            revision: release.revision,
-        }
+        Self { number: release.number, revision: release.revision }
     }
 }
 
@@ -285,10 +282,7 @@ mod tests {
         let day = |number: i64| Millis(number * 86_400_000);
         let mut world = World::new(1);
         world.put(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}));
-        let held = Held {
-            volume: "copy".into(),
-            data: "data".into(),
-        };
+        let held = Held { volume: "copy".into(), data: "data".into() };
         let mut points = Points::of(&world.state, "shop", "app").unwrap().unwrap();
         for number in 1..=4 {
             let source = match number {

@@ -49,11 +49,7 @@ impl Retention {
         kept.extend(self.kept(ours().filter(|one| one.complete)));
         let mut seen = BTreeSet::new();
         for one in ours().take_while(|one| latest.began().since(one.began()) < DELETED_CLAIM_LIFE) {
-            if one
-                .claims_that_are(Coverage::Saved)
-                .filter(|claim| seen.insert(*claim))
-                .count()
-                > 0
+            if one.claims_that_are(Coverage::Saved).filter(|claim| seen.insert(*claim)).count() > 0
             {
                 kept.insert(&one.id);
             }
@@ -61,9 +57,7 @@ impl Retention {
         for claim in latest.claims.keys() {
             kept.extend(self.kept(ours().filter(|one| one.data_of(claim).is_some())));
         }
-        ours()
-            .filter(|one| !kept.contains(one.id.as_str()))
-            .collect()
+        ours().filter(|one| !kept.contains(one.id.as_str())).collect()
     }
 
     /// For each rule, the newest backup of each of the latest periods that have one. As in restic, a rule with

@@ -83,10 +83,7 @@ impl Schedule {
             cron::zone(text).ok_or("must be a time zone such as Europe/Berlin".into())
         });
         let counts = RULES.map(|(key, _)| {
-            let count = |text: &str| {
-                text.parse()
-                    .map_err(|_| "must be a number of backups".into())
-            };
+            let count = |text: &str| text.parse().map_err(|_| "must be a number of backups".into());
             parse(&data.key(key), errors, count).unwrap_or(0)
         });
         let every = |text: &str| within(text, 10..=744 * 3600, "10s to 744h");
@@ -110,13 +107,8 @@ impl Schedule {
             },
             suspend: data.key("suspend").text() == "true",
             every: parse(&data.key("every"), errors, every).unwrap_or(DEFAULT_INTERVAL),
-            cron: parse(&data.key("cron"), errors, |text| {
-                calendar(text, zone.clone())
-            }),
-            retention: Retention {
-                counts,
-                zone: zone.unwrap_or(TimeZone::UTC),
-            },
+            cron: parse(&data.key("cron"), errors, |text| calendar(text, zone.clone())),
+            retention: Retention { counts, zone: zone.unwrap_or(TimeZone::UTC) },
         }
     }
 
@@ -136,9 +128,7 @@ fn parse<T>(
     parser: impl Fn(&str) -> Result<T, String>,
 ) -> Option<T> {
     at.value()?;
-    parser(at.text().trim())
-        .map_err(|why| errors.invalid(at, &why))
-        .ok()
+    parser(at.text().trim()).map_err(|why| errors.invalid(at, &why)).ok()
 }
 
 fn within(text: &str, seconds: RangeInclusive<u64>, range: &str) -> Result<Duration, String> {

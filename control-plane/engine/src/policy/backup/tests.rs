@@ -10,18 +10,11 @@ use super::*;
 const START: &str = "2026-12-28T00:00:00Z";
 
 fn minute(minutes: u64) -> Millis {
-    Millis::parse(START)
-        .unwrap()
-        .after(Duration::from_secs(minutes * 60))
+    Millis::parse(START).unwrap().after(Duration::from_secs(minutes * 60))
 }
 
 fn state_of(objects: impl IntoIterator<Item = Value>) -> State {
-    State::restore(
-        Revision(1),
-        objects
-            .into_iter()
-            .map(|one| Object::from_value(one).unwrap()),
-    )
+    State::restore(Revision(1), objects.into_iter().map(|one| Object::from_value(one).unwrap()))
 }
 
 fn object(kind: &str, namespace: &str, name: &str) -> Value {
@@ -29,10 +22,7 @@ fn object(kind: &str, namespace: &str, name: &str) -> Value {
 }
 
 fn stored(mut data: Value) -> Stored {
-    data.as_object_mut()
-        .unwrap()
-        .entry("to")
-        .or_insert("node/n1".into());
+    data.as_object_mut().unwrap().entry("to").or_insert("node/n1".into());
     let mut config = object("ConfigMap", NAMESPACE, &schedule_key("s").name);
     config["data"] = data;
     Stored::get(&state_of([config]), "s").unwrap()
@@ -40,40 +30,25 @@ fn stored(mut data: Value) -> Stored {
 
 /// A backup of the claims `a` and `b` in which those in `saved` succeeded, as read back from its labels.
 fn backup(minutes: u64, saved: &str) -> Backup {
-    let missing = Claim {
-        state: Coverage::Missing,
-        data: None,
-    };
-    let claims = ["a", "b"]
-        .map(|name| (name.to_owned(), missing.clone()))
-        .into();
+    let missing = Claim { state: Coverage::Missing, data: None };
+    let claims = ["a", "b"].map(|name| (name.to_owned(), missing.clone())).into();
     let planned = Backup {
         id: minutes.to_string(),
         time: minute(minutes).rfc3339(),
         claims,
         ..Backup::default()
     };
-    let labels = saved
-        .chars()
-        .map(|name| planned.labels_of_claim(&name.to_string(), false));
+    let labels = saved.chars().map(|name| planned.labels_of_claim(&name.to_string(), false));
     let labels = labels.chain([planned.labels_of_objects(), catalog::Labels::new()]);
-    let [found] = catalog::backups(labels.map(|labels| (labels, Data::default())))
-        .try_into()
-        .unwrap();
+    let [found] =
+        catalog::backups(labels.map(|labels| (labels, Data::default()))).try_into().unwrap();
     assert_eq!(found.complete, saved == "ab");
     found
 }
 
 fn kept(rules: Value, all: &[Backup]) -> Vec<u64> {
-    let expired = stored(rules)
-        .schedule
-        .unwrap()
-        .retention
-        .expired(all, all.last().unwrap());
-    all.iter()
-        .filter(|one| !expired.contains(one))
-        .map(|one| one.id.parse().unwrap())
-        .collect()
+    let expired = stored(rules).schedule.unwrap().retention.expired(all, all.last().unwrap());
+    all.iter().filter(|one| !expired.contains(one)).map(|one| one.id.parse().unwrap()).collect()
 }
 
 #[test]
@@ -123,23 +98,13 @@ fn each_rule_keeps_the_newest_backup_of_its_periods() {
         (json!({"keep-last": "2"}), vec![5760, 10080]),
         (json!({"keep-hourly": "9"}), times.to_vec()),
         (json!({"keep-daily": "4"}), vec![1400, 1500, 5760, 10080]),
-        (
-            json!({"keep-daily": "4", "time-zone": "Europe/Berlin"}),
-            vec![70, 1500, 5760, 10080],
-        ),
+        (json!({"keep-daily": "4", "time-zone": "Europe/Berlin"}), vec![70, 1500, 5760, 10080]),
         (json!({"keep-weekly": "9"}), vec![0, 5760, 10080]),
         (json!({"keep-monthly": "9"}), vec![0, 1500, 10080]),
-        (
-            json!({"keep-yearly": "2", "keep-last": "2"}),
-            vec![1500, 5760, 10080],
-        ),
+        (json!({"keep-yearly": "2", "keep-last": "2"}), vec![1500, 5760, 10080]),
     ];
     for (rules, expected) in cases {
-        assert_eq!(
-            kept(rules.clone(), &times.map(|time| backup(time, "ab"))),
-            expected,
-            "{rules}"
-        );
+        assert_eq!(kept(rules.clone(), &times.map(|time| backup(time, "ab"))), expected, "{rules}");
     }
 }
 
@@ -162,20 +127,14 @@ fn the_last_backup_of_a_deleted_claim_stays_for_a_week() {
 
 #[test]
 fn an_unfinished_restore_and_a_missing_namespace_hold_back_retention() {
-    let all = [0, 1, 2].map(|time| Backup {
-        schedule: "s".into(),
-        ..backup(time, "ab")
-    });
+    let all = [0, 1, 2].map(|time| Backup { schedule: "s".into(), ..backup(time, "ab") });
     let mut record = object("ConfigMap", NAMESPACE, &format!("{RESTORE}a"));
     record["data"] = json!({"record": json!({"updated": START, "backup": "0"}).to_string()});
     for (namespaces, now, expected) in [("", 2, "1"), ("", 3000, "10"), ("gone", 3000, "")] {
         let schedule = stored(json!({"keep-last": "1", "namespaces": namespaces}));
         let state = state_of([schedule.object.to_value(), record.clone()]);
         let found = expired(&state, ("", "s"), &all, minute(now));
-        assert_eq!(
-            String::from_iter(found.iter().map(|one| &*one.id)),
-            expected
-        );
+        assert_eq!(String::from_iter(found.iter().map(|one| &*one.id)), expected);
     }
 }
 
@@ -188,14 +147,8 @@ fn a_writer_without_a_hook_is_paused() {
             "containers": [{"name": "m", "volumeMounts": [{"name": "v", "readOnly": is_read_only}]}]});
         Object::from_value(pod).unwrap()
     };
-    assert!(contents::hooks_replace_pause(
-        &[pod("dump", false), pod("", true)],
-        "c"
-    ));
-    assert!(!contents::hooks_replace_pause(
-        &[pod("dump", true), pod("", false)],
-        "c"
-    ));
+    assert!(contents::hooks_replace_pause(&[pod("dump", false), pod("", true)], "c"));
+    assert!(!contents::hooks_replace_pause(&[pod("dump", true), pod("", false)], "c"));
 }
 
 proptest! {
@@ -216,40 +169,22 @@ proptest! {
 fn finish(stored: &mut Stored, minutes: u64, saved: &str) {
     let (time, backup) = (minute(minutes).rfc3339(), backup(minutes, saved));
     let errors = Vec::from_iter((!backup.complete).then(|| "failed".to_owned()));
-    let run = Run {
-        began: time.clone(),
-        ended: time,
-        backup: Some(backup),
-        errors,
-        ..Run::default()
-    };
+    let run =
+        Run { began: time.clone(), ended: time, backup: Some(backup), errors, ..Run::default() };
     stored.status.record(&stored.status.clone(), &run);
 }
 
 #[test]
 fn failed_runs_are_retried_until_the_next_regular_one() {
     let mut stored = stored(json!({"cron": "*/10 * * * *"}));
-    for (due, saved) in [
-        (0, "ab"),
-        (10, "a"),
-        (11, ""),
-        (14, "a"),
-        (20, "ab"),
-        (30, "ab"),
-    ] {
+    for (due, saved) in [(0, "ab"), (10, "a"), (11, ""), (14, "a"), (20, "ab"), (30, "ab")] {
         assert_eq!(stored.due(minute(due)), Some(minute(due)));
         finish(&mut stored, due, saved);
     }
     let before = stored.status.clone();
     stored.status.requested += 1;
-    stored
-        .status
-        .record(&before, before.last_run.as_ref().unwrap());
-    assert_eq!(
-        stored.due(minute(30)),
-        Some(minute(0)),
-        "a request during a run needs another run"
-    );
+    stored.status.record(&before, before.last_run.as_ref().unwrap());
+    assert_eq!(stored.due(minute(30)), Some(minute(0)), "a request during a run needs another run");
 }
 
 #[test]
@@ -263,18 +198,10 @@ fn a_backup_has_settings_but_not_the_identity_of_the_cluster() {
         "mine",
     ];
     let others = [object("Namespace", "", NAMESPACE), object("Node", "", "n1")];
-    let state = state_of(
-        secrets
-            .map(|name| object("Secret", NAMESPACE, name))
-            .into_iter()
-            .chain(others),
-    );
+    let state =
+        state_of(secrets.map(|name| object("Secret", NAMESPACE, name)).into_iter().chain(others));
     let names = |namespaces| {
-        Vec::from_iter(
-            contents::objects(&state, &namespaces)
-                .iter()
-                .map(|one| &*one.key().name),
-        )
+        Vec::from_iter(contents::objects(&state, &namespaces).iter().map(|one| &*one.key().name))
     };
     assert_eq!(names([].into()), [NAMESPACE, "mine", "skiff-s3"]);
     assert!(names(["shop".to_owned()].into()).is_empty());
@@ -290,9 +217,7 @@ fn a_hook_is_a_script_or_a_list_of_words() {
     ];
     for (text, expected) in cases {
         let pod = json!({"metadata": {"annotations": {"skiff.io/backup-hook": text}}, "spec": {"containers": [{"name": "c"}]}});
-        let command = contents::Hook::of(&pod)
-            .ok()
-            .map(|hook| hook.unwrap().command.join("|"));
+        let command = contents::Hook::of(&pod).ok().map(|hook| hook.unwrap().command.join("|"));
         assert_eq!(command.as_deref(), expected, "{text}");
     }
 }
@@ -320,29 +245,18 @@ fn a_claim_stays_in_the_catalogue_through_runs_that_lack_it() {
         world.apply(vec![stored.save(&world.state, &mut stamper).unwrap()]);
     }
     let found = points::in_namespace(&world.state, "");
-    let found = Vec::from_iter(
-        found
-            .iter()
-            .map(|one| (&*one.claim, Millis::parse(&one.taken).unwrap())),
-    );
+    let found =
+        Vec::from_iter(found.iter().map(|one| (&*one.claim, Millis::parse(&one.taken).unwrap())));
     assert_eq!(found, [("a", minute(1)), ("b", minute(0))]);
 
-    world.change(&status_key("s"), |secret| {
-        secret["data"]["status"] = "AAAA".into()
-    });
+    world.change(&status_key("s"), |secret| secret["data"]["status"] = "AAAA".into());
     assert!(!Stored::get(&world.state, "s").unwrap().status.is_new());
 }
 
 #[test]
 fn a_damaged_restore_record_holds_back_retention() {
-    let all = [0, 1].map(|time| Backup {
-        schedule: "s".into(),
-        ..backup(time, "ab")
-    });
+    let all = [0, 1].map(|time| Backup { schedule: "s".into(), ..backup(time, "ab") });
     let schedule = stored(json!({"keep-last": "1"})).object.to_value();
-    let state = state_of([
-        schedule,
-        object("ConfigMap", NAMESPACE, &format!("{RESTORE}a")),
-    ]);
+    let state = state_of([schedule, object("ConfigMap", NAMESPACE, &format!("{RESTORE}a"))]);
     assert!(expired(&state, ("", "s"), &all, minute(2)).is_empty());
 }

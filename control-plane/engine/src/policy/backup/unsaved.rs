@@ -44,11 +44,7 @@ impl Unsaved {
     fn new(key: &Key, what: What, name: &str) -> Self {
         // A snapshot's label cannot hold a comma.
         let plain = |one: char| {
-            if one == ',' || one.is_control() {
-                '?'
-            } else {
-                one
-            }
+            if one == ',' || one.is_control() { '?' } else { one }
         };
         Self {
             namespace: key.namespace.to_string(),
@@ -94,16 +90,8 @@ impl fmt::Display for Unsaved {
             What::Nfs => "NFS share",
             What::Image => "loaded image",
         };
-        let Self {
-            namespace,
-            workload,
-            name,
-            ..
-        } = self;
-        write!(
-            out,
-            "the {what} {name} of {workload} in namespace {namespace}"
-        )
+        let Self { namespace, workload, name, .. } = self;
+        write!(out, "the {what} {name} of {workload} in namespace {namespace}")
     }
 }
 

@@ -6,16 +6,8 @@ use skiff_api::image::record::Blob;
 use super::*;
 
 fn record(name: &str) -> Record {
-    let config = Blob {
-        digest: [1; 32].into(),
-        size: 1,
-    };
-    Record {
-        name: name.into(),
-        platform: "linux/amd64".into(),
-        config,
-        layers: Vec::new(),
-    }
+    let config = Blob { digest: [1; 32].into(), size: 1 };
+    Record { name: name.into(), platform: "linux/amd64".into(), config, layers: Vec::new() }
 }
 
 fn stored(name: &str, text: &str) -> Value {
@@ -24,12 +16,7 @@ fn stored(name: &str, text: &str) -> Value {
 }
 
 fn state(values: impl IntoIterator<Item = Value>) -> State {
-    State::restore(
-        Revision(1),
-        values
-            .into_iter()
-            .map(|value| Object::from_value(value).unwrap()),
-    )
+    State::restore(Revision(1), values.into_iter().map(|value| Object::from_value(value).unwrap()))
 }
 
 #[test]
@@ -55,28 +42,19 @@ fn pods_and_workloads_need_the_images_that_they_can_go_back_to() {
 fn ready_nodes_with_room_replace_missing_copies() {
     let record = record("web:1");
     // `c` has a copy, `d` has one and is down, `f` has a full disk, and `-` is empty.
-    for (nodes, expected) in [
-        ("ccc-", "012"),
-        ("---c", "013"),
-        ("dcc--", "0123"),
-        ("fcc-", "123"),
-    ] {
+    for (nodes, expected) in [("ccc-", "012"), ("---c", "013"), ("dcc--", "0123"), ("fcc-", "123")]
+    {
         let node = |(name, kind): (usize, char)| {
             let condition = |name: &str, is_true: bool| json!({"type": name, "status": if is_true { "True" } else { "False" }});
             let names = Vec::from_iter("cd".contains(kind).then(|| record.copy_mark()));
             json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name.to_string()},
                 "status": {"images": [{"names": names}], "conditions": [condition("Ready", kind != 'd'), condition("DiskPressure", kind == 'f')]}})
         };
-        let state = state(
-            nodes
-                .char_indices()
-                .map(node)
-                .chain([stored("a", &json!(record).to_string())]),
-        );
+        let state =
+            state(nodes.char_indices().map(node).chain([stored("a", &json!(record).to_string())]));
         let names = (0..nodes.len()).map(|name| name.to_string());
-        let assigned: String = names
-            .filter(|name| !assignment(&state, name).records.is_empty())
-            .collect();
+        let assigned: String =
+            names.filter(|name| !assignment(&state, name).records.is_empty()).collect();
         assert_eq!(assigned, expected, "{nodes}");
     }
 }

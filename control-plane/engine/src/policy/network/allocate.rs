@@ -89,9 +89,7 @@ fn allocate_replicas(state: &State, key: &Key, service: &mut Service) -> Result<
 ///
 /// A controller allocates without the write path's lock, so an address that another Service has too is given up.
 pub(crate) fn replica_addresses(state: &State, key: &Key, count: usize) -> Vec<String> {
-    let stored = state
-        .get(key)
-        .and_then(|service| service.annotation(replicas::ADDRESSES));
+    let stored = state.get(key).and_then(|service| service.annotation(replicas::ADDRESSES));
     let mut addresses = replicas::addresses(&stored.unwrap_or_default());
     let mut taken = OtherServices::of(state, key).addresses();
     addresses.retain(|address| taken.insert(*address));
@@ -117,10 +115,7 @@ impl<'a> OtherServices<'a> {
             state,
             but,
             views: others.filter_map(Object::service).collect(),
-            held: state
-                .get(but)
-                .and_then(Object::service)
-                .map_or(&[], |view| &view.node_ports),
+            held: state.get(but).and_then(Object::service).map_or(&[], |view| &view.node_ports),
         }
     }
 
@@ -171,17 +166,12 @@ fn address(
             }
             asked
         }
-        None => free(key, settings, &taken)
-            .next()
-            .ok_or_else(|| exhausted("a serviceIP"))?
-            .to_string(),
+        None => {
+            free(key, settings, &taken).next().ok_or_else(|| exhausted("a serviceIP"))?.to_string()
+        }
     };
     spec.set_cluster_ip(ip.as_str());
-    if spec
-        .cluster_ips()
-        .as_array()
-        .is_none_or(|all| all.len() <= 1)
-    {
+    if spec.cluster_ips().as_array().is_none_or(|all| all.len() <= 1) {
         spec.set_cluster_ips(json!([ip]));
     }
     Ok(())
@@ -231,9 +221,7 @@ fn free(
     let low = (first + static_band).min(end);
     let name = [key.namespace.as_bytes(), key.name.as_bytes()];
     let numbers = around(low, end, digest(name)).chain(first..low);
-    let all = reserved
-        .into_iter()
-        .chain(numbers.map(move |n| range.nth(n)));
+    let all = reserved.into_iter().chain(numbers.map(move |n| range.nth(n)));
     all.filter(|ip| !taken.contains(ip))
 }
 
@@ -250,8 +238,5 @@ pub(super) fn exhausted(what: &str) -> Status {
 }
 
 fn internal_error(why: &str) -> Status {
-    Status::failure(
-        Reason::InternalError,
-        format!("Internal error occurred: {why}"),
-    )
+    Status::failure(Reason::InternalError, format!("Internal error occurred: {why}"))
 }

@@ -30,11 +30,8 @@ impl Settings {
         services: Option<Range>,
         taken: &[Range],
     ) -> Result<Self, SettingsError> {
-        let narrow: Vec<Range> = taken
-            .iter()
-            .copied()
-            .filter(|range| range.prefix() >= PREFIX)
-            .collect();
+        let narrow: Vec<Range> =
+            taken.iter().copied().filter(|range| range.prefix() >= PREFIX).collect();
         let default = Self::default();
         let (free_pods, free_services) = choose(pods, services, taken)
             .or_else(|| choose(pods, services, &narrow))
@@ -48,12 +45,7 @@ impl Settings {
 fn choose(pods: Option<Range>, services: Option<Range>, taken: &[Range]) -> Option<(Range, Range)> {
     let range = |first, second| Range::new(Ipv4Addr::new(first, second, 0, 0), PREFIX);
     let named: Vec<Range> = pods.into_iter().chain(services).collect();
-    let is_free = |range: Range| {
-        !taken
-            .iter()
-            .chain(&named)
-            .any(|other| range.overlaps(*other))
-    };
+    let is_free = |range: Range| !taken.iter().chain(&named).any(|other| range.overlaps(*other));
     let pairs = (FIRST..=LAST).step_by(2).map(|second| (10, second));
     let pairs = pairs.chain(OUTSIDE_TEN.map(|second| (172, second)));
     let pairs =
@@ -74,13 +66,7 @@ mod tests {
         let cases = [
             // Columns: case name, requested pod CIDR, requested Service CIDR, ranges already in use, expected ranges.
             ("an empty machine", "", "", "", "10.42.0.0/16 10.43.0.0/16"),
-            (
-                "a cluster is here",
-                "",
-                "",
-                "10.42.0.0/24 10.43.0.0/16",
-                "10.44.0.0/16 10.45.0.0/16",
-            ),
+            ("a cluster is here", "", "", "10.42.0.0/24 10.43.0.0/16", "10.44.0.0/16 10.45.0.0/16"),
             (
                 "only a node's range is seen of it",
                 "",
@@ -88,13 +74,7 @@ mod tests {
                 "10.42.7.0/24",
                 "10.44.0.0/16 10.45.0.0/16",
             ),
-            (
-                "pods are named",
-                "10.97.0.0/16",
-                "",
-                "10.43.0.0/16",
-                "10.97.0.0/16 10.45.0.0/16",
-            ),
+            ("pods are named", "10.97.0.0/16", "", "10.43.0.0/16", "10.97.0.0/16 10.45.0.0/16"),
             (
                 "pods are named where services usually are",
                 "10.43.0.0/16",
@@ -109,13 +89,7 @@ mod tests {
                 "10.42.0.0/16",
                 "10.42.0.0/16 10.43.0.0/16",
             ),
-            (
-                "services are named",
-                "",
-                "10.42.0.0/16",
-                "",
-                "10.44.0.0/16 10.42.0.0/16",
-            ),
+            ("services are named", "", "10.42.0.0/16", "", "10.44.0.0/16 10.42.0.0/16"),
             (
                 "the provider routes 10.0.0.0/8",
                 "",
@@ -132,10 +106,7 @@ mod tests {
             ),
         ];
         for (case, pods, services, taken, expected) in cases {
-            let taken: Vec<Range> = taken
-                .split_whitespace()
-                .map(|r| r.parse().unwrap())
-                .collect();
+            let taken: Vec<Range> = taken.split_whitespace().map(|r| r.parse().unwrap()).collect();
             let found =
                 Settings::avoiding(pods.parse().ok(), services.parse().ok(), &taken).unwrap();
             let found = format!("{} {}", found.pods, found.services);

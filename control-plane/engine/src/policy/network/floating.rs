@@ -42,9 +42,7 @@ pub fn parse_address(text: &str) -> Result<Ipv4Addr, String> {
     let address = parsed.map_err(|_| format!("{text:?} is not an IPv4 address"))?;
     match is_unicast(address) {
         true => Ok(address),
-        false => Err(format!(
-            "{address} is a loopback, link-local, multicast or reserved address"
-        )),
+        false => Err(format!("{address} is a loopback, link-local, multicast or reserved address")),
     }
 }
 
@@ -139,9 +137,7 @@ fn parse_range(text: &str) -> Result<RangeInclusive<Ipv4Addr>, String> {
 /// The valid address pools, by name.
 #[must_use]
 pub fn pools(state: &State) -> BTreeMap<String, Pool> {
-    let config = state
-        .get(&key(POOLS))
-        .map(|config| config.parse::<ConfigMap>());
+    let config = state.get(&key(POOLS)).map(|config| config.parse::<ConfigMap>());
     let config = config.unwrap_or_default();
     let parsed = config
         .data()

@@ -132,9 +132,7 @@ impl<'a> PortTable<'a> {
             table.add_servers(servers);
         }
         for service in state.list(Kind::Service, None) {
-            let has_node_ports = service
-                .service()
-                .is_some_and(|one| !one.node_ports.is_empty());
+            let has_node_ports = service.service().is_some_and(|one| !one.node_ports.is_empty());
             if has_node_ports || service.has_balancer() {
                 table.add_service(service);
             }
@@ -148,28 +146,17 @@ impl<'a> PortTable<'a> {
                 let ports = subset.ports.iter().flatten();
                 let entries =
                     ports.filter_map(|one| Entry::new(one.port, TCP, Holder::Skiff("API")));
-                self.by_address
-                    .entry(address.ip)
-                    .or_default()
-                    .extend(entries);
+                self.by_address.entry(address.ip).or_default().extend(entries);
             }
         }
     }
 
     fn add_service(&mut self, service: &Object) {
-        let Fields {
-            metadata,
-            spec,
-            status,
-            ..
-        } = parse(service);
+        let Fields { metadata, spec, status, .. } = parse(service);
         let entry = |number, protocol: &str| {
             Entry::new(number, protocol, Holder::Object(service.key().clone()))
         };
-        let node_ports = spec
-            .ports
-            .iter()
-            .filter_map(|one| entry(one.node_port, &one.protocol));
+        let node_ports = spec.ports.iter().filter_map(|one| entry(one.node_port, &one.protocol));
         self.everywhere.extend(node_ports);
         if metadata.annotations.contains_key(published::COPY) {
             return;
@@ -196,18 +183,13 @@ impl<'a> PortTable<'a> {
         let own = agents_ports(&node.metadata);
         let addresses = node.status.addresses.iter();
         let at_addresses = addresses.filter_map(|one| self.by_address.get(&one.address));
-        let mut entries = own
-            .iter()
-            .chain(&self.everywhere)
-            .chain(at_addresses.flatten());
+        let mut entries = own.iter().chain(&self.everywhere).chain(at_addresses.flatten());
         let found = entries.find(|entry| {
             let collides = |port: &HostPort| match &entry.holder {
                 Holder::Skiff(_) => true,
                 Holder::Object(key) => is_public(port) && !self.selects(key, namespace, labels),
             };
-            ports
-                .iter()
-                .any(|port| port.collides_with(&entry.port) && collides(port))
+            ports.iter().any(|port| port.collides_with(&entry.port) && collides(port))
         })?;
         Some((found.port.number, found.holder.clone()))
     }
@@ -227,20 +209,14 @@ impl<'a> PortTable<'a> {
 
     fn selects(&self, service: &Key, namespace: &str, labels: &Labels) -> bool {
         let view = self.state.get(service).and_then(Object::service);
-        let selector = view
-            .map(|view| &view.selector)
-            .filter(|one| !one.is_empty());
+        let selector = view.map(|view| &view.selector).filter(|one| !one.is_empty());
         *service.namespace == *namespace && selector.is_some_and(|one| labels.contains(one))
     }
 
     /// The numbers that a Service cannot get as node ports, because something else has them on some node.
     pub(super) fn numbers_without(&self, service: &Key) -> BTreeSet<u16> {
         let own = Holder::Object(service.clone());
-        let others = self
-            .by_address
-            .values()
-            .flatten()
-            .filter(|one| one.holder != own);
+        let others = self.by_address.values().flatten().filter(|one| one.holder != own);
         let nodes = self.state.list(Kind::Node, None).map(parse::<Fields>);
         let of_agents = nodes.flat_map(|node| agents_ports(&node.metadata));
         let pods = self.state.list(Kind::Pod, None).flat_map(host_ports);
@@ -268,8 +244,7 @@ fn agents_ports(node: &Metadata) -> Vec<Entry> {
 
 /// Whether other machines reach a host port. Services are served only to those, and only over IPv4.
 pub(crate) fn is_public(port: &HostPort) -> bool {
-    port.ip
-        .is_none_or(|ip: IpAddr| ip.is_ipv4() && !ip.is_loopback())
+    port.ip.is_none_or(|ip: IpAddr| ip.is_ipv4() && !ip.is_loopback())
 }
 
 /// The host ports of a pod that has not ended.
@@ -329,44 +304,19 @@ mod tests {
         let foreign = "a Service of another namespace";
         let cases = [
             ("d", "a", json!({"hostPort": 80}), "Skiff's gateway"),
-            (
-                "d",
-                "a",
-                json!({"hostPort": 80, "hostIP": "127.0.0.1"}),
-                "Skiff's gateway",
-            ),
+            ("d", "a", json!({"hostPort": 80, "hostIP": "127.0.0.1"}), "Skiff's gateway"),
             ("d", "a", json!({"hostPort": 443, "hostIP": "10.0.0.9"}), ""),
             ("d", "a", json!({"hostPort": 443, "protocol": "UDP"}), ""),
             ("d", "b", json!({"hostPort": 80}), ""),
             ("d", "a", json!({"hostPort": 6443}), "Skiff's API"),
-            (
-                "d",
-                "a",
-                json!({"hostPort": 6444}),
-                "Skiff's volume replication",
-            ),
-            (
-                "d",
-                "b",
-                json!({"hostPort": 8472, "protocol": "UDP"}),
-                "Skiff's VXLAN",
-            ),
+            ("d", "a", json!({"hostPort": 6444}), "Skiff's volume replication"),
+            ("d", "b", json!({"hostPort": 8472, "protocol": "UDP"}), "Skiff's VXLAN"),
             ("d", "a", json!({"hostPort": 8081}), foreign),
-            (
-                "d",
-                "a",
-                json!({"hostPort": 8081, "hostIP": "127.0.0.1"}),
-                "",
-            ),
+            ("d", "a", json!({"hostPort": 8081, "hostIP": "127.0.0.1"}), ""),
             ("d", "b", json!({"hostPort": 8081}), ""),
             ("shop", "a", json!({"hostPort": 8081}), ""),
             ("d", "b", json!({"hostPort": 30080}), foreign),
-            (
-                "d",
-                "a",
-                json!({"hostPort": 30001}),
-                "a Pod of another namespace",
-            ),
+            ("d", "a", json!({"hostPort": 30001}), "a Pod of another namespace"),
         ];
         let world = world();
         let table = PortTable::read(&world.state);

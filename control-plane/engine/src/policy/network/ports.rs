@@ -55,9 +55,7 @@ pub(super) fn allocate(
             field: format!("spec.ports[{index}].nodePort"),
         });
     }
-    let lacking = ports
-        .iter_mut()
-        .filter(|port| asked(ServicePort::of(port)).is_none());
+    let lacking = ports.iter_mut().filter(|port| asked(ServicePort::of(port)).is_none());
     for port in lacking.filter(|_| missing_too) {
         let port = ServicePort::of_mut(port);
         let shared = own.shared(port);
@@ -121,8 +119,7 @@ impl AssignedPorts {
     fn claim(&mut self, port: &ServicePort, number: u16) -> bool {
         let protocol = protocol(port);
         let twice = self.uses(number, &protocol);
-        self.0
-            .insert((number, protocol, port.port_json().as_u64().unwrap_or(0)));
+        self.0.insert((number, protocol, port.port_json().as_u64().unwrap_or(0)));
         !twice
     }
 
@@ -160,11 +157,7 @@ fn free(
     let static_band = (end - first) / STATIC_BAND_DIVISOR;
     let low = (first + static_band.clamp(STATIC_BAND_MIN, STATIC_BAND_MAX)).min(end);
     let name = port.name();
-    let at = [
-        key.namespace.as_bytes(),
-        key.name.as_bytes(),
-        name.as_bytes(),
-    ];
+    let at = [key.namespace.as_bytes(), key.name.as_bytes(), name.as_bytes()];
     let mut numbers = around(low, end, digest(at)).chain(first..low);
     numbers.find_map(|number| {
         let number = u16::try_from(number).ok()?;

@@ -34,18 +34,10 @@ pub(crate) fn ports(pod: &Object) -> Vec<String> {
         return Vec::new();
     }
     if view.host_network {
-        return pod
-            .meta()
-            .labels
-            .get("app")
-            .map(str::to_owned)
-            .into_iter()
-            .collect();
+        return pod.meta().labels.get("app").map(str::to_owned).into_iter().collect();
     }
     let ports = view.host_ports.iter();
-    ports
-        .map(|port| format!("{}/{}", port.number, port.protocol))
-        .collect()
+    ports.map(|port| format!("{}/{}", port.number, port.protocol)).collect()
 }
 
 /// The record of a namespace.

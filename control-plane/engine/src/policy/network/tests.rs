@@ -18,11 +18,7 @@ fn put(state: &mut State, object: Object) {
         Some(old) => Write::replace(old, object),
         None => Write::create(object),
     };
-    let command = Command {
-        term: 1,
-        at: Millis(0),
-        writes: vec![write],
-    };
+    let command = Command { term: 1, at: Millis(0), writes: vec![write] };
     state.apply(&command);
 }
 
@@ -48,10 +44,7 @@ fn gets(state: &State, spec: &Value) -> String {
             let ports = ports.iter().map(|port| port["nodePort"].to_string());
             let address = spec["clusterIP"].as_str().unwrap_or("-").to_owned();
             assert!(spec["clusterIP"].is_null() || spec["clusterIPs"][0] == spec["clusterIP"]);
-            std::iter::once(address)
-                .chain(ports)
-                .collect::<Vec<_>>()
-                .join(" ")
+            std::iter::once(address).chain(ports).collect::<Vec<_>>().join(" ")
         }
         Err(Status { message, .. }) => message,
     }
@@ -74,11 +67,7 @@ fn requested_addresses_and_ports_are_validated() {
     let cases = [
         ("a free address", ip("10.43.0.5"), "10.43.0.5".to_owned()),
         ("headless", ip("None"), "None".to_owned()),
-        (
-            "another name",
-            json!({"type": "ExternalName"}),
-            "-".to_owned(),
-        ),
+        ("another name", json!({"type": "ExternalName"}), "-".to_owned()),
         (
             "an address in use",
             ip("10.43.0.9"),
@@ -146,16 +135,8 @@ fn ports_are_given_as_the_type_needs_them() {
     let same = json!([{"name": "a", "port": 1, "nodePort": 30_001},
         {"name": "b", "port": 2, "nodePort": 30_001}]);
     let cases = [
-        (
-            "inside only",
-            spec("ClusterIP", json!([{"port": 80}])),
-            "10.43.0.5 null",
-        ),
-        (
-            "balanced inside",
-            spec("Internal", json!([{"port": 80}])),
-            "10.43.0.5 null",
-        ),
+        ("inside only", spec("ClusterIP", json!([{"port": 80}])), "10.43.0.5 null"),
+        ("balanced inside", spec("Internal", json!([{"port": 80}])), "10.43.0.5 null"),
         ("none", spec("NodePort", json!([])), "10.43.0.5"),
         (
             "the same twice",
@@ -169,14 +150,8 @@ fn ports_are_given_as_the_type_needs_them() {
     }
     let given = gets(&state, &spec("NodePort", two));
     let ports: Vec<&str> = given.split(' ').skip(1).collect();
-    assert_eq!(
-        ports.first(),
-        ports.get(1),
-        "one number for both protocols: {given}"
-    );
-    let many: Vec<Value> = (1..=19)
-        .map(|n| json!({"name": n.to_string(), "port": n}))
-        .collect();
+    assert_eq!(ports.first(), ports.get(1), "one number for both protocols: {given}");
+    let many: Vec<Value> = (1..=19).map(|n| json!({"name": n.to_string(), "port": n})).collect();
     assert_eq!(
         gets(&state, &spec("NodePort", many.into())),
         "Internal error occurred: failed to allocate a nodePort: range is full"
@@ -185,19 +160,11 @@ fn ports_are_given_as_the_type_needs_them() {
 
 #[test]
 fn settings_round_trip_through_their_config_map() {
-    let settings = Settings::new(
-        "10.1.0.0/20".parse().unwrap(),
-        "10.2.0.0/16".parse().unwrap(),
-    )
-    .unwrap();
+    let settings =
+        Settings::new("10.1.0.0/20".parse().unwrap(), "10.2.0.0/16".parse().unwrap()).unwrap();
     let mut state = State::default();
     assert_eq!(Settings::read(&state), Settings::default());
-    put(
-        &mut state,
-        settings
-            .config_map(&mut Stamper::new(Millis(0), 1))
-            .object(),
-    );
+    put(&mut state, settings.config_map(&mut Stamper::new(Millis(0), 1)).object());
     assert_eq!(Settings::read(&state), settings);
 }
 
@@ -205,37 +172,15 @@ fn settings_round_trip_through_their_config_map() {
 fn ranges_that_cannot_work_are_refused() {
     let cases = [
         ("10.0.0.0/16", "10.0.128.0/17", "overlap"),
-        (
-            "10.0.0.0/24",
-            "10.1.0.0/16",
-            "the range for pods must be between /8 and /23",
-        ),
-        (
-            "10.0.0.0/16",
-            "10.1.0.0/28",
-            "the range for services must be between /12 and /24",
-        ),
-        (
-            "10.0.0.0/16",
-            "10.1.0.0/8",
-            "must be the range's first address",
-        ),
+        ("10.0.0.0/24", "10.1.0.0/16", "the range for pods must be between /8 and /23"),
+        ("10.0.0.0/16", "10.1.0.0/28", "the range for services must be between /12 and /24"),
+        ("10.0.0.0/16", "10.1.0.0/8", "must be the range's first address"),
         ("10.0.0.0", "10.1.0.0/16", "the prefix length is missing"),
-        (
-            "fd00::/64",
-            "10.1.0.0/16",
-            "the part before the slash is not an IPv4 address",
-        ),
-        (
-            "10.0.0.0/33",
-            "10.1.0.0/16",
-            "the prefix length must be between 0 and 32",
-        ),
+        ("fd00::/64", "10.1.0.0/16", "the part before the slash is not an IPv4 address"),
+        ("10.0.0.0/33", "10.1.0.0/16", "the prefix length must be between 0 and 32"),
     ];
     for (pods, services, expected) in cases {
-        let made = pods
-            .parse::<Range>()
-            .and_then(|pods| Ok((pods, services.parse::<Range>()?)));
+        let made = pods.parse::<Range>().and_then(|pods| Ok((pods, services.parse::<Range>()?)));
         let message = match made {
             Ok((pods, services)) => Settings::new(pods, services).unwrap_err().to_string(),
             Err(err) => err.to_string(),
@@ -250,10 +195,7 @@ fn a_range_is_used_up_to_its_last_address_and_no_address_twice() {
     let mut given = BTreeSet::new();
     // The range has 16 addresses. Three are reserved: the first, the last and the API server's.
     for n in 0..13 {
-        let made = allocate(
-            &state,
-            service(&format!("s{n}"), &json!({"type": "ClusterIP"})),
-        );
+        let made = allocate(&state, service(&format!("s{n}"), &json!({"type": "ClusterIP"})));
         let made = made.unwrap();
         given.insert(made.service().unwrap().cluster_ips.clone());
         put(&mut state, made);

@@ -20,10 +20,7 @@ pub(super) struct Violation {
 
 impl Violation {
     fn new(reason: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self {
-            reason: reason.into(),
-            detail: detail.into(),
-        }
+        Self { reason: reason.into(), detail: detail.into() }
     }
 
     /// Builds a violation, unless the check found nothing. The `detail` callback receives the offending containers and
@@ -62,11 +59,7 @@ type Versions = RangeInclusive<u16>;
 type Check = fn(&Pod<'_>) -> Option<Violation>;
 
 const fn row(baseline: Versions, restricted: Versions, check: Check) -> Row {
-    Row {
-        baseline,
-        restricted,
-        check,
-    }
+    Row { baseline, restricted, check }
 }
 
 const fn since(minor: u16) -> Versions {

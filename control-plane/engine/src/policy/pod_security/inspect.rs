@@ -30,12 +30,7 @@ impl<'a> Pod<'a> {
     pub(super) fn new(pod: &'a skiff_objects::Pod, minor: u16) -> Self {
         let spec = pod.spec();
         let containers = spec.all_containers().collect();
-        Self {
-            annotations: pod.metadata().annotations(),
-            spec,
-            containers,
-            minor,
-        }
+        Self { annotations: pod.metadata().annotations(), spec, containers, minor }
     }
 
     /// Collects the forbidden values that `bad` returns for each container.
@@ -96,10 +91,8 @@ pub(super) fn plural(word: &str, count: usize) -> String {
 }
 
 pub(super) fn quote(words: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let quoted: Vec<String> = words
-        .into_iter()
-        .map(|word| format!("\"{}\"", word.as_ref()))
-        .collect();
+    let quoted: Vec<String> =
+        words.into_iter().map(|word| format!("\"{}\"", word.as_ref())).collect();
     quoted.join(", ")
 }
 

@@ -15,10 +15,7 @@ fn said(level: Level, spec: Value, container: Value) -> String {
     };
     extend(&mut pod["spec"], &spec);
     extend(&mut pod["spec"]["containers"][0], &container);
-    let standard = Standard {
-        level,
-        version: Version(None),
-    };
+    let standard = Standard { level, version: Version(None) };
     standard.violations(&pod, Detail::Full).unwrap_or_default()
 }
 
@@ -123,17 +120,10 @@ fn baseline_forbids_host_access() {
 #[test]
 fn old_annotations_for_app_armor_count() {
     let key = "container.apparmor.security.beta.kubernetes.io/web";
-    let cases = [
-        ("unconfined", true),
-        ("runtime/default", false),
-        ("localhost/mine", false),
-    ];
+    let cases = [("unconfined", true), ("runtime/default", false), ("localhost/mine", false)];
     for (profile, refused) in cases {
         let pod = json!({"metadata": {"annotations": {key: profile}}, "spec": {"containers": []}});
-        let standard = Standard {
-            level: Level::Baseline,
-            version: Version(None),
-        };
+        let standard = Standard { level: Level::Baseline, version: Version(None) };
         let expected = refused.then(|| {
             format!(
                 "forbidden AppArmor profile (annotation must not set AppArmor profile type to \
@@ -215,10 +205,8 @@ fn older_policy_versions_are_less_strict() {
         ),
     ];
     for (version, expected) in cases {
-        let standard = Standard {
-            level: Level::Restricted,
-            version: Version::parse(version).unwrap(),
-        };
+        let standard =
+            Standard { level: Level::Restricted, version: Version::parse(version).unwrap() };
         let found = standard.violations(&pod, Detail::Short);
         assert_eq!(found.as_deref(), Some(expected), "{version}");
     }
@@ -230,30 +218,10 @@ fn labels_make_a_policy() {
     let cases = [
         ("", "privileged:latest", "privileged:latest", 0),
         ("enforce=baseline", "baseline:latest", "baseline:latest", 0),
-        (
-            "enforce=baseline enforce-version=v1.30",
-            "baseline:v1.30",
-            "baseline:v1.30",
-            0,
-        ),
-        (
-            "enforce=baseline warn=restricted",
-            "baseline:latest",
-            "restricted:latest",
-            0,
-        ),
-        (
-            "enforce=baseline warn=privileged",
-            "baseline:latest",
-            "privileged:latest",
-            0,
-        ),
-        (
-            "enforce=strict",
-            "restricted:latest",
-            "privileged:latest",
-            1,
-        ),
+        ("enforce=baseline enforce-version=v1.30", "baseline:v1.30", "baseline:v1.30", 0),
+        ("enforce=baseline warn=restricted", "baseline:latest", "restricted:latest", 0),
+        ("enforce=baseline warn=privileged", "baseline:latest", "privileged:latest", 0),
+        ("enforce=strict", "restricted:latest", "privileged:latest", 1),
         ("warn=strict", "privileged:latest", "privileged:latest", 1),
         (
             "enforce-version=1.30 warn-version=v1.030 audit-version=v2.1 audit=x",
@@ -290,11 +258,7 @@ fn the_default_is_that_of_namespaces_without_a_label() {
     for level in [Level::Baseline, Level::Restricted] {
         let write = set_default(&state, level, &mut stamper).expect("it is another level");
         let writes = vec![write];
-        state.apply(&Command {
-            term: 1,
-            at: Millis(0),
-            writes,
-        });
+        state.apply(&Command { term: 1, at: Millis(0), writes });
         assert_eq!(set_default(&state, level, &mut stamper), None);
         assert_eq!(Policy::of(&state, "plain").enforce.level, level);
         assert_eq!(Policy::of(&state, "open").enforce.level, Level::Privileged);

@@ -45,11 +45,7 @@ pub(crate) enum Measure {
 /// Parses a quantity: CPU in millicores, everything else in whole units.
 pub(super) fn amount(resource: &str, quantity: &Value) -> Option<i64> {
     let is_cpu = matches!(resource, "cpu" | "requests.cpu" | "limits.cpu");
-    let parse = if is_cpu {
-        quantity::millicores
-    } else {
-        quantity::units
-    };
+    let parse = if is_cpu { quantity::millicores } else { quantity::units };
     Some(parse(quantity.as_str()?).unwrap_or(i64::MAX))
 }
 
@@ -101,9 +97,7 @@ impl Measure {
         let spec = Pod::of(value).spec();
         let claim = PersistentVolumeClaim::of(value).spec();
         let service = Service::of(value).spec();
-        let is_idle = object
-            .pod()
-            .is_some_and(|pod| pod.phase.is_terminal() || pod.lost);
+        let is_idle = object.pod().is_some_and(|pod| pod.phase.is_terminal() || pod.lost);
         match self {
             _ if !self.concerns(object.kind()) => 0,
             Self::Pods | Self::Compute(..) if is_idle => 0,
@@ -129,11 +123,9 @@ impl Measure {
             Self::Storage(_) => {
                 amount("storage", &claim.resources().requests()["storage"]).unwrap_or(0)
             }
-            Self::NodePorts => service
-                .ports()
-                .iter()
-                .map(|port| i64::from(port.has_node_port()))
-                .sum(),
+            Self::NodePorts => {
+                service.ports().iter().map(|port| i64::from(port.has_node_port())).sum()
+            }
             Self::Balancers => i64::from(service.type_() == "LoadBalancer"),
         }
     }
@@ -145,11 +137,7 @@ impl Measure {
             return None;
         };
         let is_unset = |resources: &ResourceRequirements| resources[list][resource].is_null();
-        let all = pod
-            .spec()
-            .init_containers()
-            .iter()
-            .chain(pod.spec().containers());
+        let all = pod.spec().init_containers().iter().chain(pod.spec().containers());
         let names: Vec<&str> = all
             .filter(|container| is_unset(container.resources()))
             .map(|container| container.name())
@@ -180,13 +168,9 @@ pub(super) fn in_scope(quota: &ResourceQuotaSpec, pod: &Pod) -> bool {
 fn names_namespaces(affinity: &Affinity) -> bool {
     let sides = [affinity.pod_affinity(), affinity.pod_anti_affinity()];
     let mut terms = sides.into_iter().flat_map(|side| {
-        let preferred = side
-            .preferred_during_scheduling_ignored_during_execution()
-            .iter();
+        let preferred = side.preferred_during_scheduling_ignored_during_execution().iter();
         let required = side.required_during_scheduling_ignored_during_execution();
-        preferred
-            .map(|entry| entry.pod_affinity_term())
-            .chain(required)
+        preferred.map(|entry| entry.pod_affinity_term()).chain(required)
     });
     terms.any(|term| term.has_namespace_selector() || !term.namespaces().is_empty())
 }

@@ -42,10 +42,7 @@ impl Pass<'_> {
             let node = &self.cluster.node(one.slot).name;
             let binding = binder.bind(self.snapshot.state, &one.pod.object, node, self.stamper);
             writes.extend(binding.into_iter().flatten());
-            let new = one
-                .claims
-                .iter()
-                .filter(|claim| claims.insert(claim.key().clone()));
+            let new = one.claims.iter().filter(|claim| claims.insert(claim.key().clone()));
             writes.extend(new.map(|claim| writes::select(claim, node)));
         }
         writes.extend(gang.map(|gang| gang.scheduled(self.stamper.at())));
@@ -57,9 +54,7 @@ impl Pass<'_> {
             }
             return self.refuse(pods, TOO_LARGE);
         }
-        self.cluster
-            .unconfirmed
-            .extend(pods.map(|pod| pod.key().clone()));
+        self.cluster.unconfirmed.extend(pods.map(|pod| pod.key().clone()));
         self.cluster.queue.wake_dependents();
         // If this pass has already selected a node for one of these claims, a second write to the claim would
         // conflict. In that case the pods keep their reserved resources, and the next pass binds them.
@@ -71,9 +66,7 @@ impl Pass<'_> {
 
     /// Reserves resources for the nominated pods, and writes their nominations and the evictions as one atomic group.
     pub(super) fn nominate(&mut self, nominations: Vec<Nomination>, preemption: Preemption<'_>) {
-        let Preemption {
-            budgets, victims, ..
-        } = preemption;
+        let Preemption { budgets, victims, .. } = preemption;
         for budget in budgets.reserved() {
             self.has_conflict |= !self.charged.insert(budget.clone());
         }
@@ -104,13 +97,9 @@ impl Pass<'_> {
             return self.withdraw(&nominations, &victims, Some(TOO_LARGE));
         }
         if let Some(group) = group {
-            let pods = nominations
-                .iter()
-                .map(|one| &one.pod)
-                .chain(victims.iter().map(|(pod, _)| pod));
-            self.cluster
-                .unconfirmed
-                .extend(pods.map(|pod| pod.key().clone()));
+            let pods =
+                nominations.iter().map(|one| &one.pod).chain(victims.iter().map(|(pod, _)| pod));
+            self.cluster.unconfirmed.extend(pods.map(|pod| pod.key().clone()));
             self.decisions.others.push(group);
             self.victims += victims.len();
             if !victims.is_empty() {

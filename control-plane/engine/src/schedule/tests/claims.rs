@@ -47,10 +47,7 @@ fn furnish(world: &mut World) {
     for (name, mut class) in [
         ("late", json!({})),
         ("zoned", json!({"allowedTopologies": zone})),
-        (
-            "manual",
-            json!({"provisioner": "kubernetes.io/no-provisioner"}),
-        ),
+        ("manual", json!({"provisioner": "kubernetes.io/no-provisioner"})),
     ] {
         class["volumeBindingMode"] = "WaitForFirstConsumer".into();
         world.add(Kind::StorageClass, name, class);

@@ -37,17 +37,10 @@ impl Dice {
     fn node(&mut self, n: usize) -> Value {
         let (cpu, pods, rack) = (2 + self.below(6), 4 + self.below(16), self.below(15));
         let zone = self.pick(&[" zone=a", " zone=a", " zone=b", " zone=c", ""]);
-        let flags = [
-            " cordon",
-            " taint=t:NoSchedule",
-            " taint=t:PreferNoSchedule",
-            " gpu=2",
-            " gpu=4",
-        ];
+        let flags =
+            [" cordon", " taint=t:NoSchedule", " taint=t:PreferNoSchedule", " gpu=2", " gpu=4"];
         let flag = flags.get(self.below(15)).unwrap_or(&"");
-        node(&format!(
-            "n{n} host={n} rack={rack} cpu={cpu} pods={pods}{zone}{flag}"
-        ))
+        node(&format!("n{n} host={n} rack={rack} cpu={cpu} pods={pods}{zone}{flag}"))
     }
 
     fn term(&mut self, own: &str, key: &str) -> Value {
@@ -79,9 +72,8 @@ impl Dice {
     fn spread(&mut self, own: &str, key: &str) -> Value {
         let mut term = self.term(own, key);
         term["maxSkew"] = (1 + self.below(2)).into();
-        term["whenUnsatisfiable"] = self
-            .pick(&["DoNotSchedule", "DoNotSchedule", "ScheduleAnyway"])
-            .into();
+        term["whenUnsatisfiable"] =
+            self.pick(&["DoNotSchedule", "DoNotSchedule", "ScheduleAnyway"]).into();
         for policy in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {
             term[policy] = [None, Some("Honor"), Some("Ignore")][self.below(3)].into();
         }
@@ -102,9 +94,7 @@ impl Dice {
             " tolerates=t",
             " prefers=rack:1",
         ]);
-        let mut pod = pod(&format!(
-            "p app={app} of={app} cpu={cpu}m mem={memory}Mi{flag}"
-        ));
+        let mut pod = pod(&format!("p app={app} of={app} cpu={cpu}m mem={memory}Mi{flag}"));
         pod["metadata"]["namespace"] = self.pick(&["d", "d", "e", "f"]).into();
         for side in ["podAffinity", "podAntiAffinity"] {
             let side = &mut pod["spec"]["affinity"][side];
@@ -120,10 +110,7 @@ impl Dice {
         }
         for key in &KEYS[..3] {
             if self.one_in(4) {
-                push(
-                    &mut pod["spec"]["topologySpreadConstraints"],
-                    self.spread(&app, key),
-                );
+                push(&mut pod["spec"]["topologySpreadConstraints"], self.spread(&app, key));
             }
         }
         pod
@@ -197,8 +184,5 @@ fn no_placement_is_infeasible_and_no_pod_waits_where_a_node_fits() {
         }
     }
     println!("{bound} bound, {waits} wait");
-    assert!(
-        bound > PODS / 2 && waits > PODS / 10,
-        "both halves are tested"
-    );
+    assert!(bound > PODS / 2 && waits > PODS / 10, "both halves are tested");
 }

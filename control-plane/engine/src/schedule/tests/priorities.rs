@@ -47,10 +47,7 @@ fn preemption_picks_the_cheapest_victims_and_then_binds() {
             world.batch = batch;
             assert_eq!(world.settle(), expected, "{name}");
             world.bury();
-            let left: Vec<_> = expected
-                .split(' ')
-                .filter(|pod| !pod.ends_with('†'))
-                .collect();
+            let left: Vec<_> = expected.split(' ').filter(|pod| !pod.ends_with('†')).collect();
             assert_eq!(world.settle(), left.join(" ").replace("?n", "n"), "{name}");
         }
     }
@@ -110,8 +107,7 @@ fn priority(pod: &Object) -> i64 {
 }
 
 fn cores<'a>(pods: impl Iterator<Item = &'a Object>) -> i64 {
-    pods.map(|pod| pod.pod().unwrap().requests.cpu_millicores / 1000)
-        .sum()
+    pods.map(|pod| pod.pod().unwrap().requests.cpu_millicores / 1000).sum()
 }
 
 fn is_live(pod: &&Object) -> bool {
@@ -120,11 +116,7 @@ fn is_live(pod: &&Object) -> bool {
 
 /// Asserts that each preempted pod was evicted for a higher-priority pod that would not otherwise fit on the node.
 fn check_victims(state: &State, changes: &[crate::Change]) {
-    for victim in changes
-        .iter()
-        .map(crate::Change::object)
-        .filter(|pod| !is_live(pod))
-    {
+    for victim in changes.iter().map(crate::Change::object).filter(|pod| !is_live(pod)) {
         let node = &victim.pod().unwrap().node;
         let higher: Vec<_> = waiting(state)
             .filter(|pod| pod.pod().unwrap().nominated == *node && priority(pod) > priority(victim))

@@ -67,17 +67,11 @@ fn gangs_run_in_the_order_of_their_age() {
         let mut world = world("n1, n2", &format!("x cpu=2 batch on=n1, {GANG}, {others}"));
         world.batch = batch;
         assert_eq!(world.settle(), "a→? b→? c→? d→? p→? x→n1");
-        assert_eq!(
-            ["h", "g"].map(|group| place_of(&world, group)),
-            [Some(1), Some(2)]
-        );
+        assert_eq!(["h", "g"].map(|group| place_of(&world, group)), [Some(1), Some(2)]);
         world.assert_says(Kind::Pod, "p", "reserved for a PodGroup");
         world.remove("x");
         assert_eq!(world.settle(), "a→? b→? c→n2 d→n1 p→?");
-        assert_eq!(
-            ["h", "g"].map(|group| place_of(&world, group)),
-            [None, Some(1)]
-        );
+        assert_eq!(["h", "g"].map(|group| place_of(&world, group)), [None, Some(1)]);
         world.remove("c");
         assert_eq!(world.settle(), "a→? b→? d→n1 p→?");
         world.remove("d");
@@ -91,19 +85,13 @@ fn a_reservation_ends_with_its_gang_or_with_its_chance_to_run() {
     type End = fn(&mut World);
     let rows: [(&str, End); 4] = [
         ("a member is deleted", |world| world.remove("a")),
-        ("all are deleted", |world| {
-            ["a", "b"].into_iter().for_each(|pod| world.remove(pod))
-        }),
+        ("all are deleted", |world| ["a", "b"].into_iter().for_each(|pod| world.remove(pod))),
         ("a node is cordoned", |world| world.put(node("n1 cordon"))),
-        ("a service takes the room", |world| {
-            world.put(pod("s cpu=2 on=n1"))
-        }),
+        ("a service takes the room", |world| world.put(pod("s cpu=2 on=n1"))),
     ];
     for (name, end) in rows {
-        let mut world = world(
-            "n1, n2",
-            &format!("x cpu=2 batch on=n1, {GANG}, p cpu=2 batch at=20"),
-        );
+        let mut world =
+            world("n1, n2", &format!("x cpu=2 batch on=n1, {GANG}, p cpu=2 batch at=20"));
         assert!(world.settle().contains("p→?"), "{name}");
         end(&mut world);
         assert!(world.settle().contains("p→n2"), "{name}");

@@ -6,29 +6,15 @@ use super::*;
 fn nodes_of_one_machine_share_its_ports() {
     let nodes = "n1 skiff.io/machine=x, n2 skiff.io/machine=x";
     let cases = [
-        (
-            "a successor waits",
-            "a port=80 on=n1, b port=80",
-            "a→n1 b→?",
-        ),
-        (
-            "two in one batch",
-            "a port=80 of=w, b port=80 of=w",
-            "a→n1 b→?",
-        ),
-        (
-            "an ended pod holds none",
-            "a port=80 on=n2 done, b port=80",
-            "a→n2 b→n1",
-        ),
+        ("a successor waits", "a port=80 on=n1, b port=80", "a→n1 b→?"),
+        ("two in one batch", "a port=80 of=w, b port=80 of=w", "a→n1 b→?"),
+        ("an ended pod holds none", "a port=80 on=n2 done, b port=80", "a→n2 b→n1"),
     ];
     for (name, pods, expected) in cases {
         assert_eq!(placed(&mut state(nodes, pods)), expected, "{name}");
     }
-    let mut state = state(
-        &format!("{nodes}, n3 skiff.io/machine=y"),
-        "a port=80, b port=80, c port=80",
-    );
+    let mut state =
+        state(&format!("{nodes}, n3 skiff.io/machine=y"), "a port=80, b port=80, c port=80");
     assert_eq!(placed(&mut state), "a→n1 b→n3 c→?");
     let last = waiting(&state).next().unwrap().to_value().to_string();
     assert!(last.contains("3 node(s) didn't have free ports"), "{last}");
@@ -45,11 +31,7 @@ fn a_port_is_taken_at_its_address() {
     ];
     for (one, other, node) in cases {
         let pods = format!("a port=80@{one} on=n1, b port=80@{other}");
-        assert_eq!(
-            placed(&mut state("n1", &pods)),
-            format!("a→n1 b→{node}"),
-            "{pods}"
-        );
+        assert_eq!(placed(&mut state("n1", &pods)), format!("a→n1 b→{node}"), "{pods}");
     }
 }
 
@@ -69,10 +51,8 @@ fn pending_pods_wait_briefly_for_all_pods_that_are_stopping() {
         ("the clock is set back", &["x"], -1, "a→n1 b→n1 y→n2†"),
     ];
     for (name, stopped, after_millis, expected) in cases {
-        let mut world = World::new(
-            "n1, n2",
-            "x cpu=4 on=n1, y cpu=4 on=n2, a cpu=1 of=w, b cpu=1 of=w",
-        );
+        let mut world =
+            World::new("n1, n2", "x cpu=4 on=n1, y cpu=4 on=n2, a cpu=1 of=w, b cpu=1 of=w");
         world.delete("x");
         world.delete("y");
         world.run_after(0);
@@ -91,22 +71,14 @@ fn a_pod_waits_briefly_for_a_node_with_fewer_of_its_siblings() {
         ("it has room already", "n2", "x cpu=1 on=n2", "n2"),
         ("it stays full", "n2", "x on=n2, y cpu=4 on=n2", "n1"),
         ("it is down", "n2 down", "x cpu=4 on=n2", "n1"),
-        (
-            "it has as many siblings",
-            "n2",
-            "x cpu=4 on=n2, y of=w on=n2",
-            "n1",
-        ),
+        ("it has as many siblings", "n2", "x cpu=4 on=n2, y of=w on=n2", "n1"),
     ];
     for (name, node, pods, expected) in cases {
         let mut world = World::new(&format!("n1, {node}"), &format!("b of=w on=n1, {pods}"));
         world.delete("x");
         world.put(pod("a cpu=1 of=w"));
         world.run_after(0);
-        assert!(
-            placements(&world.state).starts_with(&format!("a→{expected} ")),
-            "{name}"
-        );
+        assert!(placements(&world.state).starts_with(&format!("a→{expected} ")), "{name}");
         world.run_after(2000);
         assert!(!placements(&world.state).contains('?'), "{name}");
     }

@@ -19,18 +19,11 @@ pub(super) fn set(pod: &mut Value, key: &str, value: &str) {
         "near" => push(&mut spec["affinity"]["podAffinity"][REQUIRED], term),
         "far" => push(&mut spec["affinity"]["podAntiAffinity"][REQUIRED], term),
         "likes" => push(&mut spec["affinity"]["podAffinity"][PREFERRED], weighted),
-        "shuns" => push(
-            &mut spec["affinity"]["podAntiAffinity"][PREFERRED],
-            weighted,
-        ),
+        "shuns" => push(&mut spec["affinity"]["podAntiAffinity"][PREFERRED], weighted),
         "spread" | "even" => {
             term["maxSkew"] = 1.into();
-            term["whenUnsatisfiable"] = if key == "even" {
-                "ScheduleAnyway"
-            } else {
-                "DoNotSchedule"
-            }
-            .into();
+            term["whenUnsatisfiable"] =
+                if key == "even" { "ScheduleAnyway" } else { "DoNotSchedule" }.into();
             push(&mut spec["topologySpreadConstraints"], term);
         }
         "prio" => spec["priority"] = value.parse().unwrap(),
@@ -40,14 +33,10 @@ pub(super) fn set(pod: &mut Value, key: &str, value: &str) {
         }
         "polite" => spec["preemptionPolicy"] = "Never".into(),
         "group" => spec["schedulingGroup"]["podGroupName"] = value.into(),
-        "claim" => push(
-            &mut spec["volumes"],
-            json!({"persistentVolumeClaim": {"claimName": value}}),
-        ),
-        "scratch" => push(
-            &mut spec["volumes"],
-            json!({"name": "tmp", "ephemeral": {}}),
-        ),
+        "claim" => {
+            push(&mut spec["volumes"], json!({"persistentVolumeClaim": {"claimName": value}}))
+        }
+        "scratch" => push(&mut spec["volumes"], json!({"name": "tmp", "ephemeral": {}})),
         "app" | "index" => pod["metadata"]["labels"][key] = value.into(),
         "ready" => {
             pod["status"] =
@@ -73,11 +62,7 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(nodes: &str, pods: &str) -> Self {
         let state = state(nodes, pods);
-        Self {
-            cluster: Cluster::read(&state),
-            batch: 100,
-            state,
-        }
+        Self { cluster: Cluster::read(&state), batch: 100, state }
     }
 
     pub(super) fn apply(&mut self, writes: Vec<Write>) -> Vec<crate::Change> {
@@ -128,17 +113,13 @@ impl World {
 
     /// Removes the pods that are being deleted.
     pub(super) fn bury(&mut self) {
-        let dead = self
-            .state
-            .list(Kind::Pod, None)
-            .filter(|pod| pod.meta().deletion.is_some());
+        let dead = self.state.list(Kind::Pod, None).filter(|pod| pod.meta().deletion.is_some());
         self.apply(dead.map(Write::remove).collect());
     }
 
     /// The next writes, at the end of a delay if there are none now.
     pub(super) fn decide(&mut self) -> Option<Vec<Write>> {
-        self.decide_at(stamper().at())
-            .or_else(|| self.decide_at(self.cluster.next_due()?))
+        self.decide_at(stamper().at()).or_else(|| self.decide_at(self.cluster.next_due()?))
     }
 
     /// Runs the scheduler at a time after the start of the test.
@@ -150,8 +131,7 @@ impl World {
 
     fn decide_at(&mut self, now: Millis) -> Option<Vec<Write>> {
         let decisions =
-            self.cluster
-                .schedule(&self.state, self.batch, &mut Stamper::new(now, 1))?;
+            self.cluster.schedule(&self.state, self.batch, &mut Stamper::new(now, 1))?;
         Some(decisions.writes(&self.state, &mut stamper()))
     }
 
@@ -175,11 +155,8 @@ impl World {
 
 /// Splits a text table into rows of `|`-separated cells.
 pub(super) fn rows<const N: usize>(table: &str) -> impl Iterator<Item = [&str; N]> {
-    table.trim().lines().map(|line| {
-        line.split('|')
-            .map(str::trim)
-            .collect::<Vec<_>>()
-            .try_into()
-            .unwrap()
-    })
+    table
+        .trim()
+        .lines()
+        .map(|line| line.split('|').map(str::trim).collect::<Vec<_>>().try_into().unwrap())
 }

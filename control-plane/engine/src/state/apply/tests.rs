@@ -15,11 +15,7 @@ fn pod(name: &str, node: &str, owner: &str) -> Object {
 }
 
 fn run(state: &mut State, writes: Vec<Write>) -> Applied {
-    state.apply(&Command {
-        term: 1,
-        at: Millis(0),
-        writes,
-    })
+    state.apply(&Command { term: 1, at: Millis(0), writes })
 }
 
 fn names<'a>(objects: impl Iterator<Item = &'a Object>) -> Vec<&'a str> {
@@ -38,16 +34,8 @@ fn guards_are_checked_for_each_write_independently() {
         ],
     );
     let found = Some(Revision(1));
-    assert_eq!(
-        applied.outcomes[1],
-        Outcome::Conflict { found },
-        "created twice"
-    );
-    assert_eq!(
-        state.revision(),
-        Revision(2),
-        "a refused write takes no revision"
-    );
+    assert_eq!(applied.outcomes[1], Outcome::Conflict { found }, "created twice");
+    assert_eq!(state.revision(), Revision(2), "a refused write takes no revision");
     assert_eq!(applied.changes.len(), 2);
 
     let stale = pod("a", "", "o").with_revision(Revision(9));
@@ -80,13 +68,7 @@ fn a_removal_is_a_write_with_a_revision_of_its_own() {
 #[test]
 fn indexes_follow_the_objects() {
     let mut state = State::default();
-    run(
-        &mut state,
-        vec![
-            Write::create(pod("a", "", "o")),
-            Write::create(pod("b", "n1", "p")),
-        ],
-    );
+    run(&mut state, vec![Write::create(pod("a", "", "o")), Write::create(pod("b", "n1", "p"))]);
     assert_eq!(names(state.pods_on("")), ["a"]);
     let old = state.get(pod("a", "", "o").key()).unwrap().clone();
     run(&mut state, vec![Write::replace(&old, pod("a", "n1", "p"))]);
@@ -105,12 +87,7 @@ fn lists_are_ranges_of_keys() {
     };
     let mut state = State::default();
     let writes = [("b", "2"), ("a", "1"), ("b", "1"), ("c", "1")];
-    run(
-        &mut state,
-        writes
-            .map(|(namespace, name)| config(namespace, name))
-            .to_vec(),
-    );
+    run(&mut state, writes.map(|(namespace, name)| config(namespace, name)).to_vec());
     assert_eq!(names(state.list(Kind::ConfigMap, Some("b"))), ["1", "2"]);
     assert_eq!(names(state.list(Kind::ConfigMap, None)).len(), 4);
     assert_eq!(names(state.list(Kind::Secret, None)).len(), 0);
@@ -155,12 +132,7 @@ fn a_group_is_applied_whole_or_not_at_all() {
         ("all hold", create("c").and(Write::remove(&old)), "b c", 3),
         ("a condition holds", Write::unchanged(&old), "a b", 1),
         ("a condition fails", Write::unchanged(&stale), "a", 0),
-        (
-            "the last one fails",
-            Write::remove(&old).and(create("b")),
-            "a",
-            0,
-        ),
+        ("the last one fails", Write::remove(&old).and(create("b")), "a", 0),
     ];
     for (name, rest, left, changes) in cases {
         let mut state = State::restore(Revision(1), [old.clone()]);
@@ -168,10 +140,6 @@ fn a_group_is_applied_whole_or_not_at_all() {
         assert_eq!(names(state.pods_on("")).join(" "), left, "{name}");
         assert_eq!(applied.changes.len() as u64, changes, "{name}");
         assert_eq!(state.revision(), Revision(1 + changes), "{name}");
-        assert_eq!(
-            matches!(applied.outcomes[..], [Outcome::Done(_)]),
-            changes > 0,
-            "{name}"
-        );
+        assert_eq!(matches!(applied.outcomes[..], [Outcome::Done(_)]), changes > 0, "{name}");
     }
 }

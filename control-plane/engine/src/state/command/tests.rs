@@ -39,15 +39,9 @@ fn command() -> Command {
             Write::create(object.clone())
                 .and(Write::unchanged(&object).and(Write::remove(&object))),
             Write::replace(&object.clone().with_revision(Revision(9)), object),
-            Write::Delete {
-                expect: Expect::At(Revision(4)),
-                key: Key::cluster(Kind::Node, "n1"),
-            },
+            Write::Delete { expect: Expect::At(Revision(4)), key: Key::cluster(Kind::Node, "n1") },
             Write::create(Object::new(cog, custom, None).unwrap()),
-            Write::Delete {
-                expect: Expect::At(Revision(5)),
-                key: Key::new(cog, "shop", "c"),
-            },
+            Write::Delete { expect: Expect::At(Revision(5)), key: Key::new(cog, "shop", "c") },
         ],
     }
 }
@@ -98,23 +92,18 @@ fn no_prefix_of_a_command_is_a_command() {
 
 #[test]
 fn a_damaged_command_is_rejected_or_encodes_to_the_same_bytes() {
-    let cases = Cases {
-        count: 1500,
-        deep_percent: 80,
-    };
-    cases.bytes(&bytes(&command()), |damaged| {
-        match Command::decode(damaged) {
-            Ok(command) => {
-                assert_eq!(bytes(&command), damaged);
-                assert!(command.size() >= damaged.len());
-                true
-            }
-            Err(CorruptCommand::Damaged(offset)) => {
-                assert!(offset <= damaged.len());
-                offset > 0
-            }
-            Err(CorruptCommand::Object(_) | CorruptCommand::Kind(_)) => true,
-            Err(CorruptCommand::Version(_)) => false,
+    let cases = Cases { count: 1500, deep_percent: 80 };
+    cases.bytes(&bytes(&command()), |damaged| match Command::decode(damaged) {
+        Ok(command) => {
+            assert_eq!(bytes(&command), damaged);
+            assert!(command.size() >= damaged.len());
+            true
         }
+        Err(CorruptCommand::Damaged(offset)) => {
+            assert!(offset <= damaged.len());
+            offset > 0
+        }
+        Err(CorruptCommand::Object(_) | CorruptCommand::Kind(_)) => true,
+        Err(CorruptCommand::Version(_)) => false,
     });
 }

@@ -32,24 +32,13 @@ impl<'a> Action<'a> {
         resource: &'a str,
         name: Option<&'a str>,
     ) -> Self {
-        Self {
-            verb,
-            group,
-            resource,
-            subresource: "",
-            name,
-            path: None,
-        }
+        Self { verb, group, resource, subresource: "", name, path: None }
     }
 
     /// A request for a non-resource URL.
     #[must_use]
     pub fn on_path(verb: &'a str, path: &'a str) -> Self {
-        Self {
-            verb,
-            path: Some(path),
-            ..Self::default()
-        }
+        Self { verb, path: Some(path), ..Self::default() }
     }
 
     /// The resource with its subresource, such as `pods` or `pods/log`.
@@ -65,10 +54,7 @@ impl<'a> Action<'a> {
 /// Kubernetes' `PolicyRule`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[expect(
-    missing_docs,
-    reason = "the fields are those of Kubernetes' PolicyRule"
-)]
+#[expect(missing_docs, reason = "the fields are those of Kubernetes' PolicyRule")]
 pub struct Rule {
     pub verbs: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -84,10 +70,7 @@ pub struct Rule {
 impl Rule {
     /// Parses a role's rules. Malformed rules are skipped, so they allow nothing.
     pub(crate) fn all(role: &Role) -> Vec<Self> {
-        role.rules()
-            .iter()
-            .filter_map(|rule| Self::deserialize(&rule.0).ok())
-            .collect()
+        role.rules().iter().filter_map(|rule| Self::deserialize(&rule.0).ok()).collect()
     }
 
     /// Whether the rule allows an action.
@@ -129,15 +112,9 @@ impl Rule {
                 ..Action::default()
             })
         });
-        let objects = objects.flat_map(|action| {
-            self.api_groups
-                .iter()
-                .map(move |group| Action { group, ..action })
-        });
-        let paths = self
-            .non_resource_urls
-            .iter()
-            .map(|path| Action::on_path("", path));
+        let objects = objects
+            .flat_map(|action| self.api_groups.iter().map(move |group| Action { group, ..action }));
+        let paths = self.non_resource_urls.iter().map(|path| Action::on_path("", path));
         objects
             .chain(paths)
             .flat_map(|action| self.verbs.iter().map(move |verb| Action { verb, ..action }))

@@ -16,11 +16,7 @@ use crate::policy::built_in_roles::built_in;
 use crate::policy::escalation::escalation;
 use crate::{State, Write};
 
-const USERS: [&str; 3] = [
-    "ann",
-    "system:serviceaccount:a:ann",
-    "system:serviceaccount:b:ann",
-];
+const USERS: [&str; 3] = ["ann", "system:serviceaccount:a:ann", "system:serviceaccount:b:ann"];
 
 fn rule() -> impl Strategy<Value = Value> {
     let some = |words: &'static [&'static str]| subsequence(words, 1..=2);
@@ -48,14 +44,8 @@ fn object() -> impl Strategy<Value = Object> {
         |(kind, name, namespace)| json!({"kind": kind, "name": name, "namespace": namespace}),
     );
     let name = || select(&["one", "two"][..]);
-    let kinds = select(
-        &[
-            Kind::Role,
-            Kind::ClusterRole,
-            Kind::RoleBinding,
-            Kind::ClusterRoleBinding,
-        ][..],
-    );
+    let kinds =
+        select(&[Kind::Role, Kind::ClusterRole, Kind::RoleBinding, Kind::ClusterRoleBinding][..]);
     let parts = (
         kinds,
         select(&["a", "b"][..]),
@@ -66,11 +56,7 @@ fn object() -> impl Strategy<Value = Object> {
         any::<bool>(),
     );
     parts.prop_map(|(kind, namespace, name, rules, subjects, role, is_local)| {
-        let of = if is_local && kind == Kind::RoleBinding {
-            "Role"
-        } else {
-            "ClusterRole"
-        };
+        let of = if is_local && kind == Kind::RoleBinding { "Role" } else { "ClusterRole" };
         let value = json!({"metadata": {"name": name, "namespace": namespace}, "rules": rules,
             "subjects": subjects, "roleRef": {"kind": of, "name": role}});
         Object::new(kind, value, None).unwrap()
@@ -82,15 +68,8 @@ fn requests() -> Vec<(&'static str, Action<'static>)> {
     let mut all = Vec::new();
     for verb in ["get", "list", "delete"] {
         all.extend(
-            [
-                "/healthz",
-                "/healthz/",
-                "/healthz/x",
-                "/healthz/x/y",
-                "/healthzx",
-                "/version",
-            ]
-            .map(|path| ("", Action::on_path(verb, path))),
+            ["/healthz", "/healthz/", "/healthz/x", "/healthz/x/y", "/healthzx", "/version"]
+                .map(|path| ("", Action::on_path(verb, path))),
         );
         for (group, resource, subresource) in [
             ("", "pods", ""),
@@ -100,10 +79,7 @@ fn requests() -> Vec<(&'static str, Action<'static>)> {
             ("sea", "boats", "log"),
         ] {
             for name in [None, Some("x"), Some("y")] {
-                let action = Action {
-                    subresource,
-                    ..Action::new(verb, group, resource, name)
-                };
+                let action = Action { subresource, ..Action::new(verb, group, resource, name) };
                 all.extend(["", "a", "b"].map(|namespace| (namespace, action)));
             }
         }
@@ -120,11 +96,8 @@ fn oracle(
     action: &Action<'_>,
 ) -> bool {
     objects.iter().any(|(kind, binding)| {
-        let home = if *kind == Kind::RoleBinding {
-            text(binding, "/metadata/namespace")
-        } else {
-            ""
-        };
+        let home =
+            if *kind == Kind::RoleBinding { text(binding, "/metadata/namespace") } else { "" };
         let counts =
             *kind == Kind::ClusterRoleBinding || (*kind == Kind::RoleBinding && home == namespace);
         let is_named = |subject: &Value| {
@@ -145,11 +118,7 @@ fn oracle(
         });
         counts
             && items(binding, "/subjects").iter().any(is_named)
-            && roles.any(|(_, role)| {
-                items(role, "/rules")
-                    .iter()
-                    .any(|rule| spells(rule, action))
-            })
+            && roles.any(|(_, role)| items(role, "/rules").iter().any(|rule| spells(rule, action)))
     })
 }
 
@@ -251,10 +220,7 @@ fn world() -> World {
     world
 }
 
-const ANN: Subject<'static> = Subject {
-    user: "ann",
-    groups: &[],
-};
+const ANN: Subject<'static> = Subject { user: "ann", groups: &[] };
 
 #[test]
 fn an_aggregated_rule_is_removed_with_its_role_even_in_a_cycle() {
@@ -268,11 +234,7 @@ fn an_aggregated_rule_is_removed_with_its_role_even_in_a_cycle() {
     let role = put(&mut world, "ClusterRole", role);
     let may = |world: &mut World| {
         world.settle();
-        world
-            .state
-            .policy()
-            .allows(ANN, "a", &Action::new("get", "sea", "boats", None))
-            .is_some()
+        world.state.policy().allows(ANN, "a", &Action::new("get", "sea", "boats", None)).is_some()
     };
     assert!(may(&mut world));
     world.apply(vec![Write::remove(&role)]);
@@ -289,22 +251,14 @@ fn a_role_of_billions_of_combinations_is_refused() {
         None,
         &Object::new(Kind::Role, role, None).unwrap(),
     );
-    assert!(
-        refused
-            .unwrap_err()
-            .message
-            .contains("too many permission combinations")
-    );
+    assert!(refused.unwrap_err().message.contains("too many permission combinations"));
 }
 
 #[test]
 fn bind_and_escalate_each_allow_one_thing() {
     let new = |kind, value| Object::new(kind, value, None).unwrap();
     let role = |name: &str, rule: &Value| {
-        new(
-            Kind::ClusterRole,
-            json!({"metadata": {"name": name}, "rules": [rule]}),
-        )
+        new(Kind::ClusterRole, json!({"metadata": {"name": name}, "rules": [rule]}))
     };
     let binding = |name: &str| {
         let binding = json!({"metadata": {"name": name}, "roleRef": {"kind": "ClusterRole", "name": name},

@@ -7,29 +7,19 @@ use super::Source::{self, *};
 
 const CREATED: Source = Time("/metadata/creationTimestamp");
 const POD_PHASES: &[&str] = &["Pending", "Running", "Succeeded", "Failed", "Unknown"];
-const POD_REASONS: &[&str] = &[
-    "Evicted",
-    "NodeAffinity",
-    "NodeLost",
-    "Shutdown",
-    "UnexpectedAdmissionError",
-];
+const POD_REASONS: &[&str] =
+    &["Evicted", "NodeAffinity", "NodeLost", "Shutdown", "UnexpectedAdmissionError"];
 const QOS_CLASSES: &[&str] = &["BestEffort", "Burstable", "Guaranteed"];
 const VOLUME_PHASES: &[&str] = &["Pending", "Available", "Bound", "Released", "Failed"];
 const NODE_INFO: &[(&str, &str)] = &[
-    (
-        "container_runtime_version",
-        "/status/nodeInfo/containerRuntimeVersion",
-    ),
+    ("container_runtime_version", "/status/nodeInfo/containerRuntimeVersion"),
     ("kernel_version", "/status/nodeInfo/kernelVersion"),
     ("kubelet_version", "/status/nodeInfo/kubeletVersion"),
     ("os_image", "/status/nodeInfo/osImage"),
     ("pod_cidr", "/spec/podCIDR"),
 ];
-const CLAIM_INFO: &[(&str, &str)] = &[
-    ("storageclass", "/spec/storageClassName"),
-    ("volumename", "/spec/volumeName"),
-];
+const CLAIM_INFO: &[(&str, &str)] =
+    &[("storageclass", "/spec/storageClassName"), ("volumename", "/spec/volumeName")];
 const CONTAINER_INFO: &[(&str, &str)] = &[
     ("container_id", "/status/containerID"),
     ("image", "/status/image"),
@@ -170,12 +160,7 @@ pub(super) const KINDS: &[(Kind, &str, &[Metric])] = &[
 
 /// A list of containers in a pod's spec, the list of their statuses, the metrics of every container, and the metrics of
 /// a container that has a status. Paths refer to an object with the container's `image`, `resources` and `status`.
-type ContainerList = (
-    &'static str,
-    &'static str,
-    &'static [Metric],
-    &'static [Metric],
-);
+type ContainerList = (&'static str, &'static str, &'static [Metric], &'static [Metric]);
 
 #[rustfmt::skip]
 pub(super) const CONTAINERS: &[ContainerList] = &[

@@ -21,10 +21,7 @@ async fn until_asked(hooked: &Hooked, times: usize) {
 async fn reviewed_pods_are_written_at_once_and_only_into_an_open_namespace() {
     let hooked = Hooked::new().await;
     let (server, api) = (&hooked.server, &hooked.server.api);
-    let (heard, stop) = (
-        crate::leader::LiveReports::default(),
-        CancellationToken::new(),
-    );
+    let (heard, stop) = (crate::leader::LiveReports::default(), CancellationToken::new());
     let pki =
         crate::identity::pki::Pki::open(tempfile::tempdir().unwrap().path(), &Default::default());
     tokio::spawn(crate::leader::run(
@@ -41,10 +38,7 @@ async fn reviewed_pods_are_written_at_once_and_only_into_an_open_namespace() {
     ANSWERS.add_permits(1);
     until_asked(&hooked, 2).await;
     assert_eq!(pods(), 1, "the first pod does not wait for the second");
-    server
-        .delete("/api/v1/namespaces/shop", Value::Null)
-        .await
-        .is(200);
+    server.delete("/api/v1/namespaces/shop", Value::Null).await.is(200);
     ANSWERS.add_permits(1);
     hooked.until(Kind::ReplicaSet, "observedGeneration").await;
     assert_eq!(pods(), 1, "the second pod comes too late");
@@ -65,11 +59,7 @@ async fn large_writes_that_wait_for_a_webhook_hold_up_no_others() {
         waiting.spawn(async move { hooked.server.post(PODS, large(pod("p"))).await.code });
     }
     until_asked(&hooked, HEAVY_CONCURRENCY).await;
-    hooked
-        .server
-        .post(CONFIG_MAPS, large(config_map("a")))
-        .await
-        .is(201);
+    hooked.server.post(CONFIG_MAPS, large(config_map("a"))).await.is(201);
     let took = began.elapsed();
     assert_eq!(waiting.join_all().await, [500; HEAVY_CONCURRENCY]);
     assert!(took.as_secs() < 4, "it waited for the webhook's time-out");

@@ -24,11 +24,7 @@ pub(in super::super) fn survivor(id: u64, last_term: u64, last_index: u64) -> Su
 }
 
 fn of_group(voters: &[u64], outgoing: &[u64], survivor: Survivor) -> Survivor {
-    Survivor {
-        voters: voters.to_vec(),
-        outgoing: outgoing.to_vec(),
-        ..survivor
-    }
+    Survivor { voters: voters.to_vec(), outgoing: outgoing.to_vec(), ..survivor }
 }
 
 #[test]
@@ -55,53 +51,23 @@ fn the_best_member_has_the_highest_term_and_then_the_highest_index() {
 
 #[test]
 fn possible_data_loss_depends_on_the_missing_members() {
-    type Case = (
-        &'static str,
-        &'static [u64],
-        &'static [u64],
-        &'static [u64],
-        [bool; 2],
-    );
+    type Case = (&'static str, &'static [u64], &'static [u64], &'static [u64], [bool; 2]);
     // Columns: case name, voters, outgoing voters of an unfinished membership change, survivors, [a quorum survives,
     // writes may be lost].
     let cases: [Case; 7] = [
         ("one of three", &[1, 2, 3], &[], &[1], [false, true]),
         ("two of three", &[1, 2, 3], &[], &[1, 2], [true, false]),
         ("two of five", &[1, 2, 3, 4, 5], &[], &[1, 2], [false, true]),
-        (
-            "two of four: no quorum is missing",
-            &[1, 2, 3, 4],
-            &[],
-            &[1, 2],
-            [false, false],
-        ),
+        ("two of four: no quorum is missing", &[1, 2, 3, 4], &[], &[1, 2], [false, false]),
         ("one of two", &[1, 2], &[], &[1], [false, false]),
-        (
-            "a change under way, one side lost",
-            &[1, 4, 5],
-            &[1, 2, 3],
-            &[1, 2],
-            [false, false],
-        ),
-        (
-            "a change under way, both sides lost",
-            &[1, 4, 5],
-            &[1, 2, 3],
-            &[1],
-            [false, true],
-        ),
+        ("a change under way, one side lost", &[1, 4, 5], &[1, 2, 3], &[1, 2], [false, false]),
+        ("a change under way, both sides lost", &[1, 4, 5], &[1, 2, 3], &[1], [false, true]),
     ];
     for (name, voters, outgoing, ids, [quorum, lost]) in cases {
-        let survivors = ids
-            .iter()
-            .map(|id| of_group(voters, outgoing, survivor(*id, 3, 100)));
+        let survivors = ids.iter().map(|id| of_group(voters, outgoing, survivor(*id, 3, 100)));
         let survivors: Vec<_> = survivors.collect();
         let verdict = judge(&survivors, 0).unwrap();
-        assert_eq!(
-            [verdict.quorum_survives, verdict.may_have_lost],
-            [quorum, lost],
-            "{name}"
-        );
+        assert_eq!([verdict.quorum_survives, verdict.may_have_lost], [quorum, lost], "{name}");
         assert!(verdict.missing.iter().all(|id| !ids.contains(id)), "{name}");
     }
 }
@@ -109,33 +75,15 @@ fn possible_data_loss_depends_on_the_missing_members() {
 #[test]
 fn risky_recoveries_need_force() {
     let alone = |id| of_group(&[id], &[], survivor(id, 3, 100));
-    let behind = Survivor {
-        commit: 100,
-        ..survivor(2, 3, 99)
-    };
+    let behind = Survivor { commit: 100, ..survivor(2, 3, 99) };
     let cases = [
         ("a lone survivor", vec![survivor(1, 3, 100)], false),
-        (
-            "a quorum",
-            vec![survivor(1, 3, 100), survivor(2, 3, 99)],
-            true,
-        ),
-        (
-            "one recovered before",
-            vec![survivor(1, 3, 100), alone(2)],
-            true,
-        ),
-        (
-            "one that was removed",
-            vec![of_group(&[2, 3, 4], &[], survivor(1, 3, 100))],
-            true,
-        ),
+        ("a quorum", vec![survivor(1, 3, 100), survivor(2, 3, 99)], true),
+        ("one recovered before", vec![survivor(1, 3, 100), alone(2)], true),
+        ("one that was removed", vec![of_group(&[2, 3, 4], &[], survivor(1, 3, 100))], true),
         (
             "a learner is a member",
-            vec![Survivor {
-                learners: vec![1],
-                ..of_group(&[2, 3, 4], &[], survivor(1, 3, 100))
-            }],
+            vec![Survivor { learners: vec![1], ..of_group(&[2, 3, 4], &[], survivor(1, 3, 100)) }],
             false,
         ),
         ("what was committed is missing", vec![behind], true),
@@ -151,21 +99,12 @@ fn risky_recoveries_need_force() {
 #[test]
 fn inconsistent_reports_are_refused() {
     let one = survivor(1, 3, 100);
-    let other = Survivor {
-        cluster: "another".into(),
-        ..survivor(2, 3, 100)
-    };
-    let newer = Survivor {
-        format: FORMAT + 1,
-        ..survivor(2, 3, 100)
-    };
+    let other = Survivor { cluster: "another".into(), ..survivor(2, 3, 100) };
+    let newer = Survivor { format: FORMAT + 1, ..survivor(2, 3, 100) };
     let cases = [
         (vec![], JudgeError::NoSurvivor),
         (vec![one.clone(), one.clone()], JudgeError::Twice { id: 1 }),
-        (
-            vec![one.clone(), other],
-            JudgeError::Clusters { ids: (1, 2) },
-        ),
+        (vec![one.clone(), other], JudgeError::Clusters { ids: (1, 2) }),
         (vec![one, newer], JudgeError::Format { id: 2 }),
     ];
     for (survivors, expected) in cases {

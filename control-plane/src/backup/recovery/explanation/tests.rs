@@ -29,14 +29,8 @@ The last writes before the failure may be lost: the missing members may have ack
 
 #[test]
 fn explains_a_survivor_that_is_behind_another() {
-    let group = |survivor| Survivor {
-        voters: vec![1, 2, 3, 4, 5],
-        ..survivor
-    };
-    let worse = Survivor {
-        commit: 1000,
-        ..survivor(1, 7, 1000)
-    };
+    let group = |survivor| Survivor { voters: vec![1, 2, 3, 4, 5], ..survivor };
+    let worse = Survivor { commit: 1000, ..survivor(1, 7, 1000) };
     assert_data_eq!(
         told(&[group(worse), group(survivor(2, 8, 1234))]),
         str![[r#"
@@ -95,10 +89,7 @@ The last writes before the failure may be lost: the missing members may have ack
 
 #[test]
 fn explains_a_server_that_is_already_the_only_member() {
-    let alone = Survivor {
-        voters: vec![1],
-        ..survivor(1, 7, 1234)
-    };
+    let alone = Survivor { voters: vec![1], ..survivor(1, 7, 1234) };
     assert_data_eq!(
         told(&[alone]),
         str![[r#"

@@ -68,10 +68,7 @@ fn a_cluster_is_restored_from_a_file_with_its_identity() {
     let config = data.store().unwrap();
     assert_eq!(config.member, 2);
     let survivor = data.examine().unwrap().survivor;
-    assert_eq!(
-        (survivor.name.as_str(), survivor.cluster),
-        ("front", ca_hash)
-    );
+    assert_eq!((survivor.name.as_str(), survivor.cluster), ("front", ca_hash));
     let record: serde_json::Value =
         serde_json::from_slice(&fs::read(dir.join("member.json")).unwrap()).unwrap();
     assert_eq!(record["founders"], json!([2]));
@@ -90,19 +87,10 @@ fn keys_of_another_ca_are_refused_before_anything_is_written() {
     let target = dir.path().join("new");
     let own = read_keys(&one.dir.path().join("pki")).unwrap();
     let foreign = read_keys(&other.dir.path().join("pki")).unwrap();
-    let mixed = Keys {
-        ca_key: foreign.ca_key.clone(),
-        ..own.clone()
-    };
-    let broken = Keys {
-        ca_key: "none".into(),
-        ..own.clone()
-    };
+    let mixed = Keys { ca_key: foreign.ca_key.clone(), ..own.clone() };
+    let broken = Keys { ca_key: "none".into(), ..own.clone() };
     let cases = [
-        (
-            foreign,
-            "cannot use this CA: the backup was taken from a cluster with a different CA",
-        ),
+        (foreign, "cannot use this CA: the backup was taken from a cluster with a different CA"),
         (mixed, "cannot use this CA: ca.key does not match ca.crt"),
         (broken, "cannot use this CA: ca.key holds no private key"),
     ];
@@ -168,34 +156,16 @@ fn a_survivor_on_a_real_disk_is_recovered() {
         founders: vec![1, 2, 3],
         ..StoreConfig::new(dir.path(), 1, StorageKey::simulated(1))
     };
-    let base = Base {
-        conf_state: voters(&[1, 2, 3]),
-        ..Base::default()
-    };
-    let mut log = Log::open(
-        config().disk,
-        &log::dir_below(dir.path()),
-        &base,
-        config().key,
-    )
-    .unwrap();
-    let entries = vec![
-        entry(1, 1, Vec::new()),
-        writing(2, 1, config_map("a", 100_000)),
-    ];
+    let base = Base { conf_state: voters(&[1, 2, 3]), ..Base::default() };
+    let mut log =
+        Log::open(config().disk, &log::dir_below(dir.path()), &base, config().key).unwrap();
+    let entries = vec![entry(1, 1, Vec::new()), writing(2, 1, config_map("a", 100_000))];
     log.view().append(&entries);
-    let mut batch = Batch {
-        hard_state: None,
-        entries,
-    };
+    let mut batch = Batch { hard_state: None, entries };
     log.append(&mut batch).unwrap();
     drop(log);
     let found = examine(&mut config(), "").unwrap();
-    assert!(
-        !judge(std::slice::from_ref(&found.survivor), 0)
-            .unwrap()
-            .done
-    );
+    assert!(!judge(std::slice::from_ref(&found.survivor), 0).unwrap().done);
     rebuild(&mut config(), found, MARGIN).unwrap();
     run(async {
         let store = Store::open(config(), Box::new(|_, _| ())).unwrap();

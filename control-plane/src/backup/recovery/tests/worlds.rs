@@ -44,10 +44,7 @@ fn three_members(writes: u64) -> Vec<World> {
     let wire = Wire::default();
     run(async {
         let open = |world: &World| {
-            let config = StoreConfig {
-                outbound: Arc::new(wire.clone()),
-                ..world.config()
-            };
+            let config = StoreConfig { outbound: Arc::new(wire.clone()), ..world.config() };
             let store = Store::open(config, Box::new(|_, _| ())).unwrap();
             let mut stores = wire.stores.lock().unwrap();
             stores.insert(world.member, store.clone());
@@ -117,12 +114,8 @@ fn sample() -> StateAt {
         writes: writes.chain([server_list(&[1, 2, 5], 7)]).collect(),
     };
     state.apply(&command);
-    let mark = Mark {
-        index: 400,
-        term: 3,
-        conf_state: voters(&[1, 2, 5]),
-        revision: state.revision().0,
-    };
+    let mark =
+        Mark { index: 400, term: 3, conf_state: voters(&[1, 2, 5]), revision: state.revision().0 };
     StateAt { mark, state }
 }
 
@@ -143,19 +136,14 @@ fn a_restored_state_opens_has_everything_and_takes_writes() {
             assert!(store.is_leader());
             let state = store.read().await.unwrap();
             assert!((0..30).all(|n| has(&state, &format!("c{n}"))));
-            assert!(
-                members::of(&state).is_empty(),
-                "the first start lists itself"
-            );
+            assert!(members::of(&state).is_empty(), "the first start lists itself");
             assert_eq!(next_id(&state), "8", "7 was given to the restored member");
             assert!(state.revision().0 >= restored.revision);
             let at = store.state_at();
             assert!(at.mark.index > 400 && at.mark.term > 3);
             let later = config_map(&format!("later{life}"), 1);
             let outcomes = store.propose(vec![later]).await.unwrap();
-            let [Outcome::Done(object)] = &outcomes[..] else {
-                panic!("{outcomes:?}")
-            };
+            let [Outcome::Done(object)] = &outcomes[..] else { panic!("{outcomes:?}") };
             assert!(object.revision().0 > restored.revision);
             store.shutdown().await;
         });
@@ -170,15 +158,8 @@ fn objects_keep_their_revisions_and_the_state_moves_beyond_all_that_were_seen() 
     restore(&mut world.config(), before.clone(), MARGIN).unwrap();
     run(async {
         let state = world.open().state();
-        for object in before
-            .state
-            .objects()
-            .filter(|one| *one.key() != members::key())
-        {
-            assert_eq!(
-                state.get(object.key()).unwrap().revision(),
-                object.revision()
-            );
+        for object in before.state.objects().filter(|one| *one.key() != members::key()) {
+            assert_eq!(state.get(object.key()).unwrap().revision(), object.revision());
         }
         let list = state.get(&members::key()).unwrap();
         assert_eq!(list.revision().0, before.mark.revision + MARGIN);
@@ -189,17 +170,10 @@ fn objects_keep_their_revisions_and_the_state_moves_beyond_all_that_were_seen() 
 fn a_fresh_member_id_was_never_used() {
     let at = sample();
     let bare = |conf_state: ConfState, index| StateAt {
-        mark: Mark {
-            conf_state,
-            index,
-            ..Mark::default()
-        },
+        mark: Mark { conf_state, index, ..Mark::default() },
         state: State::default(),
     };
-    let learners = ConfState {
-        learners: vec![9],
-        ..voters(&[1])
-    };
+    let learners = ConfState { learners: vec![9], ..voters(&[1]) };
     let cases = [
         ("the counter is ahead", at, 7),
         ("no list, a group of one", bare(voters(&[1]), 5), 2),
@@ -222,10 +196,7 @@ fn a_fresh_member_id_was_never_used() {
 #[test]
 fn revisions_that_would_run_out_are_refused() {
     let err = restore(&mut fresh(7).config(), sample(), u64::MAX).unwrap_err();
-    assert_eq!(
-        err.to_string(),
-        format!("cannot advance revision 31 by {}", u64::MAX)
-    );
+    assert_eq!(err.to_string(), format!("cannot advance revision 31 by {}", u64::MAX));
 }
 
 #[test]

@@ -24,10 +24,7 @@ pub(super) fn append_request(
     out: &mut Vec<u8>,
 ) -> Result<(), TooLong> {
     let path = request.uri().path_and_query();
-    let line = [
-        request.method().as_str(),
-        path.map_or("/", |path| path.as_str()),
-    ];
+    let line = [request.method().as_str(), path.map_or("/", |path| path.as_str())];
     let line = line.map(str::as_bytes);
     frame::append(out, REQUEST_BYTES_MAX, |out| {
         append_record(id, &line, request.headers(), request.body(), out);
@@ -153,10 +150,7 @@ mod tests {
         let sent = Request::patch("https://there/api/v1/pods?dryRun=All")
             .header("accept", "application/json")
             .header("accept", "text/plain")
-            .header(
-                "skiff-user",
-                HeaderValue::from_bytes("käse".as_bytes()).unwrap(),
-            )
+            .header("skiff-user", HeaderValue::from_bytes("käse".as_bytes()).unwrap())
             .body(Bytes::from("body"))
             .unwrap();
         let mut bytes = Vec::new();

@@ -58,11 +58,8 @@ impl Stream {
         link: &Arc<Link>,
         sender: SendRequest<Body>,
     ) -> Result<Arc<Self>, ForwardError> {
-        let opened = Arc::new(Self {
-            member: link.member,
-            state: Mutex::default(),
-            arrived: Notify::new(),
-        });
+        let opened =
+            Arc::new(Self { member: link.member, state: Mutex::default(), arrived: Notify::new() });
         let request = link.request(Method::POST, PATH, opened.clone().request_body());
         let request = request.map_err(|err| opened.unreachable(Chain(&err).to_string()))?;
         let (link, running) = (link.clone(), ReaderGuard(opened.clone()));
@@ -106,10 +103,7 @@ impl Stream {
             id
         };
         self.arrived.notify_one();
-        let waiting = PendingRequest {
-            stream: self.clone(),
-            id,
-        };
+        let waiting = PendingRequest { stream: self.clone(), id };
         Some(async move {
             let answered = answered.await;
             let member = waiting.stream.member;
@@ -158,11 +152,7 @@ impl Stream {
             Ok(response) => response,
             Err(mut err) => {
                 let unsent = err.take_message().is_some();
-                let end = if unsent {
-                    End::NotProcessed
-                } else {
-                    End::Broken
-                };
+                let end = if unsent { End::NotProcessed } else { End::Broken };
                 return end(Chain(err.error()).to_string());
             }
         };
@@ -233,10 +223,9 @@ impl Stream {
         self.arrived.notify_one();
         for (id, answer) in waiting {
             let outcome = match end {
-                End::Broken(why) if id < sent => ForwardError::Lost {
-                    member: self.member,
-                    why: why.clone(),
-                },
+                End::Broken(why) if id < sent => {
+                    ForwardError::Lost { member: self.member, why: why.clone() }
+                }
                 End::Broken(why) | End::NotProcessed(why) => self.unreachable(why.clone()),
             };
             drop(answer.send(Err(outcome)));
@@ -257,9 +246,7 @@ struct ReaderGuard(Arc<Stream>);
 
 impl Drop for ReaderGuard {
     fn drop(&mut self) {
-        self.0.close(&End::Broken(
-            "the task that reads responses has stopped".into(),
-        ));
+        self.0.close(&End::Broken("the task that reads responses has stopped".into()));
     }
 }
 
@@ -288,11 +275,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_abandoned_request_is_cancelled_unless_already_sent() {
-        let stream = Arc::new(Stream {
-            member: 2,
-            state: Mutex::default(),
-            arrived: Notify::new(),
-        });
+        let stream =
+            Arc::new(Stream { member: 2, state: Mutex::default(), arrived: Notify::new() });
         let ask = |body: &'static str| {
             let request = Request::post("/api/a").body(body.into()).unwrap();
             stream.send(&request).unwrap()

@@ -45,10 +45,7 @@ async fn store(id: u64) -> Store {
 
 fn router(store: &Store, applied: &Applied) -> Router {
     let hub = WatchHub::new(Revision(0), 1 << 20);
-    guard(
-        network::router(store.clone(), hub, applied.clone()),
-        store.clone(),
-    )
+    guard(network::router(store.clone(), hub, applied.clone()), store.clone())
 }
 
 /// Test fixture: two servers and the revision that each one's gateway has applied. Requests go to server 1.
@@ -119,15 +116,11 @@ async fn call(router: Router, uri: String, who: Option<(&str, &str)>) -> (u16, V
     let mut request = Request::new(Body::empty());
     *request.uri_mut() = uri.parse().unwrap();
     if let Some((user, group)) = who {
-        request.extensions_mut().insert(Identity {
-            user: user.into(),
-            groups: vec![group.to_owned()].into(),
-        });
+        request
+            .extensions_mut()
+            .insert(Identity { user: user.into(), groups: vec![group.to_owned()].into() });
     }
-    let response = TowerToHyperService::new(router)
-        .call(request)
-        .await
-        .unwrap();
+    let response = TowerToHyperService::new(router).call(request).await.unwrap();
     let code = response.status().as_u16();
     let body = response.into_body().collect().await.unwrap().to_bytes();
     (code, serde_json::from_slice(&body).unwrap())
@@ -143,13 +136,7 @@ async fn lagging_gateways_are_named() {
         ("both are ahead", ALL, [6, 9], LONG, &[]),
         ("the other has none", ALL, [5, 0], LONG, &[]),
         ("the other is behind", ALL, [5, 4], brief, &["server s2"]),
-        (
-            "both are behind",
-            ALL,
-            [4, 4],
-            brief,
-            &["server s1", "server s2"],
-        ),
+        ("both are behind", ALL, [4, 4], brief, &["server s1", "server s2"]),
         ("it is behind itself", OWN, [4, 5], brief, &["server s1"]),
         ("of others nothing is said there", OWN, [5, 4], LONG, &[]),
     ];
@@ -163,10 +150,9 @@ async fn lagging_gateways_are_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_is_waited_for_until_it_has_caught_up() {
     let fixture = Fixture::start().await;
-    for (name, first, behind) in [
-        ("this server's first", [5, 4], [0, 1]),
-        ("the other's first", [4, 5], [1, 0]),
-    ] {
+    for (name, first, behind) in
+        [("this server's first", [5, 4], [0, 1]), ("the other's first", [4, 5], [1, 0])]
+    {
         fixture.at([4, 4]);
         let asked = tokio::spawn(fixture.ask(ALL, LONG));
         until("both are waited for", || fixture.waiting() == [1, 1]).await;
@@ -203,10 +189,7 @@ async fn a_node_that_is_behind_is_waited_for_as_well() {
         tokio::spawn(async move { nodes.serve("n1", server, std::future::pending()).await });
     let beat = "{\"agentId\":\"a\",\"applied\":4}\n";
     beats.send(beat).await.unwrap();
-    until("word of the node", || {
-        !fixture.nodes.lagging(Revision(5)).is_empty()
-    })
-    .await;
+    until("word of the node", || !fixture.nodes.lagging(Revision(5)).is_empty()).await;
     // Keep sending heartbeats. Otherwise, on a slow machine, the node would count as unreachable and the server would
     // stop waiting for it.
     let beating = tokio::spawn({
@@ -225,10 +208,7 @@ async fn a_node_that_is_behind_is_waited_for_as_well() {
     assert_eq!(fixture.ask(OWN, LONG).await, [""; 0]);
     beating.abort();
     let asked = tokio::spawn(fixture.ask(ALL, LONG));
-    beats
-        .send("{\"agentId\":\"a\",\"applied\":5}\n")
-        .await
-        .unwrap();
+    beats.send("{\"agentId\":\"a\",\"applied\":5}\n").await.unwrap();
     assert_eq!(asked.await.unwrap(), [""; 0]);
     serving.abort();
     fixture.end().await;

@@ -30,9 +30,7 @@ fn router(arrived: &Arc<tokio::sync::Notify>) -> Router {
         stuck.notify_one();
         std::future::pending::<()>().await;
     };
-    Router::new()
-        .route(WRITE, post(echo).patch(echo))
-        .route(NEVER, post(never))
+    Router::new().route(WRITE, post(echo).patch(echo)).route(NEVER, post(never))
 }
 
 async fn text_of(response: Response) -> String {
@@ -71,9 +69,7 @@ async fn oversized_headers_bypass_the_shared_stream() {
     until_received(&one, &two, 1).await;
     let mut request = write(WRITE, "body");
     let long = "x".repeat(140 << 10);
-    request
-        .headers_mut()
-        .insert("x-long", long.parse().unwrap());
+    request.headers_mut().insert("x-long", long.parse().unwrap());
     let response = one.peers.forward(2, request).await.unwrap();
     assert_eq!(text_of(response).await, "POST eve true body");
     one.end().await;
@@ -145,9 +141,7 @@ async fn a_server_that_stops_answers_what_it_took() {
     );
     let (one, two) = two(router).await;
     until_received(&one, &two, 1).await;
-    let asked = one
-        .peers
-        .forward(2, write("/api/v1/namespaces/slow/configmaps", ""));
+    let asked = one.peers.forward(2, write("/api/v1/namespaces/slow/configmaps", ""));
     let late = async {
         arrived.notified().await;
         two.peers.0.stop.cancel();

@@ -53,20 +53,12 @@ impl Gate {
                     let target = *inner.target.lock().unwrap();
                     if let Some(target) = target {
                         let passing = tokio::spawn(pass(inner.clone(), stream, target));
-                        inner
-                            .open
-                            .lock()
-                            .unwrap()
-                            .push(AbortOnDropHandle::new(passing));
+                        inner.open.lock().unwrap().push(AbortOnDropHandle::new(passing));
                     }
                 }
             }
         });
-        Self {
-            address,
-            inner,
-            _accepting: AbortOnDropHandle::new(accepting),
-        }
+        Self { address, inner, _accepting: AbortOnDropHandle::new(accepting) }
     }
 
     /// Whether the proxied connections are old enough that peers reconnect without backoff when they break.
@@ -107,9 +99,7 @@ impl Gate {
 
     /// After `bytes` more bytes have been forwarded, breaks the connection that is sending. Triggers only once.
     pub(super) fn cut_after(&self, bytes: u64) {
-        self.inner
-            .cut_at
-            .store(self.passed() + bytes, Ordering::SeqCst);
+        self.inner.cut_at.store(self.passed() + bytes, Ordering::SeqCst);
     }
 
     /// The number of connections that `cut_after` has broken.

@@ -62,13 +62,7 @@ impl Cluster {
         let members = machines.iter();
         let members = members.map(|machine| member(machine.member, machine.gate.address));
         let listed = watch::Sender::new(Arc::new(members.collect()));
-        let mut cluster = Self {
-            pki: pki(),
-            tick,
-            listed,
-            machines,
-            servers: BTreeMap::new(),
-        };
+        let mut cluster = Self { pki: pki(), tick, listed, machines, servers: BTreeMap::new() };
         for id in 1..=3 {
             cluster.boot(id).await;
         }
@@ -76,10 +70,7 @@ impl Cluster {
     }
 
     fn machine(&self, id: u64) -> &Machine {
-        self.machines
-            .iter()
-            .find(|machine| machine.member == id)
-            .unwrap()
+        self.machines.iter().find(|machine| machine.member == id).unwrap()
     }
 
     async fn boot(&mut self, id: u64) {
@@ -130,14 +121,8 @@ impl Cluster {
             shares_process: true,
         };
         let serving = listener::serve(vec![listener], tls, served, stop.clone());
-        let server = Server {
-            store,
-            peers,
-            handler,
-            restored,
-            stop,
-            serving: tokio::spawn(serving),
-        };
+        let server =
+            Server { store, peers, handler, restored, stop, serving: tokio::spawn(serving) };
         self.servers.insert(id, server);
     }
 
@@ -152,10 +137,7 @@ impl Cluster {
     async fn leader(&self) -> u64 {
         let mut found = 0;
         until("a leader", || {
-            let leading = self
-                .servers
-                .iter()
-                .find(|(_, server)| server.store.is_leader());
+            let leading = self.servers.iter().find(|(_, server)| server.store.is_leader());
             found = leading.map_or(0, |(id, _)| *id);
             found != 0
         })
@@ -186,11 +168,7 @@ impl Server {
         path: &str,
         body: Value,
     ) -> (u16, Value) {
-        let body = if body.is_null() {
-            String::new()
-        } else {
-            body.to_string()
-        };
+        let body = if body.is_null() { String::new() } else { body.to_string() };
         let mut request = Request::builder()
             .method(method)
             .uri(path)
@@ -201,10 +179,9 @@ impl Server {
             .body(Body::from(body))
             .unwrap();
         if let Some(group) = who {
-            request.extensions_mut().insert(Identity {
-                user: "somebody".into(),
-                groups: vec![group.into()].into(),
-            });
+            request
+                .extensions_mut()
+                .insert(Identity { user: "somebody".into(), groups: vec![group.into()].into() });
         }
         let response = self.handler.handle(request).await;
         let code = response.status().as_u16();
@@ -213,8 +190,7 @@ impl Server {
     }
 
     async fn create(&self, name: &str) -> (u16, Value) {
-        self.ask(Some(ADMIN), Method::POST, MAPS, config_map(name, 10))
-            .await
+        self.ask(Some(ADMIN), Method::POST, MAPS, config_map(name, 10)).await
     }
 }
 
@@ -232,10 +208,8 @@ fn write(value: Value) -> Write {
 
 /// A write that creates the namespace `default`, which the other test objects use.
 fn namespace() -> Write {
-    write(
-        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"},
-        "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}}),
-    )
+    write(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"},
+        "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}}))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -251,25 +225,17 @@ async fn any_server_takes_writes_and_reads_what_another_took() {
         let revision = made["metadata"]["resourceVersion"].as_str().unwrap();
         for other in cluster.servers.values() {
             let path = format!("{MAPS}/{name}?resourceVersion={revision}");
-            let (code, found) = other
-                .ask(Some(ADMIN), Method::GET, &path, Value::Null)
-                .await;
+            let (code, found) = other.ask(Some(ADMIN), Method::GET, &path, Value::Null).await;
             assert_eq!((code, &found), (200, &made), "as fresh as it asks");
         }
         let (code, refused) = server.create(&name).await;
         assert_eq!(code, 409, "{refused}");
-        let (code, refused) = server
-            .ask(None, Method::POST, MAPS, config_map("x", 1))
-            .await;
+        let (code, refused) = server.ask(None, Method::POST, MAPS, config_map("x", 1)).await;
         assert_eq!(code, 401, "nobody may say who it is: {refused}");
-        let nobody = server
-            .ask(Some("nobody"), Method::POST, MAPS, config_map("x", 1))
-            .await;
+        let nobody = server.ask(Some("nobody"), Method::POST, MAPS, config_map("x", 1)).await;
         assert_eq!(nobody.0, 403, "the leader learns who asks: {}", nobody.1);
         let path = format!("{MAPS}?resourceVersion=1000000");
-        let (code, future) = server
-            .ask(Some(ADMIN), Method::GET, &path, Value::Null)
-            .await;
+        let (code, future) = server.ask(Some(ADMIN), Method::GET, &path, Value::Null).await;
         assert_eq!(code, 504, "{future}");
         let (code, _) = server.ask(None, Method::GET, "/readyz", Value::Null).await;
         assert_eq!(code, 200);
@@ -325,10 +291,7 @@ async fn a_write_waits_for_the_next_leader_and_says_so_if_none_comes() {
 
     cluster.lose(left[0]).await;
     let last = &cluster.servers[&left[1]];
-    until("the end of its leadership", || {
-        last.store.status().leader.is_none()
-    })
-    .await;
+    until("the end of its leadership", || last.store.status().leader.is_none()).await;
     let (code, refused) = last.create("alone").await;
     assert_eq!(code, 503, "{refused}");
     assert_eq!(refused["details"]["retryAfterSeconds"], 1);
@@ -372,17 +335,10 @@ async fn without_a_leader(server: &Server) {
     let (code, refused) = unseen;
     assert_eq!(code, 504, "{refused}");
     let message = refused["message"].as_str().unwrap();
-    assert!(
-        message.starts_with("Too large resource version: 1000000"),
-        "{message}"
-    );
+    assert!(message.starts_with("Too large resource version: 1000000"), "{message}");
     let cause = &refused["details"]["causes"][0]["reason"];
     assert_eq!(cause, "ResourceVersionTooLarge");
-    assert_eq!(
-        (watch.0, latest.0, ready.0),
-        (503, 503, 503),
-        "nothing would come of them"
-    );
+    assert_eq!((watch.0, latest.0, ready.0), (503, 503, 503), "nothing would come of them");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -395,18 +351,11 @@ async fn a_list_goes_on_elsewhere_while_nothing_changed() {
         assert_eq!(second.create(name).await.0, 201);
     }
     let page = format!("{MAPS}?limit=1");
-    let (_, page) = first
-        .ask(Some(ADMIN), Method::GET, &page, Value::Null)
-        .await;
+    let (_, page) = first.ask(Some(ADMIN), Method::GET, &page, Value::Null).await;
     let token = page["metadata"]["continue"].as_str().unwrap();
     let next = format!("{MAPS}?limit=1&continue={token}");
-    let (code, found) = second
-        .ask(Some(ADMIN), Method::GET, &next, Value::Null)
-        .await;
-    assert_eq!(
-        (code, &found["items"][0]["metadata"]["name"]),
-        (200, &json!("b"))
-    );
+    let (code, found) = second.ask(Some(ADMIN), Method::GET, &next, Value::Null).await;
+    assert_eq!((code, &found["items"][0]["metadata"]["name"]), (200, &json!("b")));
     assert_eq!(second.create("d").await.0, 201);
     let (code, expired) = cluster.servers[&((leader + 1) % 3 + 1)]
         .ask(Some(ADMIN), Method::GET, &next, Value::Null)
@@ -414,9 +363,7 @@ async fn a_list_goes_on_elsewhere_while_nothing_changed() {
     assert_eq!((code, &expired["reason"]), (410, &json!("Expired")));
     let token = expired["metadata"]["continue"].as_str().unwrap();
     let onward = format!("{MAPS}?continue={token}");
-    let (code, rest) = second
-        .ask(Some(ADMIN), Method::GET, &onward, Value::Null)
-        .await;
+    let (code, rest) = second.ask(Some(ADMIN), Method::GET, &onward, Value::Null).await;
     assert_eq!((code, rest["items"].as_array().unwrap().len()), (200, 3));
     cluster.end().await;
 }
@@ -432,10 +379,7 @@ async fn a_server_that_was_away_for_long_gets_a_snapshot() {
         let object = |at| write(config_map(&format!("c{batch}-{at}"), 5000));
         first.propose((0..10).map(object).collect()).await.unwrap();
     }
-    until("a cut log", || {
-        cluster.machine(leader).checkpoints.indexes().len() > 1
-    })
-    .await;
+    until("a cut log", || cluster.machine(leader).checkpoints.indexes().len() > 1).await;
     cluster.boot(away).await;
     let back = cluster.servers[&away].store.clone();
     until("the whole state", || back.state().len() == 400).await;

@@ -69,9 +69,7 @@ pub(super) fn size(node: &str, new: &Object) -> Allowed {
     if bytes <= most {
         return Ok(());
     }
-    Err(format!(
-        "node {node:?} is not allowed to write {bytes} bytes; the limit is {most}"
-    ))
+    Err(format!("node {node:?} is not allowed to write {bytes} bytes; the limit is {most}"))
 }
 
 /// A node may update only its own Node: the status, and the labels and annotations that are reserved for nodes. It may
@@ -79,9 +77,7 @@ pub(super) fn size(node: &str, new: &Object) -> Allowed {
 pub(super) fn node(node: &str, old: &Object, new: &Object) -> Allowed {
     let name = new.key().name.as_ref();
     if name != node {
-        return Err(format!(
-            "node {node:?} is not allowed to modify node {name:?}"
-        ));
+        return Err(format!("node {node:?} is not allowed to modify node {name:?}"));
     }
     let (old, new) = (old.to_value(), new.to_value());
     let mut fields = changed_metadata(&old, &new);
@@ -114,9 +110,7 @@ pub(super) fn wireguard_key(node: &str, old: &Object, new: &Object, state: &Stat
     let holder = others.find(|other| other.key().name.as_ref() != node && of(other) == key);
     holder.map_or(Ok(()), |holder| {
         let holder = &holder.key().name;
-        Err(format!(
-            "node {node:?} is not allowed to use the WireGuard key of node {holder:?}"
-        ))
+        Err(format!("node {node:?} is not allowed to use the WireGuard key of node {holder:?}"))
     })
 }
 
@@ -174,9 +168,7 @@ pub(super) fn pod(node: &str, pod: &Object) -> Allowed {
 /// A node may not change pod metadata: labels determine Service membership and network policy.
 pub(super) fn pod_metadata(node: &str, old: &Object, new: &Object) -> Allowed {
     if old.meta().labels != new.meta().labels {
-        return Err(format!(
-            "node {node:?} cannot update labels through pod status"
-        ));
+        return Err(format!("node {node:?} cannot update labels through pod status"));
     }
     let fields = changed_metadata(&old.to_value(), &new.to_value());
     refuse(node, "metadata", fields)
@@ -186,9 +178,7 @@ pub(super) fn pod_metadata(node: &str, old: &Object, new: &Object) -> Allowed {
 pub(super) fn pod_reason(node: &str, old: &Object, new: &Object) -> Allowed {
     let is_lost = |pod: &Object| pod.pod().is_some_and(|view| view.lost);
     if is_lost(new) && !is_lost(old) {
-        return Err(format!(
-            "node {node:?} is not allowed to mark a pod as lost"
-        ));
+        return Err(format!("node {node:?} is not allowed to mark a pod as lost"));
     }
     Ok(())
 }
@@ -222,9 +212,7 @@ pub(super) fn pod_address(node: &str, old: &Object, new: &Object, state: &State)
         return Ok(());
     }
     let why = "is not allowed to give a pod the address";
-    Err(format!(
-        "node {node:?} {why} {address}: the address does not belong to the node"
-    ))
+    Err(format!("node {node:?} {why} {address}: the address does not belong to the node"))
 }
 
 /// A node may delete a pod only to complete a deletion that is already in progress.
@@ -244,15 +232,11 @@ pub(super) fn event(node: &str, old: Option<&Object>, new: &Object, state: &Stat
         host == Some(node)
     };
     if old.is_some_and(|old| !is_source(&old.parse())) {
-        return Err(format!(
-            "node {node:?} is not allowed to modify events from other sources"
-        ));
+        return Err(format!("node {node:?} is not allowed to modify events from other sources"));
     }
     let new = new.parse::<Event>();
     if !is_source(&new) {
-        return Err(format!(
-            "node {node:?} must be the source.host of its events"
-        ));
+        return Err(format!("node {node:?} must be the source.host of its events"));
     }
     let old = old.map(Object::to_value).unwrap_or_default();
     let mut fields = changed_metadata(&old, &new);
@@ -310,7 +294,5 @@ fn refuse(node: &str, what: &str, keys: BTreeSet<String>) -> Allowed {
     }
     let keys: Vec<String> = keys.into_iter().collect();
     let keys = keys.join(", ");
-    Err(format!(
-        "node {node:?} is not allowed to modify {what}: {keys}"
-    ))
+    Err(format!("node {node:?} is not allowed to modify {what}: {keys}"))
 }

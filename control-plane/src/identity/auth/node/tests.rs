@@ -37,11 +37,7 @@ fn a_node_updates_its_own_object_except_fields_set_by_others() {
     let cases = [
         ("nothing", json!({}), ""),
         ("its labels", label("zone"), ""),
-        (
-            "where it listens",
-            annotation("network.skiff.io/gateway"),
-            "",
-        ),
+        ("where it listens", annotation("network.skiff.io/gateway"), ""),
         ("its status", json!({"status": {"phase": "Running"}}), ""),
         (
             "an administrator's label",
@@ -58,22 +54,14 @@ fn a_node_updates_its_own_object_except_fields_set_by_others() {
             annotation(skiff_api::identity::PUBLIC_KEY),
             "annotations: skiff.io/public-key",
         ),
-        (
-            "somebody's annotation",
-            annotation("skiff.io/trust"),
-            "annotations: skiff.io/trust",
-        ),
+        ("somebody's annotation", annotation("skiff.io/trust"), "annotations: skiff.io/trust"),
         (
             "the range of its pods",
             json!({"spec": {"podCIDR": "10.42.9.0/24", "podCIDRs": ["10.42.9.0/24"]}}),
             "spec: podCIDR, podCIDRs",
         ),
         ("taints", json!({"spec": {"taints": []}}), "spec: taints"),
-        (
-            "its cordon",
-            json!({"spec": {"unschedulable": true}}),
-            "spec: unschedulable",
-        ),
+        ("its cordon", json!({"spec": {"unschedulable": true}}), "spec: unschedulable"),
         (
             "what keeps it from being deleted",
             json!({"metadata": {"finalizers": ["a.b/c"]}}),
@@ -107,44 +95,14 @@ fn a_node_writes_events_for_its_own_pods_and_overwrites_no_others() {
     let mine = event("n1", "v1", "Pod", "mine");
     let cases = [
         ("its pod", "n1", mine.clone(), true),
-        (
-            "its pod, as somebody else",
-            "n1",
-            event("n2", "v1", "Pod", "mine"),
-            false,
-        ),
-        (
-            "its pod, as nobody",
-            "n1",
-            event("", "v1", "Pod", "mine"),
-            false,
-        ),
-        (
-            "another's pod",
-            "n1",
-            event("n1", "v1", "Pod", "other"),
-            false,
-        ),
-        (
-            "a pod that is not there",
-            "n1",
-            event("n1", "v1", "Pod", "gone"),
-            false,
-        ),
-        (
-            "another kind of Pod",
-            "n1",
-            event("n1", "x.io/v1", "Pod", "mine"),
-            false,
-        ),
+        ("its pod, as somebody else", "n1", event("n2", "v1", "Pod", "mine"), false),
+        ("its pod, as nobody", "n1", event("", "v1", "Pod", "mine"), false),
+        ("another's pod", "n1", event("n1", "v1", "Pod", "other"), false),
+        ("a pod that is not there", "n1", event("n1", "v1", "Pod", "gone"), false),
+        ("another kind of Pod", "n1", event("n1", "x.io/v1", "Pod", "mine"), false),
         ("itself", "n1", event("n1", "v1", "Node", "n1"), true),
         ("another Node", "n1", event("n1", "v1", "Node", "n2"), false),
-        (
-            "an Ingress",
-            "n1",
-            event("n1", "networking.k8s.io/v1", "Ingress", "web"),
-            false,
-        ),
+        ("an Ingress", "n1", event("n1", "networking.k8s.io/v1", "Ingress", "web"), false),
         (
             "an Ingress, with a gateway",
             "n3",
@@ -160,20 +118,15 @@ fn a_node_writes_events_for_its_own_pods_and_overwrites_no_others() {
     }
     let scheduler = event("", "v1", "Pod", "mine");
     let why = denial_reason("n1", None, Change::Update(&scheduler, &mine), &state()).unwrap();
-    assert_eq!(
-        why,
-        "node \"n1\" is not allowed to modify events from other sources"
-    );
+    assert_eq!(why, "node \"n1\" is not allowed to modify events from other sources");
 }
 
 #[test]
 fn the_only_annotation_of_a_nodes_event_is_its_code() {
     for (key, expected) in [(skiff_api::fault::ANNOTATION, true), ("other", false)] {
-        let event = object(
-            json!({"apiVersion": "v1", "kind": "Event", "source": {"host": "n1"},
+        let event = object(json!({"apiVersion": "v1", "kind": "Event", "source": {"host": "n1"},
             "metadata": {"name": "e", "namespace": "d", "annotations": {key: "x"}},
-            "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": "d", "name": "mine"}}),
-        );
+            "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": "d", "name": "mine"}}));
         let why = denial_reason("n1", None, Change::Create(&event), &state());
         assert_eq!(why.is_none(), expected, "{key}: {why:?}");
     }
@@ -204,11 +157,7 @@ fn a_node_confirms_pod_deletions_but_starts_none() {
     }
     let mine = pod("n1", false);
     for (field, value, expected) in [
-        (
-            "labels",
-            json!({"app": "db"}),
-            "cannot update labels through pod status",
-        ),
+        ("labels", json!({"app": "db"}), "cannot update labels through pod status"),
         (
             "annotations",
             json!({"skiff.io/stands-in-for": "db-0"}),
@@ -241,54 +190,14 @@ fn a_node_has_the_address_of_another_only_on_the_same_machine() {
     let state = State::restore(skiff_api::Revision(1), [at("n2", "10.0.0.2")]);
     let cases = [
         ("a new one", "10.0.0.1", Some("10.9.9.9"), true),
-        (
-            "another's, from elsewhere",
-            "10.0.0.2",
-            Some("10.0.0.1"),
-            false,
-        ),
-        (
-            "another's, from nobody knows where",
-            "10.0.0.2",
-            None,
-            false,
-        ),
-        (
-            "another's, from that machine",
-            "10.0.0.2",
-            Some("10.0.0.2"),
-            true,
-        ),
-        (
-            "the same, by IPv6",
-            "10.0.0.2",
-            Some("::ffff:10.0.0.2"),
-            true,
-        ),
-        (
-            "another's, from a server's machine",
-            "10.0.0.2",
-            Some("127.0.0.1"),
-            true,
-        ),
-        (
-            "a loopback address on a server's machine",
-            "127.0.0.1",
-            Some("127.0.0.1"),
-            true,
-        ),
-        (
-            "a cloud's metadata",
-            "169.254.169.254",
-            Some("10.0.0.1"),
-            false,
-        ),
-        (
-            "a loopback address elsewhere",
-            "127.0.0.1",
-            Some("10.0.0.1"),
-            false,
-        ),
+        ("another's, from elsewhere", "10.0.0.2", Some("10.0.0.1"), false),
+        ("another's, from nobody knows where", "10.0.0.2", None, false),
+        ("another's, from that machine", "10.0.0.2", Some("10.0.0.2"), true),
+        ("the same, by IPv6", "10.0.0.2", Some("::ffff:10.0.0.2"), true),
+        ("another's, from a server's machine", "10.0.0.2", Some("127.0.0.1"), true),
+        ("a loopback address on a server's machine", "127.0.0.1", Some("127.0.0.1"), true),
+        ("a cloud's metadata", "169.254.169.254", Some("10.0.0.1"), false),
+        ("a loopback address elsewhere", "127.0.0.1", Some("10.0.0.1"), false),
     ];
     for (name, address, origin, expected) in cases {
         let origin = origin.map(|origin| Origin(origin.parse().unwrap()));

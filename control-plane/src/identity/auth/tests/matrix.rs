@@ -72,15 +72,8 @@ fn rows() -> Vec<Row> {
     };
     let rows = lines.skip(1).map(|line| {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
-        let [who, what, how, which] = cells[..] else {
-            panic!("{line}")
-        };
-        Row {
-            who: who.to_owned(),
-            what: words(what),
-            how: words(how),
-            which: which.to_owned(),
-        }
+        let [who, what, how, which] = cells[..] else { panic!("{line}") };
+        Row { who: who.to_owned(), what: words(what), how: words(how), which: which.to_owned() }
     });
     rows.collect()
 }
@@ -101,10 +94,7 @@ impl Row {
 fn owners(kind: Kind) -> Vec<Owner> {
     let is_served = matches!(kind, Kind::Secret | Kind::Event | Kind::Ingress);
     let served = is_served.then_some(Owner::Served);
-    [Owner::Own, Owner::Others]
-        .into_iter()
-        .chain(served)
-        .collect()
+    [Owner::Own, Owner::Others].into_iter().chain(served).collect()
 }
 
 /// A minimal object of the given kind and owner.
@@ -194,12 +184,7 @@ fn tries_of_all(kind: Kind) -> Vec<Try> {
         }
         for (owner, selector) in selectors {
             ask("list", owner, Method::GET, selector);
-            ask(
-                "watch",
-                owner,
-                Method::GET,
-                &format!("{selector}&watch=true"),
-            );
+            ask("watch", owner, Method::GET, &format!("{selector}&watch=true"));
         }
         ask("deletecollection", Owner::Others, Method::DELETE, "");
     }
@@ -225,10 +210,7 @@ fn tries_of_each(kind: Kind) -> Vec<Try> {
             });
         };
         ask("create", "", Method::POST, &here, &object);
-        let parts = info
-            .subresources
-            .iter()
-            .map(|part| format!("/{}", part.path()));
+        let parts = info.subresources.iter().map(|part| format!("/{}", part.path()));
         for part in [String::new()].into_iter().chain(parts) {
             let path = format!("{here}/{name}{part}");
             ask("get", &part, Method::GET, &path, &Value::Null);
@@ -251,18 +233,11 @@ fn tries_of_each(kind: Kind) -> Vec<Try> {
 /// Requests with every HTTP method for each path that does not refer to a stored object.
 fn other_tries() -> Vec<Try> {
     let reviews = Review::ALL.map(|of| {
-        let scope = if of.scope() == Scope::Cluster {
-            ""
-        } else {
-            "namespaces/d/"
-        };
+        let scope = if of.scope() == Scope::Cluster { "" } else { "namespaces/d/" };
         format!("/apis/{}/v1/{scope}{}", of.group(), of.plural())
     });
-    let patterns: BTreeSet<&str> = PATHS
-        .iter()
-        .map(|(_, path, _)| *path)
-        .chain(reviews.iter().map(String::as_str))
-        .collect();
+    let patterns: BTreeSet<&str> =
+        PATHS.iter().map(|(_, path, _)| *path).chain(reviews.iter().map(String::as_str)).collect();
     let methods = [
         ("get", Method::GET),
         ("post", Method::POST),
@@ -320,9 +295,7 @@ impl Caller {
             None => tls.with_no_client_auth(),
         };
         tls.alpn_protocols = vec![b"h2".to_vec()];
-        let tcp = tokio::net::TcpStream::connect(server.address)
-            .await
-            .unwrap();
+        let tcp = tokio::net::TcpStream::connect(server.address).await.unwrap();
         tcp.set_nodelay(true).unwrap();
         let name = ServerName::from(server.address.ip());
         let connector = tokio_rustls::TlsConnector::from(Arc::new(tls));
@@ -331,21 +304,13 @@ impl Caller {
         let (sender, connection) = opened.unwrap();
         tokio::spawn(connection);
         let store = server.store().clone();
-        Self {
-            sender,
-            token,
-            store,
-        }
+        Self { sender, token, store }
     }
 
     /// Sends the request and returns the status code. The body is not read, because some responses never end.
     async fn ask(&mut self, one: &Try) -> u16 {
         let patch = one.method == Method::PATCH;
-        let media = if patch {
-            "application/merge-patch+json"
-        } else {
-            "application/json"
-        };
+        let media = if patch { "application/merge-patch+json" } else { "application/json" };
         let mut request = Request::builder()
             .method(&one.method)
             .uri(format!("https://localhost{}", one.path))
@@ -364,20 +329,12 @@ impl Caller {
         };
         let request = request.body(Full::new(Bytes::from(body))).unwrap();
         self.sender.ready().await.unwrap();
-        self.sender
-            .send_request(request)
-            .await
-            .unwrap()
-            .status()
-            .as_u16()
+        self.sender.send_request(request).await.unwrap().status().as_u16()
     }
 
     /// Compares the requests that this client is allowed with the table rows for `names`. Every row must be confirmed.
     async fn compare(&mut self, names: &[&str], rows: &[Row]) {
-        let rows: Vec<&Row> = rows
-            .iter()
-            .filter(|row| names.contains(&&*row.who))
-            .collect();
+        let rows: Vec<&Row> = rows.iter().filter(|row| names.contains(&&*row.who)).collect();
         let mut wrong = Vec::new();
         let mut seen = BTreeSet::new();
         let kinds = Kind::all().flat_map(|kind| [tries_of_all(kind), tries_of_each(kind)].concat());
@@ -392,16 +349,8 @@ impl Caller {
                 seen.insert((one.how, one.what.clone()));
             }
             if allowed != listed {
-                let Try {
-                    how,
-                    what,
-                    owner,
-                    path,
-                    ..
-                } = one;
-                wrong.push(format!(
-                    "{how} {what} ({owner:?}, {path}): {code}, listed: {listed}"
-                ));
+                let Try { how, what, owner, path, .. } = one;
+                wrong.push(format!("{how} {what} ({owner:?}, {path}): {code}, listed: {listed}"));
             }
         }
         for row in rows {
@@ -409,9 +358,7 @@ impl Caller {
                 let missing = |how: &&String| !seen.contains(&(how.as_str(), what.clone()));
                 let missing: Vec<_> = row.how.iter().filter(missing).collect();
                 if !missing.is_empty() {
-                    wrong.push(format!(
-                        "{missing:?} {what}: listed, and there is no such thing"
-                    ));
+                    wrong.push(format!("{missing:?} {what}: listed, and there is no such thing"));
                 }
             }
         }
@@ -427,12 +374,8 @@ async fn untrusted_callers_get_only_what_the_table_lists() {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "d"},
         "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}});
     // No object of these kinds is ever stored.
-    let unstored = [
-        Kind::FlowSchema,
-        Kind::PriorityLevelConfiguration,
-        Kind::IPAddress,
-        Kind::ServiceCIDR,
-    ];
+    let unstored =
+        [Kind::FlowSchema, Kind::PriorityLevelConfiguration, Kind::IPAddress, Kind::ServiceCIDR];
     let stored = Kind::all().filter(|kind| !unstored.contains(kind));
     let objects = stored.flat_map(|kind| {
         let owners = owners(kind).into_iter();
@@ -449,22 +392,14 @@ async fn untrusted_callers_get_only_what_the_table_lists() {
     let token = std::fs::read_to_string(&server.agent_token).unwrap();
     let token = Some(token.trim().to_owned());
     let mut token_caller = Caller::new(&server, &pki, None, token).await;
-    token_caller
-        .compare(&["anyone", "agent.token"], &rows)
-        .await;
+    token_caller.compare(&["anyone", "agent.token"], &rows).await;
 
     let key = rcgen::KeyPair::generate().unwrap();
     let request = rcgen::CertificateParams::default().serialize_request(&key);
-    let certificate = pki
-        .sign_node(
-            pki.authorities().signing(),
-            &request.unwrap().pem().unwrap(),
-            "n1",
-        )
-        .unwrap();
+    let certificate =
+        pki.sign_node(pki.authorities().signing(), &request.unwrap().pem().unwrap(), "n1").unwrap();
     let mut node = Caller::new(&server, &pki, Some((certificate, &key)), None).await;
-    node.compare(&["anyone", "authenticated", "node"], &rows)
-        .await;
+    node.compare(&["anyone", "authenticated", "node"], &rows).await;
 
     let state = server.store().state();
     let known = state.get(&Key::cluster(Kind::Node, "n1")).unwrap();
@@ -472,11 +407,7 @@ async fn untrusted_callers_get_only_what_the_table_lists() {
     approved["metadata"]["labels"][APPROVED] = "true".into();
     let approved = Write::replace(known, Object::from_value(approved).unwrap());
     server.store().propose(vec![approved]).await.unwrap();
-    node.compare(
-        &["anyone", "authenticated", "node", "approved gateway"],
-        &rows,
-    )
-    .await;
+    node.compare(&["anyone", "authenticated", "node", "approved gateway"], &rows).await;
     accounts(&server, &pki, &rows).await;
     let (mut reader, _) = user(&server, &pki, READERS).await;
     let names = ["anyone", "authenticated", "user", "reader"];
@@ -488,33 +419,20 @@ async fn untrusted_callers_get_only_what_the_table_lists() {
 async fn accounts(server: &Server, pki: &Pki, rows: &[Row]) {
     let state = server.store().state();
     let claims = account::Claims {
-        account: state
-            .get(&Key::new(Kind::ServiceAccount, "d", "mine"))
-            .unwrap(),
+        account: state.get(&Key::new(Kind::ServiceAccount, "d", "mine")).unwrap(),
         bound: None,
         audiences: &[account::ISSUER],
         until: None,
     };
     let token = claims.sign(pki.authorities().signing(), &state, skiff_api::Millis(0));
     let mut account = Caller::new(server, pki, None, token).await;
-    account
-        .compare(&["anyone", "authenticated", "user", "ServiceAccount"], rows)
-        .await;
+    account.compare(&["anyone", "authenticated", "user", "ServiceAccount"], rows).await;
 
     let binding = json!({"metadata": {"name": "viewers"}, "roleRef": {"kind": "ClusterRole", "name": "view"},
         "subjects": [{"kind": "Group", "name": "system:serviceaccounts:d"}]});
     let binding = Object::new(Kind::ClusterRoleBinding, binding, None).unwrap();
-    server
-        .store()
-        .propose(vec![Write::create(binding)])
-        .await
-        .unwrap();
-    account
-        .compare(
-            &["anyone", "authenticated", "user", "ServiceAccount", "view"],
-            rows,
-        )
-        .await;
+    server.store().propose(vec![Write::create(binding)]).await.unwrap();
+    account.compare(&["anyone", "authenticated", "user", "ServiceAccount", "view"], rows).await;
 }
 
 /// A user in a group, and the record of its certificate.
@@ -522,15 +440,10 @@ async fn user(server: &Server, pki: &Pki, group: &str) -> (Caller, Object) {
     let (authorities, life) = (pki.authorities(), std::time::Duration::from_secs(3600));
     let mut stamper = crate::util::stamper();
     let record = users::record("eve", &[group], life, authorities.signing(), &mut stamper);
-    let (certificate, key) = authorities
-        .signing()
-        .issue_client("eve", &record.key().name, life)
-        .unwrap();
+    let (certificate, key) =
+        authorities.signing().issue_client("eve", &record.key().name, life).unwrap();
     let store = server.store();
-    store
-        .propose(vec![Write::create(record.clone())])
-        .await
-        .unwrap();
+    store.propose(vec![Write::create(record.clone())]).await.unwrap();
     let key = rcgen::KeyPair::from_pem(&key).unwrap();
     let caller = Caller::new(server, pki, Some((certificate, &key)), None).await;
     (caller, record)
@@ -541,11 +454,6 @@ async fn revoked(server: &Server, pki: &Pki) {
     let (mut user, record) = user(server, pki, "system:masters").await;
     let store = server.store();
     assert_eq!(user.ask(&tries_of_all(Kind::Secret)[0]).await, 200);
-    store
-        .propose(vec![Write::remove(
-            store.state().get(record.key()).unwrap(),
-        )])
-        .await
-        .unwrap();
+    store.propose(vec![Write::remove(store.state().get(record.key()).unwrap())]).await.unwrap();
     user.compare(&[], &[]).await;
 }

@@ -76,9 +76,7 @@ impl Running {
             None => ask.get().await,
         };
         answer.map_err(|err| {
-            let ServerRequestError::Refused(status) = err else {
-                panic!("{err}")
-            };
+            let ServerRequestError::Refused(status) = err else { panic!("{err}") };
             status.code
         })
     }
@@ -117,30 +115,18 @@ async fn deleting_a_node_revokes_its_certificate() {
     let (mut first, mut second) = (Machine::new(), Machine::new());
     a.join(&mut first, "n1").await.unwrap();
     a.join(&mut first, "n1").await.unwrap();
-    assert_eq!(
-        a.join(&mut second, "n1").await,
-        Err(409),
-        "the name is taken"
-    );
+    assert_eq!(a.join(&mut second, "n1").await, Err(409), "the name is taken");
     assert!(a.ask(&first, NODE, None).await.is_ok());
     let csr = Some(json!({"csr": first.csr()}));
     let renewed = a.ask(&first, "/skiff/v1/renew", csr.clone()).await.unwrap();
     first.take(&renewed);
     a.write(Write::remove).await;
-    for (path, body) in [
-        (NODE, None),
-        ("/skiff/v1/renew", csr),
-        ("/skiff/v1/network/pods", None),
-    ] {
+    for (path, body) in [(NODE, None), ("/skiff/v1/renew", csr), ("/skiff/v1/network/pods", None)] {
         assert_eq!(a.ask(&first, path, body).await, Err(401), "{path}");
     }
     a.join(&mut second, "n1").await.unwrap();
     assert!(a.ask(&second, NODE, None).await.is_ok());
-    assert_eq!(
-        a.ask(&first, NODE, None).await,
-        Err(401),
-        "another key's now"
-    );
+    assert_eq!(a.ask(&first, NODE, None).await, Err(401), "another key's now");
     a.server.stop().await;
 }
 
@@ -157,11 +143,7 @@ async fn a_legacy_node_is_bound_to_the_key_that_it_uses() {
         draft.write().unwrap()
     })
     .await;
-    assert_eq!(
-        a.join(&mut Machine::new(), "n1").await,
-        Err(409),
-        "it has an agent"
-    );
+    assert_eq!(a.join(&mut Machine::new(), "n1").await, Err(409), "it has an agent");
     assert!(a.ask(&first, "/api/v1/nodes/n1", None).await.is_ok());
     let store = a.server.store();
     let pki = crate::identity::pki::Pki::open(

@@ -10,9 +10,7 @@ pub(crate) fn unseal(disk: &dyn Disk, dir: &Path, key: &StorageKey) {
     let mut text = [0; 20];
     format.read_at(0, &mut text).unwrap();
     let salt = std::str::from_utf8(&text[12..]).unwrap();
-    format
-        .write_at(0, format!("skiff-log 1 {salt}\n").as_bytes())
-        .unwrap();
+    format.write_at(0, format!("skiff-log 1 {salt}\n").as_bytes()).unwrap();
     format.sync_data().unwrap();
     let salt = u32::from_str_radix(salt, 16).unwrap();
     let key = key.clone();
@@ -63,10 +61,7 @@ fn a_legacy_log_is_read_and_removed_by_the_first_checkpoint() {
     assert_eq!(log.plain_until(), Some(6));
     let before = log.active.path.clone();
     append(&mut log, entries(7..=7, 1, 9)).unwrap();
-    assert_ne!(
-        log.active.path, before,
-        "nothing is added to what can be read"
-    );
+    assert_ne!(log.active.path, before, "nothing is added to what can be read");
     disk.crash();
 
     let mut log = open(&disk).unwrap();
@@ -95,10 +90,7 @@ fn opening_a_legacy_log_survives_power_loss() {
         }
         disk.crash();
         let found = all(&open(&disk).unwrap());
-        assert!(
-            found[..5] == entries(1..=5, 1, 1000),
-            "{operations} operations"
-        );
+        assert!(found[..5] == entries(1..=5, 1, 1000), "{operations} operations");
     }
 }
 
@@ -111,9 +103,6 @@ fn a_wrong_key_is_refused_with_a_message_and_changes_nothing() {
     let err = open_with(&disk, 2).unwrap_err();
     assert!(matches!(err, LogError::Key(_)), "{err:?}");
     let text = err.to_string();
-    assert!(
-        text.starts_with("simulated.key is not the storage key"),
-        "{text}"
-    );
+    assert!(text.starts_with("simulated.key is not the storage key"), "{text}");
     assert!(all(&open(&disk).unwrap()) == entries(1..=2, 1, 9));
 }

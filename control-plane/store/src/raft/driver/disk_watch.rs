@@ -55,8 +55,7 @@ impl DiskWatch {
 
     /// Whether the oldest write of the last check is overdue.
     pub(super) fn is_stuck(&self, now: Instant) -> bool {
-        self.oldest_write
-            .is_some_and(|(_, since)| now.saturating_duration_since(since) >= STUCK)
+        self.oldest_write.is_some_and(|(_, since)| now.saturating_duration_since(since) >= STUCK)
     }
 
     /// Records that a leadership transfer was requested. If the transfer does not happen, it is retried later.

@@ -47,11 +47,7 @@ mod tests {
 
     #[test]
     fn a_quorum_check_marks_no_follower_inactive() {
-        let base = Base {
-            index: 0,
-            term: 0,
-            conf_state: (vec![1, 2, 3], vec![]).into(),
-        };
+        let base = Base { index: 0, term: 0, conf_state: (vec![1, 2, 3], vec![]).into() };
         let (disk, key) = (Arc::new(MemoryDisk::new(1)), StorageKey::simulated(1));
         let log = Log::open(disk, Path::new("/log"), &base, key).unwrap();
         let mut node = Node::new(1, log.view(), 0, None).unwrap();

@@ -50,10 +50,7 @@ impl Node {
                  them from the leader"
             );
         }
-        let end = LogEnd {
-            term: heartbeat.term,
-            index: heartbeat.commit,
-        };
+        let end = LogEnd { term: heartbeat.term, index: heartbeat.commit };
         self.forgotten = self.forgotten.max(is_missing.then_some(end));
         self.raw.raft.msgs.push(Message {
             msg_type: MessageType::MsgAppendResponse,
@@ -83,15 +80,10 @@ impl Node {
     /// Whether a message would let a server lead that may lack the forgotten entries. A candidate that has them gets
     /// the vote, since two servers could otherwise never elect a leader again.
     fn must_abstain(&self, message: &Message) -> bool {
-        let candidate = LogEnd {
-            term: message.log_term,
-            index: message.index,
-        };
+        let candidate = LogEnd { term: message.log_term, index: message.index };
         let kind = message.get_msg_type();
-        let is_request = matches!(
-            kind,
-            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
-        );
+        let is_request =
+            matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         let is_unsafe =
             kind == MessageType::MsgTimeoutNow || (is_request && Some(candidate) < self.forgotten);
         is_unsafe && self.has_forgotten()
@@ -110,34 +102,21 @@ mod tests {
     use crate::seal::StorageKey;
 
     fn empty(member: u64) -> Node {
-        let base = Base {
-            index: 0,
-            term: 0,
-            conf_state: (vec![1, 2, 3], vec![]).into(),
-        };
+        let base = Base { index: 0, term: 0, conf_state: (vec![1, 2, 3], vec![]).into() };
         let (disk, key) = (Arc::new(MemoryDisk::new(1)), StorageKey::simulated(1));
         let log = Log::open(disk, Path::new("/log"), &base, key).unwrap();
         Node::new(member, log.view(), 0, None).unwrap()
     }
 
     fn message(msg_type: MessageType, from: u64, term: u64) -> Message {
-        Message {
-            msg_type,
-            from,
-            to: 2,
-            term,
-            ..Message::default()
-        }
+        Message { msg_type, from, to: 2, term, ..Message::default() }
     }
 
     /// Member 2, which has acknowledged five entries to the leader 1 in term 3, and has none.
     fn forgetful() -> Node {
         let mut node = empty(2);
         let heartbeat = message(MessageType::MsgHeartbeat, 1, 3);
-        node.step(Message {
-            commit: 5,
-            ..heartbeat
-        });
+        node.step(Message { commit: 5, ..heartbeat });
         node
     }
 
@@ -176,11 +155,7 @@ mod tests {
             (0..4 * ELECTION_TICKS).for_each(|_| node.tick());
             assert_eq!(node.raw.raft.msgs, []);
             let request = message(MessageType::MsgRequestVote, 3, 4);
-            node.step(Message {
-                log_term,
-                index,
-                ..request
-            });
+            node.step(Message { log_term, index, ..request });
             assert_eq!(node.raw.raft.vote == 3, is_granted, "{log_term}, {index}");
         }
     }

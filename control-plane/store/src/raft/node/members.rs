@@ -67,9 +67,7 @@ impl Node {
             let leader = self.known_leader();
             return Err(TransferError::NotLeader { leader });
         }
-        let wanted = self
-            .others()
-            .filter(|(id, _)| to.is_none_or(|to| to == *id));
+        let wanted = self.others().filter(|(id, _)| to.is_none_or(|to| to == *id));
         // Break ties by the lowest id, so that the choice is deterministic.
         let next = wanted.max_by_key(|(id, matched)| (*matched, u64::MAX - *id));
         let next = next.map(|(id, _)| id).ok_or(TransferError::NoSuchVoter)?;
@@ -120,9 +118,9 @@ fn check(raw: &RawNode<LogView>, change: MemberChange) -> Result<(), ChangeError
         MemberChange::Remove(id) if !voter(id) && !learner(id) => {
             refused(format!("server {id} is not a member"))
         }
-        MemberChange::Remove(id) if conf.voters == [id] => refused(format!(
-            "server {id} is the only voter and cannot be removed"
-        )),
+        MemberChange::Remove(id) if conf.voters == [id] => {
+            refused(format!("server {id} is the only voter and cannot be removed"))
+        }
         MemberChange::Remove(id) if raw.raft.state == StateRole::Leader && id == raw.raft.id => {
             refused(format!(
                 "server {id} is the leader; first transfer leadership with `skiff cluster transfer`"

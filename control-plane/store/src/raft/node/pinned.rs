@@ -15,10 +15,7 @@ pub(super) struct Pinned {
 
 impl Pinned {
     pub(super) const fn new(seed: ElectionSeed) -> Self {
-        Self {
-            seed: seed.0,
-            ticks: 0,
-        }
+        Self { seed: seed.0, ticks: 0 }
     }
 
     pub(super) const fn tick(&mut self) {
@@ -29,9 +26,8 @@ impl Pinned {
     /// not keep timing out together.
     fn timeout(&self, member: u64, term: u64) -> usize {
         let epoch = self.ticks / (4 * ELECTION_TICKS as u64);
-        let mixed = [member, term, epoch]
-            .into_iter()
-            .fold(self.seed, |mixed, number| mix(mixed ^ number));
+        let mixed =
+            [member, term, epoch].into_iter().fold(self.seed, |mixed, number| mix(mixed ^ number));
         ELECTION_TICKS + usize::try_from(mixed % ELECTION_TICKS as u64).unwrap_or(0)
     }
 }

@@ -96,15 +96,8 @@ impl Node {
             let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
             let hard_state = self.hard_state.take_if(|_| must_write);
             self.writes.push_back((number, bytes));
-            work.write = Some(Write {
-                number,
-                base,
-                batch: Batch {
-                    hard_state,
-                    entries,
-                },
-                messages,
-            });
+            work.write =
+                Some(Write { number, base, batch: Batch { hard_state, entries }, messages });
         } else {
             work.messages.extend(messages);
             if self.writes.is_empty() {
@@ -132,27 +125,22 @@ impl Node {
             return None;
         }
         let meta = snapshot.get_metadata();
-        let base = Base {
-            index: meta.index,
-            term: meta.term,
-            conf_state: meta.get_conf_state().clone(),
-        };
+        let base =
+            Base { index: meta.index, term: meta.term, conf_state: meta.get_conf_state().clone() };
         self.view.rebase(base.clone());
         // A snapshot does not say which entries it contains.
         let unknown = self.pending.drain(..).flat_map(|pending| pending.proposals);
         Proposal::fail_all(unknown, &ProposeError::LeadershipLost);
         let of_this = |at: &StateAt| (at.mark.index, at.mark.term) == (base.index, base.term);
         let accepted = self.incoming.drain(..).rfind(of_this);
-        work.decided
-            .extend(accepted.map(|at| ApplyItem::Snapshot(Box::new(at))));
+        work.decided.extend(accepted.map(|at| ApplyItem::Snapshot(Box::new(at))));
         work.members_changed = true;
         Some(base)
     }
 
     fn hand_over(&mut self, committed: Vec<Entry>, work: &mut ReadyWork) {
         for entry in committed {
-            self.unapplied
-                .push_back((entry.index, entry.data.len() as u64));
+            self.unapplied.push_back((entry.index, entry.data.len() as u64));
             let entry = self.commit(entry);
             work.members_changed |= entry.members.is_some();
             work.decided.push(ApplyItem::Entry(entry));
@@ -181,18 +169,8 @@ impl Node {
             })
         });
         let own = self.take_pending(entry.index, entry.term);
-        let data = if members.is_some() {
-            bytes::Bytes::new()
-        } else {
-            entry.data
-        };
-        Committed {
-            index: entry.index,
-            term: entry.term,
-            data,
-            own,
-            members,
-        }
+        let data = if members.is_some() { bytes::Bytes::new() } else { entry.data };
+        Committed { index: entry.index, term: entry.term, data, own, members }
     }
 
     /// Returns the local proposals that were committed at this index and term. Fails those that can no longer be

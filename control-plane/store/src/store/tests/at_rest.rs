@@ -36,15 +36,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Vec::new(),
         entries => entries.unwrap().map(|entry| entry.unwrap().path()),
     };
-    entries
-        .flat_map(|path| {
-            if path.is_dir() {
-                files(&path)
-            } else {
-                vec![path]
-            }
-        })
-        .collect()
+    entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
 /// The files under `dir` that contain the password.
@@ -63,10 +55,7 @@ fn telling(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn config(dir: &Path) -> StoreConfig {
-    StoreConfig {
-        checkpoint_bytes: 20_000,
-        ..StoreConfig::new(dir, 1, StorageKey::simulated(1))
-    }
+    StoreConfig { checkpoint_bytes: 20_000, ..StoreConfig::new(dir, 1, StorageKey::simulated(1)) }
 }
 
 /// Polls until `fact` returns true.
@@ -85,17 +74,11 @@ fn no_file_contains_a_plaintext_secret() {
             for n in 0..40 {
                 let written = store.propose(secret(&format!("s{life}-{n}"))).await;
                 assert!(matches!(written.unwrap()[..], [Outcome::Done(_)]));
-                store
-                    .propose(create(&format!("c{life}-{n}"), 3000))
-                    .await
-                    .unwrap();
+                store.propose(create(&format!("c{life}-{n}"), 3000)).await.unwrap();
             }
             store.shutdown().await;
             let found = files(dir.path());
-            assert!(
-                found.iter().any(|path| path.ends_with("db")),
-                "no checkpoint: {found:?}"
-            );
+            assert!(found.iter().any(|path| path.ends_with("db")), "no checkpoint: {found:?}");
             assert_eq!(telling(dir.path()), Vec::<PathBuf>::new());
         }
         let store = Store::open(config(dir.path()), ignore()).unwrap();
@@ -119,16 +102,10 @@ fn a_legacy_store_is_encrypted_by_its_next_start() {
         sled_store::unseal(&dir.path().join("checkpoints"), &key);
         let before = telling(dir.path());
         assert!(before.iter().any(|path| path.ends_with("db")), "{before:?}");
-        assert!(
-            before.iter().any(|path| !path.ends_with("db")),
-            "{before:?}"
-        );
+        assert!(before.iter().any(|path| !path.ends_with("db")), "{before:?}");
 
         // The plain-text files must disappear even without any new writes.
-        let large = || StoreConfig {
-            checkpoint_bytes: u64::MAX,
-            ..config(dir.path())
-        };
+        let large = || StoreConfig { checkpoint_bytes: u64::MAX, ..config(dir.path()) };
         let store = Store::open(large(), ignore()).unwrap();
         assert_eq!(store.state().len(), 80);
         until(|| telling(dir.path()).is_empty()).await;

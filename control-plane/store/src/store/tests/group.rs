@@ -38,9 +38,7 @@ fn carry(from: &Store, to: &Store, message: Message) {
     let (member, index) = (message.to, message.get_snapshot().get_metadata().index);
     let snapshot = from.snapshot_at(index).unwrap();
     let mut assembly = crate::snapshot::Assembly::default();
-    snapshot
-        .frames()
-        .for_each(|frame| assembly.push(&frame).unwrap());
+    snapshot.frames().for_each(|frame| assembly.push(&frame).unwrap());
     let installed = run(to.install(message, assembly.finish().unwrap()));
     from.report_snapshot(member, installed.is_ok());
 }
@@ -94,33 +92,18 @@ fn three_members_agree_and_survive_the_loss_of_their_leader() {
         let mut stores: Vec<_> = (1..=3).map(|member| wire.open(member)).collect();
         let first = leader(&stores).await;
         for n in 0..100 {
-            stores[first]
-                .propose(create(&format!("c{n}"), 100))
-                .await
-                .unwrap();
+            stores[first].propose(create(&format!("c{n}"), 100)).await.unwrap();
         }
         let follower = &stores[(first + 1) % 3];
         let refused = follower.propose(create("elsewhere", 1)).await;
         let leader_id = u64::try_from(first).unwrap() + 1;
-        assert_eq!(
-            refused,
-            Err(ProposeError::NotLeader {
-                leader: Some(leader_id)
-            })
-        );
-        assert_eq!(
-            follower.read().await.unwrap().len(),
-            100,
-            "a follower's read is up to date"
-        );
+        assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(leader_id) }));
+        assert_eq!(follower.read().await.unwrap().len(), 100, "a follower's read is up to date");
 
         let lost = stores.remove(first);
         wire.stores.lock().unwrap().remove(&leader_id);
         let second = leader(&stores).await;
-        let write = Write::Delete {
-            expect: Expect::At(skiff_api::Revision(1)),
-            key: key("c0"),
-        };
+        let write = Write::Delete { expect: Expect::At(skiff_api::Revision(1)), key: key("c0") };
         stores[second].propose(vec![write]).await.unwrap();
         assert_eq!(stores[second].read().await.unwrap().len(), 99);
         assert_eq!(
@@ -210,11 +193,7 @@ fn a_member_that_is_too_far_behind_gets_a_snapshot_and_keeps_it() {
         lagging.shutdown().await;
         drop((lagging, all));
         wire.stores.lock().unwrap().remove(&3);
-        let first = if first == 2 {
-            leader(&stores).await
-        } else {
-            first
-        };
+        let first = if first == 2 { leader(&stores).await } else { first };
         for n in 0..200 {
             let name = format!("c{n}");
             stores[first].propose(create(&name, 1000)).await.unwrap();
@@ -273,10 +252,7 @@ fn a_group_of_one_grows_to_three_hands_over_and_shrinks() {
             let again = first.change_members(learner).await;
             assert!(matches!(again, Err(ChangeError::Refused(_))), "{again:?}");
             until(&other, |store| store.state().len() == 100).await;
-            first
-                .change_members(MemberChange::Promote(member))
-                .await
-                .unwrap();
+            first.change_members(MemberChange::Promote(member)).await.unwrap();
             others.push(other);
         }
         assert_eq!(first.status().voters, [1, 2, 3]);
@@ -290,10 +266,7 @@ fn a_group_of_one_grows_to_three_hands_over_and_shrinks() {
         let write = create("after", 10);
         others[1].propose(write).await.unwrap();
         assert_eq!(first.read().await.unwrap().len(), 101);
-        others[1]
-            .change_members(MemberChange::Remove(1))
-            .await
-            .unwrap();
+        others[1].change_members(MemberChange::Remove(1)).await.unwrap();
         wire.stores.lock().unwrap().remove(&1);
         others[1].propose(create("without", 10)).await.unwrap();
         assert_eq!(others[0].read().await.unwrap().len(), 102);

@@ -15,9 +15,7 @@ This page is generated from `lib/api/src/finding/cause.rs`.
 
 /// The comment of each cause, by its name.
 fn definitions() -> BTreeMap<&'static str, String> {
-    let (_, rest) = include_str!("../cause.rs")
-        .split_once("pub enum Cause {\n")
-        .unwrap();
+    let (_, rest) = include_str!("../cause.rs").split_once("pub enum Cause {\n").unwrap();
     let (body, _) = rest.split_once("\n}").unwrap();
     let mut definitions = BTreeMap::new();
     let mut comment = Vec::new();

@@ -16,21 +16,13 @@ fn only_expensive_nesting_is_refused() {
         ("closed in comments only", many("[# ]\n"), false),
         ("behind a text", format!("a: |\n  it's\nb: {deep}"), false),
         ("as deep as can be", format!("a: {}", &deep[1..]), true),
-        (
-            "beside each other",
-            format!("a: [{}]", "[], ".repeat(500)),
-            true,
-        ),
+        ("beside each other", format!("a: [{}]", "[], ".repeat(500)), true),
         ("in quotes", format!("a: \"{deep}\""), true),
         ("in a comment", format!("a: b # {deep}"), true),
         ("in a block", format!("a: |\n  it's\n  {deep}\nb: c"), true),
         ("within a word", format!("a: b{deep}"), true),
         ("in the next line", format!("a: b\n  {deep}"), true),
-        (
-            "many directives",
-            format!("{}--- a", tags.repeat(17)),
-            false,
-        ),
+        ("many directives", format!("{}--- a", tags.repeat(17)), false),
         ("not directives", many(&format!("|\n  {tags}")), true),
     ];
     for (name, text, fine) in cases {

@@ -32,9 +32,7 @@ fn client(servers: &[&Server], writes: Writes) -> Client {
 async fn create(client: &Client) -> Result<Value, ClientError> {
     let options = WriteOptions::default();
     let namespace = Some("shop");
-    client
-        .create(Kind::Pod, namespace, &json!({}), &options)
-        .await
+    client.create(Kind::Pod, namespace, &json!({}), &options).await
 }
 
 /// A socket that accepts connections but never responds, like a suspended server.
@@ -187,10 +185,7 @@ async fn in_flight_requests_leave_a_stopped_server() {
     let live = Fake::start(H2, |_| ok(r#"{"from":"live"}"#)).await;
     let valve = Valve::before(&silent.server).await;
     let servers = [&valve.server, &live.server];
-    let (once, repeatable) = (
-        client(&servers, Writes::Once),
-        client(&servers, Writes::Repeatable),
-    );
+    let (once, repeatable) = (client(&servers, Writes::Once), client(&servers, Writes::Repeatable));
     let key = Key::cluster(Kind::Node, "n1");
     let shut = async {
         while silent.lines().len() < 3 {
@@ -199,12 +194,8 @@ async fn in_flight_requests_leave_a_stopped_server() {
         valve.shut();
         Instant::now()
     };
-    let (read, write, repeated, shut_at) = tokio::join!(
-        once.get::<Value>(&key),
-        create(&once),
-        create(&repeatable),
-        shut
-    );
+    let (read, write, repeated, shut_at) =
+        tokio::join!(once.get::<Value>(&key), create(&once), create(&repeatable), shut);
     let expected = json!({"from": "live"});
     assert_eq!(read.unwrap(), expected, "a read is asked elsewhere");
     assert_eq!(repeated.unwrap(), expected, "so is a repeatable write");
@@ -240,9 +231,7 @@ async fn a_watch_leaves_a_stopped_server_and_lists_nothing_again() {
     valve.shut();
     let shut_at = Instant::now();
     watcher.next().await.unwrap_err();
-    let Event::Applied(object) = watcher.next().await.unwrap() else {
-        panic!("the watch goes on")
-    };
+    let Event::Applied(object) = watcher.next().await.unwrap() else { panic!("the watch goes on") };
     assert_eq!(object["metadata"]["resourceVersion"], "12");
     assert!(shut_at.elapsed() < LEFT_WITHIN, "{:?}", shut_at.elapsed());
     let lines = second.lines();

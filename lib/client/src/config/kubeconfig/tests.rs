@@ -61,19 +61,13 @@ fn kubeconfig_errors_are_specific() {
             "nosuch",
             "the kubeconfig has no context \"nosuch\"; it has: dev, plugin, half, path, lost",
         ),
-        (
-            "lost",
-            "the kubeconfig has no cluster \"gone\"; it has: dev, path",
-        ),
+        ("lost", "the kubeconfig has no cluster \"gone\"; it has: dev, path"),
         ("path", "cannot read /etc/skiff/nowhere/ca.crt"),
         (
             "half",
             "user \"half\" in the kubeconfig has a client certificate or key without the other; set both",
         ),
-        (
-            "plugin",
-            "the kubeconfig's credential plugin \"false\" failed: exit status: 1",
-        ),
+        ("plugin", "the kubeconfig's credential plugin \"false\" failed: exit status: 1"),
     ];
     for (context, expected) in cases {
         let error = one().client_config(Some(context)).unwrap_err();
@@ -162,17 +156,11 @@ fn additional_servers_are_read_from_an_extension() {
 
 #[test]
 fn settings_of_a_user_that_would_have_no_effect_are_refused() {
-    for user in [
-        "{as: ann}",
-        "{exec: {command: x, provideClusterInfo: true}}",
-    ] {
+    for user in ["{as: ann}", "{exec: {command: x, provideClusterInfo: true}}"] {
         let text = format!("users: [{{name: me, user: {user}}}]");
         let config = Kubeconfig::parse(&text, Path::new("config")).unwrap();
         assert!(
-            matches!(
-                config.users[0].identity(),
-                Err(ConfigError::Unsupported { .. })
-            ),
+            matches!(config.users[0].identity(), Err(ConfigError::Unsupported { .. })),
             "{user}"
         );
     }
@@ -223,15 +211,9 @@ fn a_file_that_powershell_wrote_is_read() {
 #[test]
 fn a_broken_file_is_refused_with_the_line_or_the_field() {
     let cases = [
-        (
-            "users: [{name: a}, {name: a}]",
-            "users: duplicate name \"a\"",
-        ),
+        ("users: [{name: a}, {name: a}]", "users: duplicate name \"a\""),
         ("users: []\nusers: []", "line "),
-        (
-            "clusters: [{cluster: {server: []}}]",
-            "clusters[0].cluster.server: invalid type",
-        ),
+        ("clusters: [{cluster: {server: []}}]", "clusters[0].cluster.server: invalid type"),
     ];
     for (text, expected) in cases {
         let error = Kubeconfig::parse(text, Path::new("config")).unwrap_err();
@@ -249,10 +231,7 @@ fn a_proxy_url_applies_to_every_server_of_its_cluster() {
     };
     let config = with_proxy("http://me:secret@proxy:3128").unwrap();
     assert!(!format!("{config:?}").contains("secret"));
-    let proxies = config
-        .servers
-        .iter()
-        .map(|s| s.proxy().unwrap().to_string());
+    let proxies = config.servers.iter().map(|s| s.proxy().unwrap().to_string());
     assert_eq!(proxies.collect::<Vec<_>>(), ["http://proxy:3128"; 2]);
     let error = with_proxy("ftp://proxy").unwrap_err();
     let why = std::error::Error::source(&error).unwrap().to_string();

@@ -58,9 +58,9 @@ impl ShrunkFiles {
         let Self { count, paths } = self;
         match count {
             0 => None,
-            1 => Some(format!(
-                "1 file shrank while it was read, and is padded with zeros: {paths}"
-            )),
+            1 => {
+                Some(format!("1 file shrank while it was read, and is padded with zeros: {paths}"))
+            }
             _ => Some(format!(
                 "{count} files shrank while they were read, and are padded with zeros: {paths}"
             )),
@@ -88,12 +88,8 @@ pub fn pack(
     let root = Entry::root(dir)?;
     let mut packer = Packer::begin(&root.node()?, now, to)?;
     root.walk(&mut |entry| {
-        let node = entry
-            .node()
-            .map_err(|error| crate::context(entry.shown(), &error))?;
-        packer.append(&entry.path, &node, || {
-            Ok(Content::of_file(entry.open()?, &entry.meta))
-        })
+        let node = entry.node().map_err(|error| crate::context(entry.shown(), &error))?;
+        packer.append(&entry.path, &node, || Ok(Content::of_file(entry.open()?, &entry.meta)))
     })?;
     packer.finish(consistency())
 }
@@ -150,11 +146,7 @@ impl<W: Write> Packer<W> {
         match (node.kind, self.links.get(&node.inode)) {
             (Type::Dir, _) => {
                 attributes::append(archive, path, node)?;
-                archive.append_data(
-                    &mut header_of(node, EntryType::Directory),
-                    path,
-                    io::empty(),
-                )
+                archive.append_data(&mut header_of(node, EntryType::Directory), path, io::empty())
             }
             (Type::Symlink, _) => {
                 let mut header = header_of(node, EntryType::Symlink);
@@ -187,8 +179,7 @@ impl<W: Write> Packer<W> {
         attributes::append(&mut self.archive, path, node)?;
         let mut header = header_of(node, EntryType::Regular);
         let holes = content.describe(&mut header);
-        self.archive
-            .append_data(&mut header, path, holes.chain(&mut content))?;
+        self.archive.append_data(&mut header, path, holes.chain(&mut content))?;
         if content.has_shrunk {
             self.shrunk.add(path);
         }

@@ -43,20 +43,13 @@ impl<'a> Spool<'a> {
             _ => disk.free_bytes - disk.free_bytes / 10,
         };
         scratch::check_reserve(dir, estimate(volume)?, floor_bytes)?;
-        Ok(Self {
-            file: BufWriter::new(scratch::file(dir)?),
-            dir,
-            floor_bytes,
-            is_cancelled,
-        })
+        Ok(Self { file: BufWriter::new(scratch::file(dir)?), dir, floor_bytes, is_cancelled })
     }
 
     /// Writes the archive of the capture that was sent here.
     pub fn pack(self, now: Millis, paused: Duration, to: impl Write) -> io::Result<()> {
-        let mut replay = Replay {
-            from: scratch::rewound(self.file)?,
-            chunks: Table::new(self.dir)?,
-        };
+        let mut replay =
+            Replay { from: scratch::rewound(self.file)?, chunks: Table::new(self.dir)? };
         let (Message::Begin(root), _) = replay.next()? else {
             return Err(unexpected());
         };
@@ -121,8 +114,7 @@ impl Replay {
                         format::length(body.len() as u64)?,
                         is_zero.into(),
                     ];
-                    self.chunks
-                        .set(&Id::of(&body), scratch::to_value(&fields))?;
+                    self.chunks.set(&Id::of(&body), scratch::to_value(&fields))?;
                 }
                 other => return Ok(other),
             }
@@ -154,12 +146,7 @@ impl Replay {
         let spool = self.from.get_ref();
         let read_at =
             Box::new(move |buffer: &mut [u8], offset| read_at(spool, &ends, buffer, offset));
-        Ok(Content {
-            read_at,
-            length,
-            extents,
-            has_shrunk: false,
-        })
+        Ok(Content { read_at, length, extents, has_shrunk: false })
     }
 }
 
@@ -168,8 +155,6 @@ fn read_at(spool: &File, ends: &[ChunkEnd], buffer: &mut [u8], offset: u64) -> i
         return Ok(0);
     };
     let left = end.in_file - offset;
-    let length = buffer
-        .len()
-        .min(usize::try_from(left).unwrap_or(usize::MAX));
+    let length = buffer.len().min(usize::try_from(left).unwrap_or(usize::MAX));
     spool.read_at(buffer.split_at_mut(length).0, end.in_spool - left)
 }

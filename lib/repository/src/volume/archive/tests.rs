@@ -15,10 +15,7 @@ use crate::volume::{Reader, Space};
 
 fn direct(dir: &Path) -> Vec<u8> {
     let mut bytes = Vec::new();
-    pack(dir, Millis(7000), &mut bytes, || {
-        Consistency::Paused(Duration::ZERO)
-    })
-    .unwrap();
+    pack(dir, Millis(7000), &mut bytes, || Consistency::Paused(Duration::ZERO)).unwrap();
     bytes
 }
 
@@ -29,15 +26,11 @@ fn captured(dir: &Path, before: impl FnOnce(), after: impl FnOnce()) -> Vec<u8> 
     let mut reader = Reader::new(dir, scratch.path()).unwrap();
     reader.prepare(&mut spool).unwrap();
     before();
-    let capture = reader
-        .capture(Instant::now() + Duration::from_secs(600))
-        .unwrap();
+    let capture = reader.capture(Instant::now() + Duration::from_secs(600)).unwrap();
     after();
     capture.send(&mut spool).unwrap();
     let mut bytes = Vec::new();
-    spool
-        .pack(Millis(7000), Duration::ZERO, &mut bytes)
-        .unwrap();
+    spool.pack(Millis(7000), Duration::ZERO, &mut bytes).unwrap();
     bytes
 }
 
@@ -134,9 +127,7 @@ fn the_archive_is_that_of_the_volume_at_the_capture() {
     let dir = tempfile::tempdir().unwrap();
     let volume = dir.path().join("v");
     fs::create_dir_all(volume.join("sub")).unwrap();
-    let names = [
-        "same", "edited", "grown", "cut", "punched", "moved", "removed",
-    ];
+    let names = ["same", "edited", "grown", "cut", "punched", "moved", "removed"];
     for name in names {
         fs::write(volume.join(name), name.repeat(50_000)).unwrap();
     }
@@ -152,11 +143,7 @@ fn the_archive_is_that_of_the_volume_at_the_capture() {
             1 << 17,
         )
         .unwrap();
-        fs::rename(
-            volume.join("moved"),
-            volume.join("sub").join("long".repeat(50)),
-        )
-        .unwrap();
+        fs::rename(volume.join("moved"), volume.join("sub").join("long".repeat(50))).unwrap();
         fs::remove_file(volume.join("removed")).unwrap();
         fs::write(volume.join("empty"), "").unwrap();
         fs::hard_link(volume.join("same"), volume.join("linked")).unwrap();
@@ -165,12 +152,7 @@ fn the_archive_is_that_of_the_volume_at_the_capture() {
     let expected = dir.path().join("expected");
     let change_again = || {
         assert!(
-            Command::new("cp")
-                .arg("-a")
-                .args([&volume, &expected])
-                .status()
-                .unwrap()
-                .success()
+            Command::new("cp").arg("-a").args([&volume, &expected]).status().unwrap().success()
         );
         fs::write(volume.join("same"), "after the pause").unwrap();
     };

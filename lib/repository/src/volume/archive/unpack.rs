@@ -33,9 +33,9 @@ pub fn unpack(from: impl Read, dir: &Path, space: Space) -> io::Result<Option<Mi
     for entry in archive.entries()? {
         let is_first = std::mem::take(&mut is_empty);
         let mut entry = entry.map_err(|error| match is_first {
-            true => io::Error::other(format!(
-                "the input is not an uncompressed tar archive: {error}"
-            )),
+            true => {
+                io::Error::other(format!("the input is not an uncompressed tar archive: {error}"))
+            }
             false => error,
         })?;
         if is_verified {
@@ -123,9 +123,8 @@ fn unpack_root(header: &Header, dir: &Path) -> io::Result<Option<Millis>> {
     let (owner, group) = (header.uid()?.try_into().ok(), header.gid()?.try_into().ok());
     chown(dir, owner, group)?;
     fs::set_permissions(dir, Permissions::from_mode(header.mode()?))?;
-    let seconds = u32::try_from(header.mtime()?)
-        .ok()
-        .filter(|_| header.username() == Ok(Some(MARK)));
+    let seconds =
+        u32::try_from(header.mtime()?).ok().filter(|_| header.username() == Ok(Some(MARK)));
     Ok(seconds.map(|seconds| Millis(i64::from(seconds) * 1000)))
 }
 
@@ -135,9 +134,7 @@ fn inside(dir: &Path, path: &Path) -> io::Result<PathBuf> {
     for part in path.components().filter(|part| *part != Component::CurDir) {
         destination.push(part);
         if !matches!(part, Component::Normal(_)) || destination.is_symlink() {
-            return Err(io::Error::other(format!(
-                "{path:?} leads out of the volume"
-            )));
+            return Err(io::Error::other(format!("{path:?} leads out of the volume")));
         }
     }
     Ok(destination)
@@ -153,9 +150,7 @@ struct LimitedHashingReader<'a, R> {
 impl<R: Read> Read for LimitedHashingReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.from.read(buffer)?;
-        self.sum
-            .borrow_mut()
-            .update(buffer.get(..length).unwrap_or_default());
+        self.sum.borrow_mut().update(buffer.get(..length).unwrap_or_default());
         let left = self.left.get().checked_sub(length as u64);
         self.left.set(left.ok_or_else(|| {
             io::Error::other("the archive is damaged, or its headers are too long")

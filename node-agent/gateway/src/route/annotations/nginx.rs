@@ -17,10 +17,7 @@ const BURST_MULTIPLIER: u32 = 5;
 
 /// The starts of the names of unsupported annotations, each with what the gateway does instead.
 const UNSUPPORTED: [(&str, &str); 19] = [
-    (
-        "auth-tls-",
-        "the gateway does not verify client certificates",
-    ),
+    ("auth-tls-", "the gateway does not verify client certificates"),
     (
         "auth-url auth-signin auth-method auth-cache- auth-keepalive auth-re auth-proxy- auth-always- auth-snippet \
          enable-global-auth",
@@ -34,10 +31,7 @@ const UNSUPPORTED: [(&str, &str); 19] = [
         "enable-modsecurity enable-owasp- modsecurity-",
         "the gateway has no web application firewall",
     ),
-    (
-        "ssl-passthrough",
-        "use a Service of type LoadBalancer or NodePort instead",
-    ),
+    ("ssl-passthrough", "use a Service of type LoadBalancer or NodePort instead"),
     (
         "proxy-ssl- fastcgi- proxy-http-version connection-proxy-header",
         "pods get HTTP/1.1 or HTTP/2 without TLS",
@@ -53,32 +47,17 @@ const UNSUPPORTED: [(&str, &str); 19] = [
         "proxy-redirect- proxy-cookie- custom- disable-proxy-intercept-errors http2-push-",
         "responses of pods are passed on unchanged",
     ),
-    (
-        "default-backend",
-        "a Service without ready pods causes a 503",
-    ),
-    (
-        "load-balance upstream-hash-by-subset",
-        "the balancing algorithm is fixed",
-    ),
+    ("default-backend", "a Service without ready pods causes a 503"),
+    ("load-balance upstream-hash-by-subset", "the balancing algorithm is fixed"),
     ("service-upstream", "requests go directly to pods"),
     ("mirror-", "requests are not mirrored"),
-    (
-        "enable-access-log enable-rewrite-log",
-        "--gateway-access-log applies to all Ingresses",
-    ),
-    (
-        "enable-opentelemetry opentelemetry-",
-        "the gateway records no traces",
-    ),
+    ("enable-access-log enable-rewrite-log", "--gateway-access-log applies to all Ingresses"),
+    ("enable-opentelemetry opentelemetry-", "the gateway records no traces"),
     (
         "use-port-in-redirects preserve-trailing-slash relative-redirects",
         "redirects keep their path, and HTTPS redirects use port 443",
     ),
-    (
-        "session-cookie-conditional-",
-        "all browsers get the same cookie",
-    ),
+    ("session-cookie-conditional-", "all browsers get the same cookie"),
 ];
 
 /// The values of the annotations that only ingress-nginx has.
@@ -144,10 +123,7 @@ impl Nginx {
         let count = number(count, BURST_MAX)?;
         let multiplier = self.burst_multiplier.filter(|multiplier| *multiplier > 0);
         // nginx's burst does not include the first request.
-        let burst = count
-            .saturating_mul(multiplier.unwrap_or(BURST_MULTIPLIER))
-            .min(BURST_MAX)
-            + 1;
+        let burst = count.saturating_mul(multiplier.unwrap_or(BURST_MULTIPLIER)).min(BURST_MAX) + 1;
         let interval = Duration::from_secs(seconds).checked_div(count);
         Ok(interval.map(|interval| Rate { interval, burst }))
     }
@@ -168,11 +144,7 @@ fn needs_nothing(name: &str, value: &str) -> bool {
 
 /// Replaces [`UNKNOWN`] by a more helpful message if ingress-nginx has the annotation.
 fn explain(name: &str, why: String) -> String {
-    let has_name = |starts: &str| {
-        starts
-            .split_whitespace()
-            .any(|start| name.starts_with(start))
-    };
+    let has_name = |starts: &str| starts.split_whitespace().any(|start| name.starts_with(start));
     match UNSUPPORTED.iter().find(|(starts, _)| has_name(starts)) {
         Some((_, instead)) if why == UNKNOWN => format!("not supported: {instead}"),
         Some(_) | None => why,

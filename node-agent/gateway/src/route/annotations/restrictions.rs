@@ -32,9 +32,7 @@ const HARMLESS_HEADERS: &str =
 
 pub(super) fn is_of_other_controller(domain: &str) -> bool {
     let is_under = |known| {
-        domain
-            .strip_suffix(known)
-            .is_some_and(|sub: &str| sub.is_empty() || sub.ends_with('.'))
+        domain.strip_suffix(known).is_some_and(|sub: &str| sub.is_empty() || sub.ends_with('.'))
     };
     OTHER_CONTROLLERS.split_whitespace().any(is_under)
 }
@@ -60,11 +58,7 @@ pub(super) fn of_own(name: &str, value: &str) -> Option<Closes> {
 
 /// What an annotation closes, judging only by its words.
 pub(super) fn of_other(name: &str, value: &str) -> Option<Closes> {
-    let names_access = |text: &str| {
-        ACCESS_WORDS
-            .split_whitespace()
-            .any(|word| text.contains(word))
-    };
+    let names_access = |text: &str| ACCESS_WORDS.split_whitespace().any(|word| text.contains(word));
     let restricts = names_access(name)
         || (matches!(name, "router.middlewares" | "plugins") && names_access(value))
         || (name.contains("snippet") && !is_harmless(value));
@@ -72,17 +66,12 @@ pub(super) fn of_other(name: &str, value: &str) -> Option<Closes> {
 }
 
 pub(super) fn is_off(value: &str) -> bool {
-    ["", "false", "f", "0", "off", "no", "none"]
-        .iter()
-        .any(|word| word.eq_ignore_ascii_case(value))
+    ["", "false", "f", "0", "off", "no", "none"].iter().any(|word| word.eq_ignore_ascii_case(value))
 }
 
 fn is_harmless(snippet: &str) -> bool {
-    let starts = |word: &str, known: &str| {
-        known
-            .split_whitespace()
-            .any(|start| word.starts_with(start))
-    };
+    let starts =
+        |word: &str, known: &str| known.split_whitespace().any(|start| word.starts_with(start));
     statements(snippet).is_some_and(|all| {
         all.to_ascii_lowercase().split(';').all(|statement| {
             let mut words = statement.split_whitespace();

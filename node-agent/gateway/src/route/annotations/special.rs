@@ -49,9 +49,7 @@ pub(in crate::route) struct Special {
 impl Special {
     /// The rewrite of a rule. As in ingress-nginx, there is none if the target equals the rule's path.
     pub(in crate::route) fn rewrite_of(&self, path: &str) -> Option<&Arc<Rewrite>> {
-        self.rewrite
-            .as_ref()
-            .filter(|rewrite| *rewrite.text != *path)
+        self.rewrite.as_ref().filter(|rewrite| *rewrite.text != *path)
     }
 
     /// Whether a rule's path is a regular expression.
@@ -190,9 +188,7 @@ fn address(value: &str, url_starts: &[&str]) -> Result<Template, String> {
 }
 
 fn aliases(value: &str) -> Result<Vec<String>, String> {
-    let names = value
-        .split([',', ' ', '\n'])
-        .filter(|name| !name.is_empty());
+    let names = value.split([',', ' ', '\n']).filter(|name| !name.is_empty());
     let names: Vec<String> = names.map(str::to_ascii_lowercase).collect();
     let is_host = |name: &String| {
         let mut letters = name.strip_prefix("*.").unwrap_or(name).chars();

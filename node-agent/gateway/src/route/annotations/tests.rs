@@ -44,11 +44,7 @@ const ALL: &str = "auth-always-set-cookie auth-keepalive auth-keepalive-requests
 fn read(annotations: &Value) -> (Table, Vec<String>) {
     let mut all = json!({});
     for (name, value) in annotations.as_object().unwrap() {
-        let prefix = if name.contains('/') {
-            ""
-        } else {
-            super::nginx::PREFIX
-        };
+        let prefix = if name.contains('/') { "" } else { super::nginx::PREFIX };
         all[format!("{prefix}{name}")] = value.clone();
     }
     let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
@@ -90,10 +86,7 @@ fn supported_annotations_are_documented_and_others_are_reported() {
 fn foreign_annotations_map_to_skiff_settings() {
     let cases = [
         (json!({"proxy-connect-timeout": "5"}), "connect 5s"),
-        (
-            json!({"proxy-read-timeout": "120"}),
-            "response 120s idle 120s",
-        ),
+        (json!({"proxy-read-timeout": "120"}), "response 120s idle 120s"),
         (
             json!({"proxy-read-timeout": "30", "proxy-send-timeout": "3600"}),
             "response 30s idle 3600s",
@@ -101,40 +94,19 @@ fn foreign_annotations_map_to_skiff_settings() {
         (json!({"proxy-body-size": "8m"}), "body 8388608"),
         (json!({"proxy-body-size": "0"}), "body any"),
         (json!({"ssl-redirect": "true"}), "https"),
-        (
-            json!({"force-ssl-redirect": "true", "ssl-redirect": "false"}),
-            "https",
-        ),
+        (json!({"force-ssl-redirect": "true", "ssl-redirect": "false"}), "https"),
         (json!({"ssl-redirect": "false"}), ""),
         (json!({"proxy-body-size": "much"}), "! must be a size"),
-        (
-            json!({"proxy-read-timeout": "never"}),
-            "! must be a duration",
-        ),
+        (json!({"proxy-read-timeout": "never"}), "! must be a duration"),
         (json!({"ssl-redirect": "on"}), "! must be \"true\""),
-        (
-            json!({"configuration-snippet": "deny all;"}),
-            "! cannot run nginx configuration",
-        ),
+        (json!({"configuration-snippet": "deny all;"}), "! cannot run nginx configuration"),
         (json!({"force-ssl-redirect": "True"}), "https"),
-        (
-            json!({"proxy-read-timeout": "604800"}),
-            "response 604800s idle 604800s",
-        ),
+        (json!({"proxy-read-timeout": "604800"}), "response 604800s idle 604800s"),
         (json!({"proxy-buffering": "off", "rewrite-target": ""}), ""),
         (json!({"proxy-bodysize": "8m"}), "! no such annotation"),
-        (
-            json!({"cors-max-age": "5"}),
-            "! no effect without enable-cors",
-        ),
-        (
-            json!({"nginx.org/client-max-body-size": "8m"}),
-            "! another ingress controller",
-        ),
-        (
-            json!({"ingress.kubernetes.io/ssl-redirect": "true", "ssl-redirect": "1"}),
-            "https",
-        ),
+        (json!({"cors-max-age": "5"}), "! no effect without enable-cors"),
+        (json!({"nginx.org/client-max-body-size": "8m"}), "! another ingress controller"),
+        (json!({"ingress.kubernetes.io/ssl-redirect": "true", "ssl-redirect": "1"}), "https"),
     ];
     for (annotations, expected) in cases {
         let (table, said) = read(&annotations);
@@ -149,9 +121,7 @@ fn foreign_annotations_map_to_skiff_settings() {
         time("response", found.response_timeout, usual.response_timeout);
         time("idle", found.idle_timeout, usual.idle_timeout);
         if found.body_max != usual.body_max {
-            let body = found
-                .body_max
-                .map_or("any".to_owned(), |most| most.to_string());
+            let body = found.body_max.map_or("any".to_owned(), |most| most.to_string());
             words.push(format!("body {body}"));
         }
         if found.redirect_https {
@@ -161,11 +131,7 @@ fn foreign_annotations_map_to_skiff_settings() {
             None => assert!(said.is_empty(), "{annotations}: {said:?}"),
             Some(wrong) => assert!(said[0].contains(wrong), "{annotations}: {said:?}"),
         }
-        let expected = if expected.starts_with('!') {
-            ""
-        } else {
-            expected
-        };
+        let expected = if expected.starts_with('!') { "" } else { expected };
         assert_eq!(words.join(" "), expected, "{annotations}");
     }
 }
@@ -176,19 +142,10 @@ fn nothing_is_served_without_the_protection_that_is_asked_for() {
         (json!({"whitelist-source-range": "10.0.0.0/8"}), true),
         (json!({"whitelist-source-range": "10.0.0.0/99"}), false),
         (json!({"auth-type": "basic", "auth-secret": "people"}), true),
-        (
-            json!({"auth-type": "basic", "auth-secret": "d/people"}),
-            true,
-        ),
-        (
-            json!({"auth-type": "basic", "auth-secret": "other/people"}),
-            false,
-        ),
+        (json!({"auth-type": "basic", "auth-secret": "d/people"}), true),
+        (json!({"auth-type": "basic", "auth-secret": "other/people"}), false),
         (json!({"auth-type": "basic"}), false),
-        (
-            json!({"auth-type": "digest", "auth-secret": "people"}),
-            false,
-        ),
+        (json!({"auth-type": "digest", "auth-secret": "people"}), false),
         (json!({"auth-url": "https://sso.example/auth"}), false),
         (json!({"auth-tls-secret": "d/ca"}), false),
         (json!({"enable-modsecurity": "true"}), false),
@@ -204,10 +161,7 @@ fn nothing_is_served_without_the_protection_that_is_asked_for() {
             json!({"traefik.ingress.kubernetes.io/router.middlewares": "d-auth@kubernetescrd"}),
             false,
         ),
-        (
-            json!({"traefik.ingress.kubernetes.io/router.middlewares": "d-gzip@kubernetescrd"}),
-            true,
-        ),
+        (json!({"traefik.ingress.kubernetes.io/router.middlewares": "d-gzip@kubernetescrd"}), true),
         (json!({"example.com/author": "ann"}), true),
     ];
     let snippets = [

@@ -29,11 +29,7 @@ impl Hosts {
             let namespace = || Arc::clone(&one.owner.namespace);
             for rule in one.rules() {
                 if one.read.nginx.spreads_patterns && one.read.special.is_pattern(rule.path) {
-                    hosts
-                        .patterns
-                        .entry(rule.host.clone())
-                        .or_default()
-                        .insert(namespace());
+                    hosts.patterns.entry(rule.host.clone()).or_default().insert(namespace());
                 }
                 if rule.kind != PathKind::Exact {
                     hosts.prefixes.insert((rule.host, rule.path.to_owned()));
@@ -45,45 +41,29 @@ impl Hosts {
                     one.owner
                 );
                 let keys = one.hosts().into_iter().map(|host| (host, namespace()));
-                hosts
-                    .closed
-                    .extend(keys.map(|key| (key, why.as_str().into())));
+                hosts.closed.extend(keys.map(|key| (key, why.as_str().into())));
             }
-            let named = one
-                .spec
-                .tls
-                .iter()
-                .flatten()
-                .flat_map(|tls| &tls.hosts)
-                .flatten();
-            hosts
-                .encrypted
-                .extend(named.map(|host| host.to_ascii_lowercase()));
+            let named = one.spec.tls.iter().flatten().flat_map(|tls| &tls.hosts).flatten();
+            hosts.encrypted.extend(named.map(|host| host.to_ascii_lowercase()));
         }
         hosts
     }
 
     /// Whether a rule is an expression because another rule of its host is one.
     pub(super) fn makes_pattern(&self, of: &Parsed<'_>, rule: &Rule<'_>) -> bool {
-        self.patterns
-            .get(&rule.host)
-            .is_some_and(|namespaces| match rule.kind {
-                PathKind::Default => false,
-                // As an expression, an exact path would hide a prefix of the same text.
-                PathKind::Exact => {
-                    namespaces.contains(&of.owner.namespace)
-                        && !self
-                            .prefixes
-                            .contains(&(rule.host.clone(), rule.path.to_owned()))
-                }
-                PathKind::Prefix | PathKind::Pattern => true,
-            })
+        self.patterns.get(&rule.host).is_some_and(|namespaces| match rule.kind {
+            PathKind::Default => false,
+            // As an expression, an exact path would hide a prefix of the same text.
+            PathKind::Exact => {
+                namespaces.contains(&of.owner.namespace)
+                    && !self.prefixes.contains(&(rule.host.clone(), rule.path.to_owned()))
+            }
+            PathKind::Prefix | PathKind::Pattern => true,
+        })
     }
 
     pub(super) fn closed(&self, of: &Parsed<'_>, host: &Host) -> Option<Arc<str>> {
-        self.closed
-            .get(&(host.clone(), Arc::clone(&of.owner.namespace)))
-            .cloned()
+        self.closed.get(&(host.clone(), Arc::clone(&of.owner.namespace))).cloned()
     }
 
     /// Whether any Ingress configures a certificate for a host of `of`.
@@ -92,9 +72,7 @@ impl Hosts {
         let Some(host) = host else {
             return own.next().is_some();
         };
-        let wildcard = host
-            .split_once('.')
-            .map(|(_, domain)| format!("*.{domain}"));
+        let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
         own.any(|tls| tls.hosts.as_ref().is_none_or(Vec::is_empty))
             || self.encrypted.contains(&**host)
             || wildcard.is_some_and(|wildcard| self.encrypted.contains(&wildcard))
@@ -105,12 +83,7 @@ impl Builder {
     /// Applies `app-root`, `from-to-www-redirect` and `server-alias`. Runs after all rules, which take precedence.
     pub(super) fn add_host_routes(&mut self, of: &Parsed<'_>) {
         let special = &of.read.special;
-        let app_root = of
-            .read
-            .settings
-            .extras
-            .as_ref()
-            .and_then(|extras| extras.app_root.as_ref());
+        let app_root = of.read.settings.extras.as_ref().and_then(|extras| extras.app_root.as_ref());
         for host in of.hosts() {
             let root = self.table.root_of(host.as_deref());
             let is_redirectable = root.is_none_or(|root| {
@@ -126,9 +99,8 @@ impl Builder {
             }
             if let Some(host) = host.filter(|host| special.redirects_www && !host.starts_with('*'))
             {
-                let from = host
-                    .strip_prefix("www.")
-                    .map_or_else(|| format!("www.{host}"), str::to_owned);
+                let from =
+                    host.strip_prefix("www.").map_or_else(|| format!("www.{host}"), str::to_owned);
                 if let Ok(to) = Template::parse(&format!("$scheme://{host}$request_uri"))
                     && !self.table.has_host(&from)
                 {
@@ -163,10 +135,7 @@ impl Builder {
         let Some(rule) = of.rules().next() else {
             return;
         };
-        let extras = Extras {
-            redirect: Some(redirect),
-            ..Extras::default()
-        };
+        let extras = Extras { redirect: Some(redirect), ..Extras::default() };
         let route = Route {
             ingress: of.owner.clone(),
             host,
@@ -174,10 +143,7 @@ impl Builder {
             kind,
             backend: backend(&of.owner.namespace, rule.backend),
             canary: None,
-            settings: Arc::new(Settings {
-                extras: Some(Arc::new(extras)),
-                ..Settings::default()
-            }),
+            settings: Arc::new(Settings { extras: Some(Arc::new(extras)), ..Settings::default() }),
             pattern: None,
             rewrite: None,
         };
@@ -187,11 +153,7 @@ impl Builder {
     /// Attaches the rules of a canary Ingress to the routes with the same host and path.
     pub(super) fn add_canary(&mut self, of: &Parsed<'_>) {
         let rules = Arc::new(of.read.nginx.canary.clone());
-        for rule in of
-            .rules()
-            .chain(of.defaults())
-            .filter(|_| of.read.refused.is_none())
-        {
+        for rule in of.rules().chain(of.defaults()).filter(|_| of.read.refused.is_none()) {
             let is_main = |route: &&mut Route| {
                 route.host == rule.host
                     && *route.path == *rule.path

@@ -53,18 +53,15 @@ impl Cors {
 
     /// As in ingress-nginx, an invalid origin is skipped and the others stay allowed.
     fn set_origins(&mut self, value: &str) -> Result<(), String> {
-        let each = value
-            .split(',')
-            .map(str::trim)
-            .filter(|one| !one.is_empty());
+        let each = value.split(',').map(str::trim).filter(|one| !one.is_empty());
         let each = each.map(|one| Box::<str>::from(one.to_ascii_lowercase()));
         let (valid, invalid): (Vec<_>, Vec<_>) = each.partition(|one| is_origin(one));
         self.origins = valid.iter().all(|one| &**one != "*").then_some(valid);
         match invalid.first() {
             None => Ok(()),
-            Some(one) => Err(format!(
-                "{one:?} is skipped; expected an origin like https://a.example"
-            )),
+            Some(one) => {
+                Err(format!("{one:?} is skipped; expected an origin like https://a.example"))
+            }
         }
     }
 
@@ -117,9 +114,7 @@ impl Cors {
 
 fn is_origin(text: &str) -> bool {
     let is_url = |(scheme, host): (&str, &str)| {
-        let is_scheme = scheme
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+        let is_scheme = scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
         is_scheme && !scheme.is_empty() && !host.contains(['/', ' '])
     };
     matches!(text, "*" | "null") || text.split_once("://").is_some_and(is_url)
@@ -153,16 +148,8 @@ mod tests {
         let cases = [
             ("", "https://any.example", "*"),
             ("*", "https://any.example", "*"),
-            (
-                "https://a.example",
-                "https://a.example",
-                "https://a.example",
-            ),
-            (
-                "https://a.example",
-                "https://A.example",
-                "https://A.example",
-            ),
+            ("https://a.example", "https://a.example", "https://a.example"),
+            ("https://a.example", "https://A.example", "https://A.example"),
             ("https://a.example", "http://a.example", "-"),
             ("https://a.example", "https://a.example.evil", "-"),
             (

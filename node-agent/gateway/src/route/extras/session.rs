@@ -92,10 +92,8 @@ impl Session {
         let name = endpoint_id(self.seed, endpoint);
         // A semicolon would end the `Path` attribute early.
         let path = if path.contains(';') { "/" } else { path };
-        let path = self
-            .path
-            .as_deref()
-            .map_or_else(|| percent_encode(&normalized(path)), str::to_owned);
+        let path =
+            self.path.as_deref().map_or_else(|| percent_encode(&normalized(path)), str::to_owned);
         let mut text = format!("{}={name:016x}; Path={path}; HttpOnly", self.name);
         if let Some(seconds) = self.age_max_seconds {
             text += &format!("; Max-Age={seconds}");
@@ -127,27 +125,13 @@ mod tests {
         let cookie = session.cookie(endpoint, "/shop", true).unwrap();
         let cookie = cookie.to_str().unwrap();
         let (pair, rest) = cookie.split_once("; ").unwrap();
-        assert_eq!(
-            rest,
-            "Path=/shop; HttpOnly; Max-Age=60; SameSite=Lax; Secure"
-        );
+        assert_eq!(rest, "Path=/shop; HttpOnly; Max-Age=60; SameSite=Lax; Secure");
         let mut headers = HeaderMap::new();
         headers.insert("cookie", format!("a=b; {pair}; c=d").parse().unwrap());
-        assert_eq!(
-            session.read(&headers),
-            Some(endpoint_id(session.seed(), endpoint))
-        );
+        assert_eq!(session.read(&headers), Some(endpoint_id(session.seed(), endpoint)));
         let other = "10.0.0.2:80".parse().unwrap();
-        assert_ne!(
-            session.read(&headers),
-            Some(endpoint_id(session.seed(), other))
-        );
-        for (name, value) in [
-            ("name", "a;b"),
-            ("samesite", "x"),
-            ("max-age", "-1"),
-            ("x", ""),
-        ] {
+        assert_ne!(session.read(&headers), Some(endpoint_id(session.seed(), other)));
+        for (name, value) in [("name", "a;b"), ("samesite", "x"), ("max-age", "-1"), ("x", "")] {
             assert!(session.set(name, value).is_err(), "{name}={value}");
         }
     }

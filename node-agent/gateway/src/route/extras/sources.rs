@@ -47,10 +47,7 @@ impl std::str::FromStr for AddressRules {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Ok(Self {
-            allowed: ranges(text)?,
-            denied: Vec::new(),
-        })
+        Ok(Self { allowed: ranges(text)?, denied: Vec::new() })
     }
 }
 

@@ -17,11 +17,7 @@ pub(super) struct IdleTimer {
 
 impl IdleTimer {
     pub(super) fn new(idle_timeout: Duration) -> Self {
-        Self {
-            idle_timeout,
-            timer: None,
-            moved: false,
-        }
+        Self { idle_timeout, timer: None, moved: false }
     }
 
     pub(super) fn moved(&mut self) {

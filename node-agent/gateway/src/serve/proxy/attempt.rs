@@ -226,9 +226,8 @@ impl Attempts<'_> {
         if endpoint.is_retired() {
             return Err(endpoint_removed(request));
         }
-        let answered = self
-            .with_response_timeout(Box::pin(link.exchange(request)), progress)
-            .await?;
+        let answered =
+            self.with_response_timeout(Box::pin(link.exchange(request)), progress).await?;
         let (response, link) = answered.map_err(|unsent| failed(unsent, is_pooled, progress))?;
         let pool = (Arc::clone(endpoint), id, self.worker.shared.clock);
         Ok(response.map(|body| Source::Driven(Http1Body::new(body, link, pool))))
@@ -242,11 +241,7 @@ impl Attempts<'_> {
         fresh: bool,
     ) -> Result<Response<Source>, Failed> {
         let (endpoint, id) = (&lease.endpoint, self.worker.id);
-        let entered = if fresh {
-            None
-        } else {
-            endpoint.enter_shared(id)
-        };
+        let entered = if fresh { None } else { endpoint.enter_shared(id) };
         let is_pooled = entered.is_some();
         let stream = match entered {
             Some(stream) => stream,
@@ -259,9 +254,8 @@ impl Attempts<'_> {
             return Err(endpoint_removed(request));
         }
         self.absolute(&mut request);
-        let answered = self
-            .with_response_timeout(Box::pin(stream.exchange(request)), progress)
-            .await?;
+        let answered =
+            self.with_response_timeout(Box::pin(stream.exchange(request)), progress).await?;
         let response = answered.map_err(|unsent| failed(unsent, is_pooled, progress))?;
         Ok(response.map(Source::Shared))
     }

@@ -108,9 +108,7 @@ impl RequestRecord {
     /// Records the status of an endpoint's response, once the response headers are available.
     pub(super) fn responded(&mut self, code: StatusCode, headers: &HeaderMap) {
         let is_loop = code.is_redirection()
-            && headers
-                .get(LOCATION)
-                .is_some_and(|to| self.is_own_address(to));
+            && headers.get(LOCATION).is_some_and(|to| self.is_own_address(to));
         if matches!(code.as_u16(), 400 | 404 | 500..) || is_loop {
             self.failed(RouteFault::Status(code.as_u16()));
         } else if let Some(outcomes) = self.outcomes() {
@@ -124,15 +122,10 @@ impl RequestRecord {
         let Some((host, uri)) = &self.requested else {
             return false;
         };
-        let scheme: &[u8] = if self.connection.via.tls {
-            b"https://"
-        } else {
-            b"http://"
-        };
+        let scheme: &[u8] = if self.connection.via.tls { b"https://" } else { b"http://" };
         let location = location.as_bytes();
-        let after_host = location
-            .strip_prefix(scheme)
-            .and_then(|rest| rest.strip_prefix(host.as_bytes()));
+        let after_host =
+            location.strip_prefix(scheme).and_then(|rest| rest.strip_prefix(host.as_bytes()));
         uri.path_and_query()
             .is_some_and(|path| path.as_str().as_bytes() == after_host.unwrap_or(location))
     }
@@ -143,11 +136,7 @@ impl RequestRecord {
 
     fn failed(&self, fault: RouteFault) {
         if let Some(outcomes) = self.outcomes() {
-            let request = FailedRequest {
-                fault,
-                endpoint: self.endpoint,
-                at: Instant::now(),
-            };
+            let request = FailedRequest { fault, endpoint: self.endpoint, at: Instant::now() };
             outcomes.failed(self.began, request);
         }
     }

@@ -26,9 +26,7 @@ pub(super) async fn serve(
     let route = &routed.live.route;
     let extras = route.settings.extras.as_deref();
     let request = context(connection, &routed.live, &routed.host, &head);
-    let overrides = extras
-        .map(|extras| prepare(extras, &request, added))
-        .transpose()?;
+    let overrides = extras.map(|extras| prepare(extras, &request, added)).transpose()?;
     let changed = match route.rewrite.as_ref().map(|rewrite| rewrite.of(&request)) {
         Some(Rewritten::Redirect(to)) => return Err(moved(StatusCode::FOUND, to)),
         Some(Rewritten::Path(changed)) => Some(changed),
@@ -79,8 +77,7 @@ fn context<'a>(
 }
 
 fn moved(code: StatusCode, to: String) -> LocalResponse {
-    to.try_into()
-        .map_or(LocalResponse::Path, |to| LocalResponse::Moved(code, to))
+    to.try_into().map_or(LocalResponse::Path, |to| LocalResponse::Moved(code, to))
 }
 
 /// Applies `app-root`, CORS and redirects. As in nginx they come in this order, and before access control. Returns the
@@ -96,9 +93,7 @@ fn prepare(
     }
     if let Some(cors) = &extras.cors {
         let is_allowed = cors.add_headers(head.headers.get(header::ORIGIN), added);
-        let is_preflight = head
-            .headers
-            .contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
+        let is_preflight = head.headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
         if head.method == Method::OPTIONS && (is_allowed || is_preflight) {
             return Err(LocalResponse::Preflight);
         }
@@ -108,20 +103,11 @@ fn prepare(
     }
     let mut overrides = HeaderMap::new();
     if let Some(host) = &extras.host {
-        let host = host
-            .header(request)
-            .filter(|host| Authority::try_from(host.as_bytes()).is_ok());
+        let host = host.header(request).filter(|host| Authority::try_from(host.as_bytes()).is_ok());
         overrides.insert(header::HOST, host.ok_or(LocalResponse::Host)?);
     }
-    if let Some(prefix) = extras
-        .prefix
-        .as_ref()
-        .filter(|_| request.route.rewrite.is_some())
-    {
-        overrides.insert(
-            "x-forwarded-prefix",
-            prefix.header(request).ok_or(LocalResponse::Path)?,
-        );
+    if let Some(prefix) = extras.prefix.as_ref().filter(|_| request.route.rewrite.is_some()) {
+        overrides.insert("x-forwarded-prefix", prefix.header(request).ok_or(LocalResponse::Path)?);
     }
     Ok(overrides)
 }
@@ -169,10 +155,7 @@ pub(super) fn affinity(
         Some(Affinity::Cookie { seed, name })
     });
     named.or_else(|| {
-        let key = extras
-            .grouping
-            .as_ref()?
-            .expand(&context(connection, live, host, head));
+        let key = extras.grouping.as_ref()?.expand(&context(connection, live, host, head));
         (!key.is_empty()).then(|| Affinity::Group(hash(key.as_bytes())))
     })
 }

@@ -52,11 +52,7 @@ pub(super) fn offer(
     let Some(offer) = protocols(&head.headers) else {
         return Ok(None);
     };
-    let mut options = head
-        .headers
-        .get_all(header::CONNECTION)
-        .iter()
-        .flat_map(tokens);
+    let mut options = head.headers.get_all(header::CONNECTION).iter().flat_map(tokens);
     if head.version != Version::HTTP_11 || !options.any(|option| option == "upgrade") {
         return Ok(None);
     }
@@ -75,14 +71,12 @@ fn protocols(headers: &HeaderMap) -> Option<&HeaderValue> {
     let is_allowed = |name: String| {
         !name.is_empty() && !NOT_TUNNELED.iter().any(|prefix| name.starts_with(prefix))
     };
-    all.next()
-        .filter(|first| all.next().is_none() && tokens(first).all(is_allowed))
+    all.next().filter(|first| all.next().is_none() && tokens(first).all(is_allowed))
 }
 
 fn tokens(value: &HeaderValue) -> impl Iterator<Item = String> {
     let text = value.to_str().unwrap_or_default();
-    text.split(',')
-        .map(|token| token.trim().to_ascii_lowercase())
+    text.split(',').map(|token| token.trim().to_ascii_lowercase())
 }
 
 /// Sends the upgrade request to an endpoint.
@@ -101,11 +95,7 @@ pub(super) async fn switch(
     let answered = timeout(settings.response_timeout, Box::pin(link.exchange(request))).await;
     let Ok(Ok((response, link))) = answered else {
         attempts.upstream.record_outcome(&lease, Outcome::Bad, now);
-        let failure = if answered.is_err() {
-            Failure::TimedOut
-        } else {
-            Failure::Broken
-        };
+        let failure = if answered.is_err() { Failure::TimedOut } else { Failure::Broken };
         return Err(attempts.error_response(failure));
     };
     attempts.upstream.record_outcome(&lease, Outcome::Good, now);
@@ -170,13 +160,7 @@ impl Tunnel {
         idle_timeout: Duration,
         record: RequestRecord,
     ) -> Self {
-        Self {
-            stream,
-            read,
-            idle_timeout,
-            _lease: lease,
-            record,
-        }
+        Self { stream, read, idle_timeout, _lease: lease, record }
     }
 }
 
@@ -192,9 +176,7 @@ pub(crate) async fn run_tunnel(
     exchange(&mut client, early, &mut tunnel, slot).await;
     // Count the bytes after an error too: most clients disconnect without a clean close.
     let sent = activity.written_bytes().wrapping_sub(before);
-    tunnel
-        .record
-        .sent(usize::try_from(sent).unwrap_or(usize::MAX));
+    tunnel.record.sent(usize::try_from(sent).unwrap_or(usize::MAX));
 }
 
 async fn exchange(client: &mut Tracked, early: Bytes, tunnel: &mut Tunnel, slot: &ConnectionSlot) {
@@ -246,9 +228,8 @@ mod tests {
         ];
         for (lines, expected) in cases {
             let request = http::Request::get("/").header(header::CONNECTION, "Upgrade");
-            let request = lines.iter().fold(request, |request, line| {
-                request.header(header::UPGRADE, *line)
-            });
+            let request =
+                lines.iter().fold(request, |request, line| request.header(header::UPGRADE, *line));
             let (head, ()) = request.body(()).unwrap().into_parts();
             assert_eq!(
                 matches!(offer(&head, false, Protocol::Http1), Ok(Some(_))),

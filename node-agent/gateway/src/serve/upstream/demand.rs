@@ -96,10 +96,7 @@ impl Demand {
 
     async fn hold(&self, urgent: &Notify) -> Result<(), BackendError> {
         let is_first = !self.is_held();
-        let _slot = self
-            .hold_slots
-            .try_acquire()
-            .map_err(|_| BackendError::TooManyHeld)?;
+        let _slot = self.hold_slots.try_acquire().map_err(|_| BackendError::TooManyHeld)?;
         if is_first {
             urgent.notify_one();
         }
@@ -119,10 +116,7 @@ impl Demand {
         let (now, is_held) = (Instant::now(), self.is_held());
         let counted = [&self.requests, &self.responses, &self.latency_micros]
             .map(|counter| counter.load(Relaxed));
-        let is_same = recent
-            .samples
-            .back()
-            .is_some_and(|(_, last)| *last == counted);
+        let is_same = recent.samples.back().is_some_and(|(_, last)| *last == counted);
         if !is_same || is_held || is_busy() || !self.holds.load(Relaxed) {
             recent.idle_since = None;
         }
@@ -170,10 +164,7 @@ mod tests {
             demand.set_ready(true);
         };
         let (all, ()) = tokio::join!(join_all((0..=HELD_MAX).map(|_| ask())), start);
-        assert_eq!(
-            Vec::from_iter(all.into_iter().flatten()),
-            [BackendError::TooManyHeld]
-        );
+        assert_eq!(Vec::from_iter(all.into_iter().flatten()), [BackendError::TooManyHeld]);
         assert_eq!(demand.traffic(|| false).unwrap().latency_micros, 0);
         demand.set_ready(false);
         assert_eq!(ask().await, Some(BackendError::NoEndpoints));
@@ -186,11 +177,7 @@ mod tests {
         let (demand, urgent) = holding();
         let report = |is_busy| {
             let of = demand.traffic(|| is_busy).unwrap();
-            (
-                of.requests,
-                of.latency_micros.checked_div(of.answers),
-                of.idle_millis,
-            )
+            (of.requests, of.latency_micros.checked_div(of.answers), of.idle_millis)
         };
         demand.set_ready(true);
         assert_eq!(report(false), (0, None, 0));

@@ -57,17 +57,11 @@ impl Http2Connection {
         sockopt::set_tcp_keepidle(&socket.stream, KEEPALIVE)?;
         sockopt::set_tcp_keepintvl(&socket.stream, KEEPALIVE)?;
         let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder
-            .initial_stream_window_size(WINDOW)
-            .initial_connection_window_size(2 * WINDOW);
-        let (sender, mut connection) = builder
-            .handshake(TokioIo::new(socket))
-            .await
-            .map_err(std::io::Error::other)?;
-        let streams = Arc::new(Streams {
-            open: AtomicUsize::new(0),
-            most: AtomicUsize::new(STREAMS_MAX),
-        });
+        builder.initial_stream_window_size(WINDOW).initial_connection_window_size(2 * WINDOW);
+        let (sender, mut connection) =
+            builder.handshake(TokioIo::new(socket)).await.map_err(std::io::Error::other)?;
+        let streams =
+            Arc::new(Streams { open: AtomicUsize::new(0), most: AtomicUsize::new(STREAMS_MAX) });
         let limits = Arc::clone(&streams);
         tokio::spawn(async move {
             let driven = std::future::poll_fn(|context| {
@@ -112,16 +106,10 @@ impl Stream {
         request: Request<Payload>,
     ) -> Result<Response<Http2Body>, Unsent> {
         if let Err(error) = self.0.sender.ready().await {
-            return Err(Unsent {
-                error,
-                request: Some(Box::new(request)),
-            });
+            return Err(Unsent { error, request: Some(Box::new(request)) });
         }
         let response = self.0.sender.try_send_request(request).await?;
-        Ok(response.map(|body| Http2Body {
-            body,
-            _stream: self,
-        }))
+        Ok(response.map(|body| Http2Body { body, _stream: self }))
     }
 }
 

@@ -50,19 +50,10 @@ impl Http1Connection {
     pub(crate) async fn handshake(socket: Socket) -> std::io::Result<Box<Self>> {
         let user_timeout = socket.user_timeout();
         let mut builder = http1::Builder::new();
-        builder
-            .max_buf_size(HEAD_MAX)
-            .max_headers(crate::serve::HEADERS_MAX);
-        let (sender, connection) = builder
-            .handshake(TokioIo::new(socket))
-            .await
-            .map_err(std::io::Error::other)?;
-        Ok(Box::new(Self {
-            sender,
-            connection,
-            user_timeout,
-            ended: false,
-        }))
+        builder.max_buf_size(HEAD_MAX).max_headers(crate::serve::HEADERS_MAX);
+        let (sender, connection) =
+            builder.handshake(TokioIo::new(socket)).await.map_err(std::io::Error::other)?;
+        Ok(Box::new(Self { sender, connection, user_timeout, ended: false }))
     }
 
     /// Whether the connection can be reused: the endpoint has not closed it and the previous request is complete.
@@ -85,8 +76,7 @@ impl Http1Connection {
         request: Request<Payload>,
     ) -> Result<(Response<Incoming>, Box<Self>), Unsent> {
         let link = &mut *self;
-        link.user_timeout
-            .set_for_body(request.body().size_hint().exact());
+        link.user_timeout.set_for_body(request.body().size_hint().exact());
         let mut answer = pin!(link.sender.try_send_request(request));
         let answered = std::future::poll_fn(|context| {
             if !link.ended {
@@ -103,11 +93,7 @@ impl Http1Connection {
     pub(crate) async fn into_stream(mut self: Box<Self>) -> (Socket, Bytes) {
         std::future::poll_fn(|context| {
             self.drive(context);
-            if self.ended {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
+            if self.ended { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
         // A tunnel carries an unknown amount of data, so use the long TCP timeout.
@@ -139,11 +125,7 @@ impl Http1Body {
 
     /// A body whose connection is not reused. After a refused upgrade, the connection's protocol state is uncertain.
     pub(crate) fn without_reuse(body: Incoming, link: Box<Http1Connection>) -> Self {
-        Self {
-            body,
-            link: Some(link),
-            pool: None,
-        }
+        Self { body, link: Some(link), pool: None }
     }
 
     pub(crate) fn poll_frame(

@@ -74,9 +74,7 @@ pub struct Resolved {
 /// # Errors
 /// [`BackendError`] if the backend has no usable endpoint.
 pub fn resolve(catalog: &Catalog, backend: &Backend) -> Result<Resolved, BackendError> {
-    let service = catalog
-        .service(&backend.service)
-        .ok_or(BackendError::NoService)?;
+    let service = catalog.service(&backend.service).ok_or(BackendError::NoService)?;
     if matches!(service.reach, Reach::Name(_)) {
         return Err(BackendError::ExternalName);
     }
@@ -95,17 +93,12 @@ pub fn resolve(catalog: &Catalog, backend: &Backend) -> Result<Resolved, Backend
         protocol(port.app_protocol.as_deref())?
     };
     let backends = catalog.backends(&backend.service, port);
-    let addresses: Vec<_> = backends
-        .iter()
-        .map(|backend| SocketAddr::new(backend.address, backend.port))
-        .collect();
+    let addresses: Vec<_> =
+        backends.iter().map(|backend| SocketAddr::new(backend.address, backend.port)).collect();
     if addresses.is_empty() {
         return Err(BackendError::NoEndpoints);
     }
-    Ok(Resolved {
-        protocol,
-        addresses,
-    })
+    Ok(Resolved { protocol, addresses })
 }
 
 fn protocol(named: Option<&str>) -> Result<Protocol, BackendError> {

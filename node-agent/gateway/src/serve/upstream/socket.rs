@@ -75,11 +75,7 @@ impl Socket {
     ) -> io::Result<Self> {
         let slot = Arc::clone(&slots.0).try_acquire_owned();
         let slot = slot.map_err(|_| io::Error::from(io::ErrorKind::ResourceBusy))?;
-        let socket = if address.is_ipv4() {
-            TcpSocket::new_v4()?
-        } else {
-            TcpSocket::new_v6()?
-        };
+        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         socket.set_nodelay(true)?;
         let applied_ms = UserTimeout::SHORT_MS;
         set_tcp_user_timeout(&socket, applied_ms)?;

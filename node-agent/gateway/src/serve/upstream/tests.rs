@@ -5,10 +5,7 @@ use crate::route::PortRef;
 
 fn upstream(endpoints: Vec<Arc<Endpoint>>) -> Upstream {
     let backend = Backend {
-        service: skiff_network::ServiceKey {
-            namespace: "d".into(),
-            name: "web".into(),
-        },
+        service: skiff_network::ServiceKey { namespace: "d".into(), name: "web".into() },
         port: PortRef::Number(80),
         speaks_http2: false,
     };
@@ -30,10 +27,8 @@ fn picking_from_retired_endpoints_fails_instead_of_looping() {
     for endpoint in &only_retired.state().endpoints {
         endpoint.retire();
     }
-    let cases = [
-        ("its Ingress was deleted", removed),
-        ("all that is known is retired", only_retired),
-    ];
+    let cases =
+        [("its Ingress was deleted", removed), ("all that is known is retired", only_retired)];
     for (name, upstream) in cases {
         let picked = upstream.pick((1, 0), None, None);
         assert_eq!(picked.unwrap_err(), BackendError::NoEndpoints, "{name}");
@@ -46,22 +41,10 @@ fn picking_from_retired_endpoints_fails_instead_of_looping() {
 fn new_endpoints_are_spared_only_beside_older_ones() {
     const PICKS: usize = 3000;
     let cases = [
-        (
-            "all came just now",
-            [1000, 1000, 1000],
-            [850..1150, 850..1150, 850..1150],
-        ),
+        ("all came just now", [1000, 1000, 1000], [850..1150, 850..1150, 850..1150]),
         ("all are warm", [0, 0, 0], [850..1150, 850..1150, 850..1150]),
-        (
-            "one came just now",
-            [1000, 0, 0],
-            [50..400, 1200..1600, 1200..1600],
-        ),
-        (
-            "one is a little ahead",
-            [1005, 1000, 1005],
-            [500..1000, 1100..1900, 500..1000],
-        ),
+        ("one came just now", [1000, 0, 0], [50..400, 1200..1600, 1200..1600]),
+        ("one is a little ahead", [1005, 1000, 1005], [500..1000, 1100..1900, 500..1000]),
     ];
     for (name, since, expected) in cases {
         let numbered = (0..).zip(since);

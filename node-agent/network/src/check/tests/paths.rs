@@ -27,11 +27,7 @@ impl Link {
             };
             (format!("n{number}").into(), peer)
         });
-        Self {
-            paths: Paths::default(),
-            peers: peers.collect(),
-            trials: 0,
-        }
+        Self { paths: Paths::default(), peers: peers.collect(), trials: 0 }
     }
 
     fn first(&mut self) -> &mut PeerRoute {
@@ -40,27 +36,15 @@ impl Link {
 
     /// Runs a round in which these paths work: `b` both, `d` the direct route, `v` VXLAN, `-` neither.
     fn round(&mut self, works: char) {
-        let trial = TrialReplies {
-            direct: "bd".contains(works),
-            vxlan: "bv".contains(works),
-        };
+        let trial = TrialReplies { direct: "bd".contains(works), vxlan: "bv".contains(works) };
         let mut targets = Vec::new();
         let mut checks = BTreeMap::new();
         for (node, peer) in &self.peers {
             let probe = probe_address(peer.range).unwrap();
-            targets.push(Target {
-                node: node.clone(),
-                probe,
-                pods: [probe; 2],
-                same_host: false,
-            });
+            targets.push(Target { node: node.clone(), probe, pods: [probe; 2], same_host: false });
             let is_direct = peer.route == Route::Direct;
             let passes = if is_direct { trial.direct } else { trial.vxlan };
-            let replies = PeerReplies {
-                small: passes,
-                large: passes,
-                ..PeerReplies::default()
-            };
+            let replies = PeerReplies { small: passes, large: passes, ..PeerReplies::default() };
             checks.insert(node.clone(), replies);
         }
         let trials = self.paths.trials(&self.peers, &targets);
@@ -72,11 +56,7 @@ impl Link {
         let follows = |peer: &&mut PeerRoute| peer.is_automatic && peer.is_decided_here;
         for peer in self.peers.values_mut().filter(follows) {
             let is_direct = direct.covers(peer.range);
-            peer.route = if is_direct {
-                Route::Direct
-            } else {
-                Route::Vxlan
-            };
+            peer.route = if is_direct { Route::Direct } else { Route::Vxlan };
         }
     }
 
@@ -84,11 +64,7 @@ impl Link {
     fn routes(&mut self, rounds: &str) -> String {
         let route = |works| {
             self.round(works);
-            if self.first().route == Route::Direct {
-                'D'
-            } else {
-                'V'
-            }
+            if self.first().route == Route::Direct { 'D' } else { 'V' }
         };
         rounds.chars().map(route).collect()
     }
@@ -124,10 +100,9 @@ fn a_route_changes_only_to_one_that_works() {
 
 #[test]
 fn a_peer_that_cannot_be_tested_keeps_its_route() {
-    for (route, rounds, expected) in [
-        (Route::Vxlan, "bbbb", "VVVV"),
-        (Route::Direct, "vvvv", "DDDD"),
-    ] {
+    for (route, rounds, expected) in
+        [(Route::Vxlan, "bbbb", "VVVV"), (Route::Direct, "vvvv", "DDDD")]
+    {
         let mut link = Link::new(1, route);
         link.first().trial = None;
         assert_eq!(link.routes(rounds), expected);

@@ -10,11 +10,7 @@ use crate::dns::answer::Answer;
 use crate::dns::cache::{Cache, Question};
 
 fn question(at: usize) -> Question {
-    Question::new(
-        &super::query(&format!("n{at}.example.org. A")),
-        false,
-        false,
-    )
+    Question::new(&super::query(&format!("n{at}.example.org. A")), false, false)
 }
 
 fn address(ttl: u32) -> Record {
@@ -34,10 +30,8 @@ fn answers_are_kept_for_as_long_as_they_say() {
         answers: ttls.iter().map(|ttl| address(*ttl)).collect(),
         ..Answer::code(NoError)
     };
-    let no = |code, ttl, minimum| Answer {
-        authorities: vec![soa(ttl, minimum)],
-        ..Answer::code(code)
-    };
+    let no =
+        |code, ttl, minimum| Answer { authorities: vec![soa(ttl, minimum)], ..Answer::code(code) };
     let cases = [
         ("an address", data(&[30]), 30),
         ("the shortest counts", data(&[30, 7]), 7),
@@ -59,16 +53,9 @@ fn keeps(case: &str, answer: &Answer, seconds: u64) {
     let (mut cache, now) = (Cache::default(), Instant::now());
     cache.put(question(0), answer, now);
     let at = |after: u64| now + Duration::from_secs(after);
-    assert_eq!(
-        cache.get(&question(0), now).is_some(),
-        seconds > 0,
-        "{case}"
-    );
+    assert_eq!(cache.get(&question(0), now).is_some(), seconds > 0, "{case}");
     assert!(cache.get(&question(0), at(seconds)).is_none(), "{case}");
-    assert!(
-        cache.get(&question(1), now).is_none(),
-        "{case}: another question"
-    );
+    assert!(cache.get(&question(1), now).is_none(), "{case}: another question");
     let Some(age) = seconds.checked_sub(1) else {
         return;
     };
@@ -85,25 +72,13 @@ fn keeps(case: &str, answer: &Answer, seconds: u64) {
 #[test]
 fn the_cache_has_a_bound() {
     let (mut cache, now) = (Cache::default(), Instant::now());
-    let answer = Answer {
-        answers: vec![address(30)],
-        ..Answer::code(ResponseCode::NoError)
-    };
+    let answer = Answer { answers: vec![address(30)], ..Answer::code(ResponseCode::NoError) };
     for at in 0..10_000 {
         cache.put(question(at), &answer, now);
-        assert!(
-            cache.get(&question(at), now).is_some(),
-            "the newest is kept"
-        );
+        assert!(cache.get(&question(at), now).is_some(), "the newest is kept");
     }
     assert!(cache.len() <= 4096, "{}", cache.len());
-    let big = Answer {
-        answers: vec![address(30); 100],
-        ..answer
-    };
+    let big = Answer { answers: vec![address(30); 100], ..answer };
     cache.put(question(10_001), &big, now);
-    assert!(
-        cache.get(&question(10_001), now).is_none(),
-        "too big to be kept"
-    );
+    assert!(cache.get(&question(10_001), now).is_none(), "too big to be kept");
 }

@@ -22,32 +22,16 @@ fn files_are_read_as_resolvers_read_them() {
             "nameserver\t10.0.0.1\n nameserver 10.0.0.2\n",
             "nameserver 10.0.0.1\nnameserver 10.0.0.2\n",
         ),
-        (
-            "by interface",
-            "nameserver fe80::1%eth0\n",
-            "nameserver fe80::1\n",
-        ),
-        (
-            "the last search counts",
-            "search a\nsearch b\n",
-            "search b\n",
-        ),
+        ("by interface", "nameserver fe80::1%eth0\n", "nameserver fe80::1\n"),
+        ("the last search counts", "search a\nsearch b\n", "search b\n"),
         ("a domain is a search", "domain a.b\n", "search a.b\n"),
         ("systemd's dot is no domain", "search .\n", ""),
-        (
-            "nonsense",
-            "nameserver here\nnameserver\nsortlist 1\nx\n",
-            "",
-        ),
+        ("nonsense", "nameserver here\nnameserver\nsortlist 1\nx\n", ""),
     ];
     for (case, file, expected) in cases {
         let read = ResolvConf::parse(file);
         assert_eq!(read.to_string(), expected, "{case}");
-        assert_eq!(
-            ResolvConf::parse(&read.to_string()),
-            read,
-            "{case}: read again"
-        );
+        assert_eq!(ResolvConf::parse(&read.to_string()), read, "{case}: read again");
     }
 }
 

@@ -63,10 +63,7 @@ async fn serve(socket: UdpSocket, heard: Arc<AtomicUsize>) {
             socket.recv(&mut bytes).await.unwrap();
         }
         if !name.to_ascii().starts_with("dead") {
-            socket
-                .send_to(&answer.to_vec().unwrap(), from)
-                .await
-                .unwrap();
+            socket.send_to(&answer.to_vec().unwrap(), from).await.unwrap();
         }
     }
 }
@@ -106,19 +103,13 @@ async fn concurrent_identical_queries_are_coalesced() {
 async fn a_truncated_response_is_flagged_and_not_cached() {
     let fixture = Fixture::new().await;
     for times in 1..=2 {
-        let answer = fixture
-            .resolve(2, "long.example.")
-            .await
-            .expect("an answer");
+        let answer = fixture.resolve(2, "long.example.").await.expect("an answer");
         assert!(answer.truncated);
         let bytes = asked("long.example.").reply(answer, false).unwrap();
         assert!(Message::from_bytes(&bytes).unwrap().metadata.truncation);
         assert_eq!(fixture.heard(), times, "it is asked anew");
     }
-    let whole = fixture
-        .resolve(2, "good.example.")
-        .await
-        .expect("an answer");
+    let whole = fixture.resolve(2, "good.example.").await.expect("an answer");
     assert!(!whole.truncated);
 }
 
@@ -131,11 +122,7 @@ async fn a_slow_response_is_used() {
 #[tokio::test]
 async fn a_server_is_down_from_its_second_unanswered_query_to_its_next_response() {
     let fixture = Fixture::new().await;
-    let is_down = |after| {
-        fixture
-            .upstream
-            .is_down(Instant::now() + Duration::from_secs(after))
-    };
+    let is_down = |after| fixture.upstream.is_down(Instant::now() + Duration::from_secs(after));
     fixture.resolve(2, "dead1.example.").await;
     assert!(!is_down(0));
     fixture.resolve(2, "dead2.example.").await;

@@ -49,9 +49,8 @@ fn mtu(link: &LinkMessage) -> Option<u32> {
 pub(super) fn links(links: &[LinkMessage], addresses: &[AddressMessage]) -> Vec<Link> {
     let links = links.iter().map(|link| {
         let index = link.header.index;
-        let here = addresses
-            .iter()
-            .filter(|one| one.header.index == index && !has_floating_label(one));
+        let here =
+            addresses.iter().filter(|one| one.header.index == index && !has_floating_label(one));
         Link {
             index,
             mtu: mtu(link).unwrap_or(crate::routes::MTU_DEFAULT),
@@ -118,9 +117,7 @@ pub(super) fn device(link: &LinkMessage, addresses: &[AddressMessage]) -> Option
         _ => None,
     });
     let local = local.unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into());
-    let mut own = addresses
-        .iter()
-        .filter(|one| one.header.index == link.header.index);
+    let mut own = addresses.iter().filter(|one| one.header.index == link.header.index);
     let address =
         own.find_map(|one| address(one).filter(|(at, _)| at.is_ipv4() == local.is_ipv4()));
     Some(Device {

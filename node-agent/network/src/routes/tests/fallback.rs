@@ -30,11 +30,7 @@ fn routes_of(name: &str, nodes: &[Value]) -> DesiredRoutes {
     let address = address.unwrap_or(ip("10.0.0.1"));
     let mut links = links();
     links[1].addresses[0].0 = address;
-    let me = LocalNode {
-        name: name.into(),
-        address,
-        ..me(Mode::Auto)
-    };
+    let me = LocalNode { name: name.into(), address, ..me(Mode::Auto) };
     desired(&catalog, &me, &links)
 }
 
@@ -71,10 +67,7 @@ fn a_change_of_path_replaces_one_route_and_keeps_those_of_the_trial() {
     assert_eq!(short(&vxlan), format!("10.42.1.0/24~10.0.0.2 {trial}"));
     for (from, to) in [(&direct, &vxlan), (&vxlan, &direct)] {
         let changes = diff(to, &as_desired(from));
-        assert!(
-            matches!(changes[..], [Change::ReplaceRoute(..)]),
-            "{changes:?}"
-        );
+        assert!(matches!(changes[..], [Change::ReplaceRoute(..)]), "{changes:?}");
     }
 }
 

@@ -143,34 +143,19 @@ fn the_first_node_of_a_machine_owns_the_device() {
         let existing = device_name(OVERLAY, device);
         assert_eq!(existing.len(), 15);
         let owner = tunnel_owner(&nodes, &me(name, mode), |name| name == existing);
-        assert_eq!(
-            owner.map(|name| &**name),
-            expected,
-            "{name} {mode} {device}"
-        );
+        assert_eq!(owner.map(|name| &**name), expected, "{name} {mode} {device}");
     }
 }
 
 #[test]
 fn an_update_touches_only_what_differs() {
     let private = PrivateKey::from_random([7; 32]);
-    let found = Config {
-        key: Some(private.clone()),
-        port: PORT,
-        peers: peers([1, 2, 3]),
-    };
+    let found = Config { key: Some(private.clone()), port: PORT, peers: peers([1, 2, 3]) };
     assert_eq!(found.update(&private, &found.peers), None);
     let mut wanted = peers([1, 4]);
     wanted.insert(key(2), peer(9));
-    let changes = vec![
-        (key(3), None),
-        (key(2), Some(peer(9))),
-        (key(4), Some(peer(4))),
-    ];
-    let expected = Update {
-        peers: changes,
-        ..Update::default()
-    };
+    let changes = vec![(key(3), None), (key(2), Some(peer(9))), (key(4), Some(peer(4)))];
+    let expected = Update { peers: changes, ..Update::default() };
     assert_eq!(found.update(&private, &wanted), Some(expected));
 }
 
@@ -190,18 +175,13 @@ fn many_peers_are_split_into_messages_that_netlink_can_carry() {
 
 #[test]
 fn the_kernel_is_told_to_remove_peers_and_to_replace_their_ranges() {
-    let update = Update {
-        peers: vec![(key(1), None), (key(2), Some(peer(2)))],
-        ..Update::default()
-    };
+    let update =
+        Update { peers: vec![(key(1), None), (key(2), Some(peer(2)))], ..Update::default() };
     let messages = kernel::messages(5, &update).concat();
     let [_, WireguardAttribute::Peers(sent)] = &messages[..] else {
         panic!("{messages:?}");
     };
-    let flags = [
-        WireguardPeerFlags::RemoveMe,
-        WireguardPeerFlags::ReplaceAllowedIps,
-    ];
+    let flags = [WireguardPeerFlags::RemoveMe, WireguardPeerFlags::ReplaceAllowedIps];
     for (peer, flags) in sent.iter().zip(flags) {
         assert!(peer.contains(&WireguardPeerAttribute::Flags(flags)));
     }
@@ -216,10 +196,6 @@ fn the_response_of_wireguard_go_is_read() {
         hex::encode(key(2).0),
     );
     let lines: Vec<String> = text.split(' ').map(str::to_owned).collect();
-    let expected = Config {
-        key: Some(PrivateKey([8; 32])),
-        port: PORT,
-        peers: peers([2]),
-    };
+    let expected = Config { key: Some(PrivateKey([8; 32])), port: PORT, peers: peers([2]) };
     assert_eq!(userspace::parse(&lines), expected);
 }

@@ -18,11 +18,7 @@ pub(in crate::rules) struct Pods {
 impl Pods {
     /// Whether a flow to `pod` must end. An established TCP connection stays for as long as its pod.
     pub(super) fn is_stale(&self, pod: Ipv4Addr, is_established: bool) -> bool {
-        if is_established {
-            !self.listed.contains(&pod)
-        } else {
-            self.target != Some(pod)
-        }
+        if is_established { !self.listed.contains(&pod) } else { self.target != Some(pod) }
     }
 }
 
@@ -36,16 +32,11 @@ pub(in crate::rules) fn changed<'a>(
     for key in services {
         let former = before.map(|before| pods(before, key)).unwrap_or_default();
         let current = pods(now, key);
-        for address in former
-            .keys()
-            .filter(|address| !current.contains_key(address))
-        {
+        for address in former.keys().filter(|address| !current.contains_key(address)) {
             changed.entry(*address).or_default();
         }
         changed.extend(
-            current
-                .into_iter()
-                .filter(|(address, pods)| former.get(address) != Some(pods)),
+            current.into_iter().filter(|(address, pods)| former.get(address) != Some(pods)),
         );
     }
     changed
@@ -58,14 +49,7 @@ fn pods(catalog: &Catalog, key: &ServiceKey) -> BTreeMap<Ipv4Addr, Pods> {
     let targets: BTreeMap<_, _> = catalog.replica_targets(service).into_iter().collect();
     let pods = |address: &Ipv4Addr| Pods {
         target: targets.get(address).copied(),
-        listed: catalog
-            .endpoints_of(key)
-            .filter_map(|endpoint| v4(endpoint.address))
-            .collect(),
+        listed: catalog.endpoints_of(key).filter_map(|endpoint| v4(endpoint.address)).collect(),
     };
-    service
-        .replica_addresses
-        .iter()
-        .map(|address| (*address, pods(address)))
-        .collect()
+    service.replica_addresses.iter().map(|address| (*address, pods(address))).collect()
 }

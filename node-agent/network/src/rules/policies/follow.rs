@@ -143,10 +143,7 @@ async fn read_pods(
     sender: &mpsc::Sender<Update>,
     failing: &mut bool,
 ) -> Result<(), ClientError> {
-    let mut lines = client
-        .stream(Request::get(protocol::NETWORK_PODS))
-        .await?
-        .lines();
+    let mut lines = client.stream(Request::get(protocol::NETWORK_PODS)).await?.lines();
     let mut first = Some(Vec::new());
     while let Some(line) = lines.next().await? {
         let line: Line = match serde_json::from_slice(&line) {

@@ -6,9 +6,7 @@ use crate::host_ports::{Clients, Forward, PortMapping};
 impl Policies {
     /// The host ports of this node's pods.
     pub(in crate::rules) fn host_ports(&self) -> impl Iterator<Item = (&OwnPod, &PortMapping)> {
-        self.own
-            .values()
-            .flat_map(|pod| pod.host_ports.iter().map(move |port| (&**pod, port)))
+        self.own.values().flat_map(|pod| pod.host_ports.iter().map(move |port| (&**pod, port)))
     }
 
     /// The sockets of the relay.
@@ -29,9 +27,7 @@ impl Policies {
     /// The ranges that may reach a port; `None` if all may. Pods do not use the relay, so selectors allow nobody.
     fn clients(&self, pod: &OwnPod, port: &PortMapping) -> Option<Vec<Clients>> {
         let selecting = self.selecting(&pod.key.namespace, &pod.labels);
-        let mut policies = selecting
-            .filter_map(|(_, policy)| policy.ingress.as_ref())
-            .peekable();
+        let mut policies = selecting.filter_map(|(_, policy)| policy.ingress.as_ref()).peekable();
         policies.peek()?;
         let mut clients = Vec::new();
         for rule in policies.flatten().filter(|rule| covers(rule, pod, port)) {

@@ -46,10 +46,7 @@ impl Policies {
     pub fn set_own(&mut self, own: OwnPods) {
         // Other pods are needed only while a network policy exists.
         self.own = match self.is_empty() {
-            true => own
-                .into_iter()
-                .filter(|(_, pod)| !pod.host_ports.is_empty())
-                .collect(),
+            true => own.into_iter().filter(|(_, pod)| !pod.host_ports.is_empty()).collect(),
             false => own,
         };
     }
@@ -87,13 +84,7 @@ impl Policies {
         let reported = self.pods.iter().filter_map(|(key, pod)| {
             let (address, here) = (pod.address?, pod.node.as_deref() == Some(node));
             let old = here && (names.contains(key) || taken.contains(&address));
-            (!old).then_some(PodView {
-                key,
-                labels: &pod.labels,
-                address,
-                ports: &pod.ports,
-                here,
-            })
+            (!old).then_some(PodView { key, labels: &pod.labels, address, ports: &pod.ports, here })
         });
         own.chain(reported).collect()
     }

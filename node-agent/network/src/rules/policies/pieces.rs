@@ -141,9 +141,7 @@ impl RuleBuilder<'_> {
         if rule.ports.is_empty() {
             ports.push(String::new());
         }
-        let all = peers
-            .iter()
-            .flat_map(|peer| ports.iter().map(move |port| (peer, port)));
+        let all = peers.iter().flat_map(|peer| ports.iter().map(move |port| (peer, port)));
         rules.extend(all.map(|(peer, port)| format!("{peer}{port}return")));
     }
 

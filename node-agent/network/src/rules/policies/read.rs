@@ -54,10 +54,7 @@ impl Policies {
     /// The initial value, before any network policies have been loaded from the servers.
     #[must_use]
     pub fn unknown() -> Self {
-        Self {
-            known: false,
-            ..Self::default()
-        }
+        Self { known: false, ..Self::default() }
     }
 
     /// Whether there is no policy.
@@ -207,10 +204,7 @@ fn peer(wire: &NetworkPolicyPeer) -> Result<Peer, String> {
     if let Some(IPBlock { cidr, except }) = &wire.ip_block {
         let range = |text: &String| text.parse::<Cidr>().map_err(|error| error.to_string());
         let except = except.iter().flatten().map(range);
-        return Ok(Peer::Block {
-            range: range(cidr)?,
-            except: except.collect::<Result<_, _>>()?,
-        });
+        return Ok(Peer::Block { range: range(cidr)?, except: except.collect::<Result<_, _>>()? });
     }
     let of = wire.namespace_selector.as_ref();
     Ok(Peer::Pods {

@@ -45,10 +45,7 @@ fn lines(policies: &Policies) -> Vec<String> {
         rules.flat_map(|(name, rules)| rules.iter().map(move |rule| format!("{name}: {rule}")));
     let elements = pieces.elements.iter();
     let elements = elements.map(|(slot, value)| format!("{}: {} {value}", slot.set, slot.key));
-    rules
-        .chain(elements)
-        .map(|line| line.trim_end().to_owned())
-        .collect()
+    rules.chain(elements).map(|line| line.trim_end().to_owned()).collect()
 }
 
 #[test]
@@ -252,21 +249,13 @@ fn the_relay_allows_what_the_policies_allow() {
         ("nobody", json!([]), false),
         ("everybody", json!([{}]), true),
         ("pods", json!([{"from": [{"podSelector": {}}]}]), false),
-        (
-            "all of IPv4",
-            json!([{"from": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}]),
-            false,
-        ),
+        ("all of IPv4", json!([{"from": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}]), false),
         ("its range", block(&[]), true),
         ("an exception", block(&["2001:db8::/64"]), false),
         ("the pod's port", json!([{"ports": [{"port": 8080}]}]), true),
         ("its name", json!([{"ports": [{"port": "web"}]}]), true),
         ("the host's port", json!([{"ports": [{"port": 80}]}]), false),
-        (
-            "another protocol",
-            json!([{"ports": [{"protocol": "UDP"}]}]),
-            false,
-        ),
+        ("another protocol", json!([{"ports": [{"protocol": "UDP"}]}]), false),
     ];
     for (name, ingress, expected) in cases {
         let mut policies = policies(json!({"podSelector": {}, "ingress": ingress}));
@@ -279,11 +268,7 @@ fn the_relay_allows_what_the_policies_allow() {
         });
         policies.set_own(OwnPods::unit("u".into(), pod.into()));
         let forward = &policies.forwards()[1];
-        assert_eq!(
-            forward.allows("2001:db8::1".parse().unwrap()),
-            expected,
-            "{name}"
-        );
+        assert_eq!(forward.allows("2001:db8::1".parse().unwrap()), expected, "{name}");
         assert!(forward.allows("::1".parse().unwrap()), "{name}");
     }
 }

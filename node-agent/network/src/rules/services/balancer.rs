@@ -16,23 +16,15 @@ impl PortBuilder<'_> {
         let is_ssh = (self.port.protocol, self.port.port) == SSH;
         let is_node = |address: &IpAddr| {
             self.node.addresses.contains(address)
-                || self
-                    .catalog
-                    .nodes()
-                    .any(|node| node.address == Some(*address))
+                || self.catalog.nodes().any(|node| node.address == Some(*address))
         };
-        let allowed = addresses
-            .iter()
-            .filter(|address| !(is_ssh && is_node(address)));
+        let allowed = addresses.iter().filter(|address| !(is_ssh && is_node(address)));
         allowed.copied().filter_map(v4).collect()
     }
 
     /// Whether the leader has given the service this port on this node's addresses.
     fn is_served_here(&self, balancer: &Balancer) -> bool {
-        let own = self
-            .catalog
-            .node(&self.node.name)
-            .and_then(|node| node.address);
+        let own = self.catalog.node(&self.node.name).and_then(|node| node.address);
         let wanted = (self.port.protocol, self.port.port);
         wanted != SSH
             && balancer.node_ports.iter().any(|(address, protocol, port)| {
@@ -49,9 +41,7 @@ impl PortBuilder<'_> {
         };
         let (port, checked) = (self.protocol_and(self.port.port), self.chain("lb"));
         if !self.all.is_empty() {
-            pieces
-                .chains
-                .insert(checked.clone(), self.source_rules(balancer));
+            pieces.chains.insert(checked.clone(), self.source_rules(balancer));
         }
         for address in self.usable(&balancer.addresses) {
             let key = format!("{address} . {port}");
@@ -71,18 +61,14 @@ impl PortBuilder<'_> {
         if !self.all.is_empty() {
             let chain = self.chain("host");
             pieces.element(NODE_PORTS, port.clone(), format!("goto {chain}"));
-            pieces
-                .chains
-                .insert(chain, vec![except.clone(), format!("goto {checked}")]);
+            pieces.chains.insert(chain, vec![except.clone(), format!("goto {checked}")]);
         }
         if self.is_unserved_outside() {
             let chain = self.chain("unserved-host");
             pieces.element(UNSERVED_NODE_PORTS, port, format!("goto {chain}"));
             // The port may also be the source port of one of the machine's own connections.
             let replies = "ct state established,related return".to_owned();
-            pieces
-                .chains
-                .insert(chain, vec![except, replies, self.without_endpoint()]);
+            pieces.chains.insert(chain, vec![except, replies, self.without_endpoint()]);
         }
     }
 

@@ -36,11 +36,7 @@ impl Kernel {
                 assert_eq!(self.sets.insert(name.clone(), of), None, "{name} is there");
             }
             Change::AddChain(name) => {
-                assert_eq!(
-                    self.chains.insert(name.clone(), vec![]),
-                    None,
-                    "{name} is there"
-                );
+                assert_eq!(self.chains.insert(name.clone(), vec![]), None, "{name} is there");
             }
             Change::FlushChain(name) => self.chains.get_mut(&name).unwrap().clear(),
             Change::AddRule(chain, rule) => {
@@ -51,10 +47,7 @@ impl Kernel {
                 assert!(self.elements.remove(&(set, key)).is_some());
             }
             Change::AddElement(set, key, value) => {
-                assert!(
-                    self.base.contains(&set) || self.sets.contains_key(&set),
-                    "no {set}"
-                );
+                assert!(self.base.contains(&set) || self.sets.contains_key(&set), "no {set}");
                 self.all_there(&value);
                 assert_eq!(self.elements.insert((set, key), value), None);
             }

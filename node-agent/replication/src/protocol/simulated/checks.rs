@@ -156,20 +156,12 @@ impl Checks {
 
     fn durable(&self, node: &str, sectors: &Sectors) -> Result<(), Violation> {
         let Some(durable) = sectors.durable.get(..self.acknowledged.len()) else {
-            return Err((
-                IDENTICAL,
-                format!("the image on {node} is smaller than the volume"),
-            ));
+            return Err((IDENTICAL, format!("the image on {node} is smaller than the volume")));
         };
-        let mut possible = durable
-            .iter()
-            .copied()
-            .enumerate()
-            .chain(sectors.unsynced.iter().copied());
+        let mut possible =
+            durable.iter().copied().enumerate().chain(sectors.unsynced.iter().copied());
         let lost = possible.find(|(sector, value)| undamaged(*value) < self.acknowledged[*sector]);
-        lost.map_or(Ok(()), |(sector, value)| {
-            Err((DURABLE, self.lost(node, sector, value)))
-        })
+        lost.map_or(Ok(()), |(sector, value)| Err((DURABLE, self.lost(node, sector, value))))
     }
 
     fn identical(
@@ -223,19 +215,10 @@ impl Volume {
         let has_more_copies = |last: &Placement| next.in_sync().count() > last.in_sync().count();
         self.checks.has_diverged |=
             self.is_led_by_snapshot(next) && self.placement().is_some_and(has_more_copies);
-        let Checks {
-            committed,
-            coverage,
-            written,
-            acknowledged,
-            ..
-        } = &mut self.checks;
+        let Checks { committed, coverage, written, acknowledged, .. } = &mut self.checks;
         written.resize(to_sectors(next.size_bytes), 0);
         acknowledged.resize(written.len(), 0);
-        if let Some(last) = committed
-            .replace(next.clone())
-            .filter(|_| coverage.flushes > 0)
-        {
+        if let Some(last) = committed.replace(next.clone()).filter(|_| coverage.flushes > 0) {
             let has_moved = last.primary != next.primary;
             coverage.failovers += u64::from(has_moved && last.writer.is_some());
             coverage.handovers += u64::from(has_moved && last.writer.is_none());
@@ -251,10 +234,7 @@ impl Volume {
     }
 
     fn intact_copy(&self, node: usize) -> Option<(&str, &Image)> {
-        let node = self
-            .nodes
-            .get(node)
-            .filter(|_| !self.is_rolled_back(node))?;
+        let node = self.nodes.get(node).filter(|_| !self.is_rolled_back(node))?;
         let (image, _) = node.stored.as_ref()?;
         (self.placement()?.in_sync_image(&node.name)? == image.id).then_some((&node.name, image))
     }
@@ -262,10 +242,8 @@ impl Volume {
     /// Whether a fault has wiped the last in-sync copy, or a disk snapshot has replaced it, so that the volume must wait for an administrator.
     #[must_use]
     pub fn is_destroyed(&self) -> bool {
-        let mut images = self
-            .placement()
-            .into_iter()
-            .flat_map(|placement| placement.copies.values().flatten());
+        let mut images =
+            self.placement().into_iter().flat_map(|placement| placement.copies.values().flatten());
         let is_wiped = images.any(|image| self.wiped.contains(&image.0));
         self.checks.has_diverged || (is_wiped && self.intact().next().is_none())
     }
@@ -275,10 +253,7 @@ impl Volume {
     pub fn why_not_healed(&self) -> Option<String> {
         let placement = self.placement();
         let copies = self.intact().filter(|node| !self.is_silent(*node)).count();
-        let mounts = self
-            .nodes
-            .iter()
-            .filter_map(|node| node.process.as_ref()?.mount.as_ref());
+        let mounts = self.nodes.iter().filter_map(|node| node.process.as_ref()?.mount.as_ref());
         let is_overdue = |(start, _): &(Duration, _)| *start + REQUEST_LIMIT < self.now;
         let why = match mounts.collect::<Vec<_>>()[..] {
             _ if copies < 2 => "is not redundant",
@@ -293,27 +268,23 @@ impl Volume {
 
     pub(super) fn check(&mut self) {
         self.check_rollback();
-        if let Some(Err((invariant, details))) = self
-            .placement()
-            .map(|placement| self.check_copies(placement))
+        if let Some(Err((invariant, details))) =
+            self.placement().map(|placement| self.check_copies(placement))
         {
             self.checks.fail(invariant, details);
         }
     }
 
     fn check_copies(&self, placement: &Placement) -> Result<(), Violation> {
-        let copies: Vec<_> = (0..self.nodes.len())
-            .filter_map(|node| self.intact_copy(node))
-            .collect();
+        let copies: Vec<_> =
+            (0..self.nodes.len()).filter_map(|node| self.intact_copy(node)).collect();
         if copies.is_empty() && !placement.is_new() && !self.is_destroyed() {
             return Err((DURABLE, "the last in-sync image was deleted".into()));
         }
-        self.checks
-            .identical(placement, &copies, |sectors| &sectors.cached)?;
+        self.checks.identical(placement, &copies, |sectors| &sectors.cached)?;
         for (node, image) in &copies {
             self.checks.durable(node, &image.sectors())?;
         }
-        self.checks
-            .identical(placement, &copies, |sectors| &sectors.durable)
+        self.checks.identical(placement, &copies, |sectors| &sectors.durable)
     }
 }

@@ -7,10 +7,7 @@ use crate::protocol::{Area, Checksum, UNMARKED};
 impl Volume {
     /// Damages a sector that holds data. Its checksum must be known, because nothing else could show the damage.
     pub(super) fn damage(&mut self, node: usize) {
-        let Some((image, _)) = self.nodes[node]
-            .stored
-            .as_ref()
-            .filter(|_| self.has_all_maps)
+        let Some((image, _)) = self.nodes[node].stored.as_ref().filter(|_| self.has_all_maps)
         else {
             return;
         };
@@ -94,9 +91,7 @@ impl Volume {
         let mut files = self.nodes[node].stored.as_ref().unwrap().0.files();
         for &area in areas {
             let checksum = Checksum::of(&wrong.to_be_bytes()).0;
-            files
-                .of(area)
-                .replace(sector, if area == Area::Data { wrong } else { checksum });
+            files.of(area).replace(sector, if area == Area::Data { wrong } else { checksum });
         }
     }
 }

@@ -135,11 +135,7 @@ impl Files {
 
 impl Image {
     pub(super) fn new(id: ImageId, has_map: bool) -> Self {
-        Self {
-            id,
-            has_map,
-            files: Rc::default(),
-        }
+        Self { id, has_map, files: Rc::default() }
     }
 
     pub(super) fn files(&self) -> RefMut<'_, Files> {
@@ -163,9 +159,7 @@ impl Image {
         let count = to_sectors(bytes);
         files.data.grow(count, 0);
         files.checksums.grow(count, 0);
-        files
-            .intents
-            .grow(count.div_ceil(EXTENT_SECTORS), UNMARKED.into());
+        files.intents.grow(count.div_ceil(EXTENT_SECTORS), UNMARKED.into());
     }
 
     /// Each file loses its own subset of the unsynced writes.
@@ -211,9 +205,7 @@ impl Disk for Image {
         let mut files = self.files();
         let width = width(area);
         for (bytes, sector) in data.chunks(width).zip(to_usize(offset) / width..) {
-            let value = bytes
-                .iter()
-                .fold(0, |value, byte| value << 8 | u64::from(*byte));
+            let value = bytes.iter().fold(0, |value, byte| value << 8 | u64::from(*byte));
             files.observe_write(area, sector, value);
             files.of(area).cached[sector] = value;
             files.of(area).unsynced.push((sector, value));

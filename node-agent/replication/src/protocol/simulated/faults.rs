@@ -54,10 +54,7 @@ impl Volume {
             0 | 1 => vec![(node, Fault::Killed)],
             2 | 3 => vec![(node, Fault::Frozen)],
             4 | 5 => vec![(node, Fault::PowerLoss)],
-            6 => holders
-                .iter()
-                .map(|node| (*node, Fault::PowerLoss))
-                .collect(),
+            6 => holders.iter().map(|node| (*node, Fault::PowerLoss)).collect(),
             7 if self.rollback.is_none() && self.intact().any(|intact| intact != node) => {
                 vec![(node, Fault::WipedDisk)]
             }
@@ -71,21 +68,13 @@ impl Volume {
         };
         // Damage comes with other faults, so that resyncs and recoveries meet it.
         let damaged = (self.rng.below(2) == 0).then(|| self.rng.pick(&holders));
-        let faults = damaged
-            .map(|node| (node, Fault::DamagedSector))
-            .into_iter()
-            .chain(faults);
-        let length = self
-            .rng
-            .millis(&[100, 500, 2000, 2000, 6000, 6000, 12_000, 45_000]);
+        let faults = damaged.map(|node| (node, Fault::DamagedSector)).into_iter().chain(faults);
+        let length = self.rng.millis(&[100, 500, 2000, 2000, 6000, 6000, 12_000, 45_000]);
         let described = faults.map(|(node, fault)| {
             self.inject(node, fault, length);
             format!("{fault:?} on {}", self.nodes[node].name)
         });
-        format!(
-            "{} for {length:.1?}",
-            described.collect::<Vec<_>>().join(", ")
-        )
+        format!("{} for {length:.1?}", described.collect::<Vec<_>>().join(", "))
     }
 
     pub(super) fn inject(&mut self, node: usize, fault: Fault, length: Duration) {
@@ -97,12 +86,7 @@ impl Volume {
                 self.lose_cache(node);
             }
             Fault::WipedDisk => {
-                self.wiped.extend(
-                    self.nodes[node]
-                        .stored
-                        .as_ref()
-                        .map(|(image, _)| image.id.0),
-                );
+                self.wiped.extend(self.nodes[node].stored.as_ref().map(|(image, _)| image.id.0));
                 self.remove(node);
             }
             Fault::DamagedSector => self.damage(node),
@@ -123,9 +107,7 @@ impl Volume {
     #[must_use]
     pub fn is_resyncing(&self) -> bool {
         let reports = (0..self.nodes.len()).filter_map(|node| self.report(node));
-        reports
-            .flat_map(|report| report.links)
-            .any(|(_, link)| link.verified_bytes.is_some())
+        reports.flat_map(|report| report.links).any(|(_, link)| link.verified_bytes.is_some())
     }
 
     /// Turns a node on or off.
@@ -147,10 +129,7 @@ impl Volume {
     }
 
     pub(super) fn has(&self, node: usize, fault: Fault) -> bool {
-        self.nodes[node]
-            .faults
-            .get(&fault)
-            .is_some_and(|end| self.now < *end)
+        self.nodes[node].faults.get(&fault).is_some_and(|end| self.now < *end)
     }
 
     pub(super) fn is_silent(&self, node: usize) -> bool {
@@ -158,10 +137,7 @@ impl Volume {
     }
 
     fn break_connections(&mut self, node: usize) {
-        let sockets = self.nodes[node]
-            .process
-            .as_ref()
-            .map(|process| process.sockets.clone());
+        let sockets = self.nodes[node].process.as_ref().map(|process| process.sockets.clone());
         for socket in sockets.unwrap_or_default().into_values() {
             self.break_connection(socket);
         }

@@ -23,11 +23,7 @@ impl Volume {
     pub(super) fn connect(&mut self, from: usize, owner: (RunId, LinkId), to: &str) -> usize {
         let to = self.nodes.iter().take_while(|node| node.name != to).count();
         for (node, owner) in [(from, Some(owner)), (to, None)] {
-            self.sockets.push(Socket {
-                node,
-                owner,
-                ..Socket::default()
-            });
+            self.sockets.push(Socket { node, owner, ..Socket::default() });
         }
         self.sockets.len() - 2
     }
@@ -57,9 +53,7 @@ impl Volume {
 
     fn receive_later(&mut self, socket: usize) {
         let is_late = self.rng.below(100) == 0;
-        let delay = self
-            .rng
-            .millis(&[if is_late { 600 } else { self.latency_millis }]);
+        let delay = self.rng.millis(&[if is_late { 600 } else { self.latency_millis }]);
         self.after(delay, Event::Receive(socket));
     }
 
@@ -84,10 +78,7 @@ impl Volume {
             (self.bug, &message)
             && socket % 2 == 1
         {
-            message = Some(Message::Write {
-                offset: *offset,
-                data: data.clone(),
-            });
+            message = Some(Message::Write { offset: *offset, data: data.clone() });
         }
         if let Some(Message::Hello { history, .. } | Message::Welcome { history, .. }) =
             &mut message
@@ -128,11 +119,9 @@ impl Volume {
         let (_, theirs) = self.nodes[from].stored.as_ref()?;
         match message {
             _ if theirs.epoch >= ours.epoch => None,
-            Some(Message::Hello { .. }) => Some(Message::Welcome {
-                image: image.id,
-                has_maps: false,
-                history: None,
-            }),
+            Some(Message::Hello { .. }) => {
+                Some(Message::Welcome { image: image.id, has_maps: false, history: None })
+            }
             Some(Message::Flush(position)) => Some(Message::Flushed(*position)),
             Some(Message::Write { .. } | Message::Ping) => Some(Message::Ping),
             _ => None,

@@ -64,19 +64,12 @@ impl Process {
         let read = Vec::from_iter(cached.iter().copied().map(undamaged));
         let mount = self.mount.get_or_insert_with(|| {
             checks.open(version, &read);
-            Mount {
-                version,
-                contents: read.clone(),
-                requests: BTreeMap::new(),
-                has_flushed: false,
-            }
+            Mount { version, contents: read.clone(), requests: BTreeMap::new(), has_flushed: false }
         });
         mount.contents.resize(count, 0);
         if mount.contents != read {
-            checks.fail(
-                DURABLE,
-                format!("the pod wrote {:x?}, but reads {read:x?}", mount.contents),
-            );
+            checks
+                .fail(DURABLE, format!("the pod wrote {:x?}, but reads {read:x?}", mount.contents));
         }
     }
 }
@@ -93,12 +86,7 @@ impl Volume {
     fn read_sector(&mut self, node: usize) {
         let is_failing = self.has(node, Fault::FailingDisk);
         let process = self.nodes[node].process.as_mut().filter(|_| !is_failing);
-        let Some(Process {
-            replica,
-            mount: Some(mount),
-            ..
-        }) = process
-        else {
+        let Some(Process { replica, mount: Some(mount), .. }) = process else {
             return;
         };
         let sector = self.rng.below(mount.contents.len());
@@ -128,53 +116,28 @@ impl Volume {
         let (id, wants_open) = (RequestId(self.new_id()), self.nodes[node].wants_open);
         // Unmounting waits for the requests in flight, but does not flush.
         let process = self.nodes[node].process.as_mut().filter(|process| {
-            wants_open
-                || process
-                    .mount
-                    .as_ref()
-                    .is_some_and(|mount| !mount.requests.is_empty())
+            wants_open || process.mount.as_ref().is_some_and(|mount| !mount.requests.is_empty())
         });
-        let Some(Process {
-            replica,
-            mount: Some(mount),
-            ..
-        }) = process
-        else {
+        let Some(Process { replica, mount: Some(mount), .. }) = process else {
             self.call(node, |replica| replica.want_open(wants_open));
             return self.rng.millis(&[500]);
         };
         if !wants_open || mount.requests.len() >= QUEUE_DEPTH {
-            return self
-                .rng
-                .millis(if self.is_bulk_load { &[2] } else { &[500] });
+            return self.rng.millis(if self.is_bulk_load { &[2] } else { &[500] });
         }
         if !self.is_bulk_load && self.rng.below(4) == 0 {
-            mount
-                .requests
-                .insert(id, (self.now, Request::Flush(mount.contents.clone())));
+            mount.requests.insert(id, (self.now, Request::Flush(mount.contents.clone())));
             self.call(node, |replica| replica.flush(id));
         } else {
             let first = first_sector(self.now, mount.contents.len(), &mut self.rng);
             let sectors = (first..mount.contents.len()).take(1 + self.rng.below(WRITE_SECTORS));
             let epoch = replica.placement().epoch;
-            let values: Vec<u64> = sectors
-                .map(|sector| self.checks.new_value(epoch, sector))
-                .collect();
-            let data = values
-                .iter()
-                .flat_map(|value| value.to_be_bytes())
-                .collect();
-            mount
-                .requests
-                .insert(id, (self.now, Request::Write(first, values)));
-            self.call(node, |replica| {
-                replica.write(id, (first * SECTOR_BYTES) as u64, data)
-            });
+            let values: Vec<u64> =
+                sectors.map(|sector| self.checks.new_value(epoch, sector)).collect();
+            let data = values.iter().flat_map(|value| value.to_be_bytes()).collect();
+            mount.requests.insert(id, (self.now, Request::Write(first, values)));
+            self.call(node, |replica| replica.write(id, (first * SECTOR_BYTES) as u64, data));
         }
-        self.rng.millis(if self.is_bulk_load {
-            &[1]
-        } else {
-            &[1, 1, 30, 500]
-        })
+        self.rng.millis(if self.is_bulk_load { &[1] } else { &[1, 1, 30, 500] })
     }
 }

@@ -40,12 +40,7 @@ impl Volume {
                 let (image, placement) = self.nodes[node].stored.clone()?;
                 let mut files = image.files().clone();
                 files.storing = None;
-                self.snapshot = Some(Snapshot {
-                    node,
-                    image,
-                    files,
-                    placement,
-                });
+                self.snapshot = Some(Snapshot { node, image, files, placement });
                 Some(format!("a snapshot of {}", self.nodes[node].name))
             }
         }
@@ -58,9 +53,7 @@ impl Volume {
         if image.id != snapshot.image.id || has_grown {
             return None;
         }
-        let witness = self
-            .witness(&snapshot)
-            .filter(|_| !self.has_deposed_primary());
+        let witness = self.witness(&snapshot).filter(|_| !self.has_deposed_primary());
         let Some(witness) = witness else {
             self.snapshot = Some(snapshot);
             return None;
@@ -69,11 +62,7 @@ impl Volume {
         let durable = witness.sectors().durable.clone();
         let values = durable.into_iter().zip(&self.checks.acknowledged);
         let values = values.map(|(held, acknowledged)| undamaged(held).min(*acknowledged));
-        self.rollback = Some(Rollback {
-            node: Some(node),
-            lost,
-            values: values.collect(),
-        });
+        self.rollback = Some(Rollback { node: Some(node), lost, values: values.collect() });
         self.checks.coverage.rollbacks += 1;
         *image.files() = snapshot.files;
         self.nodes[node].stored = Some((image, snapshot.placement));
@@ -90,9 +79,7 @@ impl Volume {
         if nodes.is_empty() {
             nodes.extend((0..self.nodes.len()).filter(is_other));
         }
-        let stored = nodes
-            .into_iter()
-            .filter_map(|node| self.nodes[node].stored.clone());
+        let stored = nodes.into_iter().filter_map(|node| self.nodes[node].stored.clone());
         let mut images = stored.map(|(image, _)| image);
         images.find(|image| image.files().history.is_ahead_of(&snapshot.files.history))
     }
@@ -108,9 +95,7 @@ impl Volume {
 
     /// Whether the node's copy still lacks what it has lost.
     pub(super) fn is_rolled_back(&self, node: usize) -> bool {
-        self.rollback
-            .as_ref()
-            .is_some_and(|one| one.node == Some(node))
+        self.rollback.as_ref().is_some_and(|one| one.node == Some(node))
     }
 
     /// Whether a copy that has gone back in time is the primary of this placement.

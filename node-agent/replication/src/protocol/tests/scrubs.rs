@@ -33,9 +33,7 @@ impl Schedule {
         for node in &NODES[1..copies] {
             this.commit(this.placement.add_copy(node));
         }
-        this.run_until("the copies are built", |this| {
-            this.volume.intact().count() == copies
-        });
+        this.run_until("the copies are built", |this| this.volume.intact().count() == copies);
         this.volume.want_open(0, false);
         this.run_until("the volume closes", |this| this.placement.writer.is_none());
         this.wait(5);
@@ -65,9 +63,7 @@ impl Schedule {
     }
 
     fn values(&self, copies: usize) -> Vec<u64> {
-        (0..copies)
-            .map(|node| self.volume.value(node, SECTOR))
-            .collect()
+        (0..copies).map(|node| self.volume.value(node, SECTOR)).collect()
     }
 }
 
@@ -97,28 +93,16 @@ fn a_scrub_repairs_from_a_checksum_or_a_majority_and_keeps_the_rest() {
         let report = schedule.scrub(None);
         let expected = if is_repaired { right } else { damaged };
         assert_eq!(schedule.values(damage.len()), expected, "{name}");
-        assert_eq!(
-            report.damaged_bytes,
-            if is_repaired { 0 } else { 8 },
-            "{name}"
-        );
-        let nodes = NODES
-            .iter()
-            .zip(damage)
-            .filter(|(_, areas)| is_repaired && !areas.is_empty());
-        assert!(
-            report.repaired_bytes.keys().eq(nodes.map(|(node, _)| node)),
-            "{name}: {report:?}"
-        );
+        assert_eq!(report.damaged_bytes, if is_repaired { 0 } else { 8 }, "{name}");
+        let nodes = NODES.iter().zip(damage).filter(|(_, areas)| is_repaired && !areas.is_empty());
+        assert!(report.repaired_bytes.keys().eq(nodes.map(|(node, _)| node)), "{name}: {report:?}");
     }
 }
 
 #[test]
 fn disputed_versions_survive_a_resync_until_one_is_chosen() {
     let mut schedule = Schedule::at_rest(1, 2);
-    schedule
-        .volume
-        .forge(0, SECTOR, &[Area::Data, Area::Checksums]);
+    schedule.volume.forge(0, SECTOR, &[Area::Data, Area::Checksums]);
     let versions = schedule.values(2);
     assert_eq!(schedule.scrub(None).damaged_bytes, 8);
     schedule.reboot(1);
@@ -136,10 +120,7 @@ fn a_resync_of_an_unchanged_copy_sends_one_hash_for_each_extent_and_its_scrub_re
     schedule.volume.forge(0, SECTOR, &[Area::Data]);
     schedule.reboot(1);
     let sent = schedule.volume.report(0).unwrap().links["b"].resync_sent_bytes;
-    assert!(
-        sent <= 16 * schedule.placement.size_bytes.div_ceil(32),
-        "{sent}"
-    );
+    assert!(sent <= 16 * schedule.placement.size_bytes.div_ceil(32), "{sent}");
     schedule.run_until("the primary is repaired", |this| this.values(2) == right);
 }
 
@@ -151,9 +132,7 @@ fn a_copy_without_a_history_does_not_fall_behind() {
         this.volume.has_all_maps = false;
         this.wait(1);
         this.commit(this.placement.add_copy("b"));
-        this.run_until("the copy is built", |this| {
-            this.volume.intact().count() == 2
-        });
+        this.run_until("the copy is built", |this| this.volume.intact().count() == 2);
         let history = |this: &Schedule, node| this.volume.report(node).unwrap().history;
         if let (Some(before), None) = (history(&this, 0), history(&this, 1)) {
             mixed += 1;

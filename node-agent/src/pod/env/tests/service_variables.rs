@@ -29,10 +29,7 @@ fn names(namespace: &str, links: Option<bool>) -> String {
     let spec = json!({"containers": [], "enableServiceLinks": links});
     let spec = serde_json::from_value(spec).unwrap();
     let env = services(&catalog(), namespace, &spec);
-    let all: Vec<String> = env
-        .iter()
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect();
+    let all: Vec<String> = env.iter().map(|(name, value)| format!("{name}={value}")).collect();
     all.join("\n")
 }
 
@@ -73,8 +70,5 @@ fn services_of_the_namespace_and_the_api_get_variables() {
         assert_eq!(names(namespace, links), expected, "{case}");
     }
     assert!(names("default", None).contains("OTHER_PORT_1_TCP=tcp://10.43.0.2:1"));
-    assert_eq!(
-        names("default", None).matches("KUBERNETES_PORT=").count(),
-        1
-    );
+    assert_eq!(names("default", None).matches("KUBERNETES_PORT=").count(), 1);
 }

@@ -4,37 +4,22 @@ use super::*;
 use crate::runtime::{Container, Mount, PodRef, PortMapping, Protocol, SandboxId};
 
 fn owner() -> Owner {
-    Owner {
-        instance: "skiff".into(),
-        node: "n1".into(),
-        home: None,
-    }
+    Owner { instance: "skiff".into(), node: "n1".into(), home: None }
 }
 
 fn pod() -> PodRef {
-    PodRef {
-        namespace: "shop".into(),
-        name: "front-0".into(),
-        uid: "u1".into(),
-    }
+    PodRef { namespace: "shop".into(), name: "front-0".into(), uid: "u1".into() }
 }
 
 fn web() -> ContainerSpec {
-    let container = Container {
-        pod: pod(),
-        name: "web".into(),
-        attempt: 0,
-    };
+    let container = Container { pod: pod(), name: "web".into(), attempt: 0 };
     ContainerSpec::new(container, SandboxId("s1".into()), "shop:1")
 }
 
 /// The JSON body that is sent to Docker, without the labels, which are tested separately.
 fn wire(body: ContainerCreateBody) -> Value {
     let mut body = serde_json::to_value(body).unwrap();
-    body.as_object_mut()
-        .unwrap()
-        .remove("Labels")
-        .expect("labels");
+    body.as_object_mut().unwrap().remove("Labels").expect("labels");
     body
 }
 
@@ -62,9 +47,7 @@ fn a_plain_container_asks_for_nothing_but_its_sandbox_and_a_bounded_log() {
         },
     });
     let strip = |mut body: Value| {
-        body.as_object_mut()
-            .unwrap()
-            .retain(|_, value| *value != json!({}));
+        body.as_object_mut().unwrap().retain(|_, value| *value != json!({}));
         body
     };
     assert_eq!(strip(body), strip(expected));
@@ -75,48 +58,18 @@ fn a_plain_container_asks_for_nothing_but_its_sandbox_and_a_bounded_log() {
 fn every_container_setting_reaches_docker() {
     type Change = fn(&mut ContainerSpec);
     let cases: [(&str, Change, &str, Value); 23] = [
-        (
-            "command",
-            |c| c.entrypoint = Some(vec!["/a".into()]),
-            "/Entrypoint",
-            json!(["/a"]),
-        ),
+        ("command", |c| c.entrypoint = Some(vec!["/a".into()]), "/Entrypoint", json!(["/a"])),
         (
             "stop signal",
             |c| c.stop_signal = Some("SIGUSR1".into()),
             "/StopSignal",
             json!("SIGUSR1"),
         ),
-        (
-            "args",
-            |c| c.args = Some(vec!["b".into()]),
-            "/Cmd",
-            json!(["b"]),
-        ),
-        (
-            "env",
-            |c| c.env = vec![("A".into(), "b=c".into())],
-            "/Env",
-            json!(["A=b=c"]),
-        ),
-        (
-            "directory",
-            |c| c.working_dir = Some("/w".into()),
-            "/WorkingDir",
-            json!("/w"),
-        ),
-        (
-            "user",
-            |c| c.security.run_as_user = Some(7),
-            "/User",
-            json!("7"),
-        ),
-        (
-            "shares",
-            |c| c.resources.cpu_shares = Some(2),
-            "/HostConfig/CpuShares",
-            json!(2),
-        ),
+        ("args", |c| c.args = Some(vec!["b".into()]), "/Cmd", json!(["b"])),
+        ("env", |c| c.env = vec![("A".into(), "b=c".into())], "/Env", json!(["A=b=c"])),
+        ("directory", |c| c.working_dir = Some("/w".into()), "/WorkingDir", json!("/w")),
+        ("user", |c| c.security.run_as_user = Some(7), "/User", json!("7")),
+        ("shares", |c| c.resources.cpu_shares = Some(2), "/HostConfig/CpuShares", json!(2)),
         (
             "a quota below the kernel's least",
             |c| c.resources.cpu_quota_micros = Some(1),
@@ -129,18 +82,8 @@ fn every_container_setting_reaches_docker() {
             "/HostConfig/MemorySwap",
             json!(1 << 24),
         ),
-        (
-            "pids",
-            |c| c.resources.pids = Some(9),
-            "/HostConfig/PidsLimit",
-            json!(9),
-        ),
-        (
-            "oom",
-            |c| c.resources.oom_score_adj = Some(-5),
-            "/HostConfig/OomScoreAdj",
-            json!(-5),
-        ),
+        ("pids", |c| c.resources.pids = Some(9), "/HostConfig/PidsLimit", json!(9)),
+        ("oom", |c| c.resources.oom_score_adj = Some(-5), "/HostConfig/OomScoreAdj", json!(-5)),
         (
             "drop",
             |c| c.security.drop_capabilities = vec!["ALL".into()],
@@ -163,30 +106,15 @@ fn every_container_setting_reaches_docker() {
             "/HostConfig/SecurityOpt",
             json!(["seccomp={}", "apparmor=unconfined", "label=level:s0"]),
         ),
-        (
-            "all of /proc",
-            |c| c.security.all_of_proc = true,
-            "/HostConfig/MaskedPaths",
-            json!([]),
-        ),
+        ("all of /proc", |c| c.security.all_of_proc = true, "/HostConfig/MaskedPaths", json!([])),
         (
             "the processes of the pod",
             |c| c.processes = Shared::Pod,
             "/HostConfig/PidMode",
             json!("container:s1"),
         ),
-        (
-            "an input for one client",
-            |c| c.stdin = Stdin::Once,
-            "/StdinOnce",
-            json!(true),
-        ),
-        (
-            "the users of the host",
-            |c| c.host_users = true,
-            "/HostConfig/UsernsMode",
-            json!("host"),
-        ),
+        ("an input for one client", |c| c.stdin = Stdin::Once, "/StdinOnce", json!(true)),
+        ("the users of the host", |c| c.host_users = true, "/HostConfig/UsernsMode", json!("host")),
         (
             "another runtime",
             |c| c.runtime = Some("runsc".into()),
@@ -208,10 +136,7 @@ fn every_container_setting_reaches_docker() {
         (
             "mount",
             |c| {
-                c.mounts = vec![Mount {
-                    read_only: true,
-                    ..Mount::new("/h".into(), "/c")
-                }];
+                c.mounts = vec![Mount { read_only: true, ..Mount::new("/h".into(), "/c") }];
             },
             "/HostConfig/Mounts",
             json!([{ "Type": "bind", "Source": "/h", "Target": "/c", "ReadOnly": true,
@@ -241,12 +166,7 @@ fn every_container_setting_reaches_docker() {
 fn a_sandbox_on_the_pod_network_has_a_name_and_publishes_nothing() {
     let mut spec = SandboxSpec::new(pod());
     spec.ports = vec![
-        PortMapping {
-            host_ip: None,
-            host_port: 80,
-            container_port: 8080,
-            protocol: Protocol::Tcp,
-        },
+        PortMapping { host_ip: None, host_port: 80, container_port: 8080, protocol: Protocol::Tcp },
         PortMapping {
             host_ip: Some([127, 0, 0, 1].into()),
             host_port: 53,

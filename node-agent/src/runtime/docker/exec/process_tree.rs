@@ -90,11 +90,7 @@ mod tests {
         let (pid, output) = (command.id(), command.stdout.take().unwrap());
         let mut line = String::new();
         BufReader::new(output).read_line(&mut line).unwrap();
-        assert_eq!(
-            kill_tree(pid, "0123456789abcdef"),
-            0,
-            "it is not that container's"
-        );
+        assert_eq!(kill_tree(pid, "0123456789abcdef"), 0, "it is not that container's");
         // Use `/` as the container ID, because it matches the cgroup path of every process.
         assert_eq!(kill_tree(pid, "/"), 4);
         assert!(!command.wait().unwrap().success());

@@ -80,11 +80,9 @@ impl InspectFailures {
                 finished_at: created_at,
                 error: Arc::clone(&failure.message),
             },
-            (Phase::Running | Phase::Exited, _) => before.cloned().unwrap_or({
-                ContainerState::Running {
-                    started_at: created_at,
-                }
-            }),
+            (Phase::Running | Phase::Exited, _) => {
+                before.cloned().unwrap_or({ ContainerState::Running { started_at: created_at } })
+            }
         }
     }
 

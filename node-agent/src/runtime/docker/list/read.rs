@@ -22,9 +22,7 @@ pub(super) fn state(state: EngineState, created_at: Millis) -> ContainerState {
     let at = |text: &Option<String>| Millis::parse(text.as_deref()?).filter(|at| at.0 > 0);
     let started_at = at(&state.started_at);
     if state.running == Some(true) {
-        return ContainerState::Running {
-            started_at: started_at.unwrap_or_default(),
-        };
+        return ContainerState::Running { started_at: started_at.unwrap_or_default() };
     }
     let code = state.exit_code.unwrap_or_default();
     if started_at.is_none() && !CANNOT_RUN.contains(&code) {

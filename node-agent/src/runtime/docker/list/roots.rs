@@ -22,13 +22,7 @@ impl Root {
     pub(super) fn of(found: &ContainerInspectResponse) -> Option<Arc<Self>> {
         Some(Arc::new(Self {
             container: found.id.clone()?,
-            pid: found
-                .state
-                .as_ref()?
-                .pid
-                .filter(|pid| *pid > 0)?
-                .try_into()
-                .ok()?,
+            pid: found.state.as_ref()?.pid.filter(|pid| *pid > 0)?.try_into().ok()?,
             path: found.graph_driver.as_ref()?.data.get("MergedDir")?.into(),
         }))
     }

@@ -36,9 +36,9 @@ fn sandbox(summary: &ContainerSummary, boot: Option<&str>) -> Option<ObservedSan
             (SandboxId(summary.id.as_deref()?.into()), pod, attempt)
         }
         // Only a pod's first sandbox is deferred.
-        Identity::Container {
-            container, sandbox, ..
-        } if holds_namespaces(summary) => (sandbox, container.pod, 0),
+        Identity::Container { container, sandbox, .. } if holds_namespaces(summary) => {
+            (sandbox, container.pod, 0)
+        }
         Identity::Container { .. } => return None,
     };
     let deferred = Deferral::parse(labels)

@@ -18,11 +18,7 @@ const LOST: &str = "RWLayer of container is unexpectedly nil";
 type Answers = Arc<Mutex<HashMap<&'static str, (&'static str, (u16, Value))>>>;
 
 fn owner() -> Owner {
-    Owner {
-        instance: "skiff".into(),
-        node: "n1".into(),
-        home: None,
-    }
+    Owner { instance: "skiff".into(), node: "n1".into(), home: None }
 }
 
 /// The fake daemon's response to the HTTP request line `line`.
@@ -40,11 +36,7 @@ fn answer(answers: &Answers, line: &str) -> (u16, String) {
 
 fn summary(id: &str, phase: &str) -> Value {
     let container = Container {
-        pod: PodRef {
-            namespace: "shop".into(),
-            name: "front".into(),
-            uid: "u".into(),
-        },
+        pod: PodRef { namespace: "shop".into(), name: "front".into(), uid: "u".into() },
         name: id.into(),
         attempt: 0,
     };
@@ -140,13 +132,7 @@ fn exit_states_are_parsed_including_edge_cases() {
     let never = "0001-01-01T00:00:00Z";
     let cases = [
         // Columns: case name, exit code, Docker's start and finish times, expected (start, finish) in milliseconds.
-        (
-            "plain",
-            137,
-            "1970-01-01T00:00:01Z",
-            "1970-01-01T00:00:02.5Z",
-            Some((1000, 2500)),
-        ),
+        ("plain", 137, "1970-01-01T00:00:01Z", "1970-01-01T00:00:02.5Z", Some((1000, 2500))),
         (
             "noticed late",
             137,
@@ -189,10 +175,7 @@ async fn an_inspection_overrides_a_list_that_says_running() {
     let started = "1970-01-01T00:00:02Z";
     for (state, expected) in [
         (json!({"StartedAt": started, "ExitCode": 3}), "a exited 3"),
-        (
-            json!({"StartedAt": started, "Running": true}),
-            "a running 2000",
-        ),
+        (json!({"StartedAt": started, "Running": true}), "a running 2000"),
     ] {
         *answers.lock().unwrap() = HashMap::from([("a", ("running", inspected(state)))]);
         assert_eq!(shown(&docker, &details).await, expected);

@@ -45,12 +45,7 @@ struct LogFile {
 impl Files {
     /// Opens all existing files of the log.
     pub(super) async fn open(path: PathBuf, follow: bool) -> io::Result<Self> {
-        let mut files = Self {
-            path,
-            open: VecDeque::new(),
-            follow,
-            checked_at: Instant::now(),
-        };
+        let mut files = Self { path, open: VecDeque::new(), follow, checked_at: Instant::now() };
         files.find().await?;
         if files.open.is_empty() {
             return Err(io::ErrorKind::NotFound.into());

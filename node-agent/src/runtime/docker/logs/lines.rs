@@ -96,12 +96,7 @@ impl Lines {
     /// Creates the line assembler. If `timestamps` is set, each line is prefixed with its time. Records older than
     /// `since` are skipped.
     pub(super) fn new(timestamps: bool, since: Option<Millis>) -> Self {
-        Self {
-            timestamps,
-            since,
-            open: PerStream::default(),
-            completed: Vec::new(),
-        }
+        Self { timestamps, since, open: PerStream::default(), completed: Vec::new() }
     }
 
     /// Adds the next record of the log.

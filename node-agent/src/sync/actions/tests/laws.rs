@@ -40,25 +40,17 @@ impl Model {
                 for attempts in self.observed.containers.values_mut() {
                     attempts.retain(|container| container.id != *id);
                 }
-                self.observed
-                    .containers
-                    .retain(|_, attempts| !attempts.is_empty());
+                self.observed.containers.retain(|_, attempts| !attempts.is_empty());
             }
             Action::RemoveSandbox(id) => {
-                let inside = self
-                    .observed
-                    .all()
-                    .any(|c| is_running(c) && c.sandbox == *id);
+                let inside = self.observed.all().any(|c| is_running(c) && c.sandbox == *id);
                 assert!(!inside, "{id} is removed under a running container");
                 self.observed.sandboxes.retain(|sandbox| sandbox.id != *id);
             }
             Action::AwaitPredecessor(why) => panic!("a single pod waits: {why}"),
             Action::RemoveVolumes => assert!(!self.observed.all().any(is_running)),
             Action::ConfirmDeletion => {
-                assert!(
-                    self.observed.is_empty(),
-                    "confirmed while something is left"
-                );
+                assert!(self.observed.is_empty(), "confirmed while something is left");
                 self.confirmed = true;
             }
         }
@@ -67,10 +59,7 @@ impl Model {
     fn start(&mut self, pod: &DesiredPod, name: &Arc<str>, attempt: u32) {
         let sandbox = self.observed.sandbox().expect("a sandbox").id.clone();
         let part = pod.part(name).expect("a part");
-        let taken = self
-            .observed
-            .latest(name)
-            .is_some_and(|c| c.container.attempt >= attempt);
+        let taken = self.observed.latest(name).is_some_and(|c| c.container.attempt >= attempt);
         assert!(!taken, "attempt {attempt} of {name} exists already");
         let state = match part.role {
             Role::Init => ContainerState::Exited {
@@ -80,17 +69,13 @@ impl Model {
                 finished_at: self.now,
                 error: "".into(),
             },
-            Role::Sidecar | Role::Main | Role::Ephemeral => ContainerState::Running {
-                started_at: self.now,
-            },
+            Role::Sidecar | Role::Main | Role::Ephemeral => {
+                ContainerState::Running { started_at: self.now }
+            }
         };
         let container = ObservedContainer {
             id: ContainerId(format!("{name}{attempt}").into()),
-            container: Container {
-                pod: pod_ref(),
-                name: Arc::clone(name),
-                attempt,
-            },
+            container: Container { pod: pod_ref(), name: Arc::clone(name), attempt },
             sandbox,
             image: "".into(),
             image_id: "".into(),
@@ -100,22 +85,12 @@ impl Model {
             resources: None,
             created_at: self.now,
         };
-        self.observed
-            .containers
-            .entry(Arc::clone(name))
-            .or_default()
-            .push(container);
+        self.observed.containers.entry(Arc::clone(name)).or_default().push(container);
     }
 
     fn end(&mut self, id: &ContainerId) {
         let now = self.now;
-        for container in self
-            .observed
-            .containers
-            .values_mut()
-            .flatten()
-            .filter(|c| c.id == *id)
-        {
+        for container in self.observed.containers.values_mut().flatten().filter(|c| c.id == *id) {
             container.state = ContainerState::Exited {
                 code: 143,
                 oom_killed: false,
@@ -131,9 +106,8 @@ impl Model {
         let is_init = |name: &str| pod.part(name).is_some_and(|part| part.role == Role::Init);
         let now = self.now;
         let containers = self.observed.containers.values_mut().flatten();
-        let mut inits: Vec<_> = containers
-            .filter(|c| is_running(c) && is_init(&c.container.name))
-            .collect();
+        let mut inits: Vec<_> =
+            containers.filter(|c| is_running(c) && is_init(&c.container.name)).collect();
         for container in &mut inits {
             container.state = ContainerState::Exited {
                 code: 0,
@@ -178,10 +152,7 @@ impl Model {
                 self.apply(pod, action);
             }
         }
-        panic!(
-            "no rest after {PASSES_MAX} passes: {:?}",
-            self.decision(pod)
-        );
+        panic!("no rest after {PASSES_MAX} passes: {:?}", self.decision(pod));
     }
 }
 
@@ -236,11 +207,8 @@ fn any_observed() -> impl Strategy<Value = ObservedPod> {
 #[test]
 fn a_new_sandbox_does_not_undo_an_init_container_that_runs_once() {
     let pod = pod("Never", "i:init s:sidecar j:init a b");
-    let mut model = Model {
-        observed: observed("sb0! i0=0 s0=0 j0=1 a0=0"),
-        now: NOW,
-        confirmed: false,
-    };
+    let mut model =
+        Model { observed: observed("sb0! i0=0 s0=0 j0=1 a0=0"), now: NOW, confirmed: false };
     model.rest(&pod);
     assert!(model.observed.latest("b").is_some_and(is_running));
 }

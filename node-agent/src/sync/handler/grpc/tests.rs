@@ -85,11 +85,7 @@ async fn a_services_health_is_what_its_server_says() {
             "none",
             format!("{failed}NotFound desc = unknown service"),
         ),
-        (
-            "a server without the health protocol",
-            "old",
-            format!("{absent}unknown service"),
-        ),
+        ("a server without the health protocol", "old", format!("{absent}unknown service")),
         (
             "a server that is no gRPC server",
             "web",
@@ -100,22 +96,12 @@ async fn a_services_health_is_what_its_server_says() {
             "broken",
             format!("{failed}Internal desc = cannot decode the response"),
         ),
-        (
-            "no answer",
-            "slow",
-            "timeout: health rpc did not complete within 300ms".into(),
-        ),
+        ("no answer", "slow", "timeout: health rpc did not complete within 300ms".into()),
     ];
     for (name, service, expected) in cases {
         let limit = Duration::from_millis(if service == "slow" { 300 } else { 30_000 });
-        let found = check(address, service, limit)
-            .await
-            .map_err(|error| error.to_string());
-        let expected = if expected.is_empty() {
-            Ok(HandlerSuccess::Good)
-        } else {
-            Err(expected)
-        };
+        let found = check(address, service, limit).await.map_err(|error| error.to_string());
+        let expected = if expected.is_empty() { Ok(HandlerSuccess::Good) } else { Err(expected) };
         assert_eq!(found, expected, "{name}");
     }
 }
@@ -126,17 +112,11 @@ async fn what_is_no_server_is_named() {
     let address = listener.local_addr().unwrap();
     let old = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
-        stream
-            .write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
-            .await
-            .unwrap();
+        stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
     });
     let limit = Duration::from_secs(30);
     let error = check(address, "", limit).await.unwrap_err();
-    assert!(matches!(
-        error,
-        HandlerError::Failed(ProbeFault::Protocol, _)
-    ));
+    assert!(matches!(error, HandlerError::Failed(ProbeFault::Protocol, _)));
     let found = error.to_string();
     assert!(
         found.starts_with("error: health rpc probe failed: rpc error: code = Unavailable"),
@@ -144,10 +124,7 @@ async fn what_is_no_server_is_named() {
     );
     old.await.unwrap();
     let error = check(address, "", limit).await.unwrap_err();
-    assert!(matches!(
-        error,
-        HandlerError::Failed(ProbeFault::Connect, _)
-    ));
+    assert!(matches!(error, HandlerError::Failed(ProbeFault::Connect, _)));
     let found = error.to_string();
     let expected =
         format!("error: failed to connect service at \"{address}\": dial tcp {address}: ");

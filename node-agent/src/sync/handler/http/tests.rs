@@ -66,36 +66,16 @@ async fn redirects_are_followed_on_the_same_host() {
     let ends = "Probe terminated redirects, Response body: hi";
     let cases = [
         ("an answer", "/ok", SuccessCriterion::Healthy, "good"),
-        (
-            "a failure",
-            "/bad",
-            SuccessCriterion::Healthy,
-            "HTTP probe failed with statuscode: 500",
-        ),
-        (
-            "a hook that is refused has been told",
-            "/bad",
-            SuccessCriterion::Any,
-            "good",
-        ),
-        (
-            "a redirect to success",
-            "/to-ok",
-            SuccessCriterion::Healthy,
-            "good",
-        ),
+        ("a failure", "/bad", SuccessCriterion::Healthy, "HTTP probe failed with statuscode: 500"),
+        ("a hook that is refused has been told", "/bad", SuccessCriterion::Any, "good"),
+        ("a redirect to success", "/to-ok", SuccessCriterion::Healthy, "good"),
         (
             "a redirect to a failure",
             "/to-bad",
             SuccessCriterion::Healthy,
             "HTTP probe failed with statuscode: 500",
         ),
-        (
-            "one that names the same host",
-            "/by-address",
-            SuccessCriterion::Healthy,
-            "good",
-        ),
+        ("one that names the same host", "/by-address", SuccessCriterion::Healthy, "good"),
         (
             "a redirect keeps the name that was asked for",
             "/to-mine",
@@ -108,18 +88,8 @@ async fn redirects_are_followed_on_the_same_host() {
             SuccessCriterion::Healthy,
             "HTTP probe failed with statuscode: 500",
         ),
-        (
-            "one to another host",
-            "/away",
-            SuccessCriterion::Healthy,
-            ends,
-        ),
-        (
-            "one to nowhere",
-            "/nowhere",
-            SuccessCriterion::Healthy,
-            ends,
-        ),
+        ("one to another host", "/away", SuccessCriterion::Healthy, ends),
+        ("one to nowhere", "/nowhere", SuccessCriterion::Healthy, ends),
     ];
     for (name, path, wanted, expected) in cases {
         let get = Get {

@@ -4,11 +4,7 @@ use crate::runtime::PodRef;
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn container(uid: &str) -> Container {
-    let pod = PodRef {
-        namespace: "shop".into(),
-        name: "web".into(),
-        uid: uid.into(),
-    };
+    let pod = PodRef { namespace: "shop".into(), name: "web".into(), uid: uid.into() };
     let (name, attempt) = ("main".into(), 0);
     Container { pod, name, attempt }
 }
@@ -52,10 +48,7 @@ fn the_newest_runs_are_kept_within_the_limits() {
     for (case, count, is_one_pod, bytes, retention, expected) in cases {
         let runs = (0..count).rev().map(|age: u32| RunFile {
             pod_dir: if is_one_pod { 0 } else { age }.to_string().into(),
-            run: KeptRun {
-                container: "main".into(),
-                restart_count: count - age,
-            },
+            run: KeptRun { container: "main".into(), restart_count: count - age },
             bytes,
             age: Duration::from_secs(age.into()),
         });

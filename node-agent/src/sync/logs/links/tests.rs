@@ -2,26 +2,16 @@ use super::*;
 use crate::runtime::PodRef;
 
 fn agent(node: &str) -> AgentId {
-    AgentId {
-        instance: "skiff-a1".into(),
-        node: node.into(),
-    }
+    AgentId { instance: "skiff-a1".into(), node: node.into() }
 }
 
 /// One container for each pod name and attempt.
 fn wanted(runs: &[(&str, u32)]) -> Wanted {
     let runs = runs.iter().map(|&(name, attempt)| {
-        let pod = PodRef {
-            namespace: "shop".into(),
-            name: name.into(),
-            uid: "u".into(),
-        };
+        let pod = PodRef { namespace: "shop".into(), name: name.into(), uid: "u".into() };
         let (id, name) = (format!("{name}{attempt}"), "main".into());
         let log = PathBuf::from(format!("/docker/{id}"));
-        (
-            ContainerId(id.into()),
-            (Container { pod, name, attempt }, log),
-        )
+        (ContainerId(id.into()), (Container { pod, name, attempt }, log))
     });
     runs.collect()
 }
@@ -37,16 +27,12 @@ fn links_below(dir: &Path) -> Vec<String> {
 #[test]
 fn an_agent_changes_only_its_own_links() {
     let dir = tempfile::tempdir().unwrap();
-    let [first, second] = ["n1", "n2"].map(|node| Links {
-        dir: dir.path().to_owned(),
-        agent: agent(node),
-    });
+    let [first, second] =
+        ["n1", "n2"].map(|node| Links { dir: dir.path().to_owned(), agent: agent(node) });
     let of_kubelet = dir.path().join("pods/k_k_k/c/0.log");
     link("/elsewhere".as_ref(), &of_kubelet).unwrap();
     link(&of_kubelet, &dir.path().join("containers/k.log")).unwrap();
-    first
-        .sync(&wanted(&[("a", 0), ("a", 1), ("b", 0)]))
-        .unwrap();
+    first.sync(&wanted(&[("a", 0), ("a", 1), ("b", 0)])).unwrap();
     second.sync(&wanted(&[("c", 0)])).unwrap();
     first.sync(&wanted(&[("a", 1)])).unwrap();
     let expected = [

@@ -30,11 +30,7 @@ async fn labels_in_a_volume_follow_those_of_the_pod() {
     rig.until_status("web", "Running", |_| true).await;
     assert_eq!(rig.file("web", "volumes/info/labels"), "k=\"one\"");
     rig.apply(labelled("two"));
-    let files = [
-        "volumes/info/labels",
-        "volumes/info/k",
-        "volumes/all/labels",
-    ];
+    let files = ["volumes/info/labels", "volumes/info/k", "volumes/all/labels"];
     let changed = || files.map(|file| rig.file("web", file)) == ["k=\"two\"", "two", "k=\"two\""];
     rig.until("the file has the new label", changed).await;
 }
@@ -55,8 +51,7 @@ async fn a_pod_knows_its_names_and_its_newest_address() {
     assert!(rig.file("rabbit-0", "hosts").contains(&line(&first)));
     // Deleting the first pod frees its IP address for the next sandbox.
     rig.delete("first");
-    rig.until("the first pod is gone", || !rig.servers.has("first"))
-        .await;
+    rig.until("the first pod is gone", || !rig.servers.has("first")).await;
     rig.kill_sandbox().await;
     rig.until_status("rabbit-0", "Running", |status| {
         status["podIP"] != first && status["containerStatuses"][0]["ready"] == true
@@ -71,10 +66,7 @@ async fn a_pod_knows_its_names_and_its_newest_address() {
 async fn a_path_without_its_variable_is_a_fault_of_the_container() {
     let cases = [
         ("$(NOPE)", "missing value for NOPE"),
-        (
-            "$(UP)",
-            "unable to provision SubPath `../x`: must not contain '..'",
-        ),
+        ("$(UP)", "unable to provision SubPath `../x`: must not contain '..'"),
         ("$(ROOT)", "error SubPath `/x` must not be an absolute path"),
     ];
     let env = json!([{"name": "UP", "value": "../x"}, {"name": "ROOT", "value": "/x"}]);
@@ -102,15 +94,13 @@ async fn a_pod_that_fills_the_disk_is_evicted() {
     rig.until_status("web", "Running", |_| true).await;
     let id = rig.sim.list().await.unwrap().containers.remove(0).id;
     rig.sim.write(&id, LogStream::Stdout, &"x".repeat(2000));
-    rig.until_status("web", "Failed", |status| status["reason"] == "Evicted")
-        .await;
+    rig.until_status("web", "Failed", |status| status["reason"] == "Evicted").await;
     let why = "Pod ephemeral local storage usage exceeds the total limit of containers 1Ki. ";
     assert_eq!(rig.status("web")["message"], why);
     rig.until_event("Evicted", why).await;
     // The evicted pod's containers and files are removed, but its status still shows how it terminated.
     rig.until_nothing_exists().await;
-    rig.until("its files are gone", || rig.file("web", "hosts").is_empty())
-        .await;
+    rig.until("its files are gone", || rig.file("web", "hosts").is_empty()).await;
     rig.after(Duration::from_secs(60)).await;
     let status = rig.status("web");
     assert_eq!(status["reason"], "Evicted");
@@ -125,10 +115,7 @@ async fn a_volume_has_the_files_of_its_image() {
     let mount = json!([{"name": "v", "mountPath": "/v"}]);
     let container = json!([{"name": "a", "image": "shop:1", "volumeMounts": mount}]);
     let with_image = |name: &str, image: &str| {
-        with(
-            pod(name, container.clone()),
-            json!({"volumes": volume(image)}),
-        )
+        with(pod(name, container.clone()), json!({"volumes": volume(image)}))
     };
     rig.apply(with_image("web", "model:1"));
     rig.apply(with_image("lost", "gone:1"));
@@ -139,18 +126,14 @@ async fn a_volume_has_the_files_of_its_image() {
         waiting["reason"] == "ImagePullBackOff"
     })
     .await;
-    rig.until_event("Failed", "Failed to pull image \"gone:1\"")
-        .await;
+    rig.until_event("Failed", "Failed to pull image \"gone:1\"").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_token_is_renewed_in_place_when_it_is_old_or_the_ca_changes() {
     let rig = Rig::new(Images::All);
     let trust = |ca: &str| {
-        rig.servers.put(
-            "configmaps/shop/kube-root-ca.crt",
-            json!({"data": {"ca.crt": ca}}),
-        )
+        rig.servers.put("configmaps/shop/kube-root-ca.crt", json!({"data": {"ca.crt": ca}}))
     };
     let file = |name: &str| rig.file("web", &format!("volumes/kube.api-access/{name}"));
     trust("first");
@@ -162,16 +145,14 @@ async fn a_token_is_renewed_in_place_when_it_is_old_or_the_ca_changes() {
     rig.after(Duration::from_secs(600)).await;
     assert_eq!(file("token"), first);
     trust("second");
-    rig.until("the CA is new", || file("ca.crt") == "second")
-        .await;
+    rig.until("the CA is new", || file("ca.crt") == "second").await;
     let second = file("token");
     assert_ne!(second, first);
     rig.servers.go_away();
     rig.after(Duration::from_secs(3700)).await;
     assert_eq!(file("token"), second);
     rig.servers.come_back();
-    rig.until("the token is new", || file("token") != second)
-        .await;
+    rig.until("the token is new", || file("token") != second).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,12 +178,8 @@ async fn a_refresh_that_finds_its_pod_busy_follows_when_the_pod_is_idle() {
     let volumes = json!({"volumes": [{"name": "v", "secret": secret}]});
     let pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
     rig.apply(with(pod, volumes));
-    rig.until("the start is under way", || {
-        rig.sim.calls(Step::StartContainer) > 0
-    })
-    .await;
-    rig.servers
-        .put("secrets/shop/tls", json!({"data": {"key": "aGk="}}));
+    rig.until("the start is under way", || rig.sim.calls(Step::StartContainer) > 0).await;
+    rig.servers.put("secrets/shop/tls", json!({"data": {"key": "aGk="}}));
     // One refresh is due in this time, and the next is not before the check.
     rig.after(Duration::from_secs(45)).await;
     rig.sim.release(Step::StartContainer);

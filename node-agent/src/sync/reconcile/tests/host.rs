@@ -81,8 +81,7 @@ async fn a_lost_sandbox_does_not_repeat_a_container_that_runs_once() {
 #[tokio::test(start_paused = true)]
 async fn exits_on_a_full_disk_build_up_no_back_off() {
     let rig = running("Always", |_| {}).await;
-    rig.pressure
-        .send_modify(|pressure| pressure.is_disk_full = true);
+    rig.pressure.send_modify(|pressure| pressure.is_disk_full = true);
     for restarts in 1..6 {
         rig.kill("a", 1).await;
         rig.after(A_WHILE).await;
@@ -100,9 +99,7 @@ async fn the_last_state_is_that_of_the_removed_run() {
         ("the removal killed it", Some(137), 137, "Interrupted"),
         ("it had crashed", Some(3), 3, "Error"),
     ];
-    let variants = cases
-        .into_iter()
-        .flat_map(|case| [(case, false), (case, true)]);
+    let variants = cases.into_iter().flat_map(|case| [(case, false), (case, true)]);
     for ((name, exit, code, reason), keeps_older) in variants {
         let name = format!("{name}, older run kept: {keeps_older}");
         let mut rig = running("Always", |_| {}).await;
@@ -159,14 +156,9 @@ async fn only_the_second_crash_after_a_removal_has_a_back_off() {
 
 #[tokio::test(start_paused = true)]
 async fn a_finished_pod_frees_its_empty_dirs() {
-    let rig = running("Never", |spec| {
-        spec["volumes"] = json!([{"name": "dump", "emptyDir": {}}])
-    })
-    .await;
-    let pod = std::fs::read_dir(rig.dir.path().join("pods"))
-        .unwrap()
-        .next()
-        .unwrap();
+    let rig =
+        running("Never", |spec| spec["volumes"] = json!([{"name": "dump", "emptyDir": {}}])).await;
+    let pod = std::fs::read_dir(rig.dir.path().join("pods")).unwrap().next().unwrap();
     let dump = pod.unwrap().path().join("volumes/dump");
     assert!(dump.exists());
     rig.kill("a", 0).await;
@@ -186,9 +178,7 @@ async fn a_hung_docker_makes_the_node_not_ready() {
 async fn a_job_that_exits_cleanly_at_a_shutdown_has_not_succeeded() {
     let rig = running("OnFailure", |_| {}).await;
     rig.sim.hold(Step::StopContainer);
-    rig.servers
-        .desired
-        .send_modify(|desired| desired.is_halting = true);
+    rig.servers.desired.send_modify(|desired| desired.is_halting = true);
     rig.kill("a", 0).await;
     rig.after(A_WHILE).await;
     assert_eq!(rig.status("web")["reason"], "Terminated");

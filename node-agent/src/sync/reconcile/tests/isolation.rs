@@ -42,10 +42,7 @@ async fn a_pod_starts_once_its_policies_are_enforced() {
     let rig = Rig::new(Images::All);
     rig.enforcement.policies.send_replace(policies().into());
     rig.apply(labelled("web"));
-    rig.until("the syncer is told of the pod", || {
-        !rig.enforcement.own.borrow().is_empty()
-    })
-    .await;
+    rig.until("the syncer is told of the pod", || !rig.enforcement.own.borrow().is_empty()).await;
     let sandbox = rig.sim.list().await.unwrap().sandboxes.remove(0);
     let own = rig.enforcement.own.borrow().clone();
     assert_eq!(Some(own["uid-web"].address.into()), sandbox.ip);
@@ -57,15 +54,11 @@ async fn a_pod_starts_once_its_policies_are_enforced() {
     // A pod whose sandbox is recreated also waits until its policies are enforced.
     rig.enforcement.enforced.send_replace(None);
     rig.kill_sandbox().await;
-    rig.until("a sandbox is made anew", || {
-        rig.sim.calls(Step::CreateSandbox) == 2
-    })
-    .await;
+    rig.until("a sandbox is made anew", || rig.sim.calls(Step::CreateSandbox) == 2).await;
     rig.after(Duration::from_secs(2)).await;
     assert_eq!(rig.sim.calls(Step::StartContainer), 1);
     rig.enforce();
-    rig.until("it runs again", || rig.sim.calls(Step::StartContainer) == 2)
-        .await;
+    rig.until("it runs again", || rig.sim.calls(Step::StartContainer) == 2).await;
 }
 
 #[tokio::test(start_paused = true)]

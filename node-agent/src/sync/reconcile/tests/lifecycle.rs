@@ -26,10 +26,7 @@ async fn a_pod_past_its_deadline_has_ended_only_with_its_containers() {
     rig.after(Duration::from_secs(8)).await;
     assert_eq!(rig.status("web")["phase"], "Running");
     rig.sim.release(Step::StopContainer);
-    rig.until_status("web", "Failed", |status| {
-        status["reason"] == "DeadlineExceeded"
-    })
-    .await;
+    rig.until_status("web", "Failed", |status| status["reason"] == "DeadlineExceeded").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -59,18 +56,14 @@ async fn a_sleep_before_the_stop_lasts_no_longer_than_the_grace() {
         rig.until_status("web", "Running", |_| true).await;
         let deleted = tokio::time::Instant::now();
         rig.delete("web");
-        rig.until("the pod is gone", || !rig.servers.has("web"))
-            .await;
+        rig.until("the pod is gone", || !rig.servers.has("web")).await;
         assert_eq!(deleted.elapsed().as_secs(), expected, "sleep {sleep}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_readiness_is_probed_sooner_and_only_until_its_first_success() {
-    let answer = |code| ExecOutcome::Exited {
-        code,
-        output: "".into(),
-    };
+    let answer = |code| ExecOutcome::Exited { code, output: "".into() };
     // Columns: probe type, exit code of the first probe, expected number of probes in the first period. All later
     // probes fail.
     let cases = [
@@ -103,22 +96,17 @@ async fn a_redirect_that_is_not_followed_is_a_success_with_a_warning() {
     let container = json!({"name": "a", "image": "shop:1", "readinessProbe": probe});
     let rig = Rig::new(Images::All);
     rig.apply(pod("web", json!([container])));
-    rig.until_status("web", "Running", |status| {
-        status["containerStatuses"][0]["ready"] == true
-    })
-    .await;
+    rig.until_status("web", "Running", |status| status["containerStatuses"][0]["ready"] == true)
+        .await;
     let words = "Readiness probe warning: Probe terminated redirects, Response body: moved";
     let told = rig.until_event("ProbeWarning", words);
-    tokio::time::timeout(Duration::from_secs(20), told)
-        .await
-        .expect("an Event");
+    tokio::time::timeout(Duration::from_secs(20), told).await.expect("an Event");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_init_container_that_cannot_start_fails_a_pod_that_never_restarts() {
     let rig = Rig::new(Images::All);
-    rig.sim
-        .program("init:1", Program::Unstartable("permission denied".into()));
+    rig.sim.program("init:1", Program::Unstartable("permission denied".into()));
     let mut pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
     pod["spec"]["initContainers"] = json!([{"name": "i", "image": "init:1"}]);
     pod["spec"]["restartPolicy"] = json!("Never");

@@ -36,8 +36,7 @@ async fn a_pod_waits_for_a_deleted_writer_of_its_data_and_for_nobody_else() {
         }
         rig.apply(writer("new", path));
         if waits {
-            rig.until_event("WaitingForPredecessor", "deleted pod old")
-                .await;
+            rig.until_event("WaitingForPredecessor", "deleted pod old").await;
             rig.after(Duration::from_secs(3)).await;
             assert_eq!(rig.status("new")["phase"], "Pending", "{end}");
             rig.sim.release(Step::StopContainer);

@@ -5,8 +5,7 @@ use super::*;
 
 fn answer(rig: &Rig, code: i64) {
     let output = "".into();
-    rig.sim
-        .set_exec_outcome("a", ExecOutcome::Exited { code, output });
+    rig.sim.set_exec_outcome("a", ExecOutcome::Exited { code, output });
 }
 
 fn is_ready(rig: &Rig) -> bool {
@@ -59,12 +58,7 @@ async fn a_pod_returns_to_its_services_only_by_a_new_probe() {
         if code == 0 {
             rig.after(Duration::from_secs(1)).await;
         }
-        stays(
-            &rig,
-            code == 0,
-            &format!("restart: {restarts}, probe: {code}"),
-        )
-        .await;
+        stays(&rig, code == 0, &format!("restart: {restarts}, probe: {code}")).await;
     }
 }
 

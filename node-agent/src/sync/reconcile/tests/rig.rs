@@ -90,11 +90,7 @@ impl FakeServers {
     fn publish(&self) {
         let pods = self.pods.lock().unwrap();
         let pods = pods.values().cloned().filter_map(desired::read).collect();
-        self.desired.send_replace(Desired {
-            synced: true,
-            pods,
-            ..Desired::default()
-        });
+        self.desired.send_replace(Desired { synced: true, pods, ..Desired::default() });
     }
 
     pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut Value)) -> Presence {
@@ -145,9 +141,7 @@ impl Servers for FakeServers {
             self.check()?;
             assert_eq!(patch["metadata"]["uid"], *pod.uid);
             Ok(self.change(&pod.name, |pod| {
-                let Value::Object(fields) = &patch["status"] else {
-                    panic!("a map")
-                };
+                let Value::Object(fields) = &patch["status"] else { panic!("a map") };
                 for (field, value) in fields {
                     merge(&mut pod["status"][field], value);
                 }
@@ -172,11 +166,7 @@ impl Servers for FakeServers {
         Box::pin(async move {
             self.check()?;
             let needed = self.needed_images.lock().unwrap();
-            Ok(names
-                .iter()
-                .filter(|name| needed.contains(*name))
-                .cloned()
-                .collect())
+            Ok(names.iter().filter(|name| needed.contains(*name)).cloned().collect())
         })
     }
 
@@ -187,10 +177,7 @@ impl Servers for FakeServers {
             let fault = skiff_api::fault::Fault::of(&event).map(|fault| (fault, path.to_owned()));
             self.faults.lock().unwrap().extend(fault);
             let text = |field: &str| event[field].as_str().unwrap().to_owned();
-            self.events
-                .lock()
-                .unwrap()
-                .push((text("reason"), text("message")));
+            self.events.lock().unwrap().push((text("reason"), text("message")));
             Ok(())
         })
     }
@@ -217,10 +204,7 @@ pub(super) fn network() -> NetworkState {
 
 /// The node's DNS server on the test pod network.
 pub(super) fn resolver() -> ClusterDns {
-    ClusterDns {
-        address: [10, 42, 0, 1].into(),
-        domain: "cluster.local".into(),
-    }
+    ClusterDns { address: [10, 42, 0, 1].into(), domain: "cluster.local".into() }
 }
 
 /// An agent under test, with its simulated runtime and fake servers.
@@ -280,19 +264,11 @@ impl Rig {
         let statuses = Statuses::default();
         let (docker_state, shown) = watch::channel(None);
         self.docker_state = shown;
-        let place = NodeContext {
-            host_ip: Some([10, 0, 0, 1].into()),
-            ..NodeContext::default()
-        };
+        let place = NodeContext { host_ip: Some([10, 0, 0, 1].into()), ..NodeContext::default() };
         let mut synced = skiff_network::Catalog::default();
         synced.synced = true;
         let catalog = tokio::sync::watch::channel(Arc::default()).1;
-        let probes = Probes::new(
-            Arc::clone(&runtime),
-            events.clone(),
-            catalog,
-            Arc::clone(&wake),
-        );
+        let probes = Probes::new(Arc::clone(&runtime), events.clone(), catalog, Arc::clone(&wake));
         self.endings = Some((probes.exit_recorder(), Arc::clone(&wake)));
         let means = ImageManagerDeps {
             runtime: Arc::clone(&runtime),
@@ -362,8 +338,7 @@ impl Rig {
         };
         let sender = Arc::clone(&servers);
         self.agent.spawn(async move { statuses.send(sender).await });
-        self.agent
-            .spawn(async move { crate::servers::events::send(outbox, servers, "n1").await });
+        self.agent.spawn(async move { crate::servers::events::send(outbox, servers, "n1").await });
         self.agent.spawn(storage.run());
         self.agent.spawn(reconciler.run());
     }
@@ -410,9 +385,7 @@ impl Rig {
     /// Makes the named running container exit with `code`.
     pub(super) async fn kill(&self, name: &str, code: i64) {
         let all = self.sim.list().await.unwrap().containers;
-        let found = all
-            .into_iter()
-            .find(|c| *c.container.name == *name && is_running(c));
+        let found = all.into_iter().find(|c| *c.container.name == *name && is_running(c));
         self.sim.exit(&found.unwrap().id, code, false);
     }
 
@@ -441,10 +414,7 @@ impl Rig {
         while !holds() {
             let events = self.servers.events.lock().unwrap().clone();
             let pods = self.servers.pods.lock().unwrap().clone();
-            assert!(
-                Instant::now() < deadline,
-                "never: {fact}; {events:#?} {pods:#?}"
-            );
+            assert!(Instant::now() < deadline, "never: {fact}; {events:#?} {pods:#?}");
             self.after(Duration::from_millis(20)).await;
         }
     }
@@ -470,9 +440,7 @@ impl Rig {
     pub(super) async fn until_event(&self, reason: &str, words: &str) {
         self.until(&format!("event {reason} with {words:?}"), || {
             let events = self.servers.events.lock().unwrap();
-            events
-                .iter()
-                .any(|(found, message)| found == reason && message.contains(words))
+            events.iter().any(|(found, message)| found == reason && message.contains(words))
         })
         .await;
     }

@@ -42,13 +42,7 @@ fn apply_changes_only_current_and_last_applied_fields() {
             json!({"hostname": "a", "subdomain": "b", "nodeName": "c"}),
             json!({"hostname": "a", "nodeName": "c"}),
         ),
-        (
-            "null removes",
-            json!({}),
-            json!({"hostname": null}),
-            json!({"hostname": "a"}),
-            json!({}),
-        ),
+        ("null removes", json!({}), json!({"hostname": null}), json!({"hostname": "a"}), json!({})),
         (
             "maps are merged within",
             json!({"nodeSelector": {"a": "1", "b": "1"}}),
@@ -113,18 +107,8 @@ fn a_deployment_can_change_to_recreate() {
     let deployment = |strategy: Value| json!({"spec": {"strategy": strategy}});
     let filled_in = deployment(json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}}));
     let wanted = deployment(json!({"type": "Recreate"}));
-    let patch = patch(
-        Kind::Deployment.schema(),
-        Some(&json!({"spec": {}})),
-        &wanted,
-        &filled_in,
-    );
-    let after = apply(
-        Dialect::Strategic,
-        Kind::Deployment.schema(),
-        filled_in,
-        patch,
-    );
+    let patch = patch(Kind::Deployment.schema(), Some(&json!({"spec": {}})), &wanted, &filled_in);
+    let after = apply(Dialect::Strategic, Kind::Deployment.schema(), filled_in, patch);
     assert_eq!(after, Ok(wanted));
 }
 
@@ -158,8 +142,7 @@ fn specs() -> impl Strategy<Value = Value> {
     let map = || prop::collection::btree_map("[ab]", text(), 0..3);
     let env = prop::collection::btree_map("[AB]", text(), 0..3).prop_map(|all| {
         let all = all.into_iter();
-        all.map(|(name, value)| json!({"name": name, "value": value}))
-            .collect::<Value>()
+        all.map(|(name, value)| json!({"name": name, "value": value})).collect::<Value>()
     });
     let container = (env, prop::collection::vec(text(), 0..3));
     let containers = prop::collection::btree_map("[ab]", container, 0..3).prop_map(|all| {
@@ -170,8 +153,7 @@ fn specs() -> impl Strategy<Value = Value> {
     let source = prop::sample::select(vec!["emptyDir", "secret", "hostPath"]);
     let volumes = prop::collection::btree_map("[ab]", (source, map()), 0..3).prop_map(|all| {
         let all = all.into_iter();
-        all.map(|(name, (source, map))| json!({"name": name, source: map}))
-            .collect::<Value>()
+        all.map(|(name, (source, map))| json!({"name": name, source: map})).collect::<Value>()
     });
     let selector = map().prop_map(|map| json!(map));
     let field = |name: &'static str, value: BoxedStrategy<Value>| {

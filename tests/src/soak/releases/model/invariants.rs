@@ -168,11 +168,7 @@ impl Case<'_> {
         let failures = Vec::from_iter(visits.iter().filter_map(|one| one.as_ref().err()));
         require(failures.is_empty() || is_excused, || {
             let count = failures.len();
-            format!(
-                "{count} of {} requests failed: {}",
-                visits.len(),
-                failures[0]
-            )
+            format!("{count} of {} requests failed: {}", visits.len(), failures[0])
         })
     }
 
@@ -214,10 +210,9 @@ impl Case<'_> {
         let mut entries = record.items.iter();
         let current = entries.find(|one| Some(one.number) == record.current);
         let version = self.after.current().web.version;
-        require(
-            current.is_some_and(|one| one.source.version == Some(version)),
-            || format!("the current release is {current:?}, not one of {version:?}"),
-        )
+        require(current.is_some_and(|one| one.source.version == Some(version)), || {
+            format!("the current release is {current:?}, not one of {version:?}")
+        })
     }
 
     fn the_error_is_shown(&self) -> Check {
@@ -252,10 +247,7 @@ impl Case<'_> {
             self.after.is_uncertain() || (!is_unfinished && last == Some(Outcome::Interrupted));
         require(is_reported == is_unfinished || is_optional, || {
             let verb = if is_reported { "has" } else { "lacks" };
-            format!(
-                "status {verb} {UNFINISHED}, and production is {:?}",
-                self.after.standing
-            )
+            format!("status {verb} {UNFINISHED}, and production is {:?}", self.after.standing)
         })
     }
 }

@@ -23,10 +23,7 @@ fn process(role: Role, version: u32, setting: u32) -> Process {
         started_ns: 0,
         namespace: Namespace::Production,
         role,
-        program: Program {
-            version: Version(version),
-            setting: Setting(setting),
-        },
+        program: Program { version: Version(version), setting: Setting(setting) },
     }
 }
 
@@ -34,10 +31,7 @@ fn finding(cause: &str) -> Finding {
     Finding {
         cause: cause.into(),
         severity: "warning".into(),
-        object: Reference {
-            namespace: "production".into(),
-            name: "web".into(),
-        },
+        object: Reference { namespace: "production".into(), name: "web".into() },
         evidence: String::new(),
     }
 }
@@ -50,10 +44,7 @@ fn unfinished(seen: &mut Observation) {
 impl Script {
     /// Version 1 serves, with setting 0. Each later version and setting gets the next number.
     fn after(rows: &[Row]) -> Self {
-        let mut script = Self {
-            model: Model::new(),
-            entries: Vec::new(),
-        };
+        let mut script = Self { model: Model::new(), entries: Vec::new() };
         for row in [("good", Succeeded, 1, 0)].iter().chain(rows) {
             script.take(*row, |_| {}).unwrap();
         }
@@ -81,11 +72,7 @@ impl Script {
             seen.worker = Some(self.model.current().worker);
         }
         bug(&mut seen);
-        let report = Report {
-            endings: vec![ending],
-            shows_error: true,
-            had_fault,
-        };
+        let report = Report { endings: vec![ending], shows_error: true, had_fault };
         self.model = self.model.judge(&intent, &report, &seen)?;
         Ok(())
     }
@@ -104,10 +91,7 @@ impl Script {
                 number: u32::try_from(self.entries.len()).unwrap() + 1,
                 action: Action::Deploy,
                 outcome,
-                source: Source {
-                    commit: String::new(),
-                    version: Some(Version(version)),
-                },
+                source: Source { commit: String::new(), version: Some(Version(version)) },
             });
         }
         let is_good = |one: &&Entry| one.outcome == Outcome::Succeeded;
@@ -145,9 +129,7 @@ fn only_the_expected_program_may_serve_after_a_sequence() {
         let script = Script::after(earlier);
         for version in 1..5 {
             for setting in 0..5 {
-                let verdict = script
-                    .clone()
-                    .take((last.0, last.1, version, setting), |_| {});
+                let verdict = script.clone().take((last.0, last.1, version, setting), |_| {});
                 let is_expected = (version, setting) == (last.2, last.3);
                 assert_eq!(verdict.is_ok(), is_expected, "{name}: {version} {setting}");
             }

@@ -32,21 +32,12 @@ pub(super) fn causes(server: &str, response: &ApiResponse) -> Vec<String> {
     let kind = text(&status["details"]["kind"]);
     let causes = list(&status["details"]["causes"]);
     let mut lines: Vec<_> = causes
-        .map(|cause| {
-            format!(
-                "{kind} {}: {}",
-                text(&cause["field"]),
-                text(&cause["message"])
-            )
-        })
+        .map(|cause| format!("{kind} {}: {}", text(&cause["field"]), text(&cause["message"])))
         .collect();
     if lines.is_empty() {
         lines.push(format!("{} {}", response.status, response.message()));
     }
-    lines
-        .iter()
-        .map(|line| format!("only {server} refuses {}", line.replace('\n', " ")))
-        .collect()
+    lines.iter().map(|line| format!("only {server} refuses {}", line.replace('\n', " "))).collect()
 }
 
 /// A line if Kubernetes warns and Skiff does not. Skiff has further warnings, and words some differently.
@@ -74,13 +65,7 @@ pub(super) fn fields(mut objects: [Value; 2], is_stored: bool) -> Vec<String> {
     }
     let [kubernetes, skiff] = &objects;
     let mut lines = Vec::new();
-    walk(
-        &format!("stored {} ", text(&kubernetes["kind"])),
-        "",
-        kubernetes,
-        skiff,
-        &mut lines,
-    );
+    walk(&format!("stored {} ", text(&kubernetes["kind"])), "", kubernetes, skiff, &mut lines);
     lines
 }
 
@@ -91,11 +76,8 @@ fn walk(path: &str, name: &str, kubernetes: &Value, skiff: &Value, lines: &mut V
     {
         return;
     }
-    let names: BTreeSet<_> = both
-        .into_iter()
-        .filter_map(Value::as_object)
-        .flat_map(|fields| fields.keys())
-        .collect();
+    let names: BTreeSet<_> =
+        both.into_iter().filter_map(Value::as_object).flat_map(|fields| fields.keys()).collect();
     let length = list(kubernetes).count().max(list(skiff).count());
     // A list item that only one side has is reported whole.
     let is_extra_item = name.is_empty() && both.contains(&&Value::Null);
@@ -103,21 +85,9 @@ fn walk(path: &str, name: &str, kubernetes: &Value, skiff: &Value, lines: &mut V
         return lines.push(format!("{path}: Kubernetes {kubernetes}, Skiff {skiff}"));
     }
     for name in names {
-        walk(
-            &format!("{path}.{name}"),
-            name,
-            &kubernetes[name],
-            &skiff[name],
-            lines,
-        );
+        walk(&format!("{path}.{name}"), name, &kubernetes[name], &skiff[name], lines);
     }
     for index in 0..length {
-        walk(
-            &format!("{path}[{index}]"),
-            "",
-            &kubernetes[index],
-            &skiff[index],
-            lines,
-        );
+        walk(&format!("{path}[{index}]"), "", &kubernetes[index], &skiff[index], lines);
     }
 }

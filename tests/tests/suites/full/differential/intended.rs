@@ -25,15 +25,11 @@ impl Intended {
 
     /// The index of the difference that explains a line of the report.
     pub(super) fn explaining(&self, line: &str) -> Option<usize> {
-        self.0
-            .iter()
-            .position(|one| one.lines.iter().any(|pattern| matches(pattern, line)))
+        self.0.iter().position(|one| one.lines.iter().any(|pattern| matches(pattern, line)))
     }
 
     pub(super) fn markdown(&self) -> String {
-        self.0.iter().fold(INTRODUCTION.to_owned(), |page, one| {
-            page + "\n- " + &one.text
-        })
+        self.0.iter().fold(INTRODUCTION.to_owned(), |page, one| page + "\n- " + &one.text)
     }
 }
 
@@ -42,13 +38,9 @@ fn matches(pattern: &str, line: &str) -> bool {
         return pattern == line;
     };
     let (middle, end) = pattern.rsplit_once('*').unwrap_or(("", pattern));
-    let rest = line
-        .strip_prefix(start)
-        .and_then(|rest| rest.strip_suffix(end));
+    let rest = line.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
     rest.and_then(|rest| {
-        middle
-            .split('*')
-            .try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))
+        middle.split('*').try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))
     })
     .is_some()
 }

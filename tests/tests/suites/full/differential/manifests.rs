@@ -39,10 +39,7 @@ pub(super) fn below(dir: &Path) -> Vec<Manifest> {
 }
 
 fn named(file: &Path, mut object: Value) -> Option<Manifest> {
-    let (kind, name) = (
-        object["kind"].as_str()?,
-        object["metadata"]["name"].as_str()?,
-    );
+    let (kind, name) = (object["kind"].as_str()?, object["metadata"]["name"].as_str()?);
     let label = format!("{} {kind}/{name}", file.display());
     object["metadata"].as_object_mut()?.remove("namespace");
     Some(Manifest { label, object })
@@ -50,17 +47,11 @@ fn named(file: &Path, mut object: Value) -> Option<Manifest> {
 
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(dir)
-        .expect("read a directory of manifests")
-        .flatten()
-    {
+    for entry in fs::read_dir(dir).expect("read a directory of manifests").flatten() {
         let (path, of) = (entry.path(), entry.file_type().expect("a file type"));
         if of.is_dir() {
             found.extend(files(&path));
-        } else if of.is_file()
-            && path
-                .extension()
-                .is_some_and(|end| end == "yaml" || end == "yml")
+        } else if of.is_file() && path.extension().is_some_and(|end| end == "yaml" || end == "yml")
         {
             found.push(path);
         }

@@ -33,17 +33,9 @@ impl Mutation {
             let hash = |salt: usize| hash(&format!("{} {pointer} {salt}", manifest.label));
             let mut values = replacements(old);
             if hash(0).is_multiple_of(WRONG_TYPE_EVERY) {
-                values.push(if old.is_string() {
-                    json!(7)
-                } else {
-                    json!("text")
-                });
+                values.push(if old.is_string() { json!(7) } else { json!("text") });
             }
-            let values = values
-                .into_iter()
-                .filter(|new| new != old)
-                .map(Some)
-                .chain([None]);
+            let values = values.into_iter().filter(|new| new != old).map(Some).chain([None]);
             all.extend(values.zip(1..).map(|(value, salt)| Self {
                 pointer: pointer.clone(),
                 value,
@@ -103,25 +95,19 @@ fn replacements(old: &Value) -> Vec<Value> {
         Value::Null => Vec::new(),
         Value::Bool(flag) => vec![json!(!flag)],
         Value::Number(_) => [-1, 0, 7, 70_000].map(Value::from).into(),
-        Value::String(_) => ["", "other", "-1", "Not Valid!", "../x", &"a".repeat(300)]
-            .map(Value::from)
-            .into(),
+        Value::String(_) => {
+            ["", "other", "-1", "Not Valid!", "../x", &"a".repeat(300)].map(Value::from).into()
+        }
         Value::Array(items) => {
             let repeated = items.iter().chain(items.first()).cloned().collect();
             // One item with the fields of all, which sets alternatives that exclude each other.
-            let united: Map<_, _> = items
-                .iter()
-                .filter_map(Value::as_object)
-                .flat_map(Map::clone)
-                .collect();
+            let united: Map<_, _> =
+                items.iter().filter_map(Value::as_object).flat_map(Map::clone).collect();
             let united = (!united.is_empty()).then(|| json!([united]));
             [json!([]), repeated].into_iter().chain(united).collect()
         }
         Value::Object(fields) => {
-            let first = fields
-                .values()
-                .next()
-                .filter(|_| fields.values().all(Value::is_string));
+            let first = fields.values().next().filter(|_| fields.values().all(Value::is_string));
             let extended = first.map(|value| {
                 let mut extended = old.clone();
                 extended["Not Valid!"] = value.clone();
@@ -137,23 +123,15 @@ fn children<'v>(pointer: &str, value: &'v Value) -> Vec<(String, &'v Value)> {
     let fields = fields.map(|(name, field)| (name.replace('~', "~0").replace('/', "~1"), field));
     let items = value.as_array().into_iter().flatten().enumerate();
     let items = items.map(|(index, item)| (index.to_string(), item));
-    fields
-        .chain(items)
-        .map(|(name, child)| (format!("{pointer}/{name}"), child))
-        .collect()
+    fields.chain(items).map(|(name, child)| (format!("{pointer}/{name}"), child)).collect()
 }
 
 fn merge_patch(old: &Value, new: &Value) -> Value {
     let (Some(before), Some(after)) = (old.as_object(), new.as_object()) else {
         return new.clone();
     };
-    let changed = before
-        .keys()
-        .chain(after.keys())
-        .filter(|name| old[name] != new[name]);
-    changed
-        .map(|name| (name.clone(), merge_patch(&old[name], &new[name])))
-        .collect()
+    let changed = before.keys().chain(after.keys()).filter(|name| old[name] != new[name]);
+    changed.map(|name| (name.clone(), merge_patch(&old[name], &new[name]))).collect()
 }
 
 fn hash(text: &str) -> u32 {

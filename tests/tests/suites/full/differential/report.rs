@@ -70,10 +70,9 @@ impl Report {
         let [kubernetes, skiff] = responses;
         let accepted = (kubernetes.status < 300, skiff.status < 300);
         let mut lines = match accepted {
-            (true, true) => compare::fields(
-                responses.each_ref().map(ApiResponse::json),
-                case == Case::Change,
-            ),
+            (true, true) => {
+                compare::fields(responses.each_ref().map(ApiResponse::json), case == Case::Change)
+            }
             (true, false) => compare::causes("Skiff", skiff),
             (false, true) => compare::causes("Kubernetes", kubernetes),
             (false, false) => Vec::new(),
@@ -108,21 +107,9 @@ impl Report {
     /// Each figure's name in the manual, its cases, and the required agreement.
     fn figures(&self) -> [(&str, &Tally, f64); 3] {
         [
-            (
-                "A request is accepted or refused",
-                &self.verdicts,
-                AGREEMENT_MIN,
-            ),
-            (
-                "The result of an accepted mutation",
-                &self.objects,
-                AGREEMENT_MIN,
-            ),
-            (
-                "The result of an unmodified manifest",
-                &self.manifests,
-                100.0,
-            ),
+            ("A request is accepted or refused", &self.verdicts, AGREEMENT_MIN),
+            ("The result of an accepted mutation", &self.objects, AGREEMENT_MIN),
+            ("The result of an unmodified manifest", &self.manifests, 100.0),
         ]
     }
 
@@ -150,12 +137,8 @@ impl Report {
     pub(super) fn assert_the_manual_has_the_figures(&self) {
         let [verdicts, objects, _] = self.figures();
         for (name, tally, _) in [verdicts, objects] {
-            let cell = |count| {
-                format!(
-                    "{:.1} %",
-                    (tally.percent_without(count) * 10.0).floor() / 10.0
-                )
-            };
+            let cell =
+                |count| format!("{:.1} %", (tally.percent_without(count) * 10.0).floor() / 10.0);
             assert_row(name, &[&cell(tally.different), &cell(tally.unexplained)]);
         }
     }

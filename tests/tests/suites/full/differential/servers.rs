@@ -39,10 +39,7 @@ impl Servers {
         let mut class = clients[1].wait_for(&format!("{CLASSES}/local"), |_| true);
         class["metadata"]["resourceVersion"] = Value::Null;
         kubernetes.api().create(CLASSES, &class);
-        Self {
-            clients,
-            _processes: (kubernetes, skiff),
-        }
+        Self { clients, _processes: (kubernetes, skiff) }
     }
 
     pub(super) fn send(&mut self, call: &Call) -> Responses {
@@ -73,25 +70,15 @@ impl Servers {
                 let mut connection = client.identity.connect().await?;
                 connection.accept = "application/json;as=Table;v=v1;g=meta.k8s.io";
                 let call = Call::get(path);
-                connection
-                    .send(&client.in_beta(&call).unwrap_or(call))
-                    .await
+                connection.send(&client.in_beta(&call).unwrap_or(call)).await
             });
             let response = response.expect(path);
             let table = response.json();
             let columns = list(&table["columnDefinitions"]).map(|one| {
-                format!(
-                    "{} {} {}",
-                    text(&one["name"]),
-                    text(&one["type"]),
-                    one["priority"]
-                )
+                format!("{} {} {}", text(&one["name"]), text(&one["type"]), one["priority"])
             });
             let body = json!({"kind": "Table", "columns": columns.collect::<Value>()});
-            ApiResponse {
-                body: body.to_string().into(),
-                ..response
-            }
+            ApiResponse { body: body.to_string().into(), ..response }
         })
     }
 
@@ -100,24 +87,15 @@ impl Servers {
         let object = &manifest.object;
         for client in &mut self.clients {
             let response = client.send(&Call::post(collection, object));
-            assert_eq!(
-                response.status,
-                201,
-                "{}: {}",
-                manifest.label,
-                response.text()
-            );
+            assert_eq!(response.status, 201, "{}: {}", manifest.label, response.text());
             if !manifest.is_definition() {
                 continue;
             }
             let path = format!("{collection}/{}", text(&object["metadata"]["name"]));
-            let stored = client.wait_for(&path, |stored| {
-                !condition(stored, "NamesAccepted").is_empty()
-            });
-            let (spec, is_accepted) = (
-                &object["spec"],
-                condition(&stored, "NamesAccepted") == "True",
-            );
+            let stored =
+                client.wait_for(&path, |stored| !condition(stored, "NamesAccepted").is_empty());
+            let (spec, is_accepted) =
+                (&object["spec"], condition(&stored, "NamesAccepted") == "True");
             for version in
                 list(&spec["versions"]).filter(|one| is_accepted && one["served"] == true)
             {
@@ -130,10 +108,7 @@ impl Servers {
     }
 
     pub(super) fn add_namespace(&mut self, name: &str) {
-        self.send(&Call::post(
-            "/api/v1/namespaces",
-            &json!({"metadata": {"name": name}}),
-        ));
+        self.send(&Call::post("/api/v1/namespaces", &json!({"metadata": {"name": name}})));
         self.add_account(name, "default");
     }
 
@@ -159,9 +134,7 @@ impl Servers {
     /// The built-in kinds that both servers store.
     pub(super) fn common_kinds(&mut self) -> Vec<String> {
         let definitions = self.clients[0]
-            .send(&Call::get(
-                "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-            ))
+            .send(&Call::get("/apis/apiextensions.k8s.io/v1/customresourcedefinitions"))
             .json();
         let is_built_in = |group: &&Value| {
             list(&definitions["items"]).all(|one| one["spec"]["group"] != group["name"])
@@ -170,12 +143,9 @@ impl Servers {
             let groups = client.send(&Call::get("/apis")).json();
             let groups = list(&groups["groups"]).filter(is_built_in);
             let versions = groups.map(|group| text(&group["preferredVersion"]["groupVersion"]));
-            let resources = versions
-                .chain(["v1".into()])
-                .flat_map(|version| client.resources(&version).1);
-            resources
-                .map(|one| text(&one["kind"]))
-                .collect::<BTreeSet<_>>()
+            let resources =
+                versions.chain(["v1".into()]).flat_map(|version| client.resources(&version).1);
+            resources.map(|one| text(&one["kind"])).collect::<BTreeSet<_>>()
         });
         kubernetes.intersection(&skiff).cloned().collect()
     }
@@ -194,10 +164,7 @@ struct Client {
 
 impl Client {
     fn new(identity: Identity) -> Self {
-        let runtime = Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
+        let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
         Self {
             identity,
             runtime,
@@ -212,9 +179,7 @@ impl Client {
         let is_needed = self.is_reference && call.path.contains("/v1/mutatingadmissionpolic");
         is_needed.then(|| Call {
             path: call.path.replace(STABLE, BETA),
-            body: String::from_utf8_lossy(&call.body)
-                .replace(STABLE, BETA)
-                .into(),
+            body: String::from_utf8_lossy(&call.body).replace(STABLE, BETA).into(),
             ..call.clone()
         })
     }
@@ -226,10 +191,7 @@ impl Client {
         let mut response = self.exchange(&translated);
         // It says that the version is deprecated.
         response.headers.remove(http::header::WARNING);
-        ApiResponse {
-            body: response.text().replace(BETA, STABLE).into(),
-            ..response
-        }
+        ApiResponse { body: response.text().replace(BETA, STABLE).into(), ..response }
     }
 
     fn exchange(&mut self, call: &Call) -> ApiResponse {
@@ -239,20 +201,13 @@ impl Client {
             {
                 return Ok(response);
             }
-            self.connection
-                .insert(self.identity.connect().await?)
-                .send(call)
-                .await
+            self.connection.insert(self.identity.connect().await?).send(call).await
         });
         response.unwrap_or_else(|why: String| {
             // kube-apiserver's handler panics on some invalid objects.
             let is_refusal = self.is_reference && why.starts_with("connection closed");
             assert!(is_refusal, "{} {}: {why}", call.method, call.path);
-            ApiResponse {
-                status: 500,
-                headers: http::HeaderMap::new(),
-                body: why.into(),
-            }
+            ApiResponse { status: 500, headers: http::HeaderMap::new(), body: why.into() }
         })
     }
 
@@ -267,26 +222,15 @@ impl Client {
 
     /// The path of an API version, and its resources that can be created and listed.
     fn resources(&mut self, version: &str) -> (String, Vec<Value>) {
-        let prefix = format!(
-            "/{}/{version}",
-            if version == "v1" { "api" } else { "apis" }
-        );
+        let prefix = format!("/{}/{version}", if version == "v1" { "api" } else { "apis" });
         if prefix.parse::<http::Uri>().is_err() {
             return (prefix, Vec::new());
         }
         let found = self.send(&Call::get(&prefix)).json();
         let is_stored = |one: &&Value| {
-            ["create", "list"]
-                .iter()
-                .all(|verb| list(&one["verbs"]).any(|known| known == verb))
+            ["create", "list"].iter().all(|verb| list(&one["verbs"]).any(|known| known == verb))
         };
-        (
-            prefix,
-            list(&found["resources"])
-                .filter(is_stored)
-                .cloned()
-                .collect(),
-        )
+        (prefix, list(&found["resources"]).filter(is_stored).cloned().collect())
     }
 }
 

@@ -18,10 +18,7 @@ pub(super) fn the_demo_installs_docker_and_serves_the_shop(debian: Debian) {
     let hosts = Hosts::new(2);
     let guest = Guest::boot(&hosts, 1, debian, Image::Fresh);
     let shop = "ls shop/*/release/shop";
-    let shop = run(Command::new("sh")
-        .args(["-c", shop])
-        .current_dir(target_dir()))
-    .ok();
+    let shop = run(Command::new("sh").args(["-c", shop]).current_dir(target_dir())).ok();
     guest.copy_program(&target_dir().join(shop.trim()), "shop");
     copy_checkout(&guest);
     let before = guest.root(ENABLED).ok();
@@ -49,11 +46,7 @@ pub(super) fn tests_pass_on_the_machines_docker_and_on_test_hosts(debian: Debian
     // The guest has no route to Debian's mirror.
     let docker = installed("docker-newest");
     let clients = root().join("target/clients");
-    guest.copy(
-        docker.parent().expect("a directory"),
-        &["docker-newest"],
-        &clients,
-    );
+    guest.copy(docker.parent().expect("a directory"), &["docker-newest"], &clients);
     for test in [
         "pods::containers_have_their_images_user_but_not_its_health_check",
         "harness::full::two_test_hosts_run_a_pod_each",
@@ -67,9 +60,7 @@ pub(super) fn tests_pass_on_the_machines_docker_and_on_test_hosts(debian: Debian
 fn copy_checkout(guest: &Guest) {
     let files = ["Cargo.toml", "manifests", "tests/clients", "xtask"];
     guest.copy(root(), &files, root());
-    guest
-        .root(&format!("chown -R admin {}", root().display()))
-        .ok();
+    guest.root(&format!("chown -R admin {}", root().display())).ok();
     guest.copy_program(&target_dir().join("debug/xtask"), "xtask");
     guest.download_skiff();
 }

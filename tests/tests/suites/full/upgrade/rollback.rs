@@ -57,9 +57,7 @@ fn upgrade_and_roll_back() -> Site {
     // Only machines with their own disks have the devices that replicated volumes need.
     let disks = Vec::from_iter((0..3).map(|_| Disk::new(DISK_MB)));
     let machines = Machines::boot_first(Hosts::new(3), 3, disks);
-    let site = with_binary(&installed("release-0.3.0/skiff"), || {
-        Site::install_on(machines)
-    });
+    let site = with_binary(&installed("release-0.3.0/skiff"), || Site::install_on(machines));
     let old = build_id(&site, "skiff");
     site.machines.download_skiff(0);
     let new = build_id(&site, "skiff");
@@ -68,10 +66,7 @@ fn upgrade_and_roll_back() -> Site {
     let traffic = traffic_with_a_project(&site);
     let before = containers(&site);
 
-    for (command, build) in [
-        ("skiff upgrade skiff", &new),
-        ("skiff upgrade --rollback", &old),
-    ] {
+    for (command, build) in [("skiff upgrade skiff", &new), ("skiff upgrade --rollback", &old)] {
         thread::scope(|scope| {
             let running = scope.spawn(|| site.shell(0, command));
             while !running.is_finished() {

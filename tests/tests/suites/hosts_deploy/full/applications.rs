@@ -56,12 +56,7 @@ fn servers_without_a_plain_page_deploy_and_update() {
         ("installer", "--no-https", ":", format!("{CURL} installer.test"), " 503"),
     ];
     for (kind, flags, setup, client, status) in cases {
-        deploy(
-            &developer,
-            kind,
-            "v1",
-            &format!("--host {kind}.test {flags}"),
-        );
+        deploy(&developer, kind, "v1", &format!("--host {kind}.test {flags}"));
         developer.ok(setup);
         developer.eventually(&format!("says 'v1{status}' {client}"));
         let output = deploy(&developer, kind, "v2", "");

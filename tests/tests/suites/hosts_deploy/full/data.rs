@@ -141,9 +141,7 @@ fn a_running_project_is_restored_previewed_and_removed_in_one_command_each() {
     store.developer.world.hosts().plug(1, "down");
     let as_admin = "cd ~/store; says NotReady skiff get node n1";
     store.developer.eventually(as_admin);
-    store
-        .developer
-        .eventually("says unreachable skiff describe node n1");
+    store.developer.eventually("says unreachable skiff describe node n1");
     store.run("as_admin skiff backup restore project/store --restart-pods --timeout 4m; has bread bread soup");
 }
 

@@ -11,14 +11,8 @@ use skiff_tests::reader::Reader;
 use skiff_tests::skiff::root;
 use skiff_tests::wait;
 
-const GUIDES: [&str; 6] = [
-    "from-compose",
-    "release",
-    "staging",
-    "three-machines",
-    "backup",
-    "dead-machine",
-];
+const GUIDES: [&str; 6] =
+    ["from-compose", "release", "staging", "three-machines", "backup", "dead-machine"];
 /// A reader repeats these until the cluster has done what the page describes.
 const QUERIES: [&str; 8] = [
     "curl -s http",

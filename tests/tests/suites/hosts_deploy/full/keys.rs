@@ -65,8 +65,5 @@ fn the_example_gains_copies_and_survives_its_database_s_host() {
         "cd ~/store; says 85 timeout 20 skiff compose exec db psql -tAU store -c 'select sum(n) from kept'
         says Bakery get store.test",
     );
-    run(
-        &developer,
-        "says 'No migrations' skiff compose run web python manage.py migrate",
-    );
+    run(&developer, "says 'No migrations' skiff compose run web python manage.py migrate");
 }

@@ -34,10 +34,8 @@ END
     );
     developer.world.hosts().plug(1, "up");
     developer.eventually("says v1 timeout 5 skiff compose exec wiki /busybox cat /data/page");
-    developer.ok(
-        "node=$(skiff get pod -l app=web -o 'jsonpath={.items[0].spec.nodeName}')
-        skiff drain $node; skiff rollout status deployment/web --timeout 2m",
-    );
+    developer.ok("node=$(skiff get pod -l app=web -o 'jsonpath={.items[0].spec.nodeName}')
+        skiff drain $node; skiff rollout status deployment/web --timeout 2m");
 }
 
 #[test]

@@ -32,19 +32,11 @@ impl Site {
         for (number, flags) in flags.iter().enumerate().skip(1) {
             let address = machines.hosts().address(number);
             machines
-                .shell(
-                    0,
-                    &format!("skiff node add root@{address} --server-role -- {flags}"),
-                )
+                .shell(0, &format!("skiff node add root@{address} --server-role -- {flags}"))
                 .ok();
         }
         let site = Self {
-            dockerd: Dockerd::on(
-                machines.hosts(),
-                flags.len(),
-                Forwarding::Off,
-                Version::Newest,
-            ),
+            dockerd: Dockerd::on(machines.hosts(), flags.len(), Forwarding::Off, Version::Newest),
             home: tempfile::tempdir().expect("a temporary directory"),
             machines,
         };
@@ -65,16 +57,10 @@ impl Site {
             .expect("write the kubeconfig");
         let mut shell = hosts.command(self.machines.count(), Path::new("bash"));
         shell.args(["-e", "-c", script]).stdin(Stdio::null());
-        shell
-            .env("BASH_ENV", fixture("developer.sh"))
-            .env("HOME", self.home.path());
-        shell
-            .env("KUBECONFIG", kubeconfig)
-            .env("SKIFF_BIN", binary());
+        shell.env("BASH_ENV", fixture("developer.sh")).env("HOME", self.home.path());
+        shell.env("KUBECONFIG", kubeconfig).env("SKIFF_BIN", binary());
         shell.env("BUILDX", installed("docker-buildx/docker-buildx"));
-        run(shell
-            .env("GATEWAY", address)
-            .env("DOCKER_HOST", self.dockerd.url()))
+        run(shell.env("GATEWAY", address).env("DOCKER_HOST", self.dockerd.url()))
     }
 }
 
@@ -141,11 +127,7 @@ fn a_certificate_is_ordered_only_once_its_name_leads_here() {
     };
     resolve("0.0.0.0", "ca.test");
     let deploy = "skiff deploy --host shop.example.org --acme-email ann@example.org";
-    site.shell(
-        0,
-        &format!("skiff apply -f ~/acme.json; fails 'has no DNS record' {deploy}"),
-    )
-    .ok();
+    site.shell(0, &format!("skiff apply -f ~/acme.json; fails 'has no DNS record' {deploy}")).ok();
     resolve(&hosts.address(1), "shop.example.org");
     let parked = format!(
         "busybox httpd -f -p 80 & trap \"kill $!\" EXIT; fails 'another server answers' {deploy}"
@@ -154,7 +136,6 @@ fn a_certificate_is_ordered_only_once_its_name_leads_here() {
     assert!(pebble.front.seen(NEW_ORDER).is_empty());
     resolve(&hosts.address(0), "shop.example.org");
     wait::until("the certificate is issued", RECOVERY_MAX, || {
-        site.shell(0, "says CertificateIssued skiff get events")
-            .result()
+        site.shell(0, "says CertificateIssued skiff get events").result()
     });
 }

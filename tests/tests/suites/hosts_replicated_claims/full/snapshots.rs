@@ -15,10 +15,7 @@ const PROVABLE_AFTER: Duration = Duration::from_secs(5);
 impl Site {
     /// Each directory of a host, and where its snapshot is kept.
     fn directories(&self, host: usize) -> [[PathBuf; 2]; 2] {
-        let all = [
-            self.0.data_dir(host).join("replicated"),
-            self.0.world.cluster.data_of(host),
-        ];
+        let all = [self.0.data_dir(host).join("replicated"), self.0.world.cluster.data_of(host)];
         all.map(|live| [live.with_extension("snapshot"), live])
     }
 

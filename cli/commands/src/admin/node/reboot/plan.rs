@@ -89,11 +89,7 @@ impl Snapshot {
         let first = left.iter().copied().min_by_key(|node| {
             let server = self.server(node);
             let is_leader = server.is_some_and(|one| one.leader);
-            (
-                local == Some(*node),
-                is_leader,
-                server.is_none_or(|one| one.ready),
-            )
+            (local == Some(*node), is_leader, server.is_none_or(|one| one.ready))
         });
         let node = first.unwrap_or_default();
         let own = self.server(node);
@@ -196,19 +192,15 @@ impl Snapshot {
             let budget = full_name(object);
             let node = node.to_owned();
             // Surplus pods, such as the replacements from the previous reboot, may yet leave this node.
-            Some(
-                match is_current && expected < needed && pods.len() <= expected {
-                    true => Obstacle::Permanent(Refusal::Budget { budget, node }),
-                    false => Obstacle::Budget { budget, node },
-                },
-            )
+            Some(match is_current && expected < needed && pods.len() <= expected {
+                true => Obstacle::Permanent(Refusal::Budget { budget, node }),
+                false => Obstacle::Budget { budget, node },
+            })
         })
     }
 
     fn selected_pods(&self, budget: &Value) -> Option<Vec<&Pod>> {
-        let selector = budget
-            .pointer("/spec/selector")
-            .filter(|one| one.is_object())?;
+        let selector = budget.pointer("/spec/selector").filter(|one| one.is_object())?;
         let selector = LabelSelector::from_json(selector).ok()?;
         let selected = self.active_pods().filter(|pod| {
             json::namespace(pod) == json::namespace(budget)
@@ -241,9 +233,7 @@ impl Snapshot {
     }
 
     fn active_pods(&self) -> impl Iterator<Item = &Pod> {
-        self.pods
-            .iter()
-            .filter(|pod| !pod.metadata().has_deletion_timestamp() && !pod.has_ended())
+        self.pods.iter().filter(|pod| !pod.metadata().has_deletion_timestamp() && !pod.has_ended())
     }
 }
 

@@ -22,24 +22,14 @@ fn view(text: &str) -> View {
             error: String::new(),
         }
     };
-    View {
-        pending: None,
-        processes: text.split(' ').map(process).collect(),
-    }
+    View { pending: None, processes: text.split(' ').map(process).collect() }
 }
 
 fn next(text: &str, skip: &str, order: Order, build: &str) -> String {
     let view = view(text);
-    let builds = view
-        .processes
-        .iter()
-        .map(|one| (one.id.clone(), build.into()));
+    let builds = view.processes.iter().map(|one| (one.id.clone(), build.into()));
     let skip: Vec<String> = skip.split_whitespace().map(Into::into).collect();
-    let goal = Goal {
-        builds: builds.collect(),
-        skip: &skip,
-        order,
-    };
+    let goal = Goal { builds: builds.collect(), skip: &skip, order };
     format!("{:?}", goal.next(&view))
 }
 
@@ -124,10 +114,7 @@ fn a_third_version_is_refused_while_the_second_is_in_use() {
         ("one of two replaced", "amd64=first arm64=new", "a* 1+", "amd64=first arm64=third", "not confirmed"),
     ];
     for (name, recorded, processes, given, expected) in cases {
-        let view = View {
-            pending: Some(pending(recorded)),
-            ..view(processes)
-        };
+        let view = View { pending: Some(pending(recorded)), ..view(processes) };
         let outcome = format!("{:?}", earlier(&view, &builds(given)));
         assert!(outcome.contains(expected), "{name}: {outcome}");
     }

@@ -117,10 +117,7 @@ fn conditions_variables_parameters_and_the_failure_policy_apply() {
         (vec![label("object.typo"), append('b')], json!({"failurePolicy": "Ignore"}), r#""trace":"0b""#),
     ];
     for (expressions, more, words) in cases {
-        let found = outcome(
-            &Vec::from_iter(expressions.iter().map(String::as_str)),
-            more,
-        );
+        let found = outcome(&Vec::from_iter(expressions.iter().map(String::as_str)), more);
         assert!(found.contains(words), "{expressions:?}: {found}");
     }
 }
@@ -130,10 +127,7 @@ fn trace(world: &World) -> Value {
     let request = write::Request {
         state: &world.state,
         stamp: Stamp::draw(&mut Stamper::new(world.now, 1)),
-        requester: &Subject {
-            user: "u",
-            groups: &[],
-        },
+        requester: &Subject { user: "u", groups: &[] },
         writer: Writer::Skiff,
         of: &Kind::Pod.into(),
         part: None,
@@ -162,36 +156,28 @@ fn a_policy_is_reinvoked_once_after_a_later_change() {
 
     let hook = json!({"name": "a.b.c", "rules": rules("*"), "sideEffects": "None",
         "admissionReviewVersions": ["v1"], "clientConfig": {"url": "https://127.0.0.1:1/"}});
-    let webhook = world.put(
-        json!({"apiVersion": API, "kind": "MutatingWebhookConfiguration",
-        "metadata": {"name": "m"}, "webhooks": [hook]}),
-    );
+    let webhook = world.put(json!({"apiVersion": API, "kind": "MutatingWebhookConfiguration",
+        "metadata": {"name": "m"}, "webhooks": [hook]}));
     assert_eq!(trace(&world), "0abwb", "a webhook's change");
     world.apply(vec![crate::Write::remove(&webhook)]);
 
     bind(&mut world, policy("c", &[&append('c')], repeatable()));
     assert_eq!(trace(&world), "0abcbc", "a later policy's change");
     let binding = Key::cluster(Kind::MutatingAdmissionPolicyBinding, "b");
-    world.change(&binding, |binding| {
-        binding["spec"]["policyName"] = "absent".into()
-    });
+    world.change(&binding, |binding| binding["spec"]["policyName"] = "absent".into());
     assert_eq!(trace(&world), "0ac", "an unbound policy");
 }
 
 #[test]
 fn a_controllers_pod_is_held_back_for_a_policy() {
     let mut world = World::new(1);
-    let key = world
-        .admit(Kind::ReplicaSet, json!({"replicas": 0}))
-        .unwrap();
+    let key = world.admit(Kind::ReplicaSet, json!({"replicas": 0})).unwrap();
     world.change(&key, |set| set["spec"]["replicas"] = 1.into());
     bind(&mut world, policy("a", &[&label("'a'")], json!({})));
     let mut stamper = world.stamper();
     let held = controllers().into_iter().any(|controller| {
         let keys = (controller.resync)(&world.state);
-        Pass::run(&controller, &world.state, keys, &mut stamper)
-            .for_review
-            .contains_key(&key)
+        Pass::run(&controller, &world.state, keys, &mut stamper).for_review.contains_key(&key)
     });
     assert!(held);
 }

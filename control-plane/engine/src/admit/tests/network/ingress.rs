@@ -28,11 +28,7 @@ fn ingresses_are_validated() {
                 "spec.rules[0].host: Invalid value: \"192.0.2.1\": must be a DNS name, not an IP address",
             ),
             ("/spec/rules/0/host", json!("a.*.example"), wildcard),
-            (
-                "/spec/rules/0/http/paths",
-                json!([]),
-                "spec.rules[0].http.paths: Required value",
-            ),
+            ("/spec/rules/0/http/paths", json!([]), "spec.rules[0].http.paths: Required value"),
             (
                 &at("/pathType"),
                 json!(null),
@@ -91,27 +87,15 @@ fn ingresses_are_validated() {
         ],
     );
     for fine in ["*.example.com", "shop.example"] {
-        assert!(
-            created(
-                Kind::Ingress,
-                set(ingress(), "/spec/rules/0/host", fine.into())
-            )
-            .is_ok()
-        );
+        assert!(created(Kind::Ingress, set(ingress(), "/spec/rules/0/host", fine.into())).is_ok());
     }
 }
 
 #[test]
 fn the_class_field_and_annotation_must_agree() {
-    let both = set(
-        ingress(),
-        "/metadata/annotations",
-        json!({"kubernetes.io/ingress.class": "nginx"}),
-    );
-    assert!(
-        created(Kind::Ingress, both.clone()).is_ok(),
-        "one of them may say it alone"
-    );
+    let both =
+        set(ingress(), "/metadata/annotations", json!({"kubernetes.io/ingress.class": "nginx"}));
+    assert!(created(Kind::Ingress, both.clone()).is_ok(), "one of them may say it alone");
     refused(
         Kind::Ingress,
         &both,
@@ -121,13 +105,7 @@ fn the_class_field_and_annotation_must_agree() {
             "annotations.kubernetes.io/ingress.class: Invalid value: \"nginx\": must match `ingressClassName` when both are specified",
         )],
     );
-    assert!(
-        created(
-            Kind::Ingress,
-            set(both, "/spec/ingressClassName", json!("nginx"))
-        )
-        .is_ok()
-    );
+    assert!(created(Kind::Ingress, set(both, "/spec/ingressClassName", json!("nginx"))).is_ok());
 }
 
 #[test]
@@ -140,11 +118,7 @@ fn ingress_classes_are_validated() {
         Kind::IngressClass,
         &class(),
         &[
-            (
-                "/spec/controller",
-                json!(null),
-                "spec.controller: Required value",
-            ),
+            ("/spec/controller", json!(null), "spec.controller: Required value"),
             (
                 "/spec/controller",
                 json!("gateway"),
@@ -169,11 +143,7 @@ fn ingress_classes_are_validated() {
         ],
     );
     let old = stored(Kind::IngressClass, class());
-    let other = set(
-        old.to_value(),
-        "/spec/controller",
-        json!("other.io/gateway"),
-    );
+    let other = set(old.to_value(), "/spec/controller", json!("other.io/gateway"));
     assert_eq!(
         causes(updated(&old, other)),
         "spec.controller: Invalid value: \"other.io/gateway\": field is immutable"

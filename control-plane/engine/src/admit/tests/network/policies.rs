@@ -6,21 +6,9 @@ use super::*;
 fn policy_types_default_from_the_rules() {
     let cases = [
         ("nothing said", json!({}), json!(["Ingress"])),
-        (
-            "only what comes in",
-            json!({"ingress": [{}]}),
-            json!(["Ingress"]),
-        ),
-        (
-            "what goes out",
-            json!({"egress": [{}]}),
-            json!(["Ingress", "Egress"]),
-        ),
-        (
-            "said",
-            json!({"egress": [{}], "policyTypes": ["Egress"]}),
-            json!(["Egress"]),
-        ),
+        ("only what comes in", json!({"ingress": [{}]}), json!(["Ingress"])),
+        ("what goes out", json!({"egress": [{}]}), json!(["Ingress", "Egress"])),
+        ("said", json!({"egress": [{}], "policyTypes": ["Egress"]}), json!(["Egress"])),
     ];
     for (name, spec, expected) in cases {
         let policy = json!({"metadata": {"name": "p"}, "spec": spec});
@@ -42,11 +30,7 @@ fn network_policies_are_validated() {
         Kind::NetworkPolicy,
         &policy(),
         &[
-            (
-                from,
-                json!({}),
-                "spec.ingress[0].from[0]: Required value: must specify a peer",
-            ),
+            (from, json!({}), "spec.ingress[0].from[0]: Required value: must specify a peer"),
             (
                 from,
                 json!({"podSelector": {}, "ipBlock": {"cidr": "10.0.0.0/8"}}),

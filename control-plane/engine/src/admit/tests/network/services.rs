@@ -20,18 +20,8 @@ fn a_service_gets_kubernetes_defaults() {
             "internalTrafficPolicy": "Cluster", "ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack"})
     );
     let cases = [
-        (
-            "/spec/type",
-            json!("NodePort"),
-            "/spec/externalTrafficPolicy",
-            json!("Cluster"),
-        ),
-        (
-            "/spec/type",
-            json!("LoadBalancer"),
-            "/spec/allocateLoadBalancerNodePorts",
-            json!(true),
-        ),
+        ("/spec/type", json!("NodePort"), "/spec/externalTrafficPolicy", json!("Cluster")),
+        ("/spec/type", json!("LoadBalancer"), "/spec/allocateLoadBalancerNodePorts", json!(true)),
         (
             "/spec/externalIPs",
             json!(["192.0.2.1"]),
@@ -50,24 +40,9 @@ fn a_service_gets_kubernetes_defaults() {
             "/spec/sessionAffinityConfig",
             json!(null),
         ),
-        (
-            "/spec/ports/0/targetPort",
-            json!("web"),
-            "/spec/ports/0/targetPort",
-            json!("web"),
-        ),
-        (
-            "/spec/ports/0/targetPort",
-            json!(0),
-            "/spec/ports/0/targetPort",
-            json!(80),
-        ),
-        (
-            "/spec/clusterIP",
-            json!("None"),
-            "/spec/clusterIPs",
-            json!(["None"]),
-        ),
+        ("/spec/ports/0/targetPort", json!("web"), "/spec/ports/0/targetPort", json!("web")),
+        ("/spec/ports/0/targetPort", json!(0), "/spec/ports/0/targetPort", json!(80)),
+        ("/spec/clusterIP", json!("None"), "/spec/clusterIPs", json!(["None"])),
         ("/spec/clusterIP", json!(""), "/spec/clusterIP", json!(null)),
     ];
     for (path, value, shown, expected) in cases {
@@ -238,11 +213,7 @@ fn each_service_type_is_validated() {
         Kind::Service,
         &external,
         &[
-            (
-                "/spec/externalName",
-                json!(null),
-                "spec.externalName: Required value",
-            ),
+            ("/spec/externalName", json!(null), "spec.externalName: Required value"),
             (
                 "/spec/clusterIP",
                 json!("None"),
@@ -276,9 +247,7 @@ fn each_service_type_is_validated() {
 fn an_update_keeps_allocated_values() {
     let old = addressed("NodePort");
     let given = set(old.to_value(), "/spec/ports/0/nodePort", json!(30080));
-    let old = Object::from_value(given)
-        .unwrap()
-        .with_revision(Revision(9));
+    let old = Object::from_value(given).unwrap().with_revision(Revision(9));
     let mut manifest = set(service(), "/spec/type", json!("NodePort"));
     manifest["spec"]["ports"][0]["targetPort"] = json!(8080);
     let new = updated(&old, manifest).unwrap().to_value();
@@ -293,10 +262,7 @@ fn an_update_keeps_allocated_values() {
     let inner = updated(&old, set(old.to_value(), "/spec/type", json!("ClusterIP"))).unwrap();
     let spec = &inner.to_value()["spec"];
     assert_eq!(
-        (
-            &spec["ports"][0]["nodePort"],
-            &spec["externalTrafficPolicy"]
-        ),
+        (&spec["ports"][0]["nodePort"], &spec["externalTrafficPolicy"]),
         (&json!(null), &json!(null))
     );
     assert_eq!(spec["clusterIP"], "10.43.0.9");
@@ -304,13 +270,8 @@ fn an_update_keeps_allocated_values() {
     let mut away = set(old.to_value(), "/spec/type", json!("ExternalName"));
     away["spec"]["externalName"] = json!("db.example");
     let spec = updated(&old, away).unwrap().to_value()["spec"].clone();
-    for gone in [
-        "clusterIP",
-        "clusterIPs",
-        "ipFamilies",
-        "ipFamilyPolicy",
-        "externalTrafficPolicy",
-    ] {
+    for gone in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "externalTrafficPolicy"]
+    {
         assert_eq!(spec[gone], json!(null), "{gone}");
     }
 }
@@ -341,10 +302,7 @@ fn an_address_does_not_change() {
     }
     let external = json!({"metadata": {"name": "cart"}, "spec": {"type": "ExternalName", "externalName": "db.example"}});
     let external = stored(Kind::Service, external);
-    let back = updated(
-        &external,
-        set(service(), "/spec/clusterIP", json!("10.43.0.10")),
-    );
+    let back = updated(&external, set(service(), "/spec/clusterIP", json!("10.43.0.10")));
     assert_eq!(back.unwrap().to_value()["spec"]["clusterIP"], "10.43.0.10");
 }
 
@@ -356,11 +314,7 @@ fn unsupported_service_fields_cause_warnings() {
     assert_eq!(warnings(Kind::Service, &balanced), [expected]);
     let plain = stored(Kind::Service, service()).to_value();
     assert!(warnings(Kind::Service, &plain).is_empty());
-    let hints = set(
-        slice(),
-        "/endpoints/0/hints",
-        json!({"forZones": [{"name": "a"}]}),
-    );
+    let hints = set(slice(), "/endpoints/0/hints", json!({"forZones": [{"name": "a"}]}));
     let expected = "endpoints[0].hints: kept, but this version of Skiff does not act on it";
     assert_eq!(warnings(Kind::EndpointSlice, &hints), [expected]);
 }

@@ -5,15 +5,9 @@ use super::*;
 #[test]
 fn ports_get_a_name_and_a_protocol() {
     let slice = stored(Kind::EndpointSlice, slice()).to_value();
-    assert_eq!(
-        slice["ports"],
-        json!([{"port": 8080, "name": "", "protocol": "TCP"}])
-    );
+    assert_eq!(slice["ports"], json!([{"port": 8080, "name": "", "protocol": "TCP"}]));
     let endpoints = stored(Kind::Endpoints, endpoints()).to_value();
-    assert_eq!(
-        endpoints["subsets"][0]["ports"],
-        json!([{"port": 8080, "protocol": "TCP"}])
-    );
+    assert_eq!(endpoints["subsets"][0]["ports"], json!([{"port": 8080, "protocol": "TCP"}]));
 }
 
 #[test]
@@ -64,11 +58,7 @@ fn endpoint_slices_are_validated() {
                 json!(["0.0.0.0"]),
                 "endpoints[0].addresses[0]: Invalid value: \"0.0.0.0\": may not be unspecified (0.0.0.0)",
             ),
-            (
-                "/ports",
-                json!([{"port": 1}, {"port": 2}]),
-                "ports[1].name: Duplicate value: \"\"",
-            ),
+            ("/ports", json!([{"port": 1}, {"port": 2}]), "ports[1].name: Duplicate value: \"\""),
             (
                 "/ports/0/port",
                 json!(0),
@@ -93,11 +83,7 @@ fn endpoint_slices_are_validated() {
     );
     assert!(created(Kind::EndpointSlice, names).is_ok());
     let old = stored(Kind::EndpointSlice, slice());
-    let other = set(
-        set(old.to_value(), "/addressType", json!("IPv6")),
-        "/endpoints",
-        json!([]),
-    );
+    let other = set(set(old.to_value(), "/addressType", json!("IPv6")), "/endpoints", json!([]));
     assert_eq!(
         causes(updated(&old, other)),
         "addressType: Invalid value: \"IPv6\": field is immutable"

@@ -31,10 +31,7 @@ fn key(name: &str) -> Key {
 fn ask(world: &mut World, key: &Key, propagation: Propagation) {
     let old = world.state.get(key).unwrap().clone();
     let stamp = Stamp::draw(&mut world.stamper());
-    let options = DeleteOptions {
-        propagation: Some(propagation),
-        ..DeleteOptions::default()
-    };
+    let options = DeleteOptions { propagation: Some(propagation), ..DeleteOptions::default() };
     let request = Request {
         state: &world.state,
         stamp,
@@ -52,17 +49,10 @@ fn ask(world: &mut World, key: &Key, propagation: Propagation) {
 
 fn left(world: &World) -> String {
     let names = world.list(Kind::ConfigMap).into_iter().map(|object| {
-        let owners: Vec<String> = object
-            .meta()
-            .owners
-            .iter()
-            .map(|owner| owner.name.to_string())
-            .collect();
-        let owners = if owners.is_empty() {
-            String::new()
-        } else {
-            format!("<{}", owners.join(","))
-        };
+        let owners: Vec<String> =
+            object.meta().owners.iter().map(|owner| owner.name.to_string()).collect();
+        let owners =
+            if owners.is_empty() { String::new() } else { format!("<{}", owners.join(",")) };
         format!("{}{owners}", object.key().name)
     });
     names.collect::<Vec<_>>().join(" ")
@@ -79,19 +69,9 @@ fn dependents_follow_their_owners() {
         ("a stranger stays", "a b<a c", Background, "c"),
         ("an orphan stays", "a b<a c<b", Orphan, "b c<b"),
         ("in the foreground all go", "a b<a! c<b!", Foreground, ""),
-        (
-            "in the foreground another owner keeps it",
-            "a x b<a!,x",
-            Foreground,
-            "b<x x",
-        ),
+        ("in the foreground another owner keeps it", "a x b<a!,x", Foreground, "b<x x"),
         ("a circle goes", "a<c! b<a! c<b!", Foreground, ""),
-        (
-            "so does one with a tail",
-            "a<b! b<a! c<b! d<c!",
-            Foreground,
-            "",
-        ),
+        ("so does one with a tail", "a<b! b<a! c<b! d<c!", Foreground, ""),
         ("its own owner goes", "a<a!", Foreground, ""),
     ];
     for (name, objects, how, expected) in cases {
@@ -148,12 +128,7 @@ fn a_deployment_in_foreground_deletion_outlives_its_pods() {
     let count = |world: &World, kind| world.list(kind).len();
     assert_eq!(count(&world, Kind::Deployment), 1);
     assert_eq!(count(&world, Kind::ReplicaSet), 1);
-    assert!(
-        world
-            .list(Kind::Pod)
-            .iter()
-            .all(|pod| pod.meta().deletion.is_some())
-    );
+    assert!(world.list(Kind::Pod).iter().all(|pod| pod.meta().deletion.is_some()));
     world.reap();
     world.settle();
     assert_eq!(count(&world, Kind::Pod), 0);
@@ -169,14 +144,7 @@ fn a_change_enqueues_the_affected_objects() {
     }
     let a = world.state.get(&key("a")).unwrap().clone();
     let writes = vec![Write::remove(&a)];
-    let changes = world
-        .state
-        .apply(&crate::Command {
-            term: 1,
-            at: Millis(0),
-            writes,
-        })
-        .changes;
+    let changes = world.state.apply(&crate::Command { term: 1, at: Millis(0), writes }).changes;
     assert_eq!(super::wakes(&world.state, &changes[0]), [key("b")]);
 }
 
@@ -190,9 +158,7 @@ fn deleting_a_namespace_deletes_its_contents() {
     world.settle();
     assert_eq!(world.list(Kind::ServiceAccount).len(), 1, "its default one");
     let namespace = Key::cluster(Kind::Namespace, "d");
-    world.change(&namespace, |d| {
-        d["spec"]["finalizers"] = json!(["kubernetes"])
-    });
+    world.change(&namespace, |d| d["spec"]["finalizers"] = json!(["kubernetes"]));
     ask(&mut world, &namespace, Propagation::Background);
     world.now = world.settle().unwrap();
     assert_eq!(world.list(Kind::Deployment).len(), 1, "not at once");
@@ -214,9 +180,7 @@ fn a_pod_that_a_finalizer_keeps_also_keeps_the_rest_of_its_namespace() {
         world.put(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {}}));
     world.settle();
     let namespace = Key::cluster(Kind::Namespace, "d");
-    world.change(&namespace, |d| {
-        d["spec"]["finalizers"] = json!(["kubernetes"])
-    });
+    world.change(&namespace, |d| d["spec"]["finalizers"] = json!(["kubernetes"]));
     ask(&mut world, &namespace, Propagation::Background);
     world.wait(60);
     let deletion = world.state.get(pod.key()).unwrap().meta().deletion;

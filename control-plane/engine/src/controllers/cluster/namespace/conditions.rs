@@ -24,10 +24,7 @@ struct Type {
 
 const DISCOVERY: Type = Type {
     name: "NamespaceDeletionDiscoveryFailure",
-    done: (
-        "ResourcesDiscovered",
-        "All resources successfully discovered",
-    ),
+    done: ("ResourcesDiscovered", "All resources successfully discovered"),
     waiting: (
         "DiscoveryFailed",
         "Discovery failed for some groups; repair or delete their APIServices",
@@ -35,14 +32,8 @@ const DISCOVERY: Type = Type {
 };
 const DELETION: Type = Type {
     name: "NamespaceDeletionContentFailure",
-    done: (
-        "ContentDeleted",
-        "All content successfully deleted, may be waiting on finalization",
-    ),
-    waiting: (
-        "ContentDeletionFailed",
-        "Extension APIs have not deleted all their objects",
-    ),
+    done: ("ContentDeleted", "All content successfully deleted, may be waiting on finalization"),
+    waiting: ("ContentDeletionFailed", "Extension APIs have not deleted all their objects"),
 };
 const CONTENT: Type = Type {
     name: "NamespaceContentRemaining",
@@ -51,14 +42,8 @@ const CONTENT: Type = Type {
 };
 const FINALIZERS: Type = Type {
     name: "NamespaceFinalizersRemaining",
-    done: (
-        "ContentHasNoFinalizers",
-        "All content-preserving finalizers finished",
-    ),
-    waiting: (
-        "SomeFinalizersRemain",
-        "Some content in the namespace has finalizers remaining",
-    ),
+    done: ("ContentHasNoFinalizers", "All content-preserving finalizers finished"),
+    waiting: ("SomeFinalizersRemain", "Some content in the namespace has finalizers remaining"),
 };
 /// Admission validates all group versions, so this condition is never true.
 const PARSED: Condition<'static> = Condition {
@@ -80,16 +65,7 @@ impl Type {
             true => ("False", self.done),
             false => ("True", (self.waiting.0, listed.as_str())),
         };
-        condition::set(
-            stored,
-            &Condition {
-                kind: self.name,
-                status,
-                reason,
-                message,
-            },
-            now,
-        );
+        condition::set(stored, &Condition { kind: self.name, status, reason, message }, now);
     }
 }
 
@@ -115,11 +91,9 @@ impl ExtensionContent {
     /// Whether the namespace's objects in extension APIs were reported as gone.
     pub(super) fn is_gone(namespace: &Object) -> bool {
         let value = namespace.to_value();
-        [DISCOVERY, DELETION].iter().all(|of| {
-            value
-                .condition(of.name)
-                .is_some_and(|found| found.status() == "False")
-        })
+        [DISCOVERY, DELETION]
+            .iter()
+            .all(|of| value.condition(of.name).is_some_and(|found| found.status() == "False"))
     }
 
     /// The write that puts this report into the namespace's conditions.
@@ -152,14 +126,10 @@ pub(super) fn set_remaining<'a>(
     }
     let kinds = kinds.into_iter().map(|(kind, count)| {
         let info = kind.info();
-        format!(
-            "{}.{} has {count} resource instances",
-            info.plural, info.group
-        )
+        format!("{}.{} has {count} resource instances", info.plural, info.group)
     });
     CONTENT.set(status, kinds.collect(), now);
-    let finalizers = finalizers
-        .into_iter()
-        .map(|(name, count)| format!("{name} in {count} resource instances"));
+    let finalizers =
+        finalizers.into_iter().map(|(name, count)| format!("{name} in {count} resource instances"));
     FINALIZERS.set(status, finalizers.collect(), now);
 }

@@ -50,10 +50,7 @@ pub(super) fn place(
 ) -> Vec<Placement> {
     let state = out.state;
     let (pools, network) = (floating::pools(state), Settings::read(state));
-    let requests: Vec<_> = services
-        .iter()
-        .map(|one| request(one, &pools, out))
-        .collect();
+    let requests: Vec<_> = services.iter().map(|one| request(one, &pools, out)).collect();
     let mut taken: BTreeSet<Ipv4Addr> = floating::virtual_ip(state).into_iter().collect();
     let mut given: Vec<Option<Ipv4Addr>> = Vec::new();
     for (service, request) in services.iter().zip(&requests) {
@@ -147,16 +144,12 @@ fn resolve<'a>(
         ));
     }
     if wanted.is_empty() {
-        let default = pools
-            .get_key_value(DEFAULT_POOL)
-            .filter(|_| name.is_empty());
+        let default = pools.get_key_value(DEFAULT_POOL).filter(|_| name.is_empty());
         return Ok(pool.or(default).map_or(Request::Nodes, any));
     }
     let address = floating::parse_address(wanted);
     let address = address.map_err(|why| format!("The {field} is invalid: {why}."))?;
-    let mut eligible = pools
-        .iter()
-        .filter(|(own, _)| name.is_empty() || *own == name);
+    let mut eligible = pools.iter().filter(|(own, _)| name.is_empty() || *own == name);
     if eligible.any(|(_, pool)| pool.contains(address)) {
         return Ok(Request::Exactly(address));
     }

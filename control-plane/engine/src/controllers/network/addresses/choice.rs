@@ -72,14 +72,8 @@ impl<'a> Choice<'a> {
     /// Without the annotations of other load balancers.
     pub(super) fn own(service: &'a Service) -> Self {
         Self {
-            address: Named {
-                source: "loadBalancerIP",
-                value: service.spec().load_balancer_ip(),
-            },
-            pool: Named {
-                source: POOL,
-                value: annotation(service, POOL),
-            },
+            address: Named { source: "loadBalancerIP", value: service.spec().load_balancer_ip() },
+            pool: Named { source: POOL, value: annotation(service, POOL) },
             restriction: None,
         }
     }
@@ -112,12 +106,9 @@ pub fn requests_address(service: &Service) -> bool {
 fn first<'a>(service: &'a Value, names: &[&'static str]) -> Option<Named<'a>> {
     names.iter().find_map(|source| {
         let list = annotation(service, source).trim();
-        let mut entries = list
-            .split(',')
-            .map(|entry| entry.trim().trim_matches(['[', ']', '"', ' ']));
-        let value = entries
-            .find(|entry| !entry.is_empty() && !entry.contains(':'))
-            .unwrap_or(list);
+        let mut entries =
+            list.split(',').map(|entry| entry.trim().trim_matches(['[', ']', '"', ' ']));
+        let value = entries.find(|entry| !entry.is_empty() && !entry.contains(':')).unwrap_or(list);
         (!value.is_empty()).then_some(Named { source, value })
     })
 }
@@ -130,10 +121,5 @@ fn restriction(service: &Value) -> Option<&str> {
         (is_listed && !is("") && !is("false"))
             || (name.contains("balancer") && PRIVATE.into_iter().any(is))
     };
-    service
-        .metadata()
-        .annotations()
-        .entries()
-        .find(restricts)
-        .map(|(name, _)| name)
+    service.metadata().annotations().entries().find(restricts).map(|(name, _)| name)
 }

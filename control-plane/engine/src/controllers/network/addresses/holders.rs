@@ -47,9 +47,7 @@ struct Fitness {
 #[must_use]
 pub fn holders(state: &State) -> BTreeMap<Ipv4Addr, String> {
     let record = state.get(&floating::key(HOLDERS));
-    let record = record
-        .map(|record| record.parse::<ConfigMap>())
-        .unwrap_or_default();
+    let record = record.map(|record| record.parse::<ConfigMap>()).unwrap_or_default();
     let parsed = record
         .data()
         .entries()
@@ -63,9 +61,7 @@ pub fn witnesses(state: &State, seen: &Observations) -> BTreeSet<Ipv4Addr> {
     let hosts = super::hosts::read(state, seen);
     let running = || hosts.iter().filter(|host| host.is_up());
     let beside = |address: Ipv4Addr| {
-        running()
-            .filter_map(move |host| host.beside(address))
-            .take(WITNESSES_MAX)
+        running().filter_map(move |host| host.beside(address)).take(WITNESSES_MAX)
     };
     holders(state).into_keys().flat_map(beside).collect()
 }
@@ -82,10 +78,7 @@ pub(super) fn assign(
     for (address, purpose) in addresses {
         let Some(holder) = choose(*address, *purpose, hosts, &after, out.state) else {
             after.remove(address);
-            if hosts
-                .iter()
-                .all(|host| host.report.is_some() || !host.forwards())
-            {
+            if hosts.iter().all(|host| host.report.is_some() || !host.forwards()) {
                 warn_unheld(*address, *purpose, hosts, out);
             }
             continue;
@@ -104,9 +97,7 @@ pub(super) fn assign(
                 source: SOURCE,
             });
         }
-        let problem = holder
-            .report
-            .and_then(|it| it.addresses.get(address)?.as_ref());
+        let problem = holder.report.and_then(|it| it.addresses.get(address)?.as_ref());
         if let Some(problem) = problem {
             let printable = problem.chars().filter(|one| !one.is_control());
             let problem: String = printable.take(PROBLEM_MAX).collect();
@@ -143,15 +134,9 @@ fn choose<'a>(
     };
     let load = |host: &Host<'_>| assigned.values().filter(|node| *node == host.name).count();
     let candidates = hosts.iter().filter(is_allowed);
-    let best = candidates
-        .filter(|host| host.is_up() && host.can_attract(address))
-        .max_by_key(|host| {
-            (
-                fitness(host),
-                host.view.ready,
-                Reverse(load(host)),
-                Reverse(host.name),
-            )
+    let best =
+        candidates.filter(|host| host.is_up() && host.can_attract(address)).max_by_key(|host| {
+            (fitness(host), host.view.ready, Reverse(load(host)), Reverse(host.name))
         });
     let is_holder = |host: &&Host<'_>| assigned.get(&address).is_some_and(|node| node == host.name);
     let holder = hosts.iter().filter(is_allowed).find(is_holder);
@@ -161,19 +146,14 @@ fn choose<'a>(
     };
     let is_adequate = holder.report.is_none()
         || (holder.can_attract(address) && fitness(holder) >= fitness(best));
-    Some(if holder.keeps_addresses() && is_adequate {
-        holder
-    } else {
-        best
-    })
+    Some(if holder.keeps_addresses() && is_adequate { holder } else { best })
 }
 
 fn warn_unheld(address: Ipv4Addr, purpose: Purpose<'_>, hosts: &[Host<'_>], out: &mut Output<'_>) {
     let (about, which) = match purpose {
-        Purpose::VirtualIp => (
-            out.state.get(&floating::key(floating::VIRTUAL_IP)),
-            "node on a server's machine",
-        ),
+        Purpose::VirtualIp => {
+            (out.state.get(&floating::key(floating::VIRTUAL_IP)), "node on a server's machine")
+        }
         Purpose::Service(service) => (Some(service.object), "node"),
     };
     let message = format!(
@@ -201,8 +181,7 @@ fn store(
             None => Draft::new(Kind::ConfigMap, CONFIG_NAMESPACE, HOLDERS, out.stamper),
         };
         // First in the batch, so that no limit on its size delays a failover.
-        out.writes
-            .splice(..0, draft.with("data", json!(after)).write());
+        out.writes.splice(..0, draft.with("data", json!(after)).write());
         return;
     }
     let holds_nothing =

@@ -72,8 +72,7 @@ pub(super) fn read<'a>(state: &'a State, seen: &'a Observations) -> Vec<Host<'a>
         *claims.entry(address).or_default() += 1;
     }
     for host in &mut hosts {
-        host.external
-            .take_if(|address| claims.get(address) > Some(&1));
+        host.external.take_if(|address| claims.get(address) > Some(&1));
     }
     hosts
 }
@@ -127,8 +126,7 @@ impl Host<'_> {
     }
 
     pub(super) fn has_gateway(&self) -> bool {
-        self.report
-            .is_some_and(|report| !report.gateway_ports.is_empty())
+        self.report.is_some_and(|report| !report.gateway_ports.is_empty())
             && self.object.meta().labels.get(gateway::APPROVED) == Some("true")
     }
 
@@ -145,17 +143,12 @@ impl Host<'_> {
     pub(super) fn beside(&self, address: Ipv4Addr) -> Option<Ipv4Addr> {
         let contains =
             |(own, prefix): &&(Ipv4Addr, u8)| Range::new(*own, *prefix).contains(address);
-        self.report?
-            .subnets
-            .iter()
-            .find(contains)
-            .map(|(own, _)| *own)
+        self.report?.subnets.iter().find(contains).map(|(own, _)| *own)
     }
 
     /// Whether the link on which clients would reach `address` carries nothing.
     pub(super) fn is_cut_off(&self, address: Ipv4Addr) -> bool {
         let own = self.beside(address).or(self.external);
-        own.zip(self.silent)
-            .is_some_and(|(own, silent)| silent.contains(&own))
+        own.zip(self.silent).is_some_and(|(own, silent)| silent.contains(&own))
     }
 }

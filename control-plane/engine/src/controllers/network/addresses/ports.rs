@@ -27,14 +27,12 @@ type Port<'a> = (u16, &'a str);
 /// The entries of `ports` in a Service's spec, or in an entry of its status.
 fn ports_of(spec: &ServiceSpec) -> BTreeSet<Port<'_>> {
     let all = spec.ports().iter();
-    all.filter_map(|port| Some((port.port().try_into().ok()?, port.protocol())))
-        .collect()
+    all.filter_map(|port| Some((port.port().try_into().ok()?, port.protocol()))).collect()
 }
 
 fn served_ports(entry: &LoadBalancerIngress) -> BTreeSet<Port<'_>> {
     let all = entry.ports().iter();
-    all.filter_map(|port| Some((port.port().try_into().ok()?, port.protocol())))
-        .collect()
+    all.filter_map(|port| Some((port.port().try_into().ok()?, port.protocol()))).collect()
 }
 
 /// Writes the statuses of the Services that are served on the nodes' own addresses, oldest first.
@@ -44,13 +42,9 @@ pub(super) fn publish(
     servers: &[ServerHost],
     out: &mut Output<'_>,
 ) {
-    let (copies, requested): (Vec<_>, Vec<_>) = services
-        .iter()
-        .partition(|service| published::is_copy(&service.value));
-    let owners: BTreeMap<_, _> = owners(&copies)
-        .into_iter()
-        .chain(owners(&requested))
-        .collect();
+    let (copies, requested): (Vec<_>, Vec<_>) =
+        services.iter().partition(|service| published::is_copy(&service.value));
+    let owners: BTreeMap<_, _> = owners(&copies).into_iter().chain(owners(&requested)).collect();
     // If no node responds, the fault is probably on the leader's side.
     let is_leader_cut_off = !hosts.iter().any(Host::forwards);
     for service in services {
@@ -67,9 +61,7 @@ pub(super) fn publish(
         let mut busy: BTreeMap<(Port<'_>, &str), Vec<&str>> = BTreeMap::new();
         let mut entries: BTreeMap<Ipv4Addr, BTreeSet<Port<'_>>> = BTreeMap::new();
         for host in hosts.iter().filter(|host| !host.is_excluded()) {
-            let has_endpoint = local
-                .as_ref()
-                .is_none_or(|nodes| nodes.contains_key(host.name));
+            let has_endpoint = local.as_ref().is_none_or(|nodes| nodes.contains_key(host.name));
             let is_usable = has_endpoint && (host.forwards() || is_leader_cut_off);
             let Some(address) = host.addresses().next().filter(|_| is_usable) else {
                 continue;
@@ -116,9 +108,7 @@ fn owners<'a>(services: &[&'a Balanced<'_>]) -> BTreeMap<Port<'a>, &'a Key> {
         let wanted = ports_of(service.value.spec());
         let is_ours = |port: &Port<'a>| owners.get(port).is_none_or(|owner| *owner == key);
         // A Service that cannot start anyway must not keep its other ports from younger ones.
-        let can_start = wanted
-            .iter()
-            .all(|port| is_ours(port) && reserved(*port).is_none());
+        let can_start = wanted.iter().all(|port| is_ours(port) && reserved(*port).is_none());
         if can_start || !service.ingress().is_empty() {
             for port in wanted {
                 owners.entry(port).or_insert(key);
@@ -130,9 +120,7 @@ fn owners<'a>(services: &[&'a Balanced<'_>]) -> BTreeMap<Port<'a>, &'a Key> {
 
 fn reserved(port: Port<'_>) -> Option<&'static str> {
     let tunnel = TUNNELS.iter().find(|(number, _)| (*number, "UDP") == port);
-    tunnel
-        .map(|(_, user)| *user)
-        .or((port == SSH).then_some("SSH"))
+    tunnel.map(|(_, user)| *user).or((port == SSH).then_some("SSH"))
 }
 
 /// Why no node can serve this port of the Service.
@@ -151,13 +139,9 @@ fn cluster_conflict(
     }
     let key = service.object.key();
     let by_node_port = || {
-        let mut others = state
-            .list(Kind::Service, None)
-            .filter(|one| one.key() != key);
-        let other = others.find(|one| {
-            one.service()
-                .is_some_and(|it| it.node_ports.contains(&port.0))
-        });
+        let mut others = state.list(Kind::Service, None).filter(|one| one.key() != key);
+        let other =
+            others.find(|one| one.service().is_some_and(|it| it.node_ports.contains(&port.0)));
         other.map(|other| other.key())
     };
     let owner = owners.get(&port).copied().filter(|owner| *owner != key);

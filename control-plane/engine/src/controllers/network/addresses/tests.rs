@@ -17,10 +17,7 @@ struct Site {
 
 impl Site {
     fn new() -> Self {
-        let mut site = Self {
-            world: World::new(1),
-            seen: Observations::default(),
-        };
+        let mut site = Self { world: World::new(1), seen: Observations::default() };
         site.world.put(
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kube-system"}}),
         );
@@ -39,10 +36,8 @@ impl Site {
     fn node(&mut self, number: u8, mut metadata: Value) {
         metadata["name"] = format!("n{number}").into();
         let address = json!({"type": "InternalIP", "address": format!("192.0.2.{number}")});
-        self.world.put(
-            json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata,
-            "status": {"addresses": [address]}}),
-        );
+        self.world.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata,
+            "status": {"addresses": [address]}}));
     }
 
     fn server(&mut self, number: u8) {
@@ -55,8 +50,7 @@ impl Site {
     }
 
     fn config(&mut self, name: &str, data: Value) {
-        self.world
-            .put(json!({"apiVersion": "v1", "kind": "ConfigMap",
+        self.world.put(json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": name, "namespace": "kube-system"}, "data": data}));
     }
 
@@ -66,10 +60,8 @@ impl Site {
         let old = self.world.state.get(&Key::new(Kind::Service, "d", name));
         let new = || json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "d"}});
         let mut service = old.map_or_else(new, Object::to_value);
-        let ports: Vec<_> = ports
-            .iter()
-            .map(|port| json!({"port": port, "protocol": "TCP"}))
-            .collect();
+        let ports: Vec<_> =
+            ports.iter().map(|port| json!({"port": port, "protocol": "TCP"})).collect();
         service["spec"] = json!({"type": "LoadBalancer", "ports": ports});
         for (field, value) in more.as_object().unwrap() {
             match field.as_str() {
@@ -83,11 +75,9 @@ impl Site {
     }
 
     fn endpoint(&mut self, service: &str, node: &str) {
-        self.world.put(
-            json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+        self.world.put(json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
             "metadata": {"name": service, "namespace": "d", "labels": {SERVICE_NAME: service}},
-            "endpoints": [{"addresses": ["10.42.0.2"], "nodeName": node}]}),
-        );
+            "endpoints": [{"addresses": ["10.42.0.2"], "nodeName": node}]}));
     }
 
     fn report(&mut self, node: &str) -> &mut Report {
@@ -113,19 +103,11 @@ impl Site {
         let mut words = Vec::new();
         for service in self.world.list(Kind::Service) {
             let value = service.to_value();
-            let entries = items(&value, "/status/loadBalancer/ingress")
-                .iter()
-                .map(|entry| {
-                    let ports = items(entry, "/ports")
-                        .iter()
-                        .map(|port| format!(":{}", port["port"]));
-                    text(entry, "/ip").to_owned() + &ports.collect::<String>()
-                });
-            words.push(format!(
-                "{}={}",
-                service.key().name,
-                entries.collect::<Vec<_>>().join(",")
-            ));
+            let entries = items(&value, "/status/loadBalancer/ingress").iter().map(|entry| {
+                let ports = items(entry, "/ports").iter().map(|port| format!(":{}", port["port"]));
+                text(entry, "/ip").to_owned() + &ports.collect::<String>()
+            });
+            words.push(format!("{}={}", service.key().name, entries.collect::<Vec<_>>().join(",")));
         }
         let held = holders(&self.world.state).into_iter();
         words.extend(held.map(|(address, node)| format!("{address}@{node}")));
@@ -142,11 +124,7 @@ impl Site {
 fn a_service_is_served_on_the_nodes_that_can() {
     let mut site = Site::new();
     site.service("a", &[80], json!({}));
-    site.service(
-        "other",
-        &[81],
-        json!({"loadBalancerClass": "example.com/lb"}),
-    );
+    site.service("other", &[81], json!({"loadBalancerClass": "example.com/lb"}));
     assert_eq!(site.settle(), "a=1:80,2:80,3:80 other=");
     site.report("n1").gateway_ports.insert(80);
     site.silence("n2", 3);
@@ -154,11 +132,7 @@ fn a_service_is_served_on_the_nodes_that_can() {
     assert!(site.has_event("PortConflict", "80/TCP is used by Skiff's gateway on n1"));
     site.silence("n2", 0);
     site.seen.reports.clear();
-    assert_eq!(
-        site.settle(),
-        "a=3:80 other=",
-        "a new leader changes nothing"
-    );
+    assert_eq!(site.settle(), "a=3:80 other=", "a new leader changes nothing");
     site.service("a", &[80], json!({"type": "ClusterIP"}));
     assert_eq!(site.settle(), "a= other=");
 }
@@ -181,11 +155,7 @@ fn a_port_that_is_in_use_is_not_taken() {
         site.service("b", &[80], json!({}));
         let before = site.settle();
         site.service("a", &[70, port], json!({}));
-        assert_eq!(
-            site.settle(),
-            before,
-            "{port}: an older Service keeps only its own port"
-        );
+        assert_eq!(site.settle(), before, "{port}: an older Service keeps only its own port");
         assert!(site.has_event("PortConflict", words), "{port}");
         site.service("c", &[90, port], json!({}));
         assert_eq!(site.settle(), before + " c=", "{port}: a new Service waits");
@@ -198,11 +168,7 @@ fn a_local_service_follows_its_endpoints() {
     site.config(floating::POOLS, json!({"edge": "192.0.2.50"}));
     let local = json!({"externalTrafficPolicy": "Local"});
     site.service("a", &[80], local);
-    site.service(
-        "b",
-        &[80],
-        json!({"externalTrafficPolicy": "Local", POOL: "edge"}),
-    );
+    site.service("b", &[80], json!({"externalTrafficPolicy": "Local", POOL: "edge"}));
     assert_eq!(site.settle(), "a= b=50 50@n1");
     for (node, expected) in [("n3", "a=3:80 b=50 50@n3"), ("n2", "a=2:80 b=50 50@n2")] {
         site.endpoint("a", node);
@@ -222,18 +188,9 @@ fn pool_addresses_are_given_once() {
     let given = "a=6 b=5 c= 4@n3 5@n1 6@n2";
     let refusals = [
         (json!({}), "has no free address"),
-        (
-            json!({"loadBalancerIP": "192.0.2.6"}),
-            "192.0.2.6 is in use",
-        ),
-        (
-            json!({"loadBalancerIP": "192.0.2.3"}),
-            "192.0.2.3 is in use",
-        ),
-        (
-            json!({"loadBalancerIP": "192.0.2.9"}),
-            "not in any address pool",
-        ),
+        (json!({"loadBalancerIP": "192.0.2.6"}), "192.0.2.6 is in use"),
+        (json!({"loadBalancerIP": "192.0.2.3"}), "192.0.2.3 is in use"),
+        (json!({"loadBalancerIP": "192.0.2.9"}), "not in any address pool"),
         (json!({"loadBalancerIP": "here"}), "not an IPv4 address"),
         (json!({POOL: "typo"}), "does not exist"),
     ];
@@ -259,27 +216,11 @@ fn the_virtual_ip_moves_only_when_it_must() {
     type Step = (&'static str, fn(&mut Site), &'static str);
     let steps: [Step; 9] = [
         ("a late heartbeat", |site| site.silence("n2", 2), "n2"),
-        (
-            "the holder is unreachable",
-            |site| site.silence("n2", 3),
-            "n3",
-        ),
+        ("the holder is unreachable", |site| site.silence("n2", 3), "n3"),
         ("no alternative", |site| site.silence("n3", 3), "n3"),
-        (
-            "both return",
-            |site| site.seen.heartbeats = Heartbeats::default(),
-            "n3",
-        ),
-        (
-            "its server is down",
-            |site| site.seen.servers[1].is_up = false,
-            "n2",
-        ),
-        (
-            "that server returns",
-            |site| site.seen.servers[1].is_up = true,
-            "n2",
-        ),
+        ("both return", |site| site.seen.heartbeats = Heartbeats::default(), "n3"),
+        ("its server is down", |site| site.seen.servers[1].is_up = false, "n2"),
+        ("that server returns", |site| site.seen.servers[1].is_up = true, "n2"),
         (
             "its agent restarts",
             |site| {
@@ -322,9 +263,7 @@ fn a_problem_lasts_as_long_as_its_cause() {
 fn the_record_stays_until_no_node_holds_an_address() {
     let mut site = Site::new();
     site.config(HOLDERS, json!({"192.0.2.100": "n1"}));
-    site.report("n1")
-        .addresses
-        .insert(Ipv4Addr::new(192, 0, 2, 100), None);
+    site.report("n1").addresses.insert(Ipv4Addr::new(192, 0, 2, 100), None);
     assert_eq!(site.settle(), "");
     assert!(is_in_use(&site.world.state));
     site.report("n1").addresses.clear();
@@ -336,16 +275,8 @@ fn the_record_stays_until_no_node_holds_an_address() {
 fn annotations_of_other_load_balancers_never_open_the_nodes() {
     let internal = "service.beta.kubernetes.io/aws-load-balancer-internal";
     let cases = [
-        (
-            "metallb.io/loadBalancerIPs",
-            "2001:db8::1, 192.0.2.51",
-            "a=51 51@n1",
-        ),
-        (
-            "projectcalico.org/loadBalancerIPs",
-            r#"["192.0.2.51"]"#,
-            "a=51 51@n1",
-        ),
+        ("metallb.io/loadBalancerIPs", "2001:db8::1, 192.0.2.51", "a=51 51@n1"),
+        ("projectcalico.org/loadBalancerIPs", r#"["192.0.2.51"]"#, "a=51 51@n1"),
         ("metallb.universe.tf/address-pool", "p", "a=50 50@n1"),
         ("metallb.io/address-pool", "missing", "a="),
         ("lbipam.cilium.io/ips", "2001:db8::1", "a="),
@@ -353,22 +284,14 @@ fn annotations_of_other_load_balancers_never_open_the_nodes() {
         ("networking.gke.io/load-balancer-type", "Internal", "a="),
         (internal, "true", "a="),
         (internal, "false", "a=1:80,2:80,3:80"),
-        (
-            "load-balancer.hetzner.cloud/use-private-ip",
-            "true",
-            "a=1:80,2:80,3:80",
-        ),
+        ("load-balancer.hetzner.cloud/use-private-ip", "true", "a=1:80,2:80,3:80"),
     ];
     for (name, value, expected) in cases {
         let mut site = Site::new();
         site.config(floating::POOLS, json!({"p": "192.0.2.50-192.0.2.51"}));
         site.service("a", &[80], json!({name: value}));
         assert_eq!(site.settle(), expected, "{name}");
-        assert_eq!(
-            site.has_event("AllocationFailed", name),
-            expected == "a=",
-            "{name}"
-        );
+        assert_eq!(site.has_event("AllocationFailed", name), expected == "a=", "{name}");
         site.service("a", &[80], json!({POOL: "nodes"}));
         assert_eq!(site.settle(), "a=1:80,2:80,3:80", "{name}");
     }
@@ -394,10 +317,7 @@ fn an_address_leaves_a_silent_link_unless_all_are_silent() {
     site.service("a", &[80], json!({}));
     assert_eq!(site.settle(), "a=50 50@n1");
     for (number, expected) in [(1, "a=50 50@n2"), (3, "a=50 50@n2"), (2, "a=50 50@n2")] {
-        site.seen.silent.insert(
-            format!("n{number}"),
-            [Ipv4Addr::new(192, 0, 2, number)].into(),
-        );
+        site.seen.silent.insert(format!("n{number}"), [Ipv4Addr::new(192, 0, 2, number)].into());
         assert_eq!(site.settle(), expected);
     }
     site.silence("n3", 10);

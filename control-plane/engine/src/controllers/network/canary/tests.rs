@@ -10,40 +10,30 @@ const PREFIX: &str = "gateway.skiff.io/";
 /// A cluster with an Ingress `web` that has an automatically evaluated canary `web-2`, and an endpoint for that canary.
 fn world(annotations: &Value) -> (World, Key) {
     let mut world = World::new(1);
-    world.put(
-        json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+    world.put(json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
         "metadata": {"name": "web-2-a", "namespace": "d",
             "labels": {"kubernetes.io/service-name": "web-2"}},
         "addressType": "IPv4",
-        "endpoints": [{"addresses": ["10.42.0.9"], "conditions": {"ready": true}}]}),
-    );
+        "endpoints": [{"addresses": ["10.42.0.9"], "conditions": {"ready": true}}]}));
     let mut all = json!({"gateway.skiff.io/canary-auto": "true",
         "gateway.skiff.io/canary-service": "web-2"});
     for (name, value) in annotations.as_object().unwrap() {
         all[format!("{PREFIX}{name}")] = value.clone();
     }
-    let ingress = world.put(
-        json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
-        "metadata": {"name": "web", "namespace": "d", "annotations": all}, "spec": {}}),
-    );
+    let ingress = world.put(json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+        "metadata": {"name": "web", "namespace": "d", "annotations": all}, "spec": {}}));
     (world, ingress.key().clone())
 }
 
 fn counts(errors: u64, requests: u64) -> Counts {
-    Counts {
-        errors,
-        latency: [(bucket(5_000), requests)].into(),
-    }
+    Counts { errors, latency: [(bucket(5_000), requests)].into() }
 }
 
 /// Statistics of a canary step that is `seconds` old. `errors` of the canary's 100 requests failed; the stable version
 /// is healthy.
 fn memory(weight_percent: u8, seconds: u64, errors: u64) -> CanaryStepStats {
     CanaryStepStats {
-        step: Step {
-            service: "web-2".to_owned(),
-            weight_percent,
-        },
+        step: Step { service: "web-2".to_owned(), weight_percent },
         age: Duration::from_secs(seconds),
         stable: counts(1, 900),
         canary: counts(errors, 100),
@@ -107,11 +97,7 @@ fn a_healthy_canary_is_promoted_step_by_step() {
         let found = steer(&mut world, &key, &memory(weight, 60, 0));
         assert_eq!(found, strings([next, status, said]), "at {weight} %");
     }
-    assert_eq!(
-        steer(&mut world, &key, &memory(100, 600, 100)),
-        None,
-        "judged no more"
-    );
+    assert_eq!(steer(&mut world, &key, &memory(100, 600, 100)), None, "judged no more");
 }
 
 #[test]
@@ -130,10 +116,7 @@ fn a_failed_canary_gets_no_traffic_until_it_changes_or_its_verdict_is_removed() 
     );
     assert_eq!(steer(&mut world, &key, &memory(0, 600, 0)), None);
     world.change(&key, |ingress| {
-        ingress["metadata"]["annotations"]
-            .as_object_mut()
-            .unwrap()
-            .remove(STATUS);
+        ingress["metadata"]["annotations"].as_object_mut().unwrap().remove(STATUS);
     });
     let again = steer(&mut world, &key, &memory(0, 0, 0)).unwrap();
     assert_eq!(again[0], "10");
@@ -165,16 +148,9 @@ fn a_manual_change_wins() {
         at: world.now,
         writes: steering.write.into_iter().collect(),
     });
-    assert!(matches!(
-        applied.outcomes[..],
-        [crate::Outcome::Conflict { .. }]
-    ));
+    assert!(matches!(applied.outcomes[..], [crate::Outcome::Conflict { .. }]));
     assert_eq!(annotation(&world, &key, "canary-weight"), "0");
-    assert_eq!(
-        steer(&mut world, &key, &memory(0, 600, 0)),
-        None,
-        "it is paused"
-    );
+    assert_eq!(steer(&mut world, &key, &memory(0, 600, 0)), None, "it is paused");
 }
 
 #[test]
@@ -187,10 +163,7 @@ fn the_reason_for_waiting_is_reported_once() {
     let mut memory = memory(0, 0, 0);
     let [weight, status, said] = steer(&mut world, &key, &memory).unwrap();
     assert_eq!((weight.as_str(), status.as_str()), ("-", "-"));
-    assert_eq!(
-        said,
-        "CanaryWaiting: Service web-2 has no ready endpoint yet"
-    );
+    assert_eq!(said, "CanaryWaiting: Service web-2 has no ready endpoint yet");
     memory.wait_reported = true;
     assert_eq!(steer(&mut world, &key, &memory), None);
     world.change(&slice, |slice| {
@@ -201,10 +174,7 @@ fn the_reason_for_waiting_is_reported_once() {
     memory.age = Duration::from_secs(120);
     memory.wait_reported = false;
     for (canary, expected) in [
-        (
-            counts(0, 3),
-            "web-2 stays at 10 %: it has received fewer than 50 requests",
-        ),
+        (counts(0, 3), "web-2 stays at 10 %: it has received fewer than 50 requests"),
         (
             counts(2, 100),
             "web-2 stays at 10 %: 2.0 % of its 100 requests failed, 0.1 % of the stable version's 900; \

@@ -76,18 +76,10 @@ pub(super) fn weigh(canary: Share, stable: Share, margin: f64) -> Evidence {
         return Evidence::None;
     }
     let below = canary.estimate() - canary.bounds().0;
-    let above = if stable.is_empty() {
-        0.0
-    } else {
-        stable.bounds().1 - stable.estimate()
-    };
+    let above = if stable.is_empty() { 0.0 } else { stable.bounds().1 - stable.estimate() };
     // Not `hypot`, which would make the binary need glibc 2.35. Both values are at most 1, so nothing overflows.
     let uncertainty = (below * below + above * above).sqrt();
-    if difference - uncertainty > margin {
-        Evidence::Sure
-    } else {
-        Evidence::Unclear
-    }
+    if difference - uncertainty > margin { Evidence::Sure } else { Evidence::Unclear }
 }
 
 #[cfg(test)]
@@ -103,21 +95,11 @@ mod tests {
             ("three of 50", (3, 50), (0, 500), Unclear),
             ("four of 50", (4, 50), (0, 500), Sure),
             ("all of 50, and few to compare with", (50, 50), (0, 5), Sure),
-            (
-                "a fifth, and few to compare with",
-                (10, 50),
-                (0, 5),
-                Unclear,
-            ),
+            ("a fifth, and few to compare with", (10, 50), (0, 5), Unclear),
             ("one of 100 is within the margin", (1, 100), (0, 900), None),
             ("3 % of many", (300, 10_000), (0, 90_000), Sure),
             ("1.1 % of many", (110, 10_000), (0, 90_000), Unclear),
-            (
-                "1.1 % of very many",
-                (11_000, 1_000_000),
-                (0, 9_000_000),
-                Sure,
-            ),
+            ("1.1 % of very many", (11_000, 1_000_000), (0, 9_000_000), Sure),
             ("both fail", (300, 1000), (2_700, 9000), None),
             ("the canary is better", (1, 1000), (4_500, 9000), None),
             ("alone and good", (0, 50), (0, 0), None),
@@ -126,10 +108,7 @@ mod tests {
             ("nothing at all", (0, 0), (5, 50), None),
         ];
         for (name, canary, stable, expected) in cases {
-            let (canary, stable) = (
-                Share::new(canary.0, canary.1),
-                Share::new(stable.0, stable.1),
-            );
+            let (canary, stable) = (Share::new(canary.0, canary.1), Share::new(stable.0, stable.1));
             assert_eq!(weigh(canary, stable, 0.01), expected, "{name}");
         }
     }

@@ -9,10 +9,7 @@ use super::*;
 fn counts(text: &str) -> Counts {
     let mut words = text.split(' ');
     let (errors, requests) = words.next().unwrap().split_once('/').unwrap();
-    let mut counts = Counts {
-        errors: errors.parse().unwrap(),
-        ..Counts::default()
-    };
+    let mut counts = Counts { errors: errors.parse().unwrap(), ..Counts::default() };
     let mut left: u64 = requests.parse().unwrap();
     for word in words {
         let (count, millis) = word.split_once('x').unwrap();
@@ -62,14 +59,7 @@ fn a_step_goes_on_until_it_can_be_judged() {
         ("a second short", 10, 59, "0/900", "0/100", young),
         ("no requests", 10, 1, "0/0", "0/0", young),
         ("one too few", 10, 600, "0/900", "49/49", few),
-        (
-            "stopped by hand",
-            0,
-            600,
-            "0/900",
-            "100/100",
-            "wait: its weight was set to 0",
-        ),
+        ("stopped by hand", 0, 600, "0/900", "100/100", "wait: its weight was set to 0"),
     ];
     for (name, weight, age, stable, canary, expected) in cases {
         let found = judged(&Settings::default(), weight, age, stable, canary);
@@ -85,11 +75,7 @@ fn a_step_is_judged_by_errors() {
             ("0/900", "1/50"),
             "wait: 2.0 % of its 50 requests failed, 0.0 % of the stable version's 900; not yet statistically significant",
         ),
-        (
-            "and is within what is allowed later",
-            ("0/900", "1/100"),
-            "20 %",
-        ),
+        ("and is within what is allowed later", ("0/900", "1/100"), "20 %"),
         (
             "bad",
             ("1/900", "9/100"),
@@ -121,12 +107,7 @@ fn a_step_is_judged_by_errors() {
 fn a_step_is_judged_by_latency() {
     let cases = [
         ("as fast", "0/900 900x20ms", "0/100 100x20ms", "20 %"),
-        (
-            "a third slower",
-            "0/900 900x100ms",
-            "0/100 100x130ms",
-            "20 %",
-        ),
+        ("a third slower", "0/900 900x100ms", "0/100 100x130ms", "20 %"),
         (
             "twice as slow",
             "0/900 900x100ms",
@@ -139,12 +120,7 @@ fn a_step_is_judged_by_latency() {
             "0/100 8x900ms 92x90ms",
             "roll back: its p99 latency is 917 ms, compared with 114 ms for the stable version",
         ),
-        (
-            "the same slow tail",
-            "0/900 72x900ms 828x90ms",
-            "0/100 8x900ms 92x90ms",
-            "20 %",
-        ),
+        ("the same slow tail", "0/900 72x900ms 828x90ms", "0/100 8x900ms 92x90ms", "20 %"),
         (
             "one slow answer proves nothing",
             "0/900 900x100ms",
@@ -157,12 +133,7 @@ fn a_step_is_judged_by_latency() {
             "0/100 1x900ms 99x90ms",
             "20 %",
         ),
-        (
-            "five times as slow, and nobody will notice",
-            "0/900 900x1ms",
-            "0/100 100x5ms",
-            "20 %",
-        ),
+        ("five times as slow, and nobody will notice", "0/900 900x1ms", "0/100 100x5ms", "20 %"),
         ("nothing to compare with", "0/0", "0/100 100x900ms", "20 %"),
         (
             "too little to compare with",
@@ -188,16 +159,8 @@ fn settings_decide_what_is_allowed() {
     };
     let bad = "9/100 100x200ms";
     let cases = [
-        (
-            "more errors and latency",
-            vec![("errors", "10"), ("latency", "200")],
-            "20 %",
-        ),
-        (
-            "a larger step",
-            vec![("errors", "10"), ("latency", "200"), ("step", "50")],
-            "60 %",
-        ),
+        ("more errors and latency", vec![("errors", "10"), ("latency", "200")], "20 %"),
+        ("a larger step", vec![("errors", "10"), ("latency", "200"), ("step", "50")], "60 %"),
         (
             "a longer one",
             vec![("errors", "10"), ("latency", "200"), ("interval", "2m")],
@@ -258,10 +221,7 @@ fn rolled_back(stable: Behaviour, canary: Behaviour) -> usize {
                 stable: &of_stable,
                 canary: &of_canary,
             };
-            matches!(
-                evaluate_step(&Settings::default(), &seen),
-                Verdict::RollBack(_)
-            )
+            matches!(evaluate_step(&Settings::default(), &seen), Verdict::RollBack(_))
         })
     };
     (0..300).filter(|_| is_rolled_back(&mut draws)).count()

@@ -24,10 +24,8 @@ pub(super) fn assign(
     groups: Vec<Group<'_>>,
 ) -> Vec<(Option<usize>, SliceContent)> {
     let mut free: BTreeSet<usize> = (0..slices.len()).collect();
-    let slices_by_group: Vec<Vec<usize>> = groups
-        .iter()
-        .map(|(ports, _)| take_matching(slices, ports, &mut free))
-        .collect();
+    let slices_by_group: Vec<Vec<usize>> =
+        groups.iter().map(|(ports, _)| take_matching(slices, ports, &mut free)).collect();
     let mut placed = Vec::new();
     for ((ports, members), mut group_slices) in groups.into_iter().zip(slices_by_group) {
         if group_slices.is_empty() {
@@ -65,15 +63,11 @@ fn fill(
     members: &[Member<'_>],
     group_slices: &[usize],
 ) -> Vec<(Option<usize>, SliceContent)> {
-    let mut waiting: BTreeMap<&str, &Member<'_>> = members
-        .iter()
-        .map(|member| (member.pod.meta().uid.as_str(), member))
-        .collect();
+    let mut waiting: BTreeMap<&str, &Member<'_>> =
+        members.iter().map(|member| (member.pod.meta().uid.as_str(), member)).collect();
     let mut filled: Vec<(Option<usize>, Vec<Value>)> = Vec::new();
     for index in group_slices {
-        let old = slices
-            .get(*index)
-            .map(|slice| slice.get::<EndpointSlice>().endpoints_json());
+        let old = slices.get(*index).map(|slice| slice.get::<EndpointSlice>().endpoints_json());
         let old = old.and_then(Value::as_array).into_iter().flatten();
         let kept = old.filter_map(|endpoint| {
             let uid = Endpoint::of(endpoint).target_ref().uid_opt()?;
@@ -94,14 +88,9 @@ fn fill(
     while rest.peek().is_some() || filled.is_empty() {
         filled.push((None, rest.by_ref().take(SLICE_MAX).collect()));
     }
-    let content = |endpoints| SliceContent {
-        ports: ports.clone(),
-        endpoints,
-    };
+    let content = |endpoints| SliceContent { ports: ports.clone(), endpoints };
     let filled = filled.into_iter();
-    filled
-        .map(|(index, endpoints)| (index, content(endpoints)))
-        .collect()
+    filled.map(|(index, endpoints)| (index, content(endpoints))).collect()
 }
 
 fn wire(member: &Member<'_>) -> Value {

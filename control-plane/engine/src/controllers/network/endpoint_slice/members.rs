@@ -41,10 +41,7 @@ impl Port {
                 name: EndpointPort::of(port).name().to_owned(),
                 number: u16::try_from(EndpointPort::of(port).port_json().as_u64().unwrap_or(0))
                     .unwrap_or(0),
-                protocol: EndpointPort::of(port)
-                    .protocol_opt()
-                    .unwrap_or("TCP")
-                    .to_owned(),
+                protocol: EndpointPort::of(port).protocol_opt().unwrap_or("TCP").to_owned(),
                 app_protocol: EndpointPort::of(port).app_protocol_opt().map(str::to_owned),
             })
             .collect()
@@ -121,10 +118,7 @@ fn selected<'a>(
 ) -> impl Iterator<Item = (&'a Object, &'a PodView, IpAddr)> {
     let has_no_selector = view.selector.is_empty();
     let pods = (!has_no_selector).then(|| state.list(Kind::Pod, Some(&service.key().namespace)));
-    let chosen = pods
-        .into_iter()
-        .flatten()
-        .filter(|pod| view.selects(&pod.meta().labels));
+    let chosen = pods.into_iter().flatten().filter(|pod| view.selects(&pod.meta().labels));
     chosen.filter_map(|pod| {
         let seen = pod.pod()?;
         // The cluster network is IPv4 only.
@@ -141,10 +135,7 @@ fn member<'a>(
     publish: bool,
 ) -> Member<'a> {
     let terminating = pod.meta().deletion.is_some();
-    let named = seen
-        .own_name
-        .as_ref()
-        .filter(|(_, subdomain)| **subdomain == *service.key().name);
+    let named = seen.own_name.as_ref().filter(|(_, subdomain)| **subdomain == *service.key().name);
     Member {
         pod,
         view: seen,

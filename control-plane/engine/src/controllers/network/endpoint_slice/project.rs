@@ -47,10 +47,7 @@ impl Fitness {
 }
 
 fn has_failed_node(state: &State, pod: &PodView) -> bool {
-    let node = pod
-        .node
-        .as_deref()
-        .and_then(|name| state.get(&Key::cluster(Kind::Node, name)));
+    let node = pod.node.as_deref().and_then(|name| state.get(&Key::cluster(Kind::Node, name)));
     node.and_then(Object::node).is_some_and(|node| !node.ready)
 }
 
@@ -83,10 +80,7 @@ fn has_served(pod: &Object) -> bool {
     let pod = pod.parse::<Pod>();
     let containers = pod.status().container_statuses();
     let is_held = pod.metadata().annotations().has(FIRST_ANSWER) && !pod.is(FIRST_ANSWER);
-    !is_held
-        && containers
-            .first()
-            .is_some_and(|container| container.started())
+    !is_held && containers.first().is_some_and(|container| container.started())
 }
 
 /// The key of the Deployment behind a project's Service.
@@ -119,13 +113,7 @@ pub(super) fn holders<'a>(
         let fitness = Fitness::of(state, member);
         let version = (fitness == Fitness::Healthy).then(|| revision(state, member.pod));
         let is_new = !before.contains(&name(member));
-        (
-            fitness,
-            Reverse(version),
-            is_new,
-            member.pod.meta().created,
-            name(member),
-        )
+        (fitness, Reverse(version), is_new, member.pod.meta().created, name(member))
     });
     let mut waiting: Vec<&str> = members.into_iter().take(replicas).map(name).collect();
     let mut holders = vec![""; replicas];
@@ -144,11 +132,7 @@ pub(super) fn holders<'a>(
 /// The number of a pod's version among those of its Deployment.
 fn revision(state: &State, pod: &Object) -> Option<u64> {
     let owner = pod.meta().controller()?;
-    let replica_set = state.get(&Key::new(
-        Kind::ReplicaSet,
-        &pod.key().namespace,
-        &owner.name,
-    ))?;
+    let replica_set = state.get(&Key::new(Kind::ReplicaSet, &pod.key().namespace, &owner.name))?;
     replica_set.annotation(REVISION)?.parse().ok()
 }
 

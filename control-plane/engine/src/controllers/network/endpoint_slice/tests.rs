@@ -37,10 +37,7 @@ fn leaving(mut pod: Value) -> Value {
 }
 
 fn reconcile_all(world: &mut World) {
-    for controller in [
-        CONTROLLER,
-        crate::controllers::network::endpoints::CONTROLLER,
-    ] {
+    for controller in [CONTROLLER, crate::controllers::network::endpoints::CONTROLLER] {
         for key in (controller.resync)(&world.state) {
             world.step(&controller, &key);
         }
@@ -57,15 +54,9 @@ fn slices_of(world: &World) -> Vec<String> {
 
 fn spell(slice: &Object) -> String {
     let value = slice.to_value();
-    Kind::EndpointSlice
-        .schema()
-        .conform(&mut value.clone())
-        .unwrap();
+    Kind::EndpointSlice.schema().conform(&mut value.clone()).unwrap();
     let list = |field: &str| value[field].as_array().unwrap().clone();
-    let ports: Vec<String> = list("ports")
-        .iter()
-        .map(|p| p["port"].to_string())
-        .collect();
+    let ports: Vec<String> = list("ports").iter().map(|p| p["port"].to_string()).collect();
     let endpoints: Vec<String> = list("endpoints").iter().map(spell_endpoint).collect();
     format!("{}: {}", ports.join(","), endpoints.join(" "))
 }
@@ -87,18 +78,11 @@ fn spell_endpoint(endpoint: &Value) -> String {
 /// Formats the Endpoints object as `ready addresses | not-ready addresses`.
 fn endpoints_of(world: &World) -> String {
     let object = world.list(Kind::Endpoints).remove(0).to_value();
-    Kind::Endpoints
-        .schema()
-        .conform(&mut object.clone())
-        .unwrap();
+    Kind::Endpoints.schema().conform(&mut object.clone()).unwrap();
     let ips = |field: &str| {
         let subsets = object["subsets"].as_array().cloned().unwrap_or_default();
-        let all = subsets
-            .iter()
-            .flat_map(|subset| subset[field].as_array().cloned());
-        let ips = all
-            .flatten()
-            .map(|at| at["ip"].as_str().unwrap().to_owned());
+        let all = subsets.iter().flat_map(|subset| subset[field].as_array().cloned());
+        let ips = all.flatten().map(|at| at["ip"].as_str().unwrap().to_owned());
         ips.collect::<Vec<_>>().join(" ")
     };
     format!("{} | {}", ips("addresses"), ips("notReadyAddresses"))
@@ -131,60 +115,36 @@ fn endpoint_conditions_follow_pod_state() {
         (
             "one that leaves stays, and is told apart",
             none(),
-            vec![
-                pod("a", "10.0.0.1", true),
-                leaving(pod("b", "10.0.0.2", true)),
-            ],
+            vec![pod("a", "10.0.0.1", true), leaving(pod("b", "10.0.0.2", true))],
             &["8080: a@10.0.0.1+rs b@10.0.0.2+st"],
             "10.0.0.1 | ",
         ),
-        (
-            "without an address",
-            none(),
-            vec![pod("a", "", false)],
-            &["8080: "],
-            " | ",
-        ),
+        ("without an address", none(), vec![pod("a", "", false)], &["8080: "], " | "),
         (
             "one that ended",
             none(),
-            vec![with(
-                "/status/phase",
-                "Succeeded".into(),
-                pod("a", "10.0.0.1", false),
-            )],
+            vec![with("/status/phase", "Succeeded".into(), pod("a", "10.0.0.1", false))],
             &["8080: "],
             " | ",
         ),
         (
             "somebody else's pod",
             none(),
-            vec![with(
-                "/metadata/labels",
-                json!({"app": "x"}),
-                pod("a", "10.0.0.1", true),
-            )],
+            vec![with("/metadata/labels", json!({"app": "x"}), pod("a", "10.0.0.1", true))],
             &["8080: "],
             " | ",
         ),
         (
             "published before they are ready",
             json!({"publishNotReadyAddresses": true}),
-            vec![
-                pod("a", "10.0.0.1", false),
-                leaving(pod("b", "10.0.0.2", true)),
-            ],
+            vec![pod("a", "10.0.0.1", false), leaving(pod("b", "10.0.0.2", true))],
             &["8080: a@10.0.0.1+r b@10.0.0.2+rst"],
             "10.0.0.1 10.0.0.2 | ",
         ),
         (
             "a port by its name is each pod's own",
             json!({"ports": [{"name": "http", "port": 80, "targetPort": "web"}]}),
-            vec![
-                named("a", "10.0.0.1", 1),
-                named("b", "10.0.0.2", 2),
-                named("c", "10.0.0.3", 1),
-            ],
+            vec![named("a", "10.0.0.1", 1), named("b", "10.0.0.2", 2), named("c", "10.0.0.3", 1)],
             &["1: a@10.0.0.1+rs c@10.0.0.3+rs", "2: b@10.0.0.2+rs"],
             "10.0.0.1 10.0.0.3 10.0.0.2 | ",
         ),
@@ -203,11 +163,7 @@ fn endpoint_conditions_follow_pod_state() {
                     with("/spec/subdomain", "web".into(), pod("a", "10.0.0.1", true))
                 }),
                 with("/spec/hostname", "db-0".into(), {
-                    with(
-                        "/spec/subdomain",
-                        "other".into(),
-                        pod("b", "10.0.0.2", true),
-                    )
+                    with("/spec/subdomain", "other".into(), pod("b", "10.0.0.2", true))
                 }),
             ],
             &["8080: a@10.0.0.1+rs/db-0 b@10.0.0.2+rs"],
@@ -244,10 +200,7 @@ fn endpoint_conditions_follow_pod_state() {
 fn a_service_without_a_selector_is_ignored() {
     let mut world = World::new(1);
     world.put(service("manual", json!({"selector": null})));
-    world.put(service(
-        "name",
-        json!({"type": "ExternalName", "externalName": "x"}),
-    ));
+    world.put(service("name", json!({"type": "ExternalName", "externalName": "x"})));
     let manual = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
         "metadata": {"name": "manual-1", "namespace": "d", "labels": {SERVICE_NAME: "manual"}},
         "addressType": "IPv4", "ports": [], "endpoints": [{"addresses": ["192.0.2.1"]}]});
@@ -272,34 +225,18 @@ fn a_slice_is_emptied_and_repaired_but_not_removed() {
     reconcile_all(&mut world);
     let repaired = world.list(Kind::EndpointSlice).remove(0);
     assert!(repaired.same_content(&first));
-    assert_eq!(
-        repaired.meta().labels.get("of"),
-        Some("web"),
-        "the service's own labels"
-    );
-    world.change(first.key(), |slice| {
-        slice["metadata"]["ownerReferences"] = json!([])
-    });
-    world.change(web.key(), |web| {
-        web["spec"]["ports"][0]["targetPort"] = 9090.into()
-    });
+    assert_eq!(repaired.meta().labels.get("of"), Some("web"), "the service's own labels");
+    world.change(first.key(), |slice| slice["metadata"]["ownerReferences"] = json!([]));
+    world.change(web.key(), |web| web["spec"]["ports"][0]["targetPort"] = 9090.into());
     reconcile_all(&mut world);
-    assert_eq!(
-        slices_of(&world),
-        ["9090: a@10.0.0.1+rs"],
-        "the same slice, other ports"
-    );
+    assert_eq!(slices_of(&world), ["9090: a@10.0.0.1+rs"], "the same slice, other ports");
     world.apply(vec![crate::Write::remove(&a)]);
     reconcile_all(&mut world);
     assert_eq!(slices_of(&world), ["9090: "]);
     world.change(web.key(), |web| web["spec"]["selector"] = Value::Null);
     world.put(pod("b", "10.0.0.2", true));
     reconcile_all(&mut world);
-    assert_eq!(
-        slices_of(&world),
-        ["9090: "],
-        "nobody is behind it any more"
-    );
+    assert_eq!(slices_of(&world), ["9090: "], "nobody is behind it any more");
     assert_eq!(world.list(Kind::EndpointSlice).remove(0).key(), first.key());
 }
 
@@ -332,23 +269,11 @@ fn only_relevant_changes_enqueue_a_service() {
         pod
     };
     let cases = [
-        (
-            "its address",
-            with("/status/podIP", "10.0.0.2".into()),
-            true,
-        ),
+        ("its address", with("/status/podIP", "10.0.0.2".into()), true),
         ("not ready", pod("a", "10.0.0.1", false), true),
         ("leaving", leaving(pod("a", "10.0.0.1", true)), true),
-        (
-            "no longer selected",
-            with("/metadata/labels/app", "x".into()),
-            true,
-        ),
-        (
-            "its image",
-            with("/spec/containers/0/name", "x".into()),
-            false,
-        ),
+        ("no longer selected", with("/metadata/labels/app", "x".into()), true),
+        ("its image", with("/spec/containers/0/name", "x".into()), false),
     ];
     for (name, changed, expected) in cases {
         let was = Object::from_value(pod("a", "10.0.0.1", true)).unwrap();
@@ -358,18 +283,10 @@ fn only_relevant_changes_enqueue_a_service() {
             now: Some(Object::from_value(changed).unwrap()),
         };
         let woken = wakes(&world.state, &change);
-        assert_eq!(
-            woken,
-            if expected { vec![web.clone()] } else { vec![] },
-            "{name}"
-        );
+        assert_eq!(woken, if expected { vec![web.clone()] } else { vec![] }, "{name}");
     }
     let slice = world.list(Kind::EndpointSlice).pop();
-    let change = Change {
-        revision: skiff_api::Revision(9),
-        was: slice,
-        now: None,
-    };
+    let change = Change { revision: skiff_api::Revision(9), was: slice, now: None };
     assert_eq!(wakes(&world.state, &change), [web]);
 }
 

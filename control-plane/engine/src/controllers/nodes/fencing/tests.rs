@@ -18,10 +18,8 @@ fn fenced(length: Option<&str>) -> serde_json::Value {
 /// Returns one character per second: `g` if a lease was granted, `X` if the pod was removed, otherwise `.`.
 fn play(story: &str, length: Option<&str>) -> String {
     let (mut world, _) = with(Kind::StatefulSet, fenced(length));
-    world.put(
-        json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n2"},
-        "status": {"conditions": [{"type": "Ready", "status": "True"}]}}),
-    );
+    world.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n2"},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]}}));
     world.run_agent();
     let (mut grantor, mut sent) = (LeaseGrantor::default(), BTreeMap::new());
     let seconds = (0..).map(Duration::from_secs).zip(story.chars());
@@ -38,13 +36,7 @@ fn play(story: &str, length: Option<&str>) -> String {
                     );
                 }
                 's' => {
-                    let pod = world
-                        .state
-                        .list(Kind::Pod, None)
-                        .next()
-                        .unwrap()
-                        .key()
-                        .clone();
+                    let pod = world.state.list(Kind::Pod, None).next().unwrap().key().clone();
                     let ready =
                         json!({"type": "Ready", "status": "False", "reason": skiff_api::STRANDED});
                     world.patch(&pod, json!({"status": {"conditions": [ready]}}));
@@ -97,10 +89,7 @@ fn a_longer_lease_is_granted_only_if_all_servers_support_it() {
     let sent = BTreeMap::from([("n1".to_owned(), Duration::ZERO)]);
     let mut stamper = world.stamper();
     let pass = LeaseGrantor::default().reconcile(&world.state, &sent, Duration::ZERO, &mut stamper);
-    let longest = pass.grants["n1"]
-        .leases()
-        .map(|(_, length)| length.as_secs())
-        .max();
+    let longest = pass.grants["n1"].leases().map(|(_, length)| length.as_secs()).max();
     assert_eq!(longest, Some(30));
 }
 

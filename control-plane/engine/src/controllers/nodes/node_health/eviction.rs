@@ -42,9 +42,7 @@ pub(super) fn reconcile(
     let mut reports = 0;
     for updated in nodes {
         let name = &updated.node.key().name;
-        let suspicion = failures
-            .failure_group(name)
-            .filter(FailureGroup::is_suspicious);
+        let suspicion = failures.failure_group(name).filter(FailureGroup::is_suspicious);
         // Report that evictions are paused only if this node has pods that would be evicted. This excludes joining
         // nodes, which have no pods, and nodes whose agent has just restarted, which have no `NoExecute` taint.
         if let Some(group) = suspicion.filter(FailureGroup::is_certain)
@@ -102,10 +100,7 @@ fn no_execute_taints(node: &Object, doubt: bool) -> Vec<Taint> {
     let taints = node.node().into_iter().flat_map(|view| &view.taints);
     let evicting = taints.filter(|taint| taint.effect == Effect::NoExecute);
     let doubtful = |taint: &Taint| [NOT_READY, UNREACHABLE].contains(&&*taint.key);
-    evicting
-        .filter(|taint| !(doubt && doubtful(taint)))
-        .cloned()
-        .collect()
+    evicting.filter(|taint| !(doubt && doubtful(taint))).cloned().collect()
 }
 
 pub(super) fn is_running(pod: &Object) -> bool {
@@ -161,13 +156,9 @@ fn evict(state: &State, pod: &Object, stamper: &mut Stamper, result: &mut Reconc
 
 /// How many pods on these nodes were marked for deletion within the last second.
 fn recent(state: &State, nodes: &[UpdatedNode], now: Millis) -> usize {
-    let pods = nodes
-        .iter()
-        .flat_map(|updated| state.pods_on(&updated.node.key().name));
+    let pods = nodes.iter().flat_map(|updated| state.pods_on(&updated.node.key().name));
     let marked = pods.filter_map(|pod| pod.meta().deletion);
-    marked
-        .filter(|deletion| is_recent(deletion.due, SECOND, now.after(deletion.grace)))
-        .count()
+    marked.filter(|deletion| is_recent(deletion.due, SECOND, now.after(deletion.grace))).count()
 }
 
 /// Records an Event, once per outage, that explains why evictions are paused.

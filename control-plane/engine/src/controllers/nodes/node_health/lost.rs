@@ -64,20 +64,14 @@ pub(super) fn reconcile(
             } else if is_new {
                 result.requeue(failures.now);
             }
-            result
-                .writes
-                .extend(mark(pod, name, mark_lost, failures.now));
+            result.writes.extend(mark(pod, name, mark_lost, failures.now));
         }
     }
 }
 
 /// How long a pod may stay on a not-ready node before it is marked as lost.
 fn unready_timeout(pod: &Object) -> Duration {
-    if pod.pod().is_some_and(|view| view.stranded) {
-        STRANDED_TIMEOUT
-    } else {
-        UNREADY_TIMEOUT
-    }
+    if pod.pod().is_some_and(|view| view.stranded) { STRANDED_TIMEOUT } else { UNREADY_TIMEOUT }
 }
 
 /// Sets the pod's `Ready` condition to False. If `mark_lost` is set, also marks the pod as lost so that it is replaced.
@@ -100,9 +94,7 @@ fn mark(pod: &Object, node: &str, mark_lost: bool, now: Millis) -> Option<Write>
     if mark_lost {
         let name = &pod.key().name;
         status.set_reason(NODE_LOST);
-        status.set_message(format!(
-            "Node {node} which was running pod {name} is unresponsive"
-        ));
+        status.set_message(format!("Node {node} which was running pod {name} is unresponsive"));
     }
     Some(Write::replace(pod, whole(pod.kind(), value.into())))
 }

@@ -69,12 +69,8 @@ impl NodeFailures {
     pub(super) fn failure_group(&self, node: &str) -> Option<FailureGroup> {
         let since = *self.since.get(node)?;
         let window_end = |start: Millis| start.after(CORRELATION_WINDOW);
-        let earlier = self
-            .times
-            .partition_point(|other| window_end(*other) < since);
-        let not_later = self
-            .times
-            .partition_point(|other| *other <= window_end(since));
+        let earlier = self.times.partition_point(|other| window_end(*other) < since);
+        let not_later = self.times.partition_point(|other| *other <= window_end(since));
         let is_recent = self.now <= window_end(since);
         Some(FailureGroup {
             failed: not_later - earlier,
@@ -104,13 +100,7 @@ mod tests {
             ("one of three, another is late", 3, &[0], 1, true),
             ("one of five, another is late", 5, &[0], 1, false),
             ("one of two, the other is late", 2, &[0], 1, true),
-            (
-                "one that fell long before others are late",
-                3,
-                &[-100],
-                2,
-                false,
-            ),
+            ("one that fell long before others are late", 3, &[-100], 2, false),
         ];
         for (name, nodes, seconds, late, expected) in cases {
             let since = seconds.iter().enumerate();

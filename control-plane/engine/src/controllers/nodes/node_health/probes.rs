@@ -122,8 +122,7 @@ impl GraceMonitor {
                 rounds.extend(ProbeRound::new(state, node, probes, live));
             }
         }
-        self.0
-            .retain(|name, _| rounds.iter().any(|round| round.node.key().name == *name));
+        self.0.retain(|name, _| rounds.iter().any(|round| round.node.key().name == *name));
         (rounds, writes)
     }
 

@@ -46,18 +46,13 @@ pub(crate) fn unsettled_until(state: &State, node: &str, now: Millis) -> Option<
 /// When the node got the taint with this key. The time comes from a leader's clock, because the agent's may be wrong.
 pub(super) fn added(node: &Draft, key: &str) -> Option<Millis> {
     let taints = node.get::<Node>().spec().taints_json().as_array()?;
-    let found = taints
-        .iter()
-        .find(|taint| is(Taint::of(taint), key, Effect::NoSchedule))?;
+    let found = taints.iter().find(|taint| is(Taint::of(taint), key, Effect::NoSchedule))?;
     Taint::of(found).time_added()
 }
 
 /// Dates this controller's taints `now` if they are dated in the future, so that the timeouts that count from them end.
 fn correct_times(node: &mut Draft, now: Millis) {
-    let taints = node
-        .value
-        .pointer_mut("/spec/taints")
-        .and_then(Value::as_array_mut);
+    let taints = node.value.pointer_mut("/spec/taints").and_then(Value::as_array_mut);
     for taint in taints.into_iter().flatten() {
         let taint = Taint::of_mut(taint);
         let added = taint.time_added();
@@ -120,10 +115,7 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
 fn replace(node: &mut Draft, old: &[Taint], wanted: &[(&str, Effect)], now: Millis) {
     let has = |key: &str, effect| old.iter().any(|taint| is(taint, key, effect));
     let wants = |taint: &Taint| wanted.iter().any(|(key, effect)| is(taint, key, *effect));
-    let kept = old
-        .iter()
-        .filter(|taint| !is_managed(taint) || wants(taint))
-        .cloned();
+    let kept = old.iter().filter(|taint| !is_managed(taint) || wants(taint)).cloned();
     let missing = wanted.iter().filter(|(key, effect)| !has(key, *effect));
     let added = missing.map(
         |(key, effect)| json!({"key": key, "effect": effect.word(), "timeAdded": now.rfc3339()}),
@@ -141,26 +133,16 @@ fn replace(node: &mut Draft, old: &[Taint], wanted: &[(&str, Effect)], now: Mill
 /// Whether a ready or unreachable node has exactly the taints that [`set`] would give it.
 pub(super) fn are_set(node: &NodeView, is_unreachable: bool, now: Millis) -> bool {
     let all = [
-        (
-            UNSTEADY,
-            Effect::PreferNoSchedule,
-            is_unreachable && node.is_unsteady(),
-        ),
+        (UNSTEADY, Effect::PreferNoSchedule, is_unreachable && node.is_unsteady()),
         (UNREACHABLE, Effect::NoSchedule, is_unreachable),
         (UNREACHABLE, Effect::NoExecute, is_unreachable),
         (CORDONED, Effect::NoSchedule, node.unschedulable),
         (DISK_PRESSURE, Effect::NoSchedule, node.disk_pressure),
     ];
     let wanted = || all.iter().filter(|(.., holds)| *holds);
-    let ours = || {
-        node.taints
-            .iter()
-            .filter(|taint| MANAGED.contains(&&*taint.key))
-    };
+    let ours = || node.taints.iter().filter(|taint| MANAGED.contains(&&*taint.key));
     wanted().count() == ours().count()
-        && !ours()
-            .filter_map(|taint| taint.added)
-            .any(|added| is_future(added, now))
+        && !ours().filter_map(|taint| taint.added).any(|added| is_future(added, now))
         && wanted().all(|(key, effect, _)| {
             ours().any(|taint| *taint.key == **key && taint.effect == *effect)
         })
@@ -169,10 +151,8 @@ pub(super) fn are_set(node: &NodeView, is_unreachable: bool, now: Millis) -> boo
 /// The taints for a cordon and for disk pressure, where they apply.
 fn cordon_and_disk_taints(node: &Draft) -> impl Iterator<Item = (&'static str, Effect)> {
     let has_pressure = node.value.is("DiskPressure");
-    let known = [
-        (CORDONED, node.get::<Node>().spec().unschedulable()),
-        (DISK_PRESSURE, has_pressure),
-    ];
+    let known =
+        [(CORDONED, node.get::<Node>().spec().unschedulable()), (DISK_PRESSURE, has_pressure)];
     let held = known.into_iter().filter(|(_, holds)| *holds);
     held.map(|(key, _)| (key, Effect::NoSchedule))
 }

@@ -15,10 +15,9 @@ const PASSES_MAX: usize = 20;
 fn world(nodes: usize) -> World {
     let mut world = World::new(1);
     for n in 1..=nodes {
-        world.put(
-            json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": format!("n{n}")},
-            "status": {"conditions": [{"type": "Ready", "status": "True"}]}}),
-        );
+        world
+            .put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": format!("n{n}")},
+            "status": {"conditions": [{"type": "Ready", "status": "True"}]}}));
         let pod = world.put(json!({"apiVersion": "v1", "kind": "Pod",
             "metadata": {"name": format!("p{n}"), "namespace": "d"},
             "spec": {"containers": [{"name": "c", "image": "i"}]}, "status": {"phase": "Pending"}}));
@@ -29,11 +28,8 @@ fn world(nodes: usize) -> World {
 
 /// Runs the node health controller until it converges. The nodes in `silent` have missed their heartbeats.
 fn pass(world: &mut World, silent: &[&str]) -> Option<Millis> {
-    let nodes: Vec<String> = world
-        .state
-        .list(Kind::Node, None)
-        .map(|node| node.key().name.to_string())
-        .collect();
+    let nodes: Vec<String> =
+        world.state.list(Kind::Node, None).map(|node| node.key().name.to_string()).collect();
     let silence = |name: &str| if silent.contains(&name) { 4000 } else { 0 };
     let silences: Vec<_> = nodes.iter().map(|name| (&**name, silence(name))).collect();
     hear(world, &silences)
@@ -42,9 +38,8 @@ fn pass(world: &mut World, silent: &[&str]) -> Option<Millis> {
 /// Runs the node health controller until it converges. `silences` gives each node's time since its last heartbeat, in
 /// milliseconds.
 fn hear(world: &mut World, silences: &[(&str, u64)]) -> Option<Millis> {
-    let silent = silences
-        .iter()
-        .map(|(name, millis)| ((*name).to_owned(), Duration::from_millis(*millis)));
+    let silent =
+        silences.iter().map(|(name, millis)| ((*name).to_owned(), Duration::from_millis(*millis)));
     let heartbeats = Heartbeats {
         without_heartbeat: silent.collect(),
         listening: Duration::from_secs(100),
@@ -69,11 +64,7 @@ fn converge(world: &mut World, heartbeats: &Heartbeats) -> Option<Millis> {
 }
 
 fn node(world: &World, name: &str) -> Value {
-    world
-        .state
-        .get(&Key::cluster(Kind::Node, name))
-        .unwrap()
-        .to_value()
+    world.state.get(&Key::cluster(Kind::Node, name)).unwrap().to_value()
 }
 
 fn pod(name: &str) -> Key {
@@ -82,26 +73,17 @@ fn pod(name: &str) -> Key {
 
 fn taints(world: &World, name: &str) -> Vec<String> {
     let node = node(world, name);
-    let taints = node["spec"]["taints"]
-        .as_array()
-        .cloned()
-        .unwrap_or_default();
+    let taints = node["spec"]["taints"].as_array().cloned().unwrap_or_default();
     let text = |taint: &Value| {
-        let key = taint["key"]
-            .as_str()
-            .unwrap()
-            .trim_start_matches("node.kubernetes.io/")
-            .to_owned();
+        let key =
+            taint["key"].as_str().unwrap().trim_start_matches("node.kubernetes.io/").to_owned();
         format!("{key}:{}", taint["effect"].as_str().unwrap())
     };
     taints.iter().map(text).collect()
 }
 
 fn leaving(world: &World) -> Vec<String> {
-    let pods = world
-        .list(Kind::Pod)
-        .into_iter()
-        .filter(|pod| pod.meta().deletion.is_some());
+    let pods = world.list(Kind::Pod).into_iter().filter(|pod| pod.meta().deletion.is_some());
     pods.map(|pod| pod.key().name.to_string()).collect()
 }
 
@@ -137,13 +119,8 @@ fn pods_of_an_unreachable_node_are_marked_lost_and_deleted_only_after_their_tole
     pass(&mut world, &[]);
     assert_eq!(leaving(&world), [""; 0]);
     pass(&mut world, &["n2"]);
-    assert_eq!(
-        taints(&world, "n2"),
-        ["unreachable:NoSchedule", "unreachable:NoExecute"]
-    );
-    let ready = condition::find(&node(&world, "n2")["status"], "Ready")
-        .unwrap()
-        .clone();
+    assert_eq!(taints(&world, "n2"), ["unreachable:NoSchedule", "unreachable:NoExecute"]);
+    let ready = condition::find(&node(&world, "n2")["status"], "Ready").unwrap().clone();
     assert_eq!(
         (&ready["status"], &ready["reason"]),
         (&json!("Unknown"), &json!("NodeStatusUnknown"))
@@ -163,19 +140,10 @@ fn pods_of_an_unreachable_node_are_marked_lost_and_deleted_only_after_their_tole
     miss_heartbeats(&mut world, &["n2"], 300);
     assert_eq!(leaving(&world), ["p2"]);
     let value = world.state.get(&pod("p2")).unwrap().to_value();
-    assert_eq!(
-        condition::find(&value["status"], "DisruptionTarget").unwrap()["status"],
-        "True"
-    );
+    assert_eq!(condition::find(&value["status"], "DisruptionTarget").unwrap()["status"], "True");
     assert_eq!(Kind::Pod.schema().conform(&mut value.clone()), Ok(vec![]));
-    assert_eq!(
-        Kind::Node.schema().conform(&mut node(&world, "n2")),
-        Ok(vec![])
-    );
-    assert_eq!(
-        world.event_messages("TaintManagerEviction"),
-        ["Marking for deletion Pod d/p2"]
-    );
+    assert_eq!(Kind::Node.schema().conform(&mut node(&world, "n2")), Ok(vec![]));
+    assert_eq!(world.event_messages("TaintManagerEviction"), ["Marking for deletion Pod d/p2"]);
 }
 
 #[test]
@@ -217,11 +185,7 @@ fn a_gracefully_stopped_agent_gets_a_grace_period() {
         ready(&world)["message"],
         "The agent was stopped. Its pods will be replaced if it is not back by 2026-11-23T01:47:40Z."
     );
-    assert_eq!(
-        world.event_messages("NodeNotReady"),
-        [""; 0],
-        "it is no failure"
-    );
+    assert_eq!(world.event_messages("NodeNotReady"), [""; 0], "it is no failure");
     assert_eq!(world.event_messages("AgentStopped").len(), 1);
     miss_heartbeats(&mut world, &["n2"], 59);
     assert_eq!(lost(&world), [""; 0]);
@@ -292,9 +256,7 @@ fn a_wrong_leader_clock_causes_no_delay() {
 fn a_node_that_is_back_loses_our_taints_and_keeps_the_users() {
     let mut world = world(3);
     let key = Key::cluster(Kind::Node, "n2");
-    world.change(&key, |n2| {
-        n2["spec"]["taints"] = json!([{"key": "gpu", "effect": "NoSchedule"}])
-    });
+    world.change(&key, |n2| n2["spec"]["taints"] = json!([{"key": "gpu", "effect": "NoSchedule"}]));
     pass(&mut world, &["n2"]);
     assert_eq!(taints(&world, "n2").len(), 3);
     come_back(&mut world, "n2");
@@ -309,9 +271,7 @@ fn nodes_that_join_together_are_not_a_mass_failure() {
     }
     pass(&mut world, &[]);
     let events = world.list(Kind::Event).into_iter();
-    let said: Vec<_> = events
-        .map(|event| event.to_value()["message"].clone())
-        .collect();
+    let said: Vec<_> = events.map(|event| event.to_value()["message"].clone()).collect();
     assert_eq!(said, [Value::Null; 0]);
 }
 
@@ -351,16 +311,8 @@ fn nodes_partitioned_together_keep_their_pods_though_they_time_out_one_by_one() 
             &[[3000, 2100, 2500], [3500, 2600, 3000], [4000, 3100, 3500]],
             &[],
         ),
-        (
-            "one is lost, the others beat",
-            &[[2900, 400, 900], [3000, 0, 500]],
-            &["p1"],
-        ),
-        (
-            "the others were only late",
-            &[[3000, 1600, 1700], [3250, 100, 200]],
-            &["p1"],
-        ),
+        ("one is lost, the others beat", &[[2900, 400, 900], [3000, 0, 500]], &["p1"]),
+        ("the others were only late", &[[3000, 1600, 1700], [3250, 100, 200]], &["p1"]),
         (
             "all are cut off, and two come back",
             &[[3000, 2100, 2500], [4000, 3100, 3500], [5000, 0, 0]],
@@ -437,11 +389,7 @@ fn a_toleration_expires_after_its_seconds() {
             json!([{"key": "x", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 60}]),
             Some(60),
         ),
-        (
-            "of another taint",
-            json!([{"key": "y", "operator": "Exists"}]),
-            Some(0),
-        ),
+        ("of another taint", json!([{"key": "y", "operator": "Exists"}]), Some(0)),
     ];
     for (name, tolerations, seconds) in tolerations {
         let mut world = world(1);
@@ -504,18 +452,11 @@ fn evictions_are_rate_limited() {
 #[test]
 fn pods_of_a_deleted_node_are_deleted_at_once() {
     let mut world = world(2);
-    let n1 = world
-        .state
-        .get(&Key::cluster(Kind::Node, "n1"))
-        .unwrap()
-        .clone();
+    let n1 = world.state.get(&Key::cluster(Kind::Node, "n1")).unwrap().clone();
     world.apply(vec![crate::Write::remove(&n1)]);
     world.settle();
-    let pods: Vec<String> = world
-        .list(Kind::Pod)
-        .iter()
-        .map(|p| p.key().name.to_string())
-        .collect();
+    let pods: Vec<String> =
+        world.list(Kind::Pod).iter().map(|p| p.key().name.to_string()).collect();
     assert_eq!(pods, ["p2"]);
 }
 
@@ -545,9 +486,7 @@ fn a_full_disk_keeps_new_pods_away_and_no_others() {
     };
     world.change(&key, |n1| {
         let conditions = n1["status"]["conditions"].as_array_mut();
-        conditions
-            .unwrap()
-            .push(json!({"type": "DiskPressure", "status": "False"}));
+        conditions.unwrap().push(json!({"type": "DiskPressure", "status": "False"}));
     });
     say(&mut world, "True");
     assert_eq!(taints(&world, "n1"), ["disk-pressure:NoSchedule"]);

@@ -24,9 +24,7 @@ impl<'a> Volume<'a> {
     pub(super) fn is_given_up(&self, pod: &Object, node: &str) -> bool {
         let is_broken = |object: &Object| {
             self.is_unready(node, Effect::NoSchedule)
-                || object
-                    .node()
-                    .is_some_and(|view| view.ready && view.disk_pressure)
+                || object.node().is_some_and(|view| view.ready && view.disk_pressure)
                 || annotation(&object.to_value(), BACK_WITHIN) == skiff_api::grace::SHUTDOWN
         };
         pod.pod().is_some_and(|view| view.lost)
@@ -57,16 +55,11 @@ impl<'a> Volume<'a> {
         let is_closed = self.placement().writer.is_none();
         let has_left = |pod: &Object| {
             let is_over = |due: skiff_api::Millis| is_closed || due.after(CLOSE_MAX) <= self.now;
-            pod.meta()
-                .deletion
-                .is_some_and(|deletion| is_over(deletion.due))
+            pod.meta().deletion.is_some_and(|deletion| is_over(deletion.due))
                 && self.is_given_up(pod, old)
         };
         let may_move = match self.is_used_on(old) {
-            true => self
-                .users
-                .iter()
-                .all(|(pod, node)| node != old || has_left(pod)),
+            true => self.users.iter().all(|(pod, node)| node != old || has_left(pod)),
             false => !self.users.is_empty() && self.is_unready(old, Effect::NoExecute),
         };
         let (node, report) = may_move.then(|| self.successor())??;

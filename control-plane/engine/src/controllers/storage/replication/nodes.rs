@@ -26,11 +26,7 @@ impl<'a> Nodes<'a> {
     pub(super) fn read(state: &'a State, seen: &'a Observations) -> Self {
         let all = state.list(Kind::Node, None);
         let capable = all.filter_map(|node| Some((&*node.key().name, (node, port(node)?))));
-        Self {
-            seen,
-            capable: capable.collect(),
-            images: BTreeMap::new(),
-        }
+        Self { seen, capable: capable.collect(), images: BTreeMap::new() }
     }
 
     /// Counts a volume's copies against their nodes.

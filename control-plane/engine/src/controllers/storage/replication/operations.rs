@@ -19,9 +19,7 @@ pub fn decide(
     stamper: &mut Stamper,
 ) -> Result<Write, String> {
     let name = &claim.name;
-    let object = state
-        .get(claim)
-        .ok_or_else(|| format!("claim {name} does not exist"))?;
+    let object = state.get(claim).ok_or_else(|| format!("claim {name} does not exist"))?;
     let volume = bound_volume(state, &object.to_value())
         .ok_or_else(|| format!("claim {name} is not bound, so it has no data"))?;
     let mut draft = Draft::of(volume);
@@ -102,9 +100,7 @@ fn begin_move(
             return Err(format!("node {from} has no copy of the volume"));
         }
         if from == to || (copies.contains_key(to) && record.moving_to.as_deref() != Some(to)) {
-            return Err(format!(
-                "node {to} already has a copy; choose a different node"
-            ));
+            return Err(format!("node {to} already has a copy; choose a different node"));
         }
         if let Some((pod, _)) = active_users(state, claim).find(|(_, node)| *node == from) {
             let pod = &pod.key().name;
@@ -123,6 +119,5 @@ pub(crate) fn check_node(state: &State, node: &str) -> Result<(), String> {
         return Err(format!("node {node} does not exist or is not ready"));
     }
     let port = find_node(state, node).and_then(port);
-    port.map(drop)
-        .ok_or_else(|| format!("node {node} {INCAPABLE}"))
+    port.map(drop).ok_or_else(|| format!("node {node} {INCAPABLE}"))
 }

@@ -69,9 +69,8 @@ impl<'a> Volume<'a> {
         }
         let is_silent = is_unreachable(self.state, node) && self.answer(node).is_none();
         if is_silent || self.is_given_up(pod, node) || self.is_deletion_stuck(pod, node) {
-            let mut records = claims_of(pod)
-                .into_iter()
-                .filter_map(|claim| record_of(self.state, &claim));
+            let mut records =
+                claims_of(pod).into_iter().filter_map(|claim| record_of(self.state, &claim));
             let is_cut_off =
                 records.all(|one| one.placement.primary != node && !one.is_unconfirmed);
             // The fencing controller deletes a pod that has a lease.
@@ -93,9 +92,7 @@ impl<'a> Volume<'a> {
         let pod = self.unschedulable_pod()?;
         let is_possible = |node: &str| self.refusal(nodes, node).is_none();
         // Consulting the scheduler reads all pods, so first check that a copy could go anywhere.
-        nodes
-            .capable()
-            .find(|node| !has_copy(node) && is_possible(node))?;
+        nodes.capable().find(|node| !has_copy(node) && is_possible(node))?;
         let (verdicts, claims) = (schedule::explain(self.state, pod).ok()?, claims_of(pod));
         let fitting = verdicts
             .iter()
@@ -115,8 +112,7 @@ impl<'a> Volume<'a> {
         let (claim, reason) = (self.claim?.key(), Unfit::NoCopy.to_string());
         let mut pods = self.state.list(Kind::Pod, Some(&claim.namespace));
         pods.find(|pod| {
-            pod.pod()
-                .is_some_and(|view| view.node.is_none() && view.nominated.is_none())
+            pod.pod().is_some_and(|view| view.node.is_none() && view.nominated.is_none())
                 && may_contain(pod, &reason)
                 && claims_of(pod).contains(claim)
                 && pod
@@ -136,9 +132,7 @@ impl<'a> Volume<'a> {
 
 /// Whether each of a pod's replicated volumes is in sync on another node too.
 fn has_other_copies(state: &State, pod: &Object, node: &str) -> bool {
-    let mut records = claims_of(pod)
-        .into_iter()
-        .filter_map(|claim| record_of(state, &claim));
+    let mut records = claims_of(pod).into_iter().filter_map(|claim| record_of(state, &claim));
     records.all(|record| record.healthy().any(|other| other != node))
 }
 
@@ -164,16 +158,9 @@ fn pin(state: &State, pod: &Object, node: &str) -> Option<String> {
         return Some("no controller would replace it".into());
     }
     let affinity = Affinity::read(value.spec());
-    let mut others = state
-        .list(Kind::Node, None)
-        .filter(|other| &*other.key().name != node);
+    let mut others = state.list(Kind::Node, None).filter(|other| &*other.key().name != node);
     let owner = workload(state, pod).unwrap_or_default();
-    let is_free = Workload::of(&owner)
-        .spec()
-        .template()
-        .spec()
-        .node_name()
-        .is_empty()
+    let is_free = Workload::of(&owner).spec().template().spec().node_name().is_empty()
         && others.any(|other| affinity.admits(&other.key().name, &other.meta().labels));
     (!is_free).then(|| "its spec allows no other node".into())
 }

@@ -50,11 +50,9 @@ impl Volume<'_> {
     pub(super) fn unconfirmed_nodes(&self) -> Vec<&str> {
         let placement = self.placement();
         let is_missing = |node: &&str| match placement.is_new() {
-            true => self
-                .report(node)
-                .map_or(self.answer(node).is_none(), |report| {
-                    report.placement.is_none() && !report.is_failed
-                }),
+            true => self.report(node).map_or(self.answer(node).is_none(), |report| {
+                report.placement.is_none() && !report.is_failed
+            }),
             false => placement.in_sync_image(node).is_some() && self.serving(node).is_none(),
         };
         self.record.nodes().filter(is_missing).collect()
@@ -94,10 +92,7 @@ impl Volume<'_> {
                 let message = format!("An administrator promoted the copy on {node}. {loss}");
                 ("StaleCopyPromoted", message)
             }
-            Err(why) => (
-                "PromotionFailed",
-                format!("The copy on {node} was not promoted: {why}"),
-            ),
+            Err(why) => ("PromotionFailed", format!("The copy on {node} was not promoted: {why}")),
         };
         self.events.push((Severity::Warning, reason, message));
     }
@@ -120,10 +115,7 @@ impl Volume<'_> {
     pub(super) fn proposed(&self) -> Option<Placement> {
         let primary = &self.placement().primary;
         let report = self.report(primary)?;
-        let is_held = report
-            .proposal
-            .as_ref()
-            .is_some_and(|one| self.must_wait(one));
+        let is_held = report.proposal.as_ref().is_some_and(|one| self.must_wait(one));
         let next = self.placement().after_report(primary, report);
         next.filter(|_| !is_held)
     }

@@ -39,19 +39,15 @@ impl Volume<'_> {
         {
             match self.refusal(nodes, &node) {
                 None => self.record.moving_to = Some(node),
-                Some(why) => self
-                    .obstacles
-                    .push(format!("A pod needs a copy on {node}, which {why}.")),
+                Some(why) => {
+                    self.obstacles.push(format!("A pod needs a copy on {node}, which {why}."))
+                }
             }
         }
         if let Some(node) = self.record.moving_to.clone() {
             return self.continue_move(nodes, &node);
         }
-        if self
-            .record
-            .nodes()
-            .filter(|node| self.is_viable(node))
-            .count()
+        if self.record.nodes().filter(|node| self.is_viable(node)).count()
             < self.record.wanted_copies
         {
             let node = self.choose(nodes)?;
@@ -66,11 +62,7 @@ impl Volume<'_> {
             CopyState::InSync | CopyState::Rebuilding | CopyState::Creating => true,
             CopyState::Failed => false,
             CopyState::Stale | CopyState::Unresponsive | CopyState::Unreachable | _ => {
-                let away = self
-                    .record
-                    .copies
-                    .get(node)
-                    .map(|copy| copy.away.sum(self.now));
+                let away = self.record.copies.get(node).map(|copy| copy.away.sum(self.now));
                 away.unwrap_or_default() < rebuild_delay(&self.claim_value)
             }
         }
@@ -95,11 +87,7 @@ impl Volume<'_> {
                 let message = format!("No copy was moved to {to}: {why}");
                 (Severity::Warning, "MoveFailed", message)
             }
-            None => (
-                Severity::Normal,
-                "Moved",
-                format!("A copy was moved to {to}"),
-            ),
+            None => (Severity::Normal, "Moved", format!("A copy was moved to {to}")),
         });
         None
     }
@@ -217,12 +205,7 @@ impl Volume<'_> {
             return Some("is not in the cluster");
         };
         let pod = self.pod().map(Object::parse::<Pod>).unwrap_or_default();
-        let tolerations = || {
-            pod.spec()
-                .tolerations()
-                .iter()
-                .map(|one| Toleration::read(one))
-        };
+        let tolerations = || pod.spec().tolerations().iter().map(|one| Toleration::read(one));
         let is_repelled = view.taints.iter().any(|taint| {
             taint.effect != Effect::PreferNoSchedule
                 && !tolerations().any(|one| one.tolerates(taint))

@@ -41,11 +41,7 @@ impl<'a> Volume<'a> {
         if let Some(request) = &scrub.request {
             let is_running = report.id == Some(request.id);
             let percent = (report.checked_bytes.saturating_mul(100) / size_bytes).min(99);
-            scrub.percent = if is_running {
-                percent - percent % PERCENT_STEP
-            } else {
-                0
-            };
+            scrub.percent = if is_running { percent - percent % PERCENT_STEP } else { 0 };
             if is_running && report.is_complete {
                 scrub.request = None;
                 scrub.percent = 0;
@@ -78,8 +74,7 @@ impl<'a> Volume<'a> {
                 let message = format!(
                     "Repaired damaged data in the copy on {node}; if this happens again, check that node's disk"
                 );
-                self.events
-                    .push((Severity::Warning, "VolumeRepaired", message));
+                self.events.push((Severity::Warning, "VolumeRepaired", message));
             }
         }
     }
@@ -92,22 +87,16 @@ impl<'a> Volume<'a> {
             self.record.scrub.damaged_blocks = listed.copied().collect();
         }
         if known == 0 && report.damaged_bytes > 0 {
-            let message = format!(
-                "No copy can repair {} of the volume",
-                size(report.damaged_bytes)
-            );
-            self.events
-                .push((Severity::Warning, "VolumeDamaged", message));
+            let message =
+                format!("No copy can repair {} of the volume", size(report.damaged_bytes));
+            self.events.push((Severity::Warning, "VolumeDamaged", message));
         }
     }
 
     /// A resync trusts the checksums and reads little, so a scrub follows it.
     pub(super) fn scrub_after_resync(&mut self, next: &Placement) {
         let is_resynced = |node| self.placement().in_sync_image(node).is_none();
-        if next
-            .in_sync()
-            .any(|node| node != next.primary && is_resynced(node))
-        {
+        if next.in_sync().any(|node| node != next.primary && is_resynced(node)) {
             self.request_scrub();
         }
     }
@@ -123,10 +112,7 @@ impl<'a> Volume<'a> {
             wanted < self.record.wanted_copies && wanted < self.placement().copies.len();
         let scrub = &self.record.scrub;
         let is_scrubbed = scrub.precedes_removal && scrub.request.is_none();
-        let cannot_scrub = self
-            .record
-            .unchecked()
-            .any(|node| node == self.placement().primary);
+        let cannot_scrub = self.record.unchecked().any(|node| node == self.placement().primary);
         if !gives_up_copy || is_scrubbed || cannot_scrub {
             self.record.wanted_copies = wanted;
             self.record.scrub.precedes_removal = false;

@@ -38,9 +38,7 @@ impl<'a> Volume<'a> {
     /// How long a copy has been in its current state.
     pub(super) fn unchanged_for(&self, node: &str) -> Duration {
         let status = self.record.copies.get(node);
-        status.map_or(Duration::ZERO, |status| {
-            self.now.since(Millis(status.since_millis))
-        })
+        status.map_or(Duration::ZERO, |status| self.now.since(Millis(status.since_millis)))
     }
 
     /// Updates the status of each copy.
@@ -62,12 +60,11 @@ impl<'a> Volume<'a> {
         let mut status = known.cloned().unwrap_or_default();
         let is_in_sync = self.placement().in_sync_image(node).is_some();
         let (mut state, problem) =
-            self.evidence(nodes, node)
-                .unwrap_or(match (status.state, is_in_sync) {
-                    (CopyState::InSync, false) => (CopyState::Stale, None),
-                    (CopyState::Creating, _) => (CopyState::Unresponsive, None),
-                    (state, _) => (state, status.problem.as_deref()),
-                });
+            self.evidence(nodes, node).unwrap_or(match (status.state, is_in_sync) {
+                (CopyState::InSync, false) => (CopyState::Stale, None),
+                (CopyState::Creating, _) => (CopyState::Unresponsive, None),
+                (state, _) => (state, status.problem.as_deref()),
+            });
         let mut problem = problem.map(|text| {
             let printable = text.chars().filter(|one| !one.is_control());
             printable.take(PROBLEM_MAX).collect()
@@ -89,19 +86,12 @@ impl<'a> Volume<'a> {
         let is_rebuilding = state == CopyState::Rebuilding;
         status.percent = is_rebuilding.then_some(percent - percent % PERCENT_STEP);
         status.is_partial = !is_in_sync && (status.is_partial || is_rebuilding);
-        let running = self
-            .report(node)
-            .filter(|report| report.placement.is_some());
+        let running = self.report(node).filter(|report| report.placement.is_some());
         status.is_unchecked = running.map_or(status.is_unchecked, |report| !report.has_checksums);
         let reported = self.report(node).and_then(|report| report.image);
-        let kept = status
-            .image
-            .filter(|old| reported.is_none_or(|new| new == *old));
+        let kept = status.image.filter(|old| reported.is_none_or(|new| new == *old));
         status.image = self.placement().in_sync_image(node).or(kept);
-        let since = status
-            .stale_since
-            .take()
-            .unwrap_or_else(|| self.now.rfc3339());
+        let since = status.stale_since.take().unwrap_or_else(|| self.now.rfc3339());
         status.stale_since = (!is_in_sync && kept.is_some()).then_some(since);
         status.is_kept = false;
         status.is_rolled_back =
@@ -135,17 +125,11 @@ impl<'a> Volume<'a> {
         } else if !has_answered && is_unreachable(self.state, node) {
             (CopyState::Unreachable, None)
         } else if link.is_some_and(|link| link.is_connected) {
-            (
-                image.map_or(CopyState::Rebuilding, |_| CopyState::InSync),
-                problem,
-            )
+            (image.map_or(CopyState::Rebuilding, |_| CopyState::InSync), problem)
         } else if running.is_some() && image.is_some() {
             (CopyState::InSync, problem)
         } else if running.is_some() {
-            (
-                CopyState::Stale,
-                link.and_then(|link| link.problem.as_deref()),
-            )
+            (CopyState::Stale, link.and_then(|link| link.problem.as_deref()))
         } else if !nodes.is_capable(node) {
             (CopyState::Unresponsive, Some(INCAPABLE))
         } else if has_answered {
@@ -159,12 +143,8 @@ impl<'a> Volume<'a> {
     pub(super) fn summarize(&mut self) {
         let is_held = self.record.is_unconfirmed || self.awaits_choice();
         let record = &mut self.record;
-        let is_building = |node| {
-            matches!(
-                record.state(node),
-                CopyState::Creating | CopyState::Rebuilding
-            )
-        };
+        let is_building =
+            |node| matches!(record.state(node), CopyState::Creating | CopyState::Rebuilding);
         let is_choosing = record.copies.len() < record.wanted_copies
             && self.obstacles.is_empty()
             && self.now.since(self.object.meta().created) < CREATION_MAX;
@@ -188,9 +168,8 @@ impl<'a> Volume<'a> {
             .copies
             .iter()
             .filter(|(_, copy)| copy.state > CopyState::Creating || copy.problem.is_some());
-        let mut sentences: Vec<_> = troubled
-            .map(|(node, copy)| format!("The copy on {node} {copy}."))
-            .collect();
+        let mut sentences: Vec<_> =
+            troubled.map(|(node, copy)| format!("The copy on {node} {copy}.")).collect();
         if record.is_unconfirmed {
             sentences.push(format!(
                 "The volume's record was restored, and waits for {}, which may have newer data.",
@@ -215,9 +194,7 @@ impl<'a> Volume<'a> {
                 .iter()
                 .filter(|(node, copy)| copy.state > CopyState::Creating && self.is_viable(node));
             let delay = rebuild_delay(&self.claim_value);
-            let due = awaited
-                .filter_map(|(_, copy)| copy.away.reaches(delay))
-                .max();
+            let due = awaited.filter_map(|(_, copy)| copy.away.reaches(delay)).max();
             sentences.extend(
                 due.map(|due| format!("Unless it recovers, it is replaced at {}.", due.rfc3339())),
             );
@@ -227,9 +204,8 @@ impl<'a> Volume<'a> {
 
     /// What an administrator can do if no in-sync copy returns.
     fn last_resort(&self) -> Option<String> {
-        let (name, namespace) = self
-            .claim
-            .map(|claim| (&claim.key().name, &claim.key().namespace))?;
+        let (name, namespace) =
+            self.claim.map(|claim| (&claim.key().name, &claim.key().namespace))?;
         let later = self.later_holders().map(|(node, _)| node);
         let awaited = self.unconfirmed_nodes();
         let is_present = |node: &&str| {

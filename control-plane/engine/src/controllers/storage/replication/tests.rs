@@ -14,10 +14,7 @@ use self::site::Site;
 use crate::Write;
 
 fn move_to(node: &str, from: Option<&str>) -> Operation {
-    Operation::Move {
-        to: node.into(),
-        from: from.map(Into::into),
-    }
+    Operation::Move { to: node.into(), from: from.map(Into::into) }
 }
 
 #[test]
@@ -72,10 +69,7 @@ fn a_new_leader_or_a_restarting_agent_changes_nothing() {
     let (before, mut stamper) = (site.volume("c"), site.world.stamper());
     let plan = super::reconcile(&site.world.state, &Default::default(), &mut stamper);
     assert_eq!((plan.writes.len(), plan.assignments["n1"].len()), (0, 1));
-    site.patch_node(
-        "n1",
-        json!({"metadata": {"annotations": {BACK_WITHIN: "60s"}}}),
-    );
+    site.patch_node("n1", json!({"metadata": {"annotations": {BACK_WITHIN: "60s"}}}));
     site.off.insert("n1");
     site.run(30);
     assert_eq!(site.volume("c"), before);
@@ -99,21 +93,15 @@ fn when_both_nodes_fail_the_first_one_back_serves() {
 
 #[test]
 fn a_failed_copy_or_a_removed_node_is_replaced_at_once() {
-    for (node, is_removed, survivor) in [
-        ("n1", false, "n2"),
-        ("n2", false, "n1"),
-        ("n1", true, "n2"),
-        ("n2", true, "n1"),
-    ] {
+    for (node, is_removed, survivor) in
+        [("n1", false, "n2"), ("n2", false, "n1"), ("n1", true, "n2"), ("n2", true, "n1")]
+    {
         let mut site = Site::running();
         if is_removed {
             let object = site.world.state.get(&Key::cluster(Kind::Node, node));
             site.world.apply(vec![Write::remove(object.unwrap())]);
         } else {
-            site.node(node)
-                .images
-                .values_mut()
-                .for_each(|report| report.is_failed = true);
+            site.node(node).images.values_mut().for_each(|report| report.is_failed = true);
         }
         site.run(10);
         assert_eq!(site.show("c"), format!("in sync: {survivor} n3"));
@@ -124,21 +112,13 @@ fn a_failed_copy_or_a_removed_node_is_replaced_at_once() {
 #[test]
 fn an_unfit_node_gets_no_copy_and_the_claim_says_why() {
     let cases = [
-        (
-            "n3 is cordoned",
-            json!({"spec": {"unschedulable": true}}),
-            None,
-        ),
+        ("n3 is cordoned", json!({"spec": {"unschedulable": true}}), None),
         (
             "n3 has a taint",
             json!({"spec": {"taints": [{"key": "k", "effect": "NoSchedule"}]}}),
             None,
         ),
-        (
-            "n3 cannot hold",
-            json!({"metadata": {"annotations": {PORT_ANNOTATION: null}}}),
-            None,
-        ),
+        ("n3 cannot hold", json!({"metadata": {"annotations": {PORT_ANNOTATION: null}}}), None),
         ("n3 lacks the disk space", json!({}), Some(1 << 30)),
     ];
     for (why, patch, free_bytes) in cases {
@@ -157,24 +137,12 @@ fn an_unfit_node_gets_no_copy_and_the_claim_says_why() {
 fn a_pod_that_cannot_move_is_not_stopped() {
     let cases = [
         ("claim other, which is not replicated", "local", json!({})),
-        (
-            "allows no other node",
-            "replicated",
-            json!({"nodeName": "n1"}),
-        ),
-        (
-            "allows no other node",
-            "replicated",
-            json!({"nodeSelector": {"name": "n1"}}),
-        ),
+        ("allows no other node", "replicated", json!({"nodeName": "n1"})),
+        ("allows no other node", "replicated", json!({"nodeSelector": {"name": "n1"}})),
     ];
     for (why, class, pod) in cases {
         let mut site = Site::new();
-        site.start(
-            Kind::StatefulSet,
-            &[("c", "replicated"), ("other", class)],
-            pod,
-        );
+        site.start(Kind::StatefulSet, &[("c", "replicated"), ("other", class)], pod);
         site.off.insert("n1");
         site.run(10);
         assert_eq!(site.show("c"), "unavailable: n1 n2");
@@ -196,8 +164,7 @@ fn the_volume_follows_a_drained_pod_and_always_has_two_copies() {
         for node in drained {
             site.patch_node(node, json!({"spec": {"unschedulable": true}}));
         }
-        site.world
-            .apply(vec![Write::remove(&site.world.active()[0])]);
+        site.world.apply(vec![Write::remove(&site.world.active()[0])]);
         for _ in 0..50 {
             site.tick();
             assert!(site.record("c").placement.in_sync().count() >= 2);
@@ -216,11 +183,7 @@ fn the_volumes_of_one_pod_meet_on_one_node() {
     let mut site = Site::new();
     site.node("n2").free_bytes = Some(9 << 30);
     site.node("n3").free_bytes = Some((9 << 30) - 1);
-    site.start(
-        Kind::StatefulSet,
-        &[("c", "replicated"), ("wal", "replicated")],
-        json!({}),
-    );
+    site.start(Kind::StatefulSet, &[("c", "replicated"), ("wal", "replicated")], json!({}));
     assert_eq!([site.show("c"), site.show("wal")], ["in sync: n1 n2"; 2]);
     site.operate("wal", &move_to("n3", None)).unwrap();
     site.run(10);
@@ -233,10 +196,7 @@ fn the_volumes_of_one_pod_meet_on_one_node() {
 #[test]
 fn a_new_volume_avoids_incapable_nodes() {
     let mut site = Site::new();
-    site.patch_node(
-        "n1",
-        json!({"metadata": {"annotations": {PORT_ANNOTATION: null}}}),
-    );
+    site.patch_node("n1", json!({"metadata": {"annotations": {PORT_ANNOTATION: null}}}));
     site.start(Kind::Deployment, &[("c", "replicated")], json!({}));
     site.run(10);
     assert_eq!(site.show("c"), "in sync: n2 n3");

@@ -22,10 +22,7 @@ fn running(replace: &str, is_empty: bool, has_other: bool) -> World {
     world.create(Kind::Deployment, wanted).unwrap();
     world.settle();
     world.run_agent();
-    let found = tasks::Measurement {
-        is_empty,
-        ..Default::default()
-    };
+    let found = tasks::Measurement { is_empty, ..Default::default() };
     world.apply(Vec::from_iter(tasks::measured(&bound(&world), found)));
     world.settle();
     world
@@ -81,9 +78,6 @@ fn a_claim_takes_over_only_the_directory_of_a_pod_in_its_namespace() {
         world.put(anonymous);
         start_pod(&mut world);
         let found = bound(&world).to_value();
-        assert_eq!(
-            volume::directory(&found) == Some(&format!("{uid}-x")),
-            is_carried
-        );
+        assert_eq!(volume::directory(&found) == Some(&format!("{uid}-x")), is_carried);
     }
 }

@@ -20,19 +20,14 @@ fn staged() -> (World, Exchange) {
     world.settle();
     world.run_agent();
     world.settle();
-    let mut exchange = Exchange {
-        namespace: "d".into(),
-        ..Exchange::default()
-    };
+    let mut exchange = Exchange { namespace: "d".into(), ..Exchange::default() };
     for name in CLAIMS {
         let key = Key::new(Kind::PersistentVolumeClaim, "d", name);
         let mut stamper = world.stamper();
         let write = stage(&world.state, &key, None, &mut stamper).unwrap();
         let copy = write.key().clone();
         world.apply(vec![write]);
-        exchange
-            .copies
-            .insert(name.into(), Held::of(&world.value(&copy)));
+        exchange.copies.insert(name.into(), Held::of(&world.value(&copy)));
     }
     (world, exchange)
 }
@@ -54,10 +49,7 @@ fn one_write_gives_all_claims_their_data_and_only_the_present_template_starts() 
         let bound = bound_volume(&world.state, &claim).unwrap().to_value();
         assert_eq!(Held::of(&bound).data, held.data);
     }
-    assert!(
-        decide(&mut world, &exchange).unwrap().is_none(),
-        "a repetition"
-    );
+    assert!(decide(&mut world, &exchange).unwrap().is_none(), "a repetition");
     world.settle();
     let active = world.active();
     assert!(!active.is_empty());
@@ -72,8 +64,5 @@ fn no_claim_changes_if_one_copy_is_gone() {
     let (mut world, exchange) = staged();
     let copy = &exchange.copies["other"].volume;
     delete(&mut world, &Key::cluster(Kind::PersistentVolume, copy));
-    assert!(matches!(
-        decide(&mut world, &exchange),
-        Err(Refused::Claim(_))
-    ));
+    assert!(matches!(decide(&mut world, &exchange), Err(Refused::Claim(_))));
 }

@@ -8,11 +8,7 @@ use super::*;
 use crate::policy::backup::points::{self, Standing};
 
 fn label(role: Role) -> Label {
-    Label {
-        role,
-        claim: "d/c".into(),
-        ..Label::default()
-    }
+    Label { role, claim: "d/c".into(), ..Label::default() }
 }
 
 /// A restored cluster, and the answer of `n1`, on which the claim's directory has this role.
@@ -54,10 +50,7 @@ fn a_claim_waits_only_if_it_had_other_data() {
     ];
     for (case, role, has_rival, waits) in cases {
         let (mut world, mut answer) = restored(role);
-        answer
-            .report
-            .directories
-            .extend(has_rival.then(|| ("newer".into(), label(Role::Live))));
+        answer.report.directories.extend(has_rival.then(|| ("newer".into(), label(Role::Live))));
         receive(&mut world, "n1", &answer);
         assert_eq!(
             Hold::of(&bound(&world).to_value()),
@@ -112,18 +105,12 @@ fn of_two_unknown_images_only_the_newer_is_eligible() {
         let (mut world, first) = restored(Role::Copy);
         let answers = [("n1", first), ("n2", Inventory::default())];
         for ((node, mut answer), version) in answers.into_iter().zip(versions) {
-            answer
-                .report
-                .images
-                .insert("image".into(), label(Role::Live));
+            answer.report.images.insert("image".into(), label(Role::Live));
             answer.versions.insert("image".into(), version);
             receive(&mut world, node, &answer);
         }
         let mut found = points::in_namespace(&world.state, "d");
         found.retain(|point| point.standing == Standing::Eligible);
-        assert_eq!(
-            Vec::from_iter(found.into_iter().flat_map(|point| point.node)),
-            [expected]
-        );
+        assert_eq!(Vec::from_iter(found.into_iter().flat_map(|point| point.node)), [expected]);
     }
 }

@@ -13,10 +13,7 @@ use super::*;
 const DAY: Duration = Duration::from_secs(86_400);
 
 fn having(world: &World, role: Role) -> Vec<Value> {
-    let all = world
-        .state
-        .list(Kind::PersistentVolume, None)
-        .map(Object::to_value);
+    let all = world.state.list(Kind::PersistentVolume, None).map(Object::to_value);
     all.filter(|one| Role::of(one) == role).collect()
 }
 
@@ -38,36 +35,20 @@ fn operate(world: &mut World, operation: &Operation) -> Result<(), String> {
 
 fn restore(world: &mut World, volume: &Value) -> Result<(), String> {
     let (volume, namespace, claim) = (name(volume).into(), "d".into(), "c".into());
-    operate(
-        world,
-        &Operation::Restore {
-            volume,
-            namespace,
-            claim,
-            restart_pods: true,
-        },
-    )
+    operate(world, &Operation::Restore { volume, namespace, claim, restart_pods: true })
 }
 
 /// What a node reports if it holds exactly the cluster's volumes.
 fn report_of(world: &World, node: &str) -> Report {
     Report {
-        directories: inventory::labels(&world.state)
-            .remove(node)
-            .unwrap_or_default(),
+        directories: inventory::labels(&world.state).remove(node).unwrap_or_default(),
         ..Report::default()
     }
 }
 
 fn receive(world: &mut World, node: &str, report: &Report) {
     let mut stamper = world.stamper();
-    world.apply(inventory::reconcile(
-        &world.state,
-        &world.state,
-        node,
-        report,
-        &mut stamper,
-    ));
+    world.apply(inventory::reconcile(&world.state, &world.state, node, report, &mut stamper));
     world.settle();
 }
 
@@ -81,14 +62,11 @@ fn data_is_kept_for_its_retention() {
     ];
     for (case, of_class, of_claim, days) in cases {
         let (mut world, pod) = in_use();
-        for (key, value) in [
-            (Key::cluster(Kind::StorageClass, "local"), of_class),
-            (key(), of_claim),
-        ] {
+        for (key, value) in
+            [(Key::cluster(Kind::StorageClass, "local"), of_class), (key(), of_claim)]
+        {
             if let Some(value) = value {
-                world.change(&key, |one| {
-                    one["metadata"]["annotations"][RETENTION] = value.into()
-                });
+                world.change(&key, |one| one["metadata"]["annotations"][RETENTION] = value.into());
             }
         }
         let own = bound(&world);
@@ -111,14 +89,7 @@ fn an_invalid_retention_is_refused() {
         claim["metadata"]["annotations"] = json!({RETENTION: value});
         let (kind, mut errors) = (Kind::PersistentVolumeClaim, Errors::default());
         crate::kinds::settings::validate(kind, &At::root(&claim), &mut errors);
-        assert!(
-            errors
-                .into_result(kind, "c")
-                .unwrap_err()
-                .message
-                .contains(RETENTION),
-            "{value}"
-        );
+        assert!(errors.into_result(kind, "c").unwrap_err().message.contains(RETENTION), "{value}");
     }
 }
 
@@ -157,11 +128,7 @@ fn a_restore_brings_the_data_back_and_loses_none() {
         }
         if case == "bound" {
             let pod = start_pod(&mut world);
-            assert!(
-                restore(&mut world, &entry)
-                    .unwrap_err()
-                    .contains("no controller")
-            );
+            assert!(restore(&mut world, &entry).unwrap_err().contains("no controller"));
             world.apply(vec![Write::remove(&pod)]);
         }
         restore(&mut world, &entry).unwrap();
@@ -170,10 +137,7 @@ fn a_restore_brings_the_data_back_and_loses_none() {
         assert!(restore(&mut world, &entry).is_err(), "{case}");
         let refused = operate(&mut world, &Operation::Purge(name(&live).into()));
         assert!(refused.unwrap_err().contains("live data"), "{case}");
-        assert_eq!(
-            having(&world, Role::Replaced).len(),
-            usize::from(case == "bound")
-        );
+        assert_eq!(having(&world, Role::Replaced).len(), usize::from(case == "bound"));
         world.now = world.now.after(DAY * 8);
         assert!(removals(&mut world).is_empty(), "{case}");
     }
@@ -184,10 +148,7 @@ fn a_short_disk_purges_the_oldest_trash_first() {
     let (mut world, pod) = in_use();
     let oldest = discard(&mut world, &pod);
     let mut full = report_of(&world, "n1");
-    full.disk = Some(DiskSpace {
-        total_bytes: 100,
-        free_bytes: 0,
-    });
+    full.disk = Some(DiskSpace { total_bytes: 100, free_bytes: 0 });
     receive(&mut world, "n1", &full);
     assert!(removals(&mut world).is_empty(), "too recent");
     world.now = world.now.after(DAY);
@@ -202,14 +163,8 @@ fn a_short_disk_purges_the_oldest_trash_first() {
         ("still purging", "n1", 50, 1, 1),
     ];
     for (case, node, total, free, expected) in cases {
-        let disk = Some(DiskSpace {
-            total_bytes: total << 30,
-            free_bytes: free << 30,
-        });
-        let report = Report {
-            disk,
-            ..report_of(&world, node)
-        };
+        let disk = Some(DiskSpace { total_bytes: total << 30, free_bytes: free << 30 });
+        let report = Report { disk, ..report_of(&world, node) };
         receive(&mut world, node, &report);
         assert_eq!(removals(&mut world).len(), expected, "{case}");
     }
@@ -231,16 +186,12 @@ fn the_trash_of_a_restored_state_does_not_expire() {
 #[test]
 fn after_a_cluster_restore_the_newer_backup_is_found() {
     let (mut world, _) = in_use();
-    let (place, taken) = (
-        format!("pv/{}", reserve(&mut world, Purpose::Backup).unwrap()),
-        world.now.rfc3339(),
-    );
+    let (place, taken) =
+        (format!("pv/{}", reserve(&mut world, Purpose::Backup).unwrap()), world.now.rfc3339());
     step(&mut world, &Step::Record { place, taken }).unwrap();
     let (_, mut label) = report_of(&world, "n2").directories.pop_first().unwrap();
-    let newer = Report {
-        directories: [("newer".into(), label.clone())].into(),
-        ..Report::default()
-    };
+    let newer =
+        Report { directories: [("newer".into(), label.clone())].into(), ..Report::default() };
     world.now = world.now.after(DAY);
     label.taken = world.now.rfc3339();
     let mut elsewhere = report_of(&world, "n1");
@@ -253,10 +204,7 @@ fn after_a_cluster_restore_the_newer_backup_is_found() {
         Some("newer")
     );
     world.now = world.now.after(DAY * 999);
-    let disk = Some(DiskSpace {
-        total_bytes: 100,
-        free_bytes: 0,
-    });
+    let disk = Some(DiskSpace { total_bytes: 100, free_bytes: 0 });
     receive(&mut world, "n2", &Report { disk, ..newer });
     assert!(removals(&mut world).is_empty());
     operate(&mut world, &Operation::Purge(last)).unwrap();
@@ -266,11 +214,7 @@ fn after_a_cluster_restore_the_newer_backup_is_found() {
 #[test]
 fn reports_are_limited_and_checked() {
     let mut world = world();
-    let label = Label {
-        claim: "a/\u{1b}".into(),
-        capacity: "-".into(),
-        ..Label::default()
-    };
+    let label = Label { claim: "a/\u{1b}".into(), capacity: "-".into(), ..Label::default() };
     let names = (0..300).map(|n| n.to_string()).chain(["../pki".into()]);
     let report = Report {
         directories: names.map(|name| (name, label.clone())).collect(),
@@ -296,11 +240,7 @@ fn a_move_to_the_node_of_the_scheduled_backups_is_refused() {
     world.change(bound(&world).key(), |one| {
         one["metadata"]["annotations"][volume::BACKUP_TO] = "node/n2".into()
     });
-    assert!(
-        reserve(&mut world, Purpose::Move)
-            .unwrap_err()
-            .contains("--unschedule")
-    );
+    assert!(reserve(&mut world, Purpose::Move).unwrap_err().contains("--unschedule"));
 }
 
 #[test]
@@ -337,22 +277,10 @@ fn an_empty_backup_of_a_recreated_claim_does_not_outrank_the_trash() {
     world.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"to": "s3://b"}}));
     let advice_after_backup = |world: &mut World, bytes| {
         world.wait(60);
-        let mut backup = Backup {
-            time: world.now.rfc3339(),
-            ..Backup::default()
-        };
-        backup.add(
-            &backup.labels_of_claim("d/c", false),
-            Data {
-                bytes,
-                ..Data::default()
-            },
-        );
+        let mut backup = Backup { time: world.now.rfc3339(), ..Backup::default() };
+        backup.add(&backup.labels_of_claim("d/c", false), Data { bytes, ..Data::default() });
         let mut stored = Stored::get(&world.state, "s").unwrap();
-        stored.status.last_run = Some(Run {
-            backup: Some(backup),
-            ..Run::default()
-        });
+        stored.status.last_run = Some(Run { backup: Some(backup), ..Run::default() });
         let mut stamper = world.stamper();
         world.apply(Vec::from_iter(stored.save(&world.state, &mut stamper)));
         points::advice(&world.state, &key())

@@ -27,16 +27,10 @@ pub(super) fn restore(
 ) -> Result<Write, String> {
     let kept = source.parse::<PersistentVolume>();
     check_source(&kept).map_err(|why| format!("pv/{} {why}", source.key().name))?;
-    let mut writes = vec![
-        namespace(state, key, stamper)?,
-        forget(source, stamper.at()),
-    ];
+    let mut writes = vec![namespace(state, key, stamper)?, forget(source, stamper.at())];
     let mut claim = match state.get(key) {
         Some(claim) if claim.meta().deletion.is_some() => {
-            return Err(format!(
-                "claim {} is being deleted; try again when it is gone",
-                key.name
-            ));
+            return Err(format!("claim {} is being deleted; try again when it is gone", key.name));
         }
         Some(claim) => Draft::of(claim),
         None => new_claim(state, &kept, key, stamper)?,
@@ -64,16 +58,9 @@ pub(super) fn restore(
         None => new_volume(state, &kept, claim.get(), stamper),
     };
     bind(claim.edit(), volume.edit());
-    writes.extend(
-        claim
-            .write()
-            .or_else(|| state.get(key).map(Write::unchanged)),
-    );
+    writes.extend(claim.write().or_else(|| state.get(key).map(Write::unchanged)));
     writes.extend(volume.write());
-    writes
-        .into_iter()
-        .reduce(Write::and)
-        .ok_or_else(String::new)
+    writes.into_iter().reduce(Write::and).ok_or_else(String::new)
 }
 
 fn check_class(
@@ -114,9 +101,9 @@ fn namespace(state: &State, claim: &Key, stamper: &mut Stamper) -> Result<Write,
         ));
     }
     match state.get(&Key::cluster(Kind::Namespace, name)) {
-        Some(found) if found.meta().deletion.is_some() => Err(format!(
-            "namespace {name} is being deleted; try again when it is gone"
-        )),
+        Some(found) if found.meta().deletion.is_some() => {
+            Err(format!("namespace {name} is being deleted; try again when it is gone"))
+        }
         Some(found) => Ok(Write::unchanged(found)),
         None => Ok(Draft::new(Kind::Namespace, "", name, stamper)
             .with_label("kubernetes.io/metadata.name", name)
@@ -139,11 +126,9 @@ fn new_claim(
     use skiff_api::k8s_openapi::api::core::v1::PersistentVolumeClaimTemplate as Template;
     let saved = match annotation(volume, CLAIM) {
         "" => claim_for(volume, "local"),
-        saved => serde_json::from_str::<Template>(saved)
-            .and_then(serde_json::to_value)
-            .map_err(|error| {
-                format!("the annotation {CLAIM} is invalid ({error}); create the claim first")
-            })?,
+        saved => serde_json::from_str::<Template>(saved).and_then(serde_json::to_value).map_err(
+            |error| format!("the annotation {CLAIM} is invalid ({error}); create the claim first"),
+        )?,
     };
     let mut claim = Draft::new(key.kind, &key.namespace, &key.name, stamper).with_template(&saved);
     complete_claim(state, claim.edit());
@@ -162,20 +147,9 @@ fn new_volume(
             && key.name.starts_with("pvc-")
             && names::dns_subdomain(&key.name).is_empty()
     });
-    let name = named.map_or_else(
-        || format!("pvc-{}", stamper.uid()),
-        |key| key.name.to_string(),
-    );
+    let name = named.map_or_else(|| format!("pvc-{}", stamper.uid()), |key| key.name.to_string());
     let mut volume = successor(kept, &name, stamper);
-    for key in [
-        COPY_OF,
-        PURPOSE,
-        TAKEN,
-        PURGE_AFTER,
-        CLAIM,
-        CLAIM_UID,
-        FORMER_ROLE,
-    ] {
+    for key in [COPY_OF, PURPOSE, TAKEN, PURGE_AFTER, CLAIM, CLAIM_UID, FORMER_ROLE] {
         volume.annotate(key, None);
     }
     if annotation(kept, COPY_OF) != format!("{}/{}", json::namespace(claim), json::name(claim)) {
@@ -195,10 +169,7 @@ fn new_volume(
 fn take_data(volume: &mut Draft, source: &Object) {
     let kept = source.parse::<PersistentVolume>();
     swap_data(volume, &mut Draft::of(source));
-    volume
-        .edit::<PersistentVolume>()
-        .spec_mut()
-        .set_capacity(kept.spec().capacity().clone());
+    volume.edit::<PersistentVolume>().spec_mut().set_capacity(kept.spec().capacity().clone());
     let saved = kept.metadata().annotations();
     volume.annotate(USED, saved[USED].as_str());
     if annotation(&volume.value, BACKUP_TO).is_empty() && saved[COPY_OF] == claim_of(&volume.value)
@@ -224,9 +195,7 @@ fn stop_users(
                 "pod {name} uses the claim, and no controller would replace it; delete it first"
             ));
         } else if !is_allowed {
-            return Err(format!(
-                "pod {name} uses the claim; add --restart-pods to replace it"
-            ));
+            return Err(format!("pod {name} uses the claim; add --restart-pods to replace it"));
         }
         writes.extend(delete_pod(state, pod, stamper));
     }

@@ -95,17 +95,11 @@ pub(super) fn give_up(state: &State, claim: &Object, stamper: &mut Stamper) -> O
         source: "persistentvolume-controller",
     };
     entry(&mut draft.value, "spec").remove("volumeName");
-    draft
-        .edit::<PersistentVolumeClaim>()
-        .set_status(serde_json::json!({"phase": "Pending"}));
+    draft.edit::<PersistentVolumeClaim>().set_status(serde_json::json!({"phase": "Pending"}));
     for name in [SELECTED_NODE, CARRIED_FROM, HAS_FILES] {
         draft.annotate(name, None);
     }
-    let mut writes = vec![
-        draft.write()?,
-        trashed,
-        event::record(state, &note, stamper),
-    ];
+    let mut writes = vec![draft.write()?, trashed, event::record(state, &note, stamper)];
     let deletion = |pod| deletion::delete(state, pod, DeletionMode::Immediate, None, stamper);
     writes.extend(users.into_iter().filter_map(deletion));
     writes.into_iter().reduce(Write::and)

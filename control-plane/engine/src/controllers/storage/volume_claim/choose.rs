@@ -42,9 +42,7 @@ pub(super) fn volume(
     let class = class_of(state, draft.get());
     let node = select_node(state, draft);
     let waits = node.is_none()
-        && class
-            .as_ref()
-            .is_some_and(|class| class.volume_binding_mode() == FIRST_CONSUMER);
+        && class.as_ref().is_some_and(|class| class.volume_binding_mode() == FIRST_CONSUMER);
     match existing(state, draft.get(), node) {
         Some((found, is_reserved)) if is_reserved || !waits => return Ok(Draft::of(found)),
         _ if waits => {
@@ -54,11 +52,7 @@ pub(super) fn volume(
         _ => {}
     }
     let class = class.ok_or_else(|| {
-        match draft
-            .get::<PersistentVolumeClaim>()
-            .spec()
-            .storage_class_name()
-        {
+        match draft.get::<PersistentVolumeClaim>().spec().storage_class_name() {
             "" => (
                 "FailedBinding",
                 "no persistent volume fits, and the claim has no storage class".into(),
@@ -84,9 +78,7 @@ fn named(state: &State, claim: &PersistentVolumeClaim, key: &Key) -> Result<Draf
 fn select_node<'a>(state: &'a State, claim: &mut Draft) -> Option<&'a Object> {
     let key = json::key(Kind::PersistentVolumeClaim, &claim.value);
     let selected = annotation(&claim.value, SELECTED_NODE);
-    let mut names = active_users(state, &key)
-        .map(|(_, node)| node)
-        .chain([selected]);
+    let mut names = active_users(state, &key).map(|(_, node)| node).chain([selected]);
     let node = names.find_map(|name| find_node(state, name));
     drop(names);
     if node.is_some() || !selected.is_empty() {
@@ -101,21 +93,14 @@ fn existing<'a>(
     claim: &PersistentVolumeClaim,
     node: Option<&Object>,
 ) -> Option<(&'a Object, bool)> {
-    let selector = claim
-        .spec()
-        .get("selector")
-        .map(LabelSelector::from_json)
-        .transpose()
-        .ok()?;
+    let selector = claim.spec().get("selector").map(LabelSelector::from_json).transpose().ok()?;
     let volumes = state.list(Kind::PersistentVolume, None);
     let open = volumes.filter(|one| may_contain(one, json::name(claim)) || !has_claim(one));
     let fitting = open.filter_map(|one| {
         let value = one.parse::<PersistentVolume>();
         let is_reserved = volume::claim_ref(&value).is_some();
         let matches = value.spec().storage_class_name() == claim.spec().storage_class_name()
-            && selector
-                .as_ref()
-                .is_none_or(|selector| selector.matches(&one.meta().labels))
+            && selector.as_ref().is_none_or(|selector| selector.matches(&one.meta().labels))
             && node.is_none_or(|node| {
                 volume::is_reachable(&value, &node.key().name, &node.meta().labels)
             });
@@ -131,14 +116,10 @@ fn existing<'a>(
 fn mismatch(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<&'static str> {
     let reserved = volume::claim_ref(volume);
     let uid = volume.spec().claim_ref().uid();
-    let is_taken = reserved
-        .as_ref()
-        .is_some_and(|key| *key != json::key(Kind::PersistentVolumeClaim, claim))
-        || !(uid.is_empty() || claim.metadata().uid() == uid);
-    let class = claim
-        .spec()
-        .storage_class_name_opt()
-        .filter(|_| reserved.is_none());
+    let is_taken =
+        reserved.as_ref().is_some_and(|key| *key != json::key(Kind::PersistentVolumeClaim, claim))
+            || !(uid.is_empty() || claim.metadata().uid() == uid);
+    let class = claim.spec().storage_class_name_opt().filter(|_| reserved.is_none());
     let modes = Vec::from_iter(volume.spec().access_modes().iter());
     let wanted_modes = Vec::from_iter(claim.spec().access_modes().iter());
     if is_taken {
@@ -169,20 +150,15 @@ fn provision(
     let failed = |why: &str| ("ProvisioningFailed", why.to_owned());
     let name = format!("pvc-{}", claim.metadata().uid());
     let mut options = class.parameters().as_object().cloned().unwrap_or_default();
-    let is_global = options
-        .remove("scope")
-        .is_some_and(|scope| scope == "global");
+    let is_global = options.remove("scope").is_some_and(|scope| scope == "global");
     let provisioner = class.provisioner();
     let (field, source) = match provisioner {
         LOCAL | DRIVER => ("local", local_source(&name)),
-        DOCKER => (
-            "csi",
-            json!({"driver": DOCKER, "volumeHandle": name, "volumeAttributes": options}),
-        ),
+        DOCKER => {
+            ("csi", json!({"driver": DOCKER, "volumeHandle": name, "volumeAttributes": options}))
+        }
         other => {
-            let location = node
-                .map(|node| format!(" on node {node}"))
-                .unwrap_or_default();
+            let location = node.map(|node| format!(" on node {node}")).unwrap_or_default();
             let why = format!(
                 "no persistent volume fits{location}; waiting for an administrator or {other} to create one"
             );
@@ -196,9 +172,7 @@ fn provision(
     }
     let key = Key::cluster(Kind::PersistentVolume, &name);
     if state.get(&key).is_some() {
-        return Err(failed(&format!(
-            "volume {name} already exists but does not match the claim"
-        )));
+        return Err(failed(&format!("volume {name} already exists but does not match the claim")));
     }
     let is_replicated = replicated::is_wanted(state, claim);
     if let Some(why) = replicated::mode_refusal(claim).filter(|_| is_replicated) {
@@ -230,10 +204,7 @@ fn place_anonymous(state: &State, claim: &Value, volume: &mut Draft, stamper: &m
     let carried = anonymous::carried_directory(state, claim);
     volume.annotate(EMPTY, carried.is_none().then_some("true"));
     let directory = carried.unwrap_or_else(|| format!("data-{}", stamper.uid()));
-    volume
-        .edit::<PersistentVolume>()
-        .spec_mut()
-        .set_local(local_source(&directory));
+    volume.edit::<PersistentVolume>().spec_mut().set_local(local_source(&directory));
 }
 
 /// Whether a volume is bound or reserved. Every unbound claim asks this of every volume, so the answer is kept.

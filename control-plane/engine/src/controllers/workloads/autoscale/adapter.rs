@@ -47,10 +47,7 @@ impl Query {
     ) -> Result<Option<Self>, String> {
         let field = source_field(metric.type_()).unwrap_or_default();
         let source = &metric[field];
-        let selector = source
-            .pointer("/metric/selector")
-            .map(LabelSelector::from_json)
-            .transpose();
+        let selector = source.pointer("/metric/selector").map(LabelSelector::from_json).transpose();
         let selector = selector
             .map_err(|why| format!("invalid selector: {why}"))?
             .unwrap_or_default()
@@ -66,10 +63,7 @@ impl Query {
             }
             "object" if !is_from_gateways(ObjectMetricSource::of(source)) => (
                 CUSTOM,
-                described(
-                    state,
-                    CrossVersionObjectReference::of(&source["describedObject"]),
-                )?,
+                described(state, CrossVersionObjectReference::of(&source["describedObject"]))?,
                 vec![("metricLabelSelector", selector)],
             ),
             _ => return Ok(None),
@@ -78,11 +72,7 @@ impl Query {
         let mut segments = vec!["namespaces".to_owned(), namespace(autoscaler).to_owned()];
         segments.extend(described);
         segments.push(text(source, "/metric/name").to_owned());
-        Ok(Some(Self {
-            group,
-            segments,
-            parameters,
-        }))
+        Ok(Some(Self { group, segments, parameters }))
     }
 
     /// The API that serves this query.
@@ -90,17 +80,11 @@ impl Query {
     /// # Errors
     /// If no adapter is registered, or none is available.
     pub fn api(&self, state: &State) -> Result<ExtensionApi, String> {
-        let registered = VERSIONS
-            .iter()
-            .filter_map(|version| ExtensionApi::find(state, self.group, version));
-        let api = registered
-            .min_by_key(|api| api.failure.is_some())
-            .ok_or_else(|| {
-                format!(
-                    "no APIService serves {}; install a metrics adapter",
-                    self.group
-                )
-            })?;
+        let registered =
+            VERSIONS.iter().filter_map(|version| ExtensionApi::find(state, self.group, version));
+        let api = registered.min_by_key(|api| api.failure.is_some()).ok_or_else(|| {
+            format!("no APIService serves {}; install a metrics adapter", self.group)
+        })?;
         api.check().map(|()| api)
     }
 }
@@ -113,10 +97,7 @@ fn described(
     let version = reference.api_version();
     let name = reference.kind();
     let group = version.split_once('/').map_or("", |(group, _)| group);
-    match state
-        .kinds()
-        .find(|kind| (kind.info().group, kind.info().name) == (group, name))
-    {
+    match state.kinds().find(|kind| (kind.info().group, kind.info().name) == (group, name)) {
         Some(Kind::Namespace) => Ok(vec!["metrics".to_owned()]),
         Some(kind) => Ok(vec![kind.info().qualified(), reference.name().to_owned()]),
         None => Err(format!("no matches for kind {name:?} in group {group:?}")),
@@ -130,24 +111,18 @@ pub(super) fn queries_of(
     target: &Target<'_>,
 ) -> Vec<Query> {
     let metrics = autoscaler.spec().metrics().iter();
-    metrics
-        .filter_map(|metric| Query::of(state, autoscaler, target, metric).ok()?)
-        .collect()
+    metrics.filter_map(|metric| Query::of(state, autoscaler, target, metric).ok()?).collect()
 }
 
 /// The queries of each autoscaler that needs an adapter, by its UID.
 #[must_use]
 pub fn queries(state: &State) -> BTreeMap<Uid, Vec<Query>> {
-    let all = state
-        .list(Kind::HorizontalPodAutoscaler, None)
-        .filter_map(|autoscaler| {
-            let value = autoscaler.parse::<HorizontalPodAutoscaler>();
-            let target = Target::find(state, &value)
-                .ok()
-                .filter(|target| target.replicas > 0)?;
-            let queries = queries_of(state, &value, &target);
-            (!queries.is_empty()).then(|| (autoscaler.meta().uid.clone(), queries))
-        });
+    let all = state.list(Kind::HorizontalPodAutoscaler, None).filter_map(|autoscaler| {
+        let value = autoscaler.parse::<HorizontalPodAutoscaler>();
+        let target = Target::find(state, &value).ok().filter(|target| target.replicas > 0)?;
+        let queries = queries_of(state, &value, &target);
+        (!queries.is_empty()).then(|| (autoscaler.meta().uid.clone(), queries))
+    });
     all.collect()
 }
 

@@ -41,9 +41,7 @@ pub(super) struct Pass {
 impl History {
     /// The recorded autoscaler passes of the last `time`, oldest first. Always includes the current pass.
     fn within(&self, time: Duration, now: Duration) -> impl Iterator<Item = &Pass> {
-        self.passes
-            .iter()
-            .filter(move |pass| pass.at == now || now.saturating_sub(pass.at) < time)
+        self.passes.iter().filter(move |pass| pass.at == now || now.saturating_sub(pass.at) < time)
     }
 }
 
@@ -65,10 +63,7 @@ impl Behavior {
             "stabilizationWindowSeconds",
             SCALE_DOWN_WINDOW_SECONDS,
         );
-        Self {
-            up: behavior.scale_up().clone(),
-            down: behavior.scale_down().clone(),
-        }
+        Self { up: behavior.scale_up().clone(), down: behavior.scale_down().clone() }
     }
 
     pub(super) fn baseline(&self, replicas: i64) -> Baseline {
@@ -98,14 +93,8 @@ impl Behavior {
         let (up, down) = (window(&self.up), window(&self.down));
         let policies = self.up.policies().iter().chain(self.down.policies());
         let kept = policies.map(period).fold(up.max(down), Duration::max);
-        history
-            .passes
-            .retain(|pass| now.saturating_sub(pass.at) < kept);
-        history.passes.push_back(Pass {
-            at: now,
-            replicas,
-            recommended,
-        });
+        history.passes.retain(|pass| now.saturating_sub(pass.at) < kept);
+        history.passes.push_back(Pass { at: now, replicas, recommended });
         let age = now.saturating_sub(history.began);
         let all = |time| history.within(time, now).map(|pass| pass.recommended);
         let least = all(up).min().filter(|_| age >= up);
@@ -124,11 +113,7 @@ impl Behavior {
         replicas: i64,
         wanted: i64,
     ) -> i64 {
-        let (rules, sign) = if wanted > replicas {
-            (&self.up, 1)
-        } else {
-            (&self.down, -1)
-        };
+        let (rules, sign) = if wanted > replicas { (&self.up, 1) } else { (&self.down, -1) };
         let steps = rules.policies().iter().map(|policy| {
             let age = now.saturating_sub(history.began);
             // A previous leader scaled the target within this policy's period, and may have used up the change that
@@ -140,10 +125,8 @@ impl Behavior {
             {
                 return 0;
             }
-            let start = history
-                .within(period(policy), now)
-                .next()
-                .map_or(replicas, |pass| pass.replicas);
+            let start =
+                history.within(period(policy), now).next().map_or(replicas, |pass| pass.replicas);
             let allowed = match policy.type_() {
                 "Percent" => (start * policy.value() + 99) / 100,
                 _ => policy.value(),

@@ -44,21 +44,12 @@ impl<'a, 's> Decision<'a, 's> {
         let value = autoscaler.parse::<HorizontalPodAutoscaler>();
         let mut status = value.status().clone();
         status.set_observed_generation(autoscaler.meta().generation);
-        Self {
-            state,
-            autoscaler,
-            stamper,
-            value,
-            status,
-            scaling: None,
-            events: Vec::new(),
-        }
+        Self { state, autoscaler, stamper, value, status, scaling: None, events: Vec::new() }
     }
 
     pub(super) fn target(&mut self) -> Option<Target<'a>> {
-        let target = Target::find(self.state, &self.value)
-            .map_err(|why| self.fail(ABLE, &why))
-            .ok()?;
+        let target =
+            Target::find(self.state, &self.value).map_err(|why| self.fail(ABLE, &why)).ok()?;
         self.status.set_current_replicas(target.replicas);
         self.status.set_desired_replicas(target.replicas);
         self.set_condition(ABLE, true, "ReadyForNewScale", "the target can be scaled");
@@ -85,9 +76,7 @@ impl<'a, 's> Decision<'a, 's> {
     pub(super) fn awaits_adapter(&self, target: &Target<'_>, measured: &AutoscaleMetrics) -> bool {
         let readings = measured.adapters.get(&self.autoscaler.meta().uid);
         let queries = adapter::queries_of(self.state, &self.value, target);
-        queries
-            .iter()
-            .any(|query| readings.is_none_or(|all| !all.contains_key(query)))
+        queries.iter().any(|query| readings.is_none_or(|all| !all.contains_key(query)))
     }
 
     pub(super) fn yield_to(&mut self, other: &str) {
@@ -209,26 +198,21 @@ impl<'a, 's> Decision<'a, 's> {
         let bounded = stable.clamp(min, max);
         let desired = behavior.limit(history, now, replicas, bounded);
         let (reason, message) = match (desired.cmp(&bounded), bounded.cmp(&stable)) {
-            (Ordering::Less, _) => (
-                "ScaleUpLimit",
-                "scaling up is rate-limited by behavior.scaleUp",
-            ),
-            (Ordering::Greater, _) => (
-                "ScaleDownLimit",
-                "scaling down is rate-limited by behavior.scaleDown",
-            ),
-            (_, Ordering::Less) => (
-                "TooManyReplicas",
-                "the desired replica count is more than maxReplicas",
-            ),
-            (_, Ordering::Greater) => (
-                "TooFewReplicas",
-                "the desired replica count is less than minReplicas",
-            ),
-            (_, Ordering::Equal) => (
-                "DesiredWithinRange",
-                "the desired count is within the acceptable range",
-            ),
+            (Ordering::Less, _) => {
+                ("ScaleUpLimit", "scaling up is rate-limited by behavior.scaleUp")
+            }
+            (Ordering::Greater, _) => {
+                ("ScaleDownLimit", "scaling down is rate-limited by behavior.scaleDown")
+            }
+            (_, Ordering::Less) => {
+                ("TooManyReplicas", "the desired replica count is more than maxReplicas")
+            }
+            (_, Ordering::Greater) => {
+                ("TooFewReplicas", "the desired replica count is less than minReplicas")
+            }
+            (_, Ordering::Equal) => {
+                ("DesiredWithinRange", "the desired count is within the acceptable range")
+            }
         };
         self.set_condition(LIMITED, desired != stable, reason, message);
         desired
@@ -241,9 +225,7 @@ impl<'a, 's> Decision<'a, 's> {
         let idle = |service: String| traffic.get(&service).map_or(0, |one| one.idle_millis);
         let idle = services(&self.value).map(idle).min().filter(|_| !is_needed);
         let since = |time| measured.clock.saturating_sub(time);
-        history.needed = history
-            .needed
-            .max(since(Duration::from_millis(idle.unwrap_or(0))));
+        history.needed = history.needed.max(since(Duration::from_millis(idle.unwrap_or(0))));
         zero_after(&self.value)
             .is_some_and(|after| since(history.needed) >= after && since(history.began) >= WARM_UP)
     }
@@ -276,12 +258,7 @@ impl<'a, 's> Decision<'a, 's> {
             entry.clone_from(stored);
         }
         let status = if holds { "True" } else { "False" };
-        let wanted = Condition {
-            kind,
-            status,
-            reason,
-            message,
-        };
+        let wanted = Condition { kind, status, reason, message };
         condition::set(&mut self.status, &wanted, self.stamper.at());
     }
 
@@ -303,20 +280,13 @@ impl<'a, 's> Decision<'a, 's> {
             message,
             source: "horizontal-pod-autoscaler",
         };
-        self.events
-            .push(event::record(self.state, &note, self.stamper));
+        self.events.push(event::record(self.state, &note, self.stamper));
     }
 
     /// Groups the scale, status and Event writes atomically, so that the autoscaler never scales to zero without
     /// setting [`SCALED_TO_ZERO`].
     pub(super) fn writes(self) -> Option<Write> {
-        let status = Draft::of(self.autoscaler)
-            .with("status", self.status.into())
-            .write();
-        self.scaling
-            .into_iter()
-            .chain(status)
-            .chain(self.events)
-            .reduce(Write::and)
+        let status = Draft::of(self.autoscaler).with("status", self.status.into()).write();
+        self.scaling.into_iter().chain(status).chain(self.events).reduce(Write::and)
     }
 }

@@ -76,18 +76,11 @@ impl Inputs<'_> {
             source.remove("target");
             source.insert("current".into(), current);
         }
-        Ok(Recommendation {
-            replicas,
-            name,
-            status: status.into(),
-        })
+        Ok(Recommendation { replicas, name, status: status.into() })
     }
 
     pub(super) fn ready_pods(&self) -> usize {
-        self.pods
-            .iter()
-            .filter(|pod| pod.pod().is_some_and(|view| view.ready))
-            .count()
+        self.pods.iter().filter(|pod| pod.pod().is_some_and(|view| view.ready)).count()
     }
 
     fn of_adapter(
@@ -96,16 +89,11 @@ impl Inputs<'_> {
         target: &MetricTarget,
         query: &Query,
     ) -> Result<(i64, Value), String> {
-        let reading = self
-            .readings
-            .and_then(|all| all.get(query))
-            .ok_or("it has not been fetched yet")?;
+        let reading =
+            self.readings.and_then(|all| all.get(query)).ok_or("it has not been fetched yet")?;
         let values = reading.as_ref().map_err(String::clone)?;
         if field == "object" && values.len() != 1 {
-            return Err(format!(
-                "the adapter returned {} values for one object",
-                values.len()
-            ));
+            return Err(format!("the adapter returned {} values for one object", values.len()));
         }
         let is_total = field != "pods"
             && target.has_value()
@@ -124,24 +112,16 @@ impl Inputs<'_> {
         } else {
             let pods = self.baseline.replicas as f64;
             let target = target * pods;
-            (
-                self.baseline.for_load(Load { used, target, pods }),
-                (used / pods).ceil(),
-            )
+            (self.baseline.for_load(Load { used, target, pods }), (used / pods).ceil())
         };
         let shown = quantity::format_millicores(whole(shown));
-        Ok((
-            replicas,
-            json!({name: quantity::canonical(&shown).unwrap_or(shown)}),
-        ))
+        Ok((replicas, json!({name: quantity::canonical(&shown).unwrap_or(shown)})))
     }
 
     /// The recommendation for a `Pods` metric, and the mean of its values.
     fn of_each_pod(&self, values: &Values, target: f64) -> Result<(i64, f64), String> {
-        let values: BTreeMap<&str, f64> = values
-            .iter()
-            .map(|(pod, value)| (pod.as_str(), *value))
-            .collect();
+        let values: BTreeMap<&str, f64> =
+            values.iter().map(|(pod, value)| (pod.as_str(), *value)).collect();
         let samples = self.pods.iter().map(|pod| Sample {
             reading: match values.get(&*pod.key().name) {
                 _ if pod.pod().is_some_and(|view| view.phase == Phase::Pending) => Reading::Unready,
@@ -184,19 +164,16 @@ impl Inputs<'_> {
     fn of_pods(&self, source: &ResourceMetricSource) -> Result<(i64, Value), String> {
         let samples = self.pods.iter().map(|pod| self.sample(source, pod));
         let samples = samples.collect::<Result<Vec<_>, _>>()?;
-        let (replicas, load) = self
-            .baseline
-            .for_pods(&samples)
-            .ok_or("no metrics are available for any ready pod")?;
+        let (replicas, load) =
+            self.baseline.for_pods(&samples).ok_or("no metrics are available for any ready pod")?;
         let mean = whole(load.used / load.pods);
         let mut current = match source.name() == "cpu" {
             true => json!({"averageValue": quantity::format_millicores(mean)}),
             false => json!({"averageValue": quantity::format_bytes(mean / 1000)}),
         };
         if let Some(percent) = source.target().average_utilization_json().as_f64() {
-            current["averageUtilization"] = whole(load.used * percent / load.target)
-                .min(i32::MAX.into())
-                .into();
+            current["averageUtilization"] =
+                whole(load.used * percent / load.target).min(i32::MAX.into()).into();
         }
         Ok((replicas, current))
     }
@@ -204,11 +181,8 @@ impl Inputs<'_> {
     fn sample(&self, source: &ResourceMetricSource, pod: &Object) -> Result<Sample, String> {
         let value = pod.parse::<Pod>();
         let resource = source.name();
-        let sidecars = value
-            .spec()
-            .init_containers()
-            .iter()
-            .filter(|one| one.restart_policy() == "Always");
+        let sidecars =
+            value.spec().init_containers().iter().filter(|one| one.restart_policy() == "Always");
         let containers = value.spec().containers().iter().chain(sidecars);
         let named = source.container_opt();
         let is_meant = |one: &&Container| named.is_none_or(|name| one.name() == name);
@@ -218,15 +192,10 @@ impl Inputs<'_> {
             let container = source.container_json();
             return Err(format!("Pod {pod} has no container {container}"));
         }
-        let reading = self
-            .reading(resource == "cpu", pod, &value, &containers)
-            .unwrap_or(Reading::Missing);
+        let reading =
+            self.reading(resource == "cpu", pod, &value, &containers).unwrap_or(Reading::Missing);
         if let Some(target) = milli(source.target().average_value_json()) {
-            return Ok(Sample {
-                reading,
-                target,
-                assumed: target,
-            });
+            return Ok(Sample { reading, target, assumed: target });
         }
         let requests = containers.iter().map(|container| {
             milli(&container.resources().requests()[resource]).ok_or_else(|| {
@@ -238,11 +207,7 @@ impl Inputs<'_> {
         let request = requests.sum::<Result<f64, _>>()?;
         let percent = source.target().average_utilization_json().as_f64();
         let target = request * percent.unwrap_or(0.0) / 100.0;
-        Ok(Sample {
-            reading,
-            target,
-            assumed: request.max(target),
-        })
+        Ok(Sample { reading, target, assumed: request.max(target) })
     }
 
     fn reading(
@@ -261,9 +226,7 @@ impl Inputs<'_> {
             true => usage.cpu_nanocores as f64 / 1e6,
             false => usage.memory_bytes as f64 * 1e3,
         };
-        let used = containers
-            .iter()
-            .map(|one| usage.get(one.name()).map(amount));
+        let used = containers.iter().map(|one| usage.get(one.name()).map(amount));
         let used = used.sum::<Option<f64>>()?;
         let started = value.status().start_time().unwrap_or(pod.meta().created);
         Some(match is_cpu && self.is_starting(view, started, window) {

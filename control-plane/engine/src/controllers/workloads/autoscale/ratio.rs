@@ -69,10 +69,7 @@ impl Baseline {
                 Reading::Used(used) => Some(used),
                 Reading::Unready | Reading::Missing => guess(sample),
             };
-            samples
-                .iter()
-                .filter_map(|sample| Some((used(sample)?, sample.target)))
-                .sum()
+            samples.iter().filter_map(|sample| Some((used(sample)?, sample.target))).sum()
         };
         let measured = Some(load(|_| None)).filter(|load| load.target > 0.0)?;
         let replicas = if measured.used > measured.target {

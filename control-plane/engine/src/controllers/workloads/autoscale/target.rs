@@ -47,14 +47,13 @@ impl<'a> Target<'a> {
         // A controller cannot call a conversion webhook, so it uses the version in which the object is stored.
         let of = match of.conversion().map(|_| object.api_version()) {
             None => of,
-            Some(stored) => of
-                .in_version(&stored)
-                .filter(|of| of.has(Subresource::Scale))
-                .ok_or_else(|| {
+            Some(stored) => {
+                of.in_version(&stored).filter(|of| of.has(Subresource::Scale)).ok_or_else(|| {
                     failed(format!(
                         "{kind} {name} is stored as {stored}, which has no scale subresource"
                     ))
-                })?,
+                })?
+            }
         };
         let scale = admit::read_scale(&of, object);
         let scale = Scale::of(&scale);
@@ -70,9 +69,8 @@ impl<'a> Target<'a> {
     /// is unreachable.
     pub(super) fn pods(&self, state: &'a State) -> Result<Vec<&'a Object>, ReasonMessage> {
         let key = self.object.key();
-        let selector = LabelSelector::parse(&self.selector)
-            .ok()
-            .filter(|selector| !selector.is_empty());
+        let selector =
+            LabelSelector::parse(&self.selector).ok().filter(|selector| !selector.is_empty());
         let selector = selector.ok_or_else(|| {
             let message = format!("the scale subresource of {key} has no valid selector");
             ("InvalidSelector", message)
@@ -80,9 +78,7 @@ impl<'a> Target<'a> {
         let pods = state.list(Kind::Pod, Some(&key.namespace)).filter(|pod| {
             selector.matches(&pod.meta().labels)
                 && pod.meta().deletion.is_none()
-                && pod
-                    .pod()
-                    .is_some_and(|view| !view.phase.is_terminal() && !view.lost)
+                && pod.pod().is_some_and(|view| !view.phase.is_terminal() && !view.lost)
         });
         Ok(pods.collect())
     }

@@ -19,21 +19,12 @@ use crate::state::stamp::Stamp;
 /// Runs admission on an autoscaler for the Deployment `web`. Required fields that `spec` lacks are filled in.
 fn admitted(mut spec: Value, annotations: &Value) -> Result<Object, Status> {
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
-    crate::object::edit::fill(
-        crate::object::edit::map(&mut spec),
-        "scaleTargetRef",
-        target,
-    );
+    crate::object::edit::fill(crate::object::edit::map(&mut spec), "scaleTargetRef", target);
     crate::object::edit::fill(crate::object::edit::map(&mut spec), "maxReplicas", 10);
     let mut world = World::new(100);
     let stamp = Stamp::draw(&mut world.stamper());
-    let request = Request {
-        state: &world.state,
-        stamp,
-        user: "",
-        writer: Writer::Skiff,
-        custom: None,
-    };
+    let request =
+        Request { state: &world.state, stamp, user: "", writer: Writer::Skiff, custom: None };
     let value = json!({"metadata": {"name": "web", "annotations": annotations}, "spec": spec});
     admit::create(Kind::HorizontalPodAutoscaler, "d", value, &request)
 }
@@ -67,12 +58,7 @@ impl Rig {
         world.put(web);
         world.put(admitted(spec, annotations).unwrap().to_value());
         let (memory, figures) = Default::default();
-        Self {
-            world,
-            memory,
-            figures,
-            reporter: "n1",
-        }
+        Self { world, memory, figures, reporter: "n1" }
     }
 
     fn report(&mut self, change: fn(&mut Traffic)) {
@@ -85,31 +71,16 @@ impl Rig {
         self.world.run_all();
         self.world.now = self.world.now.after(Duration::from_secs(seconds));
         self.figures.clock += Duration::from_secs(seconds);
-        let used = Usage {
-            cpu_nanocores: 40_000_000,
-            cpu_total_nanos: 0,
-            memory_bytes: 300,
-        };
+        let used = Usage { cpu_nanocores: 40_000_000, cpu_total_nanos: 0, memory_bytes: 300 };
         let pods = self
             .world
             .active()
             .into_iter()
             .map(|pod| (pod.meta().uid.to_string(), [("c".into(), used)].into()));
-        let usage = NodeUsage {
-            window_millis: 10_000,
-            node: None,
-            pods: pods.collect(),
-        };
+        let usage = NodeUsage { window_millis: 10_000, node: None, pods: pods.collect() };
         self.figures.usage.insert(self.reporter.into(), usage);
         let mut stamper = self.world.stamper();
-        self.apply(|rig| {
-            pass(
-                &rig.world.state,
-                &rig.figures,
-                &mut rig.memory,
-                &mut stamper,
-            )
-        })
+        self.apply(|rig| pass(&rig.world.state, &rig.figures, &mut rig.memory, &mut stamper))
     }
 
     fn wake(&mut self) -> i64 {
@@ -120,10 +91,7 @@ impl Rig {
     fn apply(&mut self, decide: impl FnOnce(&mut Self) -> Vec<Write>) -> i64 {
         let writes = decide(self);
         self.world.apply(writes);
-        int(
-            &self.world.list(Kind::Deployment)[0].to_value(),
-            "/spec/replicas",
-        )
+        int(&self.world.list(Kind::Deployment)[0].to_value(), "/spec/replicas")
     }
 
     fn autoscaler(&self) -> Value {
@@ -147,31 +115,11 @@ fn the_highest_metric_wins_and_an_unknown_one_forbids_scaling_down() {
         (vec![cpu(20)], 8, "cpu: 40%/20%"),
         (vec![cpu(38)], 4, "cpu: 40%/38%"),
         (vec![], 2, "cpu: 40%/80%"),
-        (
-            vec![cpu(80), memory("c")],
-            6,
-            "cpu: 40%/80%, memory: 300/200",
-        ),
-        (
-            vec![cpu(80), memory("x")],
-            4,
-            "cpu: 40%/80%, memory: <unknown>/200",
-        ),
-        (
-            vec![unrequested, cpu(20)],
-            8,
-            "memory: <unknown>/50%, cpu: 40%/20%",
-        ),
-        (
-            vec![of_service(REQUESTS, "10")],
-            7,
-            "requests-per-second: 16/10",
-        ),
-        (
-            vec![of_service(LATENCY, "200m")],
-            5,
-            "latency-seconds: 250m/200m",
-        ),
+        (vec![cpu(80), memory("c")], 6, "cpu: 40%/80%, memory: 300/200"),
+        (vec![cpu(80), memory("x")], 4, "cpu: 40%/80%, memory: <unknown>/200"),
+        (vec![unrequested, cpu(20)], 8, "memory: <unknown>/50%, cpu: 40%/20%"),
+        (vec![of_service(REQUESTS, "10")], 7, "requests-per-second: 16/10"),
+        (vec![of_service(LATENCY, "200m")], 5, "latency-seconds: 250m/200m"),
     ] {
         let mut rig = Rig::new(4, json!({"metrics": metrics}), &json!({}));
         rig.report(|of| (of.requests, of.answers, of.latency_micros) = (64_000, 4, 1_000_000));
@@ -206,11 +154,8 @@ fn metrics_count_only_from_the_pods_own_node_and_after_its_start() {
 #[test]
 fn a_new_leader_waits_for_a_whole_window_and_for_the_policys_period() {
     let policy = json!({"type": "Pods", "value": 1, "periodSeconds": 600});
-    let mut rig = Rig::new(
-        8,
-        json!({"behavior": {"scaleDown": {"policies": [policy]}}}),
-        &json!({}),
-    );
+    let mut rig =
+        Rig::new(8, json!({"behavior": {"scaleDown": {"policies": [policy]}}}), &json!({}));
     assert_eq!([rig.after(10), rig.after(290)], [8, 8]);
     rig.memory = AutoscalerHistories::default();
     assert_eq!([rig.after(20), rig.after(299)], [8, 8]);
@@ -237,17 +182,10 @@ fn bounds_hold_and_one_target_has_one_autoscaler() {
 fn an_idle_target_goes_to_zero_and_only_then_a_request_starts_it() {
     let spec = json!({"minReplicas": 2, "metrics": [of_service(REQUESTS, "10")]});
     let mut rig = Rig::new(2, spec, &json!({ZERO_AFTER: "1m"}));
-    assert_eq!(
-        [rig.after(5), rig.after(600)],
-        [2, 2],
-        "no gateway could wake it"
-    );
+    assert_eq!([rig.after(5), rig.after(600)], [2, 2], "no gateway could wake it");
     rig.report(|of| of.idle_millis = 900_000);
     rig.memory = AutoscalerHistories::default();
-    assert_eq!(
-        [rig.after(5), rig.after(59), rig.after(1), rig.wake()],
-        [2, 2, 0, 0]
-    );
+    assert_eq!([rig.after(5), rig.after(59), rig.after(1), rig.wake()], [2, 2, 0, 0]);
     rig.report(|of| of.is_held = true);
     assert_eq!(rig.wake(), 2);
     rig.report(|of| of.is_held = false);
@@ -257,9 +195,7 @@ fn an_idle_target_goes_to_zero_and_only_then_a_request_starts_it() {
         of["metadata"]["annotations"] = json!({})
     });
     assert_eq!(rig.after(5), 2);
-    rig.world.change(&key(Kind::Deployment), |web| {
-        web["spec"]["replicas"] = 0.into()
-    });
+    rig.world.change(&key(Kind::Deployment), |web| web["spec"]["replicas"] = 0.into());
     rig.report(|of| of.is_held = true);
     assert_eq!([rig.wake(), rig.after(5)], [0, 0]);
     assert_eq!(rig.reason("ScalingActive"), "ScalingDisabled");

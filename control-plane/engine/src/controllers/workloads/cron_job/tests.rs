@@ -9,43 +9,13 @@ const HOUR: i64 = 3600;
 #[test]
 fn schedules_yield_the_expected_times() {
     let rows = [
-        (
-            "5/20 * ? * *",
-            "UTC",
-            "2026-03-01T00:30:00Z",
-            "2026-03-01T00:45:00Z",
-        ),
-        (
-            "0 0 13 * fri",
-            "UTC",
-            "2026-03-01T00:00:00Z",
-            "2026-03-06T00:00:00Z",
-        ),
-        (
-            "@midnight",
-            "Asia/Tokyo",
-            "2026-03-01T00:00:00Z",
-            "2026-03-01T15:00:00Z",
-        ),
-        (
-            "@every 90m",
-            "UTC",
-            "2026-03-01T00:00:00Z",
-            "2026-03-01T01:30:00Z",
-        ),
+        ("5/20 * ? * *", "UTC", "2026-03-01T00:30:00Z", "2026-03-01T00:45:00Z"),
+        ("0 0 13 * fri", "UTC", "2026-03-01T00:00:00Z", "2026-03-06T00:00:00Z"),
+        ("@midnight", "Asia/Tokyo", "2026-03-01T00:00:00Z", "2026-03-01T15:00:00Z"),
+        ("@every 90m", "UTC", "2026-03-01T00:00:00Z", "2026-03-01T01:30:00Z"),
         // With daylight saving time, 02:30 is skipped in spring and occurs twice in autumn.
-        (
-            "30 2 * * *",
-            "Europe/Berlin",
-            "2026-03-28T01:30:00Z",
-            "2026-03-29T01:00:00Z",
-        ),
-        (
-            "30 2 * * *",
-            "Europe/Berlin",
-            "2026-10-25T00:30:00Z",
-            "2026-10-26T01:30:00Z",
-        ),
+        ("30 2 * * *", "Europe/Berlin", "2026-03-28T01:30:00Z", "2026-03-29T01:00:00Z"),
+        ("30 2 * * *", "Europe/Berlin", "2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"),
     ];
     for (text, name, since, next) in rows {
         let schedule = Schedule::parse(text, zone(name)).unwrap();
@@ -53,11 +23,7 @@ fn schedules_yield_the_expected_times() {
         for before in [since, Millis(next.0 - 1)] {
             assert_eq!(schedule.around(since, before), (None, Some(next)), "{text}");
         }
-        assert_eq!(
-            schedule.around(since, Millis(next.0 + 1500)).0,
-            Some(next),
-            "{text}"
-        );
+        assert_eq!(schedule.around(since, Millis(next.0 + 1500)).0, Some(next), "{text}");
     }
 }
 
@@ -114,11 +80,7 @@ fn every_accepts_any_go_duration() {
     for (period, seconds) in rows {
         let schedule = Schedule::parse(&format!("@every {period}"), None).ok();
         let next = schedule.and_then(|schedule| schedule.around(Millis(0), Millis(0)).1);
-        assert_eq!(
-            next,
-            seconds.map(|seconds| Millis(seconds * 1000)),
-            "{period}"
-        );
+        assert_eq!(next, seconds.map(|seconds| Millis(seconds * 1000)), "{period}");
     }
     let frequent = json!({"spec": {"schedule": "@every 10s"}});
     let warnings = crate::kinds::warnings(Kind::CronJob, &frequent).concat();
@@ -142,11 +104,7 @@ fn the_concurrency_policy_decides_each_scheduled_run() {
             world.wait(HOUR);
             seen.extend(world.list(Kind::Job).iter().map(|job| job.key().clone()));
         }
-        assert_eq!(
-            (seen.len(), world.list(Kind::Job).len()),
-            (started, there),
-            "{spec}"
-        );
+        assert_eq!((seen.len(), world.list(Kind::Job).len()), (started, there), "{spec}");
     }
 }
 
@@ -156,10 +114,7 @@ fn a_week_of_missed_schedules_gives_one_run_and_none_repeats() {
     world.wait(7 * 24 * HOUR);
     assert_eq!(world.list(Kind::Job).len(), 1);
     world.exit(world.active()[0].key(), 0);
-    assert_eq!(
-        world.value(&key)["status"]["lastSuccessfulTime"],
-        world.now.rfc3339()
-    );
+    assert_eq!(world.value(&key)["status"]["lastSuccessfulTime"], world.now.rfc3339());
     world.wait(-2 * HOUR);
     world.wait(2 * HOUR);
     assert_eq!(world.list(Kind::Job), []);
@@ -249,20 +204,11 @@ fn events_say_what_became_of_each_job() {
     world.settle();
     let name = |job: &skiff_api::Object| job.key().name.to_string();
     let expected = [
-        (
-            "SuccessfulDelete",
-            format!("Deleted job {}", name(&replaced)),
-        ),
-        (
-            "MissingJob",
-            format!("Active job went missing: {}", name(&deleted)),
-        ),
+        ("SuccessfulDelete", format!("Deleted job {}", name(&replaced))),
+        ("MissingJob", format!("Active job went missing: {}", name(&deleted))),
         (
             "SawCompletedJob",
-            format!(
-                "Saw completed job: {}, condition: Complete",
-                name(&completed)
-            ),
+            format!("Saw completed job: {}, condition: Complete", name(&completed)),
         ),
     ];
     for (reason, message) in expected {

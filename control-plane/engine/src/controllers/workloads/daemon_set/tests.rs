@@ -7,13 +7,10 @@ use crate::controllers::world::{World, summarize, with};
 /// Returns a summary of the current pods, then lets the simulated agents start and remove pods.
 fn step(world: &mut World) -> String {
     let pods = world.list(Kind::Pod);
-    let mut seen: Vec<_> = pods
-        .iter()
-        .map(|pod| format!("{}:{}", node_of(pod), summarize(pod)))
-        .collect();
+    let mut seen: Vec<_> =
+        pods.iter().map(|pod| format!("{}:{}", node_of(pod), summarize(pod))).collect();
     seen.sort();
-    pods.iter()
-        .for_each(|pod| world.run(pod.key(), &node_of(pod), true));
+    pods.iter().for_each(|pod| world.run(pod.key(), &node_of(pod), true));
     world.run_agent();
     seen.join(" ")
 }
@@ -29,18 +26,11 @@ fn on_two_nodes(spec: Value) -> (World, Key) {
 #[test]
 fn an_update_goes_from_node_to_node() {
     let rows = [
-        (
-            json!({}),
-            ["n1:one- n2:one", "n1:two? n2:one", "n1:two n2:one-"],
-        ),
+        (json!({}), ["n1:one- n2:one", "n1:two? n2:one", "n1:two n2:one-"]),
         (json!({"type": "OnDelete"}), ["n1:one n2:one"; 3]),
         (
             json!({"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}),
-            [
-                "n1:one n1:two? n2:one",
-                "n1:one- n1:two n2:one n2:two?",
-                "n1:two n2:one- n2:two",
-            ],
+            ["n1:one n1:two? n2:one", "n1:one- n1:two n2:one n2:two?", "n1:two n2:one- n2:two"],
         ),
     ];
     for (strategy, steps) in rows {
@@ -53,12 +43,7 @@ fn an_update_goes_from_node_to_node() {
 #[test]
 fn a_daemon_pod_is_removed_only_by_an_untolerated_no_execute_taint() {
     let rows = [
-        (
-            "node.kubernetes.io/unreachable",
-            "NoExecute",
-            "n1:one n2:one",
-            2,
-        ),
+        ("node.kubernetes.io/unreachable", "NoExecute", "n1:one n2:one", 2),
         ("mine", "NoSchedule", "n1:one n2:one", 1),
         ("mine", "NoExecute", "n1:one n2:one-", 1),
     ];
@@ -69,9 +54,6 @@ fn a_daemon_pod_is_removed_only_by_an_untolerated_no_execute_taint() {
             json!({"spec": {"taints": [{"key": taint, "effect": effect}]}}),
         );
         assert_eq!(step(&mut world), pods);
-        assert_eq!(
-            world.value(&key)["status"]["desiredNumberScheduled"],
-            desired
-        );
+        assert_eq!(world.value(&key)["status"]["desiredNumberScheduled"], desired);
     }
 }

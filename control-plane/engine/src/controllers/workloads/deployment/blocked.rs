@@ -33,9 +33,7 @@ pub(super) fn first(state: &State, set: &Object, deadline: DeadlineState) -> Opt
     let pods = pods.filter(|pod| deadline == DeadlineState::Exceeded || may_have_failed(pod));
     let mut causes =
         pods.filter_map(|pod| Some((pod, cause(PodStatus::of(&pod.status()), deadline)?)));
-    causes
-        .next()
-        .map(|(pod, cause)| format!("pod {}: {cause}", pod.key().name))
+    causes.next().map(|(pod, cause)| format!("pod {}: {cause}", pod.key().name))
 }
 
 /// Rules out, without parsing, a pod that was not refused and on which no agent has reported.
@@ -49,10 +47,7 @@ fn may_have_failed(pod: &Object) -> bool {
 fn cause(status: &PodStatus, deadline: DeadlineState) -> Option<String> {
     let scheduled = condition::find(status, "PodScheduled");
     if let Some(unscheduled) = scheduled.filter(|found| found.status() == "False") {
-        return Some(reason_and_message(
-            unscheduled.reason(),
-            unscheduled.message(),
-        ));
+        return Some(reason_and_message(unscheduled.reason(), unscheduled.message()));
     }
     if status.phase() == "Failed" && !status.has_container_statuses() && status.has_reason() {
         return Some(reason_and_message(status.reason(), status.message()));
@@ -62,10 +57,7 @@ fn cause(status: &PodStatus, deadline: DeadlineState) -> Option<String> {
         .flat_map(|list| status[list].as_array().into_iter().flatten());
     let mut failing = containers.filter_map(|container| {
         let name = ContainerStatus::of(container).name();
-        Some(format!(
-            "container {name}: {}",
-            failure(ContainerStatus::of(container))?
-        ))
+        Some(format!("container {name}: {}", failure(ContainerStatus::of(container))?))
     });
     failing.next().or_else(|| unready(status, deadline))
 }
@@ -77,9 +69,7 @@ fn failure(container: &ContainerStatus) -> Option<String> {
     let waiting = now.waiting();
     let reason = waiting.reason();
     if !reason.is_empty() && !STARTING.contains(&reason) {
-        let exit = exit(last)
-            .map(|exit| format!(" ({exit})"))
-            .unwrap_or_default();
+        let exit = exit(last).map(|exit| format!(" ({exit})")).unwrap_or_default();
         return Some(reason_and_message(waiting.reason(), waiting.message()) + &exit);
     }
     exit(now.terminated())
@@ -96,11 +86,7 @@ fn exit(terminated: &ContainerStateTerminated) -> Option<String> {
 /// Joins the `reason` and `message` fields, skipping empty ones.
 fn reason_and_message(reason: &str, message: &str) -> String {
     let texts = [reason.trim(), message.trim()];
-    texts
-        .into_iter()
-        .filter(|text| !text.is_empty())
-        .collect::<Vec<_>>()
-        .join(": ")
+    texts.into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join(": ")
 }
 
 /// The reason and message of the pod's `Ready` condition, reported only after the progress deadline.

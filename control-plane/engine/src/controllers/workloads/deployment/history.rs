@@ -61,12 +61,8 @@ pub(super) fn sync(rollout: &mut Rollout<'_>) {
     if had < latest {
         set.draft.annotate(REVISION, Some(&latest.to_string()));
         if had > 0 {
-            let earlier = set
-                .draft
-                .get::<Workload>()
-                .metadata()
-                .annotations()
-                .get(REVISION_HISTORY);
+            let earlier =
+                set.draft.get::<Workload>().metadata().annotations().get(REVISION_HISTORY);
             let earlier = earlier.map_or_else(|| had.to_string(), |list| format!("{list},{had}"));
             set.draft.annotate(REVISION_HISTORY, Some(&earlier));
         }
@@ -75,10 +71,7 @@ pub(super) fn sync(rollout: &mut Rollout<'_>) {
         |object: &Workload| object.spec().min_ready_seconds_json().as_u64().unwrap_or(0);
     let wanted = min_ready(rollout.draft.get());
     if min_ready(set.draft.get()) != wanted {
-        set.draft
-            .edit::<Workload>()
-            .spec_mut()
-            .set_min_ready_seconds(wanted);
+        set.draft.edit::<Workload>().spec_mut().set_min_ready_seconds(wanted);
     }
     let current = revision(set).to_string();
     rollout.draft.annotate(REVISION, Some(&current));
@@ -90,11 +83,7 @@ pub(super) fn surplus(rollout: &Rollout<'_>) -> Vec<Key> {
         && (rollout.is_paused() || super::progress::is_complete(rollout));
     let is_kept = |set: &&OwnedReplicaSet| set.object.as_ref().is_some_and(|set| !is_deleted(set));
     let mut kept: Vec<_> = rollout.old.iter().filter(is_kept).collect();
-    let limit = rollout
-        .draft
-        .get::<Workload>()
-        .spec()
-        .revision_history_limit_json();
+    let limit = rollout.draft.get::<Workload>().spec().revision_history_limit_json();
     let limit = usize::try_from(limit.as_u64().unwrap_or(LIMIT_DEFAULT)).unwrap_or(usize::MAX);
     let excess = kept.len().saturating_sub(limit);
     if !settled || excess == 0 {

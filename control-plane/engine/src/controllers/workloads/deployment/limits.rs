@@ -21,11 +21,7 @@ impl RolloutLimits {
         let replicas = spec.replicas_opt().unwrap_or(1);
         let rolling = spec.strategy().rolling_update();
         if is_recreate(spec) {
-            return Self {
-                replicas,
-                surge: 0,
-                unavailable: 0,
-            };
+            return Self { replicas, surge: 0, unavailable: 0 };
         }
         let surge = scaled(rolling.max_surge(), replicas, Round::Up);
         let mut unavailable = scaled(rolling.max_unavailable(), replicas, Round::Down);
@@ -33,11 +29,7 @@ impl RolloutLimits {
         if surge == 0 && unavailable == 0 {
             unavailable = 1;
         }
-        Self {
-            replicas,
-            surge,
-            unavailable: unavailable.min(replicas),
-        }
+        Self { replicas, surge, unavailable: unavailable.min(replicas) }
     }
 
     /// The maximum total number of pods.
@@ -64,13 +56,7 @@ mod tests {
     #[test]
     fn rollout_bounds_match_kubernetes() {
         let cases = [
-            (
-                "defaults round surge up and unavailable down",
-                10,
-                json!(null),
-                json!(null),
-                (13, 8),
-            ),
+            ("defaults round surge up and unavailable down", 10, json!(null), json!(null), (13, 8)),
             (
                 "defaults on one replica replace before removing",
                 1,
@@ -80,46 +66,20 @@ mod tests {
             ),
             ("counts", 10, json!(2), json!(1), (12, 9)),
             ("percentages", 3, json!("50%"), json!("50%"), (5, 2)),
-            (
-                "both zero lets one be missing",
-                3,
-                json!(0),
-                json!("0%"),
-                (3, 2),
-            ),
-            (
-                "no more is missing than there is",
-                3,
-                json!(1),
-                json!(9),
-                (4, 0),
-            ),
-            (
-                "nothing wanted, a count of surge",
-                0,
-                json!(1),
-                json!(1),
-                (1, 0),
-            ),
+            ("both zero lets one be missing", 3, json!(0), json!("0%"), (3, 2)),
+            ("no more is missing than there is", 3, json!(1), json!(9), (4, 0)),
+            ("nothing wanted, a count of surge", 0, json!(1), json!(1), (1, 0)),
         ];
         for (name, replicas, surge, unavailable, expected) in cases {
             let spec = json!({"replicas": replicas, "strategy": {"type": "RollingUpdate",
                 "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}}});
             let bounds = RolloutLimits::read(skiff_objects::WorkloadSpec::of(&spec));
-            assert_eq!(
-                (bounds.max_total(), bounds.min_available()),
-                expected,
-                "{name}"
-            );
+            assert_eq!((bounds.max_total(), bounds.min_available()), expected, "{name}");
         }
         let recreate = json!({"replicas": 4, "strategy": {"type": "Recreate"}});
         assert_eq!(
             RolloutLimits::read(skiff_objects::WorkloadSpec::of(&recreate)),
-            RolloutLimits {
-                replicas: 4,
-                surge: 0,
-                unavailable: 0
-            }
+            RolloutLimits { replicas: 4, surge: 0, unavailable: 0 }
         );
     }
 }

@@ -39,9 +39,7 @@ pub(super) fn note_new_set(deployment: &mut Workload, set: &str, now: Millis) {
 
 /// Sets `Progressing` when the rollout has been paused or resumed.
 pub(super) fn note_pause(deployment: &mut Workload, paused: bool, now: Millis) {
-    let reason = deployment
-        .condition(PROGRESSING)
-        .map_or("", |found| found.reason());
+    let reason = deployment.condition(PROGRESSING).map_or("", |found| found.reason());
     if deadline(deployment).is_none() || reason == TIMED_OUT || paused == (reason == PAUSED) {
         return;
     }
@@ -65,25 +63,12 @@ pub(super) fn report(
     failure::report(rollout, now);
     let enough = counts.available >= rollout.bounds.min_available();
     let (status, reason, message) = if enough {
-        (
-            "True",
-            "MinimumReplicasAvailable",
-            "Deployment has minimum availability.",
-        )
+        ("True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
     } else {
-        (
-            "False",
-            "MinimumReplicasUnavailable",
-            "Deployment does not have minimum availability.",
-        )
+        ("False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability.")
     };
     let deployment = Workload::of_mut(&mut rollout.draft.value);
-    let available = Condition {
-        kind: AVAILABLE,
-        status,
-        reason,
-        message,
-    };
+    let available = Condition { kind: AVAILABLE, status, reason, message };
     update(deployment, &available, now);
     if !tracks_progress {
         return;
@@ -214,13 +199,7 @@ fn update_progress(
         }
         ("False", TIMED_OUT, None)
     };
-    progressing(
-        Workload::of_mut(deployment),
-        status,
-        reason,
-        &sentence(reason, set),
-        now,
-    );
+    progressing(Workload::of_mut(deployment), status, reason, &sentence(reason, set), now);
     expiry
 }
 
@@ -249,12 +228,7 @@ fn sentence(reason: &str, set: &str) -> String {
 
 /// Sets `Progressing` and updates its `lastUpdateTime`.
 fn progressing(deployment: &mut Workload, status: &str, reason: &str, message: &str, now: Millis) {
-    let condition = Condition {
-        kind: PROGRESSING,
-        status,
-        reason,
-        message,
-    };
+    let condition = Condition { kind: PROGRESSING, status, reason, message };
     condition::set(deployment.status_mut(), &condition, now);
     stamp(deployment, PROGRESSING, now);
 }

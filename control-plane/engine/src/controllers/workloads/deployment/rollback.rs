@@ -48,32 +48,20 @@ pub(super) fn decide(
     let selector = super::selector(deployment);
     let fits = |set: &OwnedReplicaSet| {
         let labels = Labels::from_json(Some(
-            set.draft
-                .get::<Workload>()
-                .spec()
-                .template()
-                .metadata()
-                .labels(),
+            set.draft.get::<Workload>().spec().template().metadata().labels(),
         ));
-        selector
-            .as_ref()
-            .is_some_and(|selector| selector.matches(&labels))
+        selector.as_ref().is_some_and(|selector| selector.matches(&labels))
     };
-    let serving = rollout
-        .old
-        .iter_mut()
-        .filter(|set| (is_good(set) || set.size.available > 0) && fits(set));
+    let serving =
+        rollout.old.iter_mut().filter(|set| (is_good(set) || set.size.available > 0) && fits(set));
     let good = serving.max_by_key(|set| (is_good(set), history::revision(set)));
     let (Some(good), Some(why)) = (good, progress::failure(deployment)) else {
         return;
     };
-    let message = format!(
-        "Rolled back from revision {failed} to {}: {why}",
-        history::revision(good)
-    );
+    let message =
+        format!("Rolled back from revision {failed} to {}: {why}", history::revision(good));
     good.draft.annotate(GOOD, Some("true"));
-    good.draft
-        .annotate(RESTORED, Some(&failed.saturating_add(1).to_string()));
+    good.draft.annotate(RESTORED, Some(&failed.saturating_add(1).to_string()));
     let mut template = good.draft.get::<Workload>().spec().template().clone();
     entry(template.metadata_mut(), "labels").remove(HASH_LABEL);
     deployment.spec_mut().set_template(template);
@@ -86,12 +74,8 @@ fn announce(
     stamper: &mut Stamper,
     result: &mut Reconciliation,
 ) {
-    let rolled_back = Condition {
-        kind: ROLLED_BACK,
-        status: "True",
-        reason: "RolloutFailed",
-        message,
-    };
+    let rolled_back =
+        Condition { kind: ROLLED_BACK, status: "True", reason: "RolloutFailed", message };
     let status = rollout.draft.edit::<Workload>().status_mut();
     condition::set(status, &rolled_back, stamper.at());
     let note = warning(rollout.deployment, SOURCE, ROLLED_BACK, message);

@@ -40,19 +40,13 @@ impl OwnedReplicaSet {
             max_total: note(MAX_REPLICAS),
             ..SetSize::default()
         };
-        Self {
-            size,
-            draft,
-            object: Some(object.clone()),
-        }
+        Self { size, draft, object: Some(object.clone()) }
     }
 
     /// The ReplicaSet's pods, including terminating ones.
     pub(super) fn pods<'a>(&self, state: &'a State) -> Vec<&'a Object> {
         let owners = self.object.iter();
-        owners
-            .flat_map(|set| state.owned_by(&set.meta().uid))
-            .collect()
+        owners.flat_map(|set| state.owned_by(&set.meta().uid)).collect()
     }
 
     /// How many of the ReplicaSet's pods may write to one of the single-writer volumes in `exclusive`. Includes pods
@@ -118,15 +112,7 @@ impl<'a> Rollout<'a> {
         for set in &mut old {
             set.size.writers = set.writers(state, &exclusive);
         }
-        Some(Self {
-            state,
-            deployment,
-            draft,
-            bounds,
-            exclusive,
-            new,
-            old,
-        })
+        Some(Self { state, deployment, draft, bounds, exclusive, new, old })
     }
 
     /// Whether `spec.paused` is set.
@@ -147,12 +133,7 @@ impl<'a> Rollout<'a> {
             let (new, old) = parts(&mut self.new, &mut self.old);
             sizes::rescale(&self.bounds, new, old, !recreate);
         }
-        let done = paused
-            || if recreate {
-                self.recreate(stamper)
-            } else {
-                self.roll(stamper)
-            };
+        let done = paused || if recreate { self.recreate(stamper) } else { self.roll(stamper) };
         history::sync(self);
         done
     }
@@ -199,14 +180,9 @@ impl<'a> Rollout<'a> {
             return false;
         }
         let mut template = spec.template().clone();
-        template
-            .metadata_mut()
-            .labels_mut()
-            .insert(HASH_LABEL, hash.as_str());
+        template.metadata_mut().labels_mut().insert(HASH_LABEL, hash.as_str());
         let mut selector = spec.selector().clone();
-        selector
-            .match_labels_mut()
-            .insert(HASH_LABEL, hash.as_str());
+        selector.match_labels_mut().insert(HASH_LABEL, hash.as_str());
         let labels = template.metadata().labels().clone();
         let set_spec = json!({"replicas": 0, "selector": selector, "template": template});
         let draft = Draft::new(Kind::ReplicaSet, namespace, &name, stamper)
@@ -216,16 +192,8 @@ impl<'a> Rollout<'a> {
             .with("spec", set_spec)
             .with("status", json!({"replicas": 0}));
         progress::note_new_set(self.draft.edit(), &name, stamper.at());
-        let size = SetSize {
-            name,
-            created: stamper.at(),
-            ..SetSize::default()
-        };
-        self.new = Some(OwnedReplicaSet {
-            size,
-            draft,
-            object: None,
-        });
+        let size = SetSize { name, created: stamper.at(), ..SetSize::default() };
+        self.new = Some(OwnedReplicaSet { size, draft, object: None });
         true
     }
 
@@ -254,14 +222,9 @@ impl<'a> Rollout<'a> {
                 result.requeue(stamper.at());
                 continue;
             }
-            set.draft
-                .edit::<Workload>()
-                .spec_mut()
-                .set_replicas(set.size.replicas);
-            for (name, number) in [
-                (DESIRED, set.size.desired),
-                (MAX_REPLICAS, set.size.max_total),
-            ] {
+            set.draft.edit::<Workload>().spec_mut().set_replicas(set.size.replicas);
+            for (name, number) in [(DESIRED, set.size.desired), (MAX_REPLICAS, set.size.max_total)]
+            {
                 if let Some(number) = number {
                     set.draft.annotate(name, Some(&number.to_string()));
                 }
@@ -308,10 +271,5 @@ fn scaling(set: &str, (from, to): (i64, i64)) -> String {
 
 /// An object's annotations; empty if it has none.
 pub(super) fn annotations(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    object
-        .metadata()
-        .annotations()
-        .as_object()
-        .into_iter()
-        .flatten()
+    object.metadata().annotations().as_object().into_iter().flatten()
 }

@@ -125,10 +125,7 @@ pub(super) fn is_rescaled<'a>(
     sets: impl IntoIterator<Item = &'a SetSize>,
 ) -> bool {
     let mut active = sets.into_iter().filter(|size| size.replicas > 0);
-    active.any(|size| {
-        size.desired
-            .is_some_and(|desired| desired != bounds.replicas)
-    })
+    active.any(|size| size.desired.is_some_and(|desired| desired != bounds.replicas))
 }
 
 /// Applies a change of the Deployment's `replicas` to its ReplicaSets. During a rolling update they are scaled
@@ -173,11 +170,7 @@ fn only_active<'a>(all: &'a mut [&mut SetSize], fresh: Option<&str>) -> Option<&
 
 /// Scales the ReplicaSets in proportion to their sizes. The largest one absorbs the rounding remainder.
 fn scale_proportionally(bounds: &RolloutLimits, mut active: Vec<&mut SetSize>) {
-    let allowed = if bounds.replicas > 0 {
-        bounds.max_total()
-    } else {
-        0
-    };
+    let allowed = if bounds.replicas > 0 { bounds.max_total() } else { 0 };
     let to_add = allowed - active.iter().map(|size| size.replicas).sum::<i64>();
     if to_add >= 0 {
         active.sort_by_key(|size| {
@@ -213,10 +206,7 @@ fn proportion(bounds: &RolloutLimits, size: &SetSize, allowed: i64) -> i64 {
     if bounds.replicas == 0 {
         return -size.replicas;
     }
-    let whole = size
-        .max_total
-        .filter(|max_total| *max_total > 0)
-        .unwrap_or(allowed.max(1));
+    let whole = size.max_total.filter(|max_total| *max_total > 0).unwrap_or(allowed.max(1));
     (2 * size.replicas * bounds.max_total() + whole) / (2 * whole) - size.replicas
 }
 

@@ -19,9 +19,7 @@ fn condition(deployment: &Value, kind: &str) -> (String, String, String) {
 }
 
 fn set_image(world: &mut World, image: &str) {
-    world.change(&key(), |web| {
-        web["spec"]["template"] = template("web", image)
-    });
+    world.change(&key(), |web| web["spec"]["template"] = template("web", image));
 }
 
 /// Runs the controllers and the simulated agent until the state stops changing.
@@ -61,16 +59,10 @@ fn a_deployment_becomes_ready_pods() {
     assert_eq!(set["spec"]["replicas"], 3);
     let annotations = &set["metadata"]["annotations"];
     assert_eq!(annotations["deployment.kubernetes.io/revision"], "1");
-    assert_eq!(
-        annotations["deployment.kubernetes.io/desired-replicas"],
-        "3"
-    );
+    assert_eq!(annotations["deployment.kubernetes.io/desired-replicas"], "3");
     assert_eq!(annotations["deployment.kubernetes.io/max-replicas"], "4");
     let hash = &set["spec"]["selector"]["matchLabels"]["pod-template-hash"];
-    assert_eq!(
-        set["metadata"]["name"],
-        format!("web-{}", hash.as_str().unwrap())
-    );
+    assert_eq!(set["metadata"]["name"], format!("web-{}", hash.as_str().unwrap()));
     assert_eq!(world.active().len(), 3);
     for pod in world.active() {
         let pod = pod.to_value();
@@ -79,10 +71,7 @@ fn a_deployment_becomes_ready_pods() {
         assert_eq!(Kind::Pod.schema().conform(&mut pod.clone()), Ok(vec![]));
     }
     let web = web(&world);
-    assert_eq!(
-        web["metadata"]["annotations"]["deployment.kubernetes.io/revision"],
-        "1"
-    );
+    assert_eq!(web["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "1");
     let mut status = web["status"].clone();
     status.as_object_mut().unwrap().remove("conditions");
     let expected = json!({"observedGeneration": 1, "replicas": 3, "updatedReplicas": 3,
@@ -90,14 +79,8 @@ fn a_deployment_becomes_ready_pods() {
     assert_eq!(status, expected);
     assert_eq!(condition(&web, "Available").1, "MinimumReplicasAvailable");
     let (status, reason, message) = condition(&web, "Progressing");
-    assert_eq!(
-        (status.as_str(), reason.as_str()),
-        ("True", "NewReplicaSetAvailable")
-    );
-    assert!(
-        message.ends_with("has successfully progressed."),
-        "{message}"
-    );
+    assert_eq!((status.as_str(), reason.as_str()), ("True", "NewReplicaSetAvailable"));
+    assert!(message.ends_with("has successfully progressed."), "{message}");
     let name = set["metadata"]["name"].as_str().unwrap();
     assert_eq!(
         world.event_messages("ScalingReplicaSet"),
@@ -105,11 +88,7 @@ fn a_deployment_becomes_ready_pods() {
     );
     for kind in [Kind::Deployment, Kind::ReplicaSet, Kind::Event] {
         for object in world.list(kind) {
-            assert_eq!(
-                kind.schema().conform(&mut object.to_value()),
-                Ok(vec![]),
-                "{object:?}"
-            );
+            assert_eq!(kind.schema().conform(&mut object.to_value()), Ok(vec![]), "{object:?}");
         }
     }
 }
@@ -121,22 +100,13 @@ fn a_new_image_replaces_the_pods_and_going_back_reuses_the_set() {
     finish(&mut world);
     assert_eq!(set_of(&world, "one")["spec"]["replicas"], 0);
     assert_eq!(set_of(&world, "two")["spec"]["replicas"], 4);
-    assert_eq!(
-        web(&world)["metadata"]["annotations"]["deployment.kubernetes.io/revision"],
-        "2"
-    );
+    assert_eq!(web(&world)["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "2");
     set_image(&mut world, "one");
     finish(&mut world);
     let one = set_of(&world, "one");
     assert_eq!(one["spec"]["replicas"], 4);
-    assert_eq!(
-        one["metadata"]["annotations"]["deployment.kubernetes.io/revision"],
-        "3"
-    );
-    assert_eq!(
-        one["metadata"]["annotations"]["deployment.kubernetes.io/revision-history"],
-        "1"
-    );
+    assert_eq!(one["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "3");
+    assert_eq!(one["metadata"]["annotations"]["deployment.kubernetes.io/revision-history"], "1");
     assert_eq!(world.list(Kind::ReplicaSet).len(), 2);
 }
 
@@ -153,11 +123,7 @@ fn old_replica_sets_beyond_the_history_limit_are_deleted() {
         .map(|set| set.to_value()["spec"]["template"]["spec"]["containers"][0]["image"].to_string())
         .collect();
     images.sort();
-    assert_eq!(
-        images,
-        ["\"five\"", "\"four\"", "\"three\""],
-        "the limit is 2 old ones"
-    );
+    assert_eq!(images, ["\"five\"", "\"four\"", "\"three\""], "the limit is 2 old ones");
 }
 
 #[test]
@@ -165,11 +131,7 @@ fn a_bad_image_stalls_and_names_the_pod_and_its_cause() {
     let mut world = rolled_out(4);
     set_image(&mut world, "nope");
     world.settle();
-    assert_eq!(
-        set_of(&world, "nope")["spec"]["replicas"],
-        2,
-        "one surges, one may be missing"
-    );
+    assert_eq!(set_of(&world, "nope")["spec"]["replicas"], 2, "one surges, one may be missing");
     assert_eq!(set_of(&world, "one")["spec"]["replicas"], 3);
     let bad: Vec<Object> = world
         .active()
@@ -185,10 +147,7 @@ fn a_bad_image_stalls_and_names_the_pod_and_its_cause() {
     }
     let again = world.settle().expect("a deadline");
     let (status, reason, message) = condition(&web(&world), "Progressing");
-    assert_eq!(
-        (status.as_str(), reason.as_str()),
-        ("True", "ReplicaSetUpdated")
-    );
+    assert_eq!((status.as_str(), reason.as_str()), ("True", "ReplicaSetUpdated"));
     let cause = format!(
         "is progressing. Blocked by pod {}: container c: \
          ImagePullBackOff: Back-off pulling image \"nope\"",
@@ -198,29 +157,18 @@ fn a_bad_image_stalls_and_names_the_pod_and_its_cause() {
     world.now = again;
     world.settle();
     let (status, reason, message) = condition(&web(&world), "Progressing");
-    assert_eq!(
-        (status.as_str(), reason.as_str()),
-        ("False", "ProgressDeadlineExceeded")
-    );
-    assert!(
-        message.contains("has timed out progressing. Blocked by pod"),
-        "{message}"
-    );
+    assert_eq!((status.as_str(), reason.as_str()), ("False", "ProgressDeadlineExceeded"));
+    assert!(message.contains("has timed out progressing. Blocked by pod"), "{message}");
     assert_eq!(condition(&web(&world), "Available").0, "True");
     set_image(&mut world, "one");
     finish(&mut world);
-    assert_eq!(
-        condition(&web(&world), "Progressing").1,
-        "NewReplicaSetAvailable"
-    );
+    assert_eq!(condition(&web(&world), "Progressing").1, "NewReplicaSetAvailable");
 }
 
 #[test]
 fn recreate_waits_until_the_last_old_pod_is_gone() {
     let mut world = rolled_out(2);
-    world.change(&key(), |web| {
-        web["spec"]["strategy"] = json!({"type": "Recreate"})
-    });
+    world.change(&key(), |web| web["spec"]["strategy"] = json!({"type": "Recreate"}));
     set_image(&mut world, "two");
     world.settle();
     assert_eq!(world.active().len(), 0);
@@ -230,10 +178,7 @@ fn recreate_waits_until_the_last_old_pod_is_gone() {
     world.settle();
     assert_eq!(set_of(&world, "two")["spec"]["replicas"], 2);
     finish(&mut world);
-    assert_eq!(
-        condition(&web(&world), "Progressing").1,
-        "NewReplicaSetAvailable"
-    );
+    assert_eq!(condition(&web(&world), "Progressing").1, "NewReplicaSetAvailable");
 }
 
 #[test]
@@ -275,10 +220,7 @@ fn an_orphaned_set_is_adopted_with_its_pods() {
     let pods: Vec<Key> = world.active().iter().map(|pod| pod.key().clone()).collect();
     let set = world.list(Kind::ReplicaSet)[0].key().clone();
     world.change(&set, |set| {
-        set["metadata"]
-            .as_object_mut()
-            .unwrap()
-            .remove("ownerReferences");
+        set["metadata"].as_object_mut().unwrap().remove("ownerReferences");
     });
     finish(&mut world);
     let owner = &world.state.get(&set).unwrap().meta().owners[0];
@@ -327,11 +269,9 @@ fn act_out(world: &mut World, act: &Act) {
         Act::Reap => world.reap(),
         Act::Reconcile(index) => {
             let controllers = &crate::controllers::controllers()[..2];
-            let keys = controllers.iter().flat_map(|c| {
-                (c.resync)(&world.state)
-                    .into_iter()
-                    .map(move |key| (c, key))
-            });
+            let keys = controllers
+                .iter()
+                .flat_map(|c| (c.resync)(&world.state).into_iter().map(move |key| (c, key)));
             let keys: Vec<_> = keys.collect();
             let (controller, key) = index.get(&keys);
             world.step(controller, key);

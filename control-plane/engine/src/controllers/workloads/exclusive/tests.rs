@@ -26,11 +26,9 @@ fn template(mut volume: Value) -> Value {
 /// A cluster with a workload that has one running pod, and with claims that are named after their access modes.
 fn running(kind: Kind, spec: Value) -> (World, Key, Key) {
     let mut world = World::new(1);
-    for (name, mode) in [
-        ("once", "ReadWriteOnce"),
-        ("pod", "ReadWriteOncePod"),
-        ("many", "ReadWriteMany"),
-    ] {
+    for (name, mode) in
+        [("once", "ReadWriteOnce"), ("pod", "ReadWriteOncePod"), ("many", "ReadWriteMany")]
+    {
         world.put(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
             "metadata": {"name": name, "namespace": "d"}, "spec": {"accessModes": [mode]}}));
     }
@@ -89,22 +87,14 @@ fn a_lost_pod_is_replaced_unless_it_writes_exclusive_data() {
         ("emptyDir", template(json!({"emptyDir": {}})), 1),
         ("opted out", listed(host("/srv/db"), ""), 1),
     ];
-    for kind in [
-        Kind::Deployment,
-        Kind::ReplicaSet,
-        Kind::ReplicationController,
-        Kind::Job,
-    ] {
+    for kind in [Kind::Deployment, Kind::ReplicaSet, Kind::ReplicationController, Kind::Job] {
         for (case, template, replacements) in &cases {
             let (mut world, key, pod) = running(kind, json!({"template": template}));
             lose(&mut world, &pod);
             assert_eq!(others(&world, &pod), *replacements, "{kind}: {case}");
             let expected = ["NodeUnavailable", ""][*replacements];
             assert_eq!(reason(&world, &key), expected, "{kind}: {case}");
-            assert_eq!(
-                world.event_messages("NodeUnavailable").len(),
-                1 - replacements
-            );
+            assert_eq!(world.event_messages("NodeUnavailable").len(), 1 - replacements);
             world.patch(&pod, json!({"status": {"reason": null}}));
             assert_eq!(reason(&world, &key), "", "{kind}: {case}");
         }
@@ -113,23 +103,13 @@ fn a_lost_pod_is_replaced_unless_it_writes_exclusive_data() {
 
 #[test]
 fn a_deleted_pod_is_replaced_when_it_is_gone() {
-    for kind in [
-        Kind::Deployment,
-        Kind::ReplicaSet,
-        Kind::Job,
-        Kind::DaemonSet,
-        Kind::StatefulSet,
-    ] {
-        for (volume, is_away) in [
-            (claim("once"), false),
-            (claim("once"), true),
-            (host("/srv/db"), false),
-        ] {
+    for kind in [Kind::Deployment, Kind::ReplicaSet, Kind::Job, Kind::DaemonSet, Kind::StatefulSet]
+    {
+        for (volume, is_away) in
+            [(claim("once"), false), (claim("once"), true), (host("/srv/db"), false)]
+        {
             let (mut world, _, pod) = running(kind, json!({"template": template(volume)}));
-            assert_eq!(
-                skiff_api::json::annotation(&world.value(&pod), EXCLUSIVE_VOLUMES),
-                "v"
-            );
+            assert_eq!(skiff_api::json::annotation(&world.value(&pod), EXCLUSIVE_VOLUMES), "v");
             if is_away {
                 lose(&mut world, &pod);
             }
@@ -158,11 +138,7 @@ fn a_host_path_is_given_up_by_an_eviction_and_a_claim_by_a_forced_deletion() {
 #[test]
 fn a_rollout_has_no_more_writers_than_its_surge_allows() {
     let no_surge = json!({"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}});
-    for (strategy, beside) in [
-        (json!({"type": "Recreate"}), 0),
-        (no_surge, 0),
-        (json!({}), 1),
-    ] {
+    for (strategy, beside) in [(json!({"type": "Recreate"}), 0), (no_surge, 0), (json!({}), 1)] {
         for is_away in [false, true] {
             let spec = json!({"strategy": strategy, "template": template(claim("once"))});
             let (mut world, key, pod) = running(Kind::Deployment, spec);

@@ -32,10 +32,7 @@ pub(super) struct Pods {
 
 impl Pods {
     pub(super) fn of(state: &State, job: &Object, spec: &WorkloadSpec, count: usize) -> Self {
-        Self {
-            sample: sample(state, job, spec).object(),
-            count,
-        }
+        Self { sample: sample(state, job, spec).object(), count }
     }
 }
 
@@ -71,11 +68,8 @@ impl<'a> Gang<'a> {
             let message = format!("PodGroup {} does not exist", group.name);
             return Err((Wait::GangIncomplete, message));
         };
-        let succeeded = number(
-            job.draft.get::<skiff_objects::Workload>().status(),
-            "succeeded",
-        )
-        .unwrap_or(0);
+        let succeeded =
+            number(job.draft.get::<skiff_objects::Workload>().status(), "succeeded").unwrap_or(0);
         let least = least.saturating_sub(succeeded);
         let needed = least - other_members(state, &group).take(least).count();
         Ok((needed > 0).then(|| Self {
@@ -242,9 +236,7 @@ pub(crate) fn requests(state: &State, namespace: &str, known: &[Key]) -> BTreeMa
         let is_starting = pods.any(|pod| is_unbound(pod)) && !members.iter().any(Member::is_stuck);
         let request = (requested.contains(group) || is_starting).then(|| Request {
             pods: placeholders(state, group, &members, least).concat(),
-            lacks_quota: members
-                .iter()
-                .any(|one| queue::lacks_only_quota(&one.value)),
+            lacks_quota: members.iter().any(|one| queue::lacks_only_quota(&one.value)),
         });
         Some((group.clone(), request?))
     };
@@ -276,12 +268,7 @@ fn is_live(pod: &Object) -> bool {
 }
 
 fn min_count(group: &Object) -> usize {
-    let least = group
-        .parse::<PodGroup>()
-        .spec()
-        .scheduling_policy()
-        .gang()
-        .min_count();
+    let least = group.parse::<PodGroup>().spec().scheduling_policy().gang().min_count();
     usize::try_from(least).unwrap_or(0)
 }
 
@@ -332,12 +319,7 @@ fn members<'a>(state: &'a State, group: &Key) -> Vec<Member<'a>> {
         // A Job that has returned to the queue is deleting its pods.
         let has_started = !is_new(&value);
         let pods = dependents(state, job, Kind::Pod).filter(|pod| has_started && is_live(pod));
-        Some(Member {
-            job,
-            wanted,
-            pods: pods.collect(),
-            value,
-        })
+        Some(Member { job, wanted, pods: pods.collect(), value })
     };
     let jobs = jobs_naming(state, group).filter(|job| !is_deleted(job));
     jobs.filter_map(member).collect()
@@ -358,9 +340,7 @@ fn placeholders(
         // Claims may be created only together with the pods, and a webhook may add tolerations.
         pod.edit::<Pod>().spec_mut().set_volumes(json!([]));
         if is_reviewed(state, &Write::create(pod.clone().object())) {
-            pod.edit::<Pod>()
-                .spec_mut()
-                .set_tolerations(json!([{"operator": "Exists"}]));
+            pod.edit::<Pod>().spec_mut().set_tolerations(json!([{"operator": "Exists"}]));
         }
         let named = |index| {
             let name = format!("{}{index}-{}", schedule::PLACEHOLDER, group.name);

@@ -46,10 +46,7 @@ impl<'a> Rank<'a> {
         let group = group_of(job, value.spec()).and_then(|key| state.get(&key));
         match group.filter(|_| Wait::of(value) == Some(Wait::Reserved)) {
             // The members share the rank, so that no Job starts between them.
-            Some(group) => Self {
-                lacks_room: false,
-                ..Self::by_age(priority, group)
-            },
+            Some(group) => Self { lacks_room: false, ..Self::by_age(priority, group) },
             None => Self::by_age(priority, job),
         }
     }
@@ -112,9 +109,8 @@ fn rank_in_queue<'a>(state: &'a State, job: &'a Object) -> Option<Rank<'a>> {
 /// The first `most` Jobs of a queue.
 fn front<'a>(state: &'a State, namespace: &str, most: usize) -> Vec<(Rank<'a>, &'a Key)> {
     let jobs = state.list(Kind::Job, Some(namespace));
-    let (overtaking, mut others): (Vec<_>, Vec<_>) = jobs
-        .filter(|job| may_be_queued(job))
-        .partition(|job| may_overtake(job));
+    let (overtaking, mut others): (Vec<_>, Vec<_>) =
+        jobs.filter(|job| may_be_queued(job)).partition(|job| may_overtake(job));
     others.sort_by_key(|job| job.meta().created);
     let ranked = |job: &'a Object| Some((rank_in_queue(state, job)?, job.key()));
     let mut ranks = Vec::from_iter(others.into_iter().filter_map(ranked).take(most));

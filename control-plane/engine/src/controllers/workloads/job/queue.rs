@@ -36,11 +36,7 @@ struct Report {
 
 impl From<Obstacle> for Report {
     fn from((wait, message): Obstacle) -> Self {
-        Self {
-            wait,
-            place: None,
-            message,
-        }
+        Self { wait, place: None, message }
     }
 }
 
@@ -88,12 +84,7 @@ fn declare(job: &mut Workload<'_>, report: &Report) {
         };
         job.note(severity, reason, &report.message);
     }
-    let queued = Condition {
-        kind: QUEUED,
-        status: "True",
-        reason,
-        message: &report.message,
-    };
+    let queued = Condition { kind: QUEUED, status: "True", reason, message: &report.message };
     let now = job.now();
     condition::set(job.draft.status_mut(), &queued, now);
     queue::set_place(&mut job.draft, report.place);
@@ -129,11 +120,7 @@ fn for_nodes(job: &Workload<'_>) -> Report {
         Some(place) => format!("Waiting for room on the nodes, at place {place} among the gangs"),
         None => "Waiting for a node on which its pods fit".to_owned(),
     };
-    Report {
-        wait: Wait::Nodes,
-        place,
-        message,
-    }
+    Report { wait: Wait::Nodes, place, message }
 }
 
 /// Why a Job whose pods have no node must give their quota back.
@@ -236,18 +223,9 @@ fn with_request(
         });
     }
     if !gang.is_all_reserved() {
-        return Some(
-            (
-                Wait::Reserved,
-                "The nodes have room for its gang".to_owned(),
-            )
-                .into(),
-        );
+        return Some((Wait::Reserved, "The nodes have room for its gang".to_owned()).into());
     }
-    for_quota(job, Some(gang), place).map(|report| Report {
-        wait: Wait::Reserved,
-        ..report
-    })
+    for_quota(job, Some(gang), place).map(|report| Report { wait: Wait::Reserved, ..report })
 }
 
 /// `gang` is the Job's gang if that lacks pods, and `place` is `None` outside a queue.
@@ -275,17 +253,9 @@ fn for_quota(job: &Workload<'_>, gang: Option<&Gang<'_>>, place: Option<usize>) 
         }
     };
     let alone = || {
-        let done = number(
-            job.draft.get::<skiff_objects::Workload>().status(),
-            "succeeded",
-        )
-        .unwrap_or(0);
-        vec![Pods::of(
-            state,
-            job.owner,
-            job.spec,
-            run::wanted(job.spec, done),
-        )]
+        let done =
+            number(job.draft.get::<skiff_objects::Workload>().status(), "succeeded").unwrap_or(0);
+        vec![Pods::of(state, job.owner, job.spec, run::wanted(job.spec, done))]
     };
     let pods = gang.map_or_else(alone, |gang| gang.missing_pods(Some(job.owner)));
     // If the parallel pods could never all fit in the quota, require only as many as fit when no other Job runs.
@@ -293,8 +263,6 @@ fn for_quota(job: &Workload<'_>, gang: Option<&Gang<'_>>, place: Option<usize>) 
     let needed = gang::fitting(gang::idle_quotas(state, namespace), &pods, most).max(required);
     (gang::fitting(Quotas::read(state, namespace), &pods, most) < needed).then(|| {
         let first = place.map_or("", |_| ", at place 1 in the queue");
-        waits(format!(
-            "Waiting until the quota has room for {needed} pods{first}"
-        ))
+        waits(format!("Waiting until the quota has room for {needed} pods{first}"))
     })
 }

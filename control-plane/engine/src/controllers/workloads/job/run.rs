@@ -60,19 +60,15 @@ pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]
     let wanted = wanted(spec, tally.succeeded + tally.failed_indexes.len());
     let mut active = pods.to_vec();
     active.retain(|pod| counts_as_active(job, pod) && !is_replaced(job, pod));
-    let working = active
-        .iter()
-        .filter(|pod| !is_deleted(pod) && !is_lost(pod));
+    let working = active.iter().filter(|pod| !is_deleted(pod) && !is_lost(pod));
     if working.count() < wanted {
         job.wait = job.exclusive.wait(job.state, active.iter().copied());
     }
     active.sort_by_key(|pod| (is_deleted(pod), !is_ready(pod), pod.meta().created));
     let (mut taken, mut count) = (BTreeSet::new(), 0);
     for pod in active {
-        let is_useful = !tally.is_indexed()
-            || tally
-                .open_index(pod)
-                .is_some_and(|index| taken.insert(index));
+        let is_useful =
+            !tally.is_indexed() || tally.open_index(pod).is_some_and(|index| taken.insert(index));
         if is_useful && count < wanted {
             count += 1;
         } else {
@@ -120,9 +116,7 @@ fn back_off(
             !is_deleted(pod) && pod.pod().is_some_and(|view| view.phase == phase)
         })
     };
-    let last_success = in_phase(Phase::Succeeded)
-        .map(|pod| pod.meta().created)
-        .max();
+    let last_success = in_phase(Phase::Succeeded).map(|pod| pod.meta().created).max();
     let is_by_index = spec.has_backoff_limit_per_index();
     let mut failures: BTreeMap<Option<usize>, (u32, Millis)> = BTreeMap::new();
     for pod in in_phase(Phase::Failed) {
@@ -139,10 +133,7 @@ fn back_off(
         }
     }
     let delay = |count: u32| (BACK_OFF * 2_u32.saturating_pow(count - 1)).min(BACK_OFF_MAX);
-    failures
-        .into_iter()
-        .map(|(index, (count, last))| (index, last.after(delay(count))))
-        .collect()
+    failures.into_iter().map(|(index, (count, last))| (index, last.after(delay(count)))).collect()
 }
 
 fn tracked(pod: Draft) -> Draft {
@@ -154,16 +145,11 @@ fn tracked(pod: Draft) -> Draft {
 /// A new pod with its completion index in its labels, annotations, host name and environment.
 fn indexed(job: &mut Workload<'_>, tally: &Tally<'_>, index: usize) -> Draft {
     const VARIABLE: &str = "JOB_COMPLETION_INDEX";
-    let mut pod = job
-        .next_pod(&format!("{index}-"))
-        .with_label(INDEX, &index.to_string());
+    let mut pod = job.next_pod(&format!("{index}-")).with_label(INDEX, &index.to_string());
     pod.annotate(INDEX, Some(&index.to_string()));
     if job.spec.has_backoff_limit_per_index() {
         let failures = tally.failures.get(&index).unwrap_or(&0).to_string();
-        pod.annotate(
-            "batch.kubernetes.io/job-index-failure-count",
-            Some(&failures),
-        );
+        pod.annotate("batch.kubernetes.io/job-index-failure-count", Some(&failures));
     }
     let spec = pod.edit::<Pod>().spec_mut();
     spec.set_hostname(format!("{}-{index}", job.owner.key().name));
@@ -175,10 +161,7 @@ fn indexed(job: &mut Workload<'_>, tally: &Tally<'_>, index: usize) -> Draft {
             if env.iter().all(|variable| variable.name() != VARIABLE) {
                 let field =
                     json!({"apiVersion": "v1", "fieldPath": format!("metadata.labels['{INDEX}']")});
-                env.insert(
-                    0,
-                    EnvVar(json!({"name": VARIABLE, "valueFrom": {"fieldRef": field}})),
-                );
+                env.insert(0, EnvVar(json!({"name": VARIABLE, "valueFrom": {"fieldRef": field}})));
             }
             container.set_env(env);
         }

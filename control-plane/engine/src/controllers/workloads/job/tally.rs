@@ -31,11 +31,7 @@ impl<'a> Tally<'a> {
     pub(super) fn read(job: &Workload<'a>) -> Self {
         let status = job.draft.get::<skiff_objects::Workload>().status();
         let end = number(job.spec, "completions").unwrap_or(0);
-        let indexes = |field| {
-            Indexes::parse(text(status, field))
-                .unwrap_or_default()
-                .below(end)
-        };
+        let indexes = |field| Indexes::parse(text(status, field)).unwrap_or_default().below(end);
         let completed = indexes("/completedIndexes");
         let is_indexed = job.spec.completion_mode() == "Indexed";
         Self {
@@ -110,51 +106,41 @@ impl<'a> Tally<'a> {
         );
         if self.spec.has_backoff_limit_per_index() {
             job.report("failedIndexes", Some(self.failed_indexes.to_string()));
-            job.draft
-                .annotate(FAILURES, Some(&json!(self.failures).to_string()));
+            job.draft.annotate(FAILURES, Some(&json!(self.failures).to_string()));
         }
     }
 }
 
 /// The statuses of a pod's containers, including init containers.
 pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    pod.status()
-        .container_statuses()
-        .iter()
-        .chain(pod.status().init_container_statuses())
+    pod.status().container_statuses().iter().chain(pod.status().init_container_statuses())
 }
 
 /// The action of the first `podFailurePolicy` rule that a failed pod matches, with Kubernetes' message for the match.
 fn rule<'a>(spec: &'a WorkloadSpec, pod: &Object) -> Option<(&'a str, String)> {
     let name = format!("{}/{}", pod.key().namespace, pod.key().name);
     let pod = pod.parse::<Pod>();
-    spec.pod_failure_policy()
-        .rules()
-        .iter()
-        .enumerate()
-        .find_map(|(rule_index, rule)| {
-            let by_code = containers(&pod).find_map(|container| {
-                let wanted = Some(rule.on_exit_codes()).filter(|codes| codes.exists())?;
-                let code = container.state().terminated().exit_code();
-                let is_meant = wanted
-                    .container_name_opt()
-                    .is_none_or(|name| name == container.name());
-                let matches = items(wanted.values(), "").contains(&code.into())
-                    == (wanted.operator() == "In");
-                let container = container.name();
-                (code != 0 && is_meant && matches).then(|| {
-                    format!("Container {container} for pod {name} failed with exit code {code}")
-                })
-            });
-            let by_condition = rule.on_pod_conditions().iter().find_map(|wanted| {
-                let kind = wanted.type_();
-                let found = pod.condition(kind)?;
-                (found.status_opt() == wanted.status_opt())
-                    .then(|| format!("Pod {name} has condition {kind}"))
-            });
-            let action = rule.action();
-            let why = by_code.or(by_condition)?;
-            let message = format!("{why} matching {action} rule at index {rule_index}");
-            Some((action, message))
-        })
+    spec.pod_failure_policy().rules().iter().enumerate().find_map(|(rule_index, rule)| {
+        let by_code = containers(&pod).find_map(|container| {
+            let wanted = Some(rule.on_exit_codes()).filter(|codes| codes.exists())?;
+            let code = container.state().terminated().exit_code();
+            let is_meant = wanted.container_name_opt().is_none_or(|name| name == container.name());
+            let matches =
+                items(wanted.values(), "").contains(&code.into()) == (wanted.operator() == "In");
+            let container = container.name();
+            (code != 0 && is_meant && matches).then(|| {
+                format!("Container {container} for pod {name} failed with exit code {code}")
+            })
+        });
+        let by_condition = rule.on_pod_conditions().iter().find_map(|wanted| {
+            let kind = wanted.type_();
+            let found = pod.condition(kind)?;
+            (found.status_opt() == wanted.status_opt())
+                .then(|| format!("Pod {name} has condition {kind}"))
+        });
+        let action = rule.action();
+        let why = by_code.or(by_condition)?;
+        let message = format!("{why} matching {action} rule at index {rule_index}");
+        Some((action, message))
+    })
 }

@@ -9,11 +9,7 @@ use crate::controllers::workloads::workload::has_ended;
 use crate::controllers::world::{World, template, with};
 
 fn running(world: &World) -> Vec<Object> {
-    world
-        .active()
-        .into_iter()
-        .filter(|pod| !has_ended(pod))
-        .collect()
+    world.active().into_iter().filter(|pod| !has_ended(pod)).collect()
 }
 
 /// Runs a Job whose pods exit with the given codes, one every ten minutes. Returns a summary of the Job's final status.
@@ -26,16 +22,10 @@ fn end_of(spec: Value, codes: &[i64]) -> String {
     assert_eq!(running(&world), []);
     let job = world.value(&key);
     let count = |field| job["status"][field].as_i64().unwrap_or(0);
-    let (done, failed) = (
-        text(&job, "/status/completedIndexes"),
-        text(&job, "/status/failedIndexes"),
-    );
+    let (done, failed) =
+        (text(&job, "/status/completedIndexes"), text(&job, "/status/failedIndexes"));
     let reason = text(super::end(&job).unwrap(), "/reason");
-    format!(
-        "{reason} {}/{} {done}/{failed}",
-        count("succeeded"),
-        count("failed")
-    )
+    format!("{reason} {}/{} {done}/{failed}", count("succeeded"), count("failed"))
 }
 
 #[test]
@@ -47,41 +37,17 @@ fn a_job_ends_as_its_spec_says() {
         spec
     };
     let rows: [(Value, &[i64], &str); 11] = [
-        (
-            json!({"completions": 3, "parallelism": 2}),
-            &[0, 1, 0, 0],
-            "CompletionsReached 3/1 /",
-        ),
-        (
-            json!({"parallelism": 2}),
-            &[0, 1],
-            "CompletionsReached 1/1 /",
-        ),
-        (
-            json!({"backoffLimit": 1}),
-            &[1, 1],
-            "BackoffLimitExceeded 0/2 /",
-        ),
-        (
-            json!({"completions": 2, "activeDeadlineSeconds": 60}),
-            &[0],
-            "DeadlineExceeded 1/1 /",
-        ),
-        (
-            json!({"podFailurePolicy": on("FailJob")}),
-            &[1, 42],
-            "PodFailurePolicy 0/2 /",
-        ),
+        (json!({"completions": 3, "parallelism": 2}), &[0, 1, 0, 0], "CompletionsReached 3/1 /"),
+        (json!({"parallelism": 2}), &[0, 1], "CompletionsReached 1/1 /"),
+        (json!({"backoffLimit": 1}), &[1, 1], "BackoffLimitExceeded 0/2 /"),
+        (json!({"completions": 2, "activeDeadlineSeconds": 60}), &[0], "DeadlineExceeded 1/1 /"),
+        (json!({"podFailurePolicy": on("FailJob")}), &[1, 42], "PodFailurePolicy 0/2 /"),
         (
             json!({"podFailurePolicy": on("Ignore"), "backoffLimit": 0}),
             &[42, 0],
             "CompletionsReached 1/0 /",
         ),
-        (
-            indexed(json!({})),
-            &[0, 1, 0, 0],
-            "CompletionsReached 3/1 0-2/",
-        ),
+        (indexed(json!({})), &[0, 1, 0, 0], "CompletionsReached 3/1 0-2/"),
         (
             indexed(json!({"parallelism": 3, "backoffLimitPerIndex": 1})),
             &[0, 1, 1, 0],
@@ -153,13 +119,7 @@ fn an_evicted_pod_is_replaced_when_the_policy_allows() {
         world.settle();
         assert_eq!(running(&world).len(), at_once);
         world.exit(pod.key(), 137);
-        assert_eq!(
-            (
-                running(&world).len(),
-                &world.value(&key)["status"]["failed"]
-            ),
-            (1, &failed)
-        );
+        assert_eq!((running(&world).len(), &world.value(&key)["status"]["failed"]), (1, &failed));
     }
 }
 
@@ -180,10 +140,7 @@ fn a_lost_pod_is_replaced_and_stays_if_it_comes_back() {
     world.patch(&pod, json!({"status": {"reason": "NodeLost"}}));
     assert_eq!(running(&world).len(), 2);
     world.patch(&pod, json!({"status": {"reason": null}}));
-    assert_eq!(
-        running(&world).iter().map(Object::key).collect::<Vec<_>>(),
-        [&pod]
-    );
+    assert_eq!(running(&world).iter().map(Object::key).collect::<Vec<_>>(), [&pod]);
 }
 
 #[test]
@@ -197,32 +154,19 @@ fn the_pods_of_a_deleted_job_are_released() {
 #[test]
 fn queued_jobs_start_whole_by_priority_and_age() {
     let (mut world, quota) = with(Kind::ResourceQuota, json!({"hard": {"pods": "3"}}));
-    world.patch(
-        &quota,
-        json!({"metadata": {"annotations": {"skiff.io/queue": "true"}}}),
-    );
-    for (name, pods, class) in [
-        ("first", 2, ""),
-        ("huge", 4, ""),
-        ("small", 1, ""),
-        ("urgent", 2, "system-node-critical"),
-    ] {
+    world.patch(&quota, json!({"metadata": {"annotations": {"skiff.io/queue": "true"}}}));
+    for (name, pods, class) in
+        [("first", 2, ""), ("huge", 4, ""), ("small", 1, ""), ("urgent", 2, "system-node-critical")]
+    {
         let mut template = template(name, "i");
         template["spec"]["priorityClassName"] = class.into();
-        world
-            .admit(
-                Kind::Job,
-                json!({"parallelism": pods, "template": template}),
-            )
-            .unwrap();
+        world.admit(Kind::Job, json!({"parallelism": pods, "template": template})).unwrap();
         world.wait(1);
     }
     for turn in [&["first"; 2][..], &["urgent"; 2], &["huge"; 3], &["small"]] {
         let pods = running(&world);
         assert_eq!(
-            pods.iter()
-                .filter_map(|pod| pod.meta().labels.get("app"))
-                .collect::<Vec<_>>(),
+            pods.iter().filter_map(|pod| pod.meta().labels.get("app")).collect::<Vec<_>>(),
             turn
         );
         let keys: Vec<Key> = pods.iter().map(|pod| pod.key().clone()).collect();

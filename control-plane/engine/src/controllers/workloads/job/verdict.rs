@@ -47,10 +47,7 @@ pub(super) fn has_failed(job: &Workload<'_>) -> bool {
 /// Sets the final `Complete` or `Failed` condition from the recorded outcome.
 pub(super) fn conclude(job: &mut Workload<'_>) {
     let value = &job.draft.value;
-    let verdict = holds(value, FAILURE)
-        .or(holds(value, SUCCESS))
-        .cloned()
-        .unwrap_or_default();
+    let verdict = holds(value, FAILURE).or(holds(value, SUCCESS)).cloned().unwrap_or_default();
     let reason = verdict.reason();
     let message = verdict.message();
     let kind = if verdict.type_() == SUCCESS {
@@ -65,12 +62,7 @@ pub(super) fn conclude(job: &mut Workload<'_>) {
 }
 
 fn set_true(job: &mut Workload<'_>, kind: &str, reason: &str, message: &str) {
-    let condition = Condition {
-        kind,
-        status: "True",
-        reason,
-        message,
-    };
+    let condition = Condition { kind, status: "True", reason, message };
     condition::set(job.draft.status_mut(), &condition, job.stamper.at());
 }
 
@@ -80,10 +72,7 @@ fn failure(spec: &WorkloadSpec, tally: &Tally<'_>, running: &[&Object]) -> Optio
     let (reason, message) = if let Some(why) = &tally.fatal {
         ("PodFailurePolicy", why.as_str())
     } else if tally.failed > limit || restarts(spec, running) >= limit.max(1) {
-        (
-            "BackoffLimitExceeded",
-            "Job has reached the specified backoff limit",
-        )
+        ("BackoffLimitExceeded", "Job has reached the specified backoff limit")
     } else if number(spec, "maxFailedIndexes").is_some_and(|most| given_up > most) {
         (
             "MaxFailedIndexesExceeded",
@@ -99,13 +88,9 @@ fn failure(spec: &WorkloadSpec, tally: &Tally<'_>, running: &[&Object]) -> Optio
 
 /// The total container restart count of the running pods, if the restart policy is `OnFailure`.
 fn restarts(spec: &WorkloadSpec, running: &[&Object]) -> usize {
-    let pods = running
-        .iter()
-        .filter(|_| spec.template().spec().restart_policy() == "OnFailure");
+    let pods = running.iter().filter(|_| spec.template().spec().restart_policy() == "OnFailure");
     let of = |pod: &&Object| {
-        containers(&pod.parse())
-            .filter_map(|one| number(one, "restartCount"))
-            .sum::<usize>()
+        containers(&pod.parse()).filter_map(|one| number(one, "restartCount")).sum::<usize>()
     };
     pods.map(of).sum()
 }
@@ -113,9 +98,7 @@ fn restarts(spec: &WorkloadSpec, running: &[&Object]) -> usize {
 fn success(spec: &WorkloadSpec, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> {
     let is_met = |rule: &SuccessPolicyRule| {
         let among = rule.succeeded_indexes_opt().and_then(Indexes::parse);
-        let has = among
-            .as_ref()
-            .map_or(tally.succeeded, |among| among.shared(&tally.completed));
+        let has = among.as_ref().map_or(tally.succeeded, |among| among.shared(&tally.completed));
         number(rule, "succeededCount")
             .or(among.map(|among| among.len()))
             .is_some_and(|needed| has >= needed)
@@ -133,16 +116,9 @@ fn success(spec: &WorkloadSpec, tally: &Tally<'_>, running: &[&Object]) -> Optio
 }
 
 fn overdue(job: &mut Workload<'_>) -> Option<Why> {
-    job.spec
-        .get("activeDeadlineSeconds")
-        .filter(|_| !job.spec.suspend())?;
+    job.spec.get("activeDeadlineSeconds").filter(|_| !job.spec.suspend())?;
     let life = Duration::from_secs(job.spec.active_deadline_seconds().unsigned_abs());
-    let begun = job
-        .draft
-        .get::<skiff_objects::Workload>()
-        .status()
-        .start_time()?;
+    let begun = job.draft.get::<skiff_objects::Workload>().status().start_time()?;
     let message = "Job was active longer than specified deadline";
-    job.is_due(begun.after(life))
-        .then(|| ("DeadlineExceeded", message.to_owned()))
+    job.is_due(begun.after(life)).then(|| ("DeadlineExceeded", message.to_owned()))
 }

@@ -27,10 +27,7 @@ pub(super) struct ReplacementChain(BTreeMap<Arc<str>, Option<Arc<str>>>);
 impl ReplacementChain {
     /// Builds the map from the pods' annotations.
     pub(super) fn of<'a>(pods: impl Iterator<Item = &'a Object>) -> Self {
-        Self(
-            pods.map(|pod| (pod.key().name.clone(), original(pod)))
-                .collect(),
-        )
+        Self(pods.map(|pod| (pod.key().name.clone(), original(pod))).collect())
     }
 
     /// How many existing pods `pod` replaces, directly or through other replacements.
@@ -40,9 +37,7 @@ impl ReplacementChain {
             self.0.contains_key(&original).then_some(original)
         };
         // Limit the length, because edited annotations could form a cycle.
-        std::iter::successors(next(&pod.key().name), next)
-            .take(self.0.len())
-            .count()
+        std::iter::successors(next(&pod.key().name), next).take(self.0.len()).count()
     }
 }
 
@@ -52,20 +47,14 @@ pub(super) fn unreplaced(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
         return Vec::new();
     }
     let taken: BTreeSet<Arc<str>> = active.iter().filter_map(original).collect();
-    let mut vacant: Vec<&Object> = lost
-        .iter()
-        .filter(|pod| !taken.contains(&pod.key().name))
-        .collect();
+    let mut vacant: Vec<&Object> =
+        lost.iter().filter(|pod| !taken.contains(&pod.key().name)).collect();
     let chain = ReplacementChain::of(lost.iter().chain(active));
     // If a lost pod's replacement is lost too, the two count as one replica. The next new pod should then replace the
     // replacement, so sort that first.
     let covered: BTreeSet<Arc<str>> = lost.iter().filter_map(original).collect();
     vacant.sort_by_cached_key(|pod| {
-        (
-            covered.contains(&pod.key().name),
-            Reverse(chain.length(pod)),
-            pod.key().clone(),
-        )
+        (covered.contains(&pod.key().name), Reverse(chain.length(pod)), pod.key().clone())
     });
     vacant.iter().map(|pod| pod.key().name.clone()).collect()
 }
@@ -74,9 +63,7 @@ pub(super) fn unreplaced(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
 /// scaled up and needs both pods.
 pub(super) fn promote(active: &[Object]) -> impl Iterator<Item = Write> {
     let is_active = |name: Arc<str>| active.iter().any(|pod| pod.key().name == name);
-    let doubles = active
-        .iter()
-        .filter(move |pod| original(pod).is_some_and(is_active));
+    let doubles = active.iter().filter(move |pod| original(pod).is_some_and(is_active));
     doubles.filter_map(|pod| {
         let mut draft = Draft::of(pod);
         draft.annotate(REPLACES_ANNOTATION, None);
@@ -94,11 +81,8 @@ pub(super) struct ReplacementPair {
 
 /// The (original, replacement) pod pairs whose original recovered too recently for the replacement to be deleted.
 pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<ReplacementPair> {
-    let indexes: BTreeMap<&str, usize> = active
-        .iter()
-        .enumerate()
-        .map(|(index, pod)| (&*pod.key().name, index))
-        .collect();
+    let indexes: BTreeMap<&str, usize> =
+        active.iter().enumerate().map(|(index, pod)| (&*pod.key().name, index)).collect();
     let pair = |(replacement, pod): (usize, &Object)| {
         let original = *indexes.get(&*original(pod)?)?;
         let node = active.get(original)?.pod()?.node.clone()?;
@@ -107,11 +91,7 @@ pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<Re
             return None;
         }
         let until = unsettled_until(state, &node, now)?;
-        Some(ReplacementPair {
-            original,
-            replacement,
-            until,
-        })
+        Some(ReplacementPair { original, replacement, until })
     };
     active.iter().enumerate().filter_map(pair).collect()
 }

@@ -82,9 +82,7 @@ fn rank(
         },
         ready: view.ready,
         replacement_depth: Reverse(chain.length(pod)),
-        cost: Value::as_str(cost)
-            .and_then(|cost| cost.parse().ok())
-            .unwrap_or(0),
+        cost: Value::as_str(cost).and_then(|cost| cost.parse().ok()).unwrap_or(0),
         siblings: Reverse(on_node.copied().unwrap_or(0)),
         ready_since: Reverse(view.ready_since.filter(|_| view.ready)),
         restarts: Reverse(restarts.max().unwrap_or(0)),

@@ -105,9 +105,7 @@ pub(super) fn can_move(state: &State, pod: &Pod, new_claims: &[Object]) -> bool 
     let is_pinned = |volume: &Volume| {
         let claim_name = volume.persistent_volume_claim().claim_name();
         let key = Key::new(CLAIM, namespace(pod), claim_name);
-        let claim = state
-            .get(&key)
-            .or_else(|| new_claims.iter().find(|claim| *claim.key() == key));
+        let claim = state.get(&key).or_else(|| new_claims.iter().find(|claim| *claim.key() == key));
         // A hostPath volume ties the pod to its node, because the same path on another node holds different data or
         // none.
         volume.has_host_path()
@@ -141,11 +139,7 @@ fn is_local(state: &State, claim: &PersistentVolumeClaim) -> bool {
     // The volume will be provisioned externally. Infer whether it will be node-local from the existing volumes of the
     // same storage class.
     let class = claim.spec().storage_class_name();
-    let volumes = state
-        .list(Kind::PersistentVolume, None)
-        .map(Object::parse::<PersistentVolume>);
-    let mut alike = volumes
-        .filter(|one| one.spec().storage_class_name() == class)
-        .peekable();
+    let volumes = state.list(Kind::PersistentVolume, None).map(Object::parse::<PersistentVolume>);
+    let mut alike = volumes.filter(|one| one.spec().storage_class_name() == class).peekable();
     alike.peek().is_none() || alike.any(|one| is_on_node(&one))
 }

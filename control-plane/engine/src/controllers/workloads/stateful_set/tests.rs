@@ -40,13 +40,7 @@ fn pods_are_created_in_ascending_and_updated_and_deleted_in_descending_order() {
     world.set_image(&key, "two");
     assert_eq!(
         steps(&mut world),
-        [
-            "0:one 1:one-",
-            "0:one 1:two?",
-            "0:one- 1:two",
-            "0:two? 1:two",
-            "0:two 1:two"
-        ]
+        ["0:one 1:one-", "0:one 1:two?", "0:one- 1:two", "0:two? 1:two", "0:two 1:two"]
     );
     let status = &world.value(&key)["status"];
     assert_eq!(status["currentRevision"], status["updateRevision"]);
@@ -57,16 +51,8 @@ fn pods_are_created_in_ascending_and_updated_and_deleted_in_descending_order() {
 #[test]
 fn the_strategy_says_which_pods_an_update_takes() {
     let rows = [
-        (
-            json!({"type": "OnDelete"}),
-            "5:one 6:one 7:one",
-            "5:one 6:one 7:one",
-        ),
-        (
-            json!({"rollingUpdate": {"partition": 2}}),
-            "5:one 6:one 7:one-",
-            "5:one 6:one 7:two",
-        ),
+        (json!({"type": "OnDelete"}), "5:one 6:one 7:one", "5:one 6:one 7:one"),
+        (json!({"rollingUpdate": {"partition": 2}}), "5:one 6:one 7:one-", "5:one 6:one 7:two"),
         (
             json!({"rollingUpdate": {"maxUnavailable": 2}}),
             "5:one 6:one- 7:one-",
@@ -102,16 +88,10 @@ fn a_bad_rollout_stops_at_one_pod_and_a_rollback_unblocks_it() {
     world.wait(3600);
     assert_eq!(pods(&world), "0:one 1:bad?");
     world.set_image(&key, "one");
-    assert_eq!(
-        steps(&mut world),
-        ["0:one 1:bad-", "0:one 1:one?", "0:one 1:one"]
-    );
+    assert_eq!(steps(&mut world), ["0:one 1:bad-", "0:one 1:one?", "0:one 1:one"]);
     let revisions = world.list(Kind::ControllerRevision);
     assert_eq!(
-        revisions
-            .iter()
-            .map(|one| one.to_value()["revision"].take())
-            .collect::<Vec<_>>(),
+        revisions.iter().map(|one| one.to_value()["revision"].take()).collect::<Vec<_>>(),
         [3]
     );
 }
@@ -131,18 +111,10 @@ fn claims_stay_unless_the_policy_says_otherwise() {
         );
         world.patch(&key, json!({"spec": {"replicas": 1}}));
         steps(&mut world);
-        assert_eq!(
-            world.list(Kind::PersistentVolumeClaim).len(),
-            scaled,
-            "{policy}"
-        );
+        assert_eq!(world.list(Kind::PersistentVolumeClaim).len(), scaled, "{policy}");
         world.apply(vec![crate::Write::remove(world.state.get(&key).unwrap())]);
         steps(&mut world);
-        assert_eq!(
-            world.list(Kind::PersistentVolumeClaim).len(),
-            deleted,
-            "{policy}"
-        );
+        assert_eq!(world.list(Kind::PersistentVolumeClaim).len(), deleted, "{policy}");
     }
 }
 
@@ -150,11 +122,7 @@ fn claims_stay_unless_the_policy_says_otherwise() {
 fn a_retained_claim_survives_whatever_became_of_its_references() {
     type Edit = fn(&mut Vec<Value>);
     let rows: [(&str, Edit, usize); 3] = [
-        (
-            "no controller",
-            |all| all[0]["controller"] = false.into(),
-            1,
-        ),
+        ("no controller", |all| all[0]["controller"] = false.into(), 1),
         (
             "two references, as version 0.2.0 left them",
             |all| {
@@ -231,11 +199,7 @@ fn only_pods_that_can_move_are_fenced() {
             );
         }
         world.admit(Kind::StatefulSet, spec.clone()).unwrap();
-        assert_eq!(
-            world.active()[0].pod().unwrap().fenced,
-            is_fenced,
-            "{node} {spec}"
-        );
+        assert_eq!(world.active()[0].pod().unwrap().fenced, is_fenced, "{node} {spec}");
     }
 }
 
@@ -254,10 +218,7 @@ fn an_ordered_set_keeps_an_unready_pod_while_a_lower_one_is_unready() {
         }
         world.patch(&key, json!({"spec": {"replicas": 0}}));
         assert_eq!(pods(&world), expected);
-        assert_eq!(
-            world.event_messages("ScaleDownBlocked").is_empty(),
-            expected.ends_with('-')
-        );
+        assert_eq!(world.event_messages("ScaleDownBlocked").is_empty(), expected.ends_with('-'));
         assert_eq!(steps(&mut world).pop().unwrap(), "");
     }
 }

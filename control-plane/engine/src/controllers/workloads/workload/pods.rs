@@ -27,9 +27,7 @@ const PREFIX_MAX: usize = 58;
 pub(super) fn names(owner: &Object, seen: &[&Object]) -> Stamper {
     let revision = owner.revision().0.to_le_bytes();
     let uids = seen.iter().map(|pod| pod.meta().uid.as_str().as_bytes());
-    let seed = [owner.meta().uid.as_str().as_bytes(), &revision]
-        .into_iter()
-        .chain(uids);
+    let seed = [owner.meta().uid.as_str().as_bytes(), &revision].into_iter().chain(uids);
     Stamper::new(owner.meta().created, digest(seed))
 }
 
@@ -67,10 +65,7 @@ impl Workload<'_> {
         if let Some(check) = release::first_answer(self.state, self.owner) {
             pod.annotate(FIRST_ANSWER, Some(&check));
         }
-        if template
-            .metadata()
-            .annotations()
-            .has(release::DEFAULT_HOSTNAME)
+        if template.metadata().annotations().has(release::DEFAULT_HOSTNAME)
             && self.spec.replicas() > 1
         {
             pod.edit::<Pod>().spec_mut().remove_hostname();
@@ -106,9 +101,7 @@ impl Workload<'_> {
     }
 
     fn add(&mut self, admitted: Result<Object, Refused>) -> Option<Object> {
-        let object = admitted
-            .map_err(|why| self.refusal.get_or_insert(why))
-            .ok()?;
+        let object = admitted.map_err(|why| self.refusal.get_or_insert(why)).ok()?;
         self.result.writes.push(Write::create(object.clone()));
         if object.kind() == Kind::Pod {
             self.created.push(object.clone());
@@ -153,12 +146,8 @@ impl Workload<'_> {
     fn reserve_quota(&mut self, object: Object, name: &str) -> Result<Object, Refused> {
         let state = self.state;
         let namespace = &self.owner.key().namespace;
-        let quotas = self
-            .quotas
-            .get_or_insert_with(|| Quotas::read(state, namespace));
-        quotas
-            .reserve(None, &object)
-            .map_err(|why| why.about(object.kind(), name))?;
+        let quotas = self.quotas.get_or_insert_with(|| Quotas::read(state, namespace));
+        quotas.reserve(None, &object).map_err(|why| why.about(object.kind(), name))?;
         Ok(object)
     }
 }
@@ -186,17 +175,11 @@ fn admit_pod(state: &State, namespace: &str, name: &str, pod: &mut Pod) -> Resul
         None => Ok(()),
     };
     limits::admit_template(state, namespace, name, pod)?;
-    check(
-        Refusal::ServiceAccount,
-        service_account::refusal(state, namespace, pod),
-    )?;
+    check(Refusal::ServiceAccount, service_account::refusal(state, namespace, pod))?;
     check(Refusal::Other, missing_node(state, pod))?;
     check(Refusal::PriorityClass, priority::refusal(state, pod))?;
     check(Refusal::RuntimeClass, runtime_class::refusal(state, pod))?;
-    check(
-        Refusal::PodSecurity,
-        pod_security::refusal(state, namespace, pod),
-    )?;
+    check(Refusal::PodSecurity, pod_security::refusal(state, namespace, pod))?;
     kinds::complete_pod(state, namespace, pod);
     Ok(())
 }

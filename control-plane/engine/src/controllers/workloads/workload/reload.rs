@@ -69,9 +69,8 @@ pub(crate) fn reconcile(state: &State, owner: &Object, stamper: &mut Stamper) ->
     let is_on = RELOAD.of(&draft.value);
     let template = draft.edit::<Workload>().spec_mut().template_mut();
     let named = config_references(template).into_iter().filter(|_| is_on);
-    let named: BTreeSet<Key> = named
-        .map(|(kind, at)| Key::new(kind, namespace, json::text(template, &at)))
-        .collect();
+    let named: BTreeSet<Key> =
+        named.map(|(kind, at)| Key::new(kind, namespace, json::text(template, &at))).collect();
     let (before, mut after) = (copies(template), Copies::new());
     let (mut writes, mut current) = (Vec::new(), BTreeSet::new());
     let mut quotas = Quotas::read(state, namespace);
@@ -125,10 +124,7 @@ fn is_ca_secret(original: &Object) -> bool {
 /// If the write creates a copy of a ConfigMap or Secret, charges it to the namespace's quotas.
 fn charge_quota(quotas: &mut Quotas, write: &Write) -> Result<(), Refused> {
     match write {
-        Write::Put {
-            expect: Expect::Absent,
-            object,
-        } => quotas.reserve(None, object),
+        Write::Put { expect: Expect::Absent, object } => quotas.reserve(None, object),
         Write::Put { .. } | Write::Delete { .. } | Write::Group(_) => Ok(()),
     }
 }
@@ -145,9 +141,7 @@ fn report_failure(
     let message = format!("Cannot create a copy of {label}: {why}");
     let source = super::source(owner.kind());
     let note = warning(owner, &source, "FailedReload", &message);
-    event::last_recorded(state, &note)
-        .is_none()
-        .then(|| event::record(state, &note, stamper))
+    event::last_recorded(state, &note).is_none().then(|| event::record(state, &note, stamper))
 }
 
 /// The name of the copy that holds a ConfigMap's or Secret's current content. Also returns the write, if one is needed,
@@ -160,18 +154,16 @@ fn copy(
 ) -> (String, Option<Write>) {
     let (key, value) = (original.key(), original.to_value());
     let owned = dependents(state, owner, key.kind).map(|copy| (copy, copy.to_value()));
-    let mut known: Vec<_> = owned
-        .filter(|(_, copy)| json::annotation(copy, ORIGINAL) == &*key.name)
-        .collect();
+    let mut known: Vec<_> =
+        owned.filter(|(_, copy)| json::annotation(copy, ORIGINAL) == &*key.name).collect();
     // Ignore a revision in the future, which only a client could have written.
     let taken_at = |copy: &Value| {
         let revision = json::annotation(copy, TAKEN).parse::<u64>().ok();
         revision.filter(|at| *at <= state.revision().0)
     };
     known.sort_by_key(|(_, copy)| taken_at(copy));
-    let same = known
-        .iter()
-        .rposition(|(_, copy)| CONTENT.iter().all(|field| copy[field] == value[field]));
+    let same =
+        known.iter().rposition(|(_, copy)| CONTENT.iter().all(|field| copy[field] == value[field]));
     let taken = state.revision().to_string();
     let mut draft = match same {
         Some(index) if index + 1 == known.len() => {
@@ -203,9 +195,7 @@ fn copy(
 /// The copies of ConfigMaps and Secrets that neither the workload nor any of its revisions refers to.
 fn unused<'a>(state: &'a State, owner: &'a Object) -> impl Iterator<Item = &'a Object> {
     let of = move |kinds: [Kind; 2]| {
-        kinds
-            .into_iter()
-            .flat_map(move |kind| dependents(state, owner, kind))
+        kinds.into_iter().flat_map(move |kind| dependents(state, owner, kind))
     };
     of([Kind::ConfigMap, Kind::Secret]).filter(move |copy| {
         let mut users = of([Kind::ReplicaSet, Kind::ControllerRevision]).chain([owner]);
@@ -219,10 +209,7 @@ fn uses(user: &Object, config: &Key) -> bool {
         return false;
     }
     let value = user.to_value();
-    let template = json::at(
-        &value,
-        crate::kinds::pod_template(user.kind()).unwrap_or_default(),
-    );
+    let template = json::at(&value, crate::kinds::pod_template(user.kind()).unwrap_or_default());
     copies(template).values().any(|name| *name == *config.name)
         || crate::object::references::names_config(Pod::of(template), config.kind, &config.name)
 }

@@ -28,11 +28,7 @@ pub(crate) struct TemplateRevision {
 impl TemplateRevision {
     fn read(of: Kind, object: &Object) -> Self {
         let value = object.parse::<ControllerRevision>();
-        let mut template = skiff_objects::Workload::of(value.data())
-            .spec()
-            .template()
-            .0
-            .clone();
+        let mut template = skiff_objects::Workload::of(value.data()).spec().template().0.clone();
         map(&mut template).remove("$patch");
         let label = object.meta().labels.get(LABEL);
         let hash = label.filter(|_| of == Kind::DaemonSet);
@@ -58,13 +54,10 @@ pub(crate) fn sync(
 ) -> (TemplateRevision, Option<TemplateRevision>) {
     let kind = set.owner.kind();
     let owned = crate::controllers::dependents(set.state, set.owner, Kind::ControllerRevision);
-    let mut old: Vec<TemplateRevision> = owned
-        .map(|object| TemplateRevision::read(kind, object))
-        .collect();
+    let mut old: Vec<TemplateRevision> =
+        owned.map(|object| TemplateRevision::read(kind, object)).collect();
     old.sort_by_key(|revision| revision.number);
-    let known = old
-        .iter()
-        .rposition(|one| template::same(&one.template, set.spec.template()));
+    let known = old.iter().rposition(|one| template::same(&one.template, set.spec.template()));
     let known = known.map(|index| old.remove(index));
     let next = old.last().map_or(0, |last| last.number).saturating_add(1);
     let draft = match known {
@@ -74,11 +67,7 @@ pub(crate) fn sync(
     let mut latest = TemplateRevision::read(kind, &draft.clone().object());
     latest.template = set.spec.template().clone();
     let current = old.iter().position(|one| {
-        set.draft
-            .get::<skiff_objects::Workload>()
-            .status()
-            .current_revision()
-            == one.label
+        set.draft.get::<skiff_objects::Workload>().status().current_revision() == one.label
     });
     // Validate the revision's pod template before using it: a client may have written the ControllerRevision, and
     // admission does not check its `data`.
@@ -91,15 +80,9 @@ pub(crate) fn sync(
     });
     if set.may_change_pods() {
         set.result.change(draft);
-        let limit = set
-            .spec
-            .revision_history_limit_json()
-            .as_u64()
-            .and_then(|limit| limit.try_into().ok());
-        let unused = old
-            .iter()
-            .rev()
-            .filter(|one| !pods.iter().any(|pod| one.has(pod)));
+        let limit =
+            set.spec.revision_history_limit_json().as_u64().and_then(|limit| limit.try_into().ok());
+        let unused = old.iter().rev().filter(|one| !pods.iter().any(|pod| one.has(pod)));
         let surplus = unused.skip(limit.unwrap_or(usize::MAX));
         let removals = surplus.map(|one| Write::remove(&one.object));
         set.result.writes.extend(removals);
@@ -126,12 +109,8 @@ fn new_revision(set: &mut Workload<'_>) -> Draft {
         .with_meta("labels", template.metadata().labels().0.clone())
         .with_label(LABEL, &hash)
         .with("data", json!({"spec": {"template": template}}));
-    if let Some(cause) = set
-        .draft
-        .get::<skiff_objects::Workload>()
-        .metadata()
-        .annotations()
-        .get(CHANGE_CAUSE)
+    if let Some(cause) =
+        set.draft.get::<skiff_objects::Workload>().metadata().annotations().get(CHANGE_CAUSE)
     {
         draft.annotate(CHANGE_CAUSE, Some(cause));
     }

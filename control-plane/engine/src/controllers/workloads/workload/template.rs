@@ -15,10 +15,7 @@ const HASH_LETTERS: usize = 10;
 /// The name suffix of a template's ReplicaSet or ControllerRevision. Each value of `collisions` gives a different hash.
 pub(crate) fn hash(template: &Value, collisions: i64) -> String {
     let text = canonical(template).to_string();
-    letters(
-        digest([text.as_bytes(), &collisions.to_le_bytes()]),
-        HASH_LETTERS,
-    )
+    letters(digest([text.as_bytes(), &collisions.to_le_bytes()]), HASH_LETTERS)
 }
 
 /// Whether two templates are equivalent, ignoring the hash label and defaults that one of them predates.
@@ -39,10 +36,7 @@ fn canonical(template: &Value) -> Value {
     let (_, spec) = Kind::Deployment.schema().below("spec");
     // Ignore the result: the types were checked when the template was written.
     drop(spec.below("template").1.conform(&mut template));
-    if let Some(labels) = template
-        .pointer_mut("/metadata/labels")
-        .and_then(Value::as_object_mut)
-    {
+    if let Some(labels) = template.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
         labels.remove(HASH_LABEL);
     }
     prune(&mut template);
@@ -113,10 +107,6 @@ mod tests {
             assert_eq!(same(&base, &other), expected, "{name}");
             assert_eq!(hash(&base, 0) == hash(&other, 0), expected, "{name}");
         }
-        assert_ne!(
-            hash(&base, 0),
-            hash(&base, 1),
-            "a collision gives another name"
-        );
+        assert_ne!(hash(&base, 0), hash(&base, 1), "a collision gives another name");
     }
 }

@@ -12,11 +12,7 @@ fn roll(world: &mut World) {
 fn content(world: &mut World) -> Value {
     roll(world);
     let pod = world.active().remove(0).to_value();
-    let map = Key::new(
-        Kind::ConfigMap,
-        "d",
-        text(&pod, "/spec/volumes/0/configMap/name"),
-    );
+    let map = Key::new(Kind::ConfigMap, "d", text(&pod, "/spec/volumes/0/configMap/name"));
     world.value(&map)["data"]["k"].take()
 }
 
@@ -30,10 +26,7 @@ fn changed_configuration_rolls_and_an_old_revision_has_the_old_one() {
         );
         let map = world.put(json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": "conf", "namespace": "d"}, "data": {"k": "a"}}));
-        world.patch(
-            &key,
-            json!({"metadata": {"annotations": {"skiff.io/reload": "true"}}}),
-        );
+        world.patch(&key, json!({"metadata": {"annotations": {"skiff.io/reload": "true"}}}));
         assert_eq!(content(&mut world), "a");
         let first = world.value(&key)["spec"].take();
         world.patch(map.key(), json!({"data": {"k": "b"}}));
@@ -45,27 +38,17 @@ fn changed_configuration_rolls_and_an_old_revision_has_the_old_one() {
             assert_eq!(content(&mut world), next);
         }
         let mut maps = world.list(Kind::ConfigMap);
-        assert_eq!(
-            maps.len(),
-            3,
-            "{kind}: the original, and a copy for each revision"
-        );
+        assert_eq!(maps.len(), 3, "{kind}: the original, and a copy for each revision");
 
         maps.retain(|one| one.to_value()["data"]["k"] == "d");
         world.patch(
             maps[0].key(),
             json!({"metadata": {"annotations": {"skiff.io/copied-at": "999999"}}}),
         );
-        world
-            .admit(Kind::ResourceQuota, json!({"hard": {"configmaps": "3"}}))
-            .unwrap();
+        world.admit(Kind::ResourceQuota, json!({"hard": {"configmaps": "3"}})).unwrap();
         world.patch(map.key(), json!({"data": {"k": "e"}}));
         world.apply(vec![crate::Write::remove(&world.active()[0])]);
-        assert_eq!(
-            content(&mut world),
-            "c",
-            "{kind} goes on without room for a copy"
-        );
+        assert_eq!(content(&mut world), "c", "{kind} goes on without room for a copy");
         assert_eq!(world.event_messages("FailedReload").len(), 1);
     }
 }
@@ -73,10 +56,7 @@ fn changed_configuration_rolls_and_an_old_revision_has_the_old_one() {
 #[test]
 fn a_failed_rollout_is_undone_once() {
     let (mut world, key) = with(Kind::Deployment, json!({"progressDeadlineSeconds": 30}));
-    world.patch(
-        &key,
-        json!({"metadata": {"annotations": {"skiff.io/auto-rollback": "true"}}}),
-    );
+    world.patch(&key, json!({"metadata": {"annotations": {"skiff.io/auto-rollback": "true"}}}));
     roll(&mut world);
     for _ in 0..2 {
         world.set_image(&key, "bad");
@@ -84,10 +64,7 @@ fn a_failed_rollout_is_undone_once() {
         assert!(condition(&world.value(&key), "RolledBack").is_none());
         world.wait(2);
         world.wait(600);
-        assert_eq!(
-            world.active().iter().map(summarize).collect::<Vec<_>>(),
-            ["one"]
-        );
+        assert_eq!(world.active().iter().map(summarize).collect::<Vec<_>>(), ["one"]);
         assert!(condition(&world.value(&key), "RolledBack").is_some());
     }
     assert_eq!(world.event_messages("RolledBack").len(), 2);
@@ -108,22 +85,14 @@ fn invalid_workloads_are_refused() {
             json!({"hard": {"cpu": "1"}, "scopes": ["BestEffort"]}),
             "unsupported scope",
         ),
-        (
-            Kind::Job,
-            beyond("requests"),
-            "aggregate container requests",
-        ),
+        (Kind::Job, beyond("requests"), "aggregate container requests"),
         (Kind::Job, beyond("limits"), "each container's limit"),
         (
             Kind::Job,
             json!({"template": {"spec": {"restartPolicy": null}}}),
             "restartPolicy: Required",
         ),
-        (
-            Kind::Job,
-            json!({"backoffLimitPerIndex": 1}),
-            "requires indexed",
-        ),
+        (Kind::Job, json!({"backoffLimitPerIndex": 1}), "requires indexed"),
         (
             Kind::Job,
             json!({"podFailurePolicy": {"rules": [{"action": "FailJob"}]}}),
@@ -134,61 +103,21 @@ fn invalid_workloads_are_refused() {
             json!({"completionMode": "Indexed", "successPolicy": {"rules": [{"succeededIndexes": "1"}]}}),
             "below completions",
         ),
-        (
-            Kind::CronJob,
-            json!({"schedule": "* * * * * *"}),
-            "spec.schedule: Invalid",
-        ),
-        (
-            Kind::CronJob,
-            json!({"schedule": "*/0 ä 1-€ * *"}),
-            "spec.schedule: Invalid",
-        ),
-        (
-            Kind::CronJob,
-            json!({"timeZone": "Mars"}),
-            "unknown time zone",
-        ),
-        (
-            Kind::StatefulSet,
-            json!({"updateStrategy": {"type": "Recreate"}}),
-            "Unsupported value",
-        ),
-        (
-            Kind::StatefulSet,
-            json!({"volumeClaimTemplates": vec![json!({}); 65]}),
-            "at most 64",
-        ),
-        (
-            Kind::StatefulSet,
-            without("controller-revision-hash"),
-            "must not use the label",
-        ),
-        (
-            Kind::Deployment,
-            without("pod-template-hash"),
-            "must not use the label",
-        ),
+        (Kind::CronJob, json!({"schedule": "* * * * * *"}), "spec.schedule: Invalid"),
+        (Kind::CronJob, json!({"schedule": "*/0 ä 1-€ * *"}), "spec.schedule: Invalid"),
+        (Kind::CronJob, json!({"timeZone": "Mars"}), "unknown time zone"),
+        (Kind::StatefulSet, json!({"updateStrategy": {"type": "Recreate"}}), "Unsupported value"),
+        (Kind::StatefulSet, json!({"volumeClaimTemplates": vec![json!({}); 65]}), "at most 64"),
+        (Kind::StatefulSet, without("controller-revision-hash"), "must not use the label"),
+        (Kind::Deployment, without("pod-template-hash"), "must not use the label"),
         (
             Kind::DaemonSet,
             json!({"updateStrategy": {"rollingUpdate": {"maxSurge": 1}}}),
             "may not be set",
         ),
-        (
-            Kind::ReplicationController,
-            json!({"selector": {"a": "b"}}),
-            "does not match",
-        ),
-        (
-            Kind::PodDisruptionBudget,
-            json!({"minAvailable": 1, "maxUnavailable": 1}),
-            "both set",
-        ),
-        (
-            Kind::ResourceQuota,
-            json!({"hard": {"cpus": "1"}}),
-            "standard resource",
-        ),
+        (Kind::ReplicationController, json!({"selector": {"a": "b"}}), "does not match"),
+        (Kind::PodDisruptionBudget, json!({"minAvailable": 1, "maxUnavailable": 1}), "both set"),
+        (Kind::ResourceQuota, json!({"hard": {"cpus": "1"}}), "standard resource"),
     ];
     for (kind, spec, why) in rows {
         let said = World::new(1).admit(kind, spec).unwrap_err();

@@ -11,12 +11,8 @@ use crate::kinds::expressions::{check_message, compile, compile_if_set};
 use crate::object::field::{At, Errors};
 
 const RULES: &str = "x-kubernetes-validations";
-const REASONS: [&str; 4] = [
-    "FieldValueDuplicate",
-    "FieldValueForbidden",
-    "FieldValueInvalid",
-    "FieldValueRequired",
-];
+const REASONS: [&str; 4] =
+    ["FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"];
 /// How many skipped rules a response names.
 const SKIPPED_MAX: usize = 8;
 
@@ -24,12 +20,7 @@ const SKIPPED_MAX: usize = 8;
 pub(in crate::kinds) fn check_definition(definition: &At<'_, '_>, errors: &mut Errors) {
     crate::kinds::with_budget(errors, |budget, errors| {
         for version in definition.field("spec").field("versions").each() {
-            Compiler {
-                budget,
-                errors,
-                is_new: true,
-            }
-            .version(&version);
+            Compiler { budget, errors, is_new: true }.version(&version);
         }
     });
 }
@@ -40,12 +31,7 @@ pub(super) fn stored(definition: &At<'_, '_>, budget: &Budget) -> BTreeMap<Strin
     let mut all = BTreeMap::new();
     for version in definition.field("spec").field("versions").each() {
         let mut errors = Errors::default();
-        let root = Compiler {
-            budget,
-            errors: &mut errors,
-            is_new: false,
-        }
-        .version(&version);
+        let root = Compiler { budget, errors: &mut errors, is_new: false }.version(&version);
         let skipped = errors.lines().take(SKIPPED_MAX);
         let skipped = skipped.map(|line| {
             format!(
@@ -55,10 +41,7 @@ pub(super) fn stored(definition: &At<'_, '_>, budget: &Budget) -> BTreeMap<Strin
         });
         all.insert(
             version.field("name").text().to_owned(),
-            Compiled {
-                root,
-                skipped: skipped.collect(),
-            },
+            Compiled { root, skipped: skipped.collect() },
         );
     }
     all
@@ -93,11 +76,7 @@ impl Compiler<'_> {
                 .map(|node| (name.to_owned(), node))
         });
         let properties = properties.collect();
-        let items = self.node(
-            &schema.field("items"),
-            of.item(),
-            has_old && !list_keys.is_empty(),
-        );
+        let items = self.node(&schema.field("items"), of.item(), has_old && !list_keys.is_empty());
         let each =
             items.or_else(|| self.node(&schema.field("additionalProperties"), of.item(), has_old));
         let type_name = schema.field("type").text().to_owned();
@@ -113,11 +92,11 @@ impl Compiler<'_> {
             return None;
         }
         if self.is_new {
-            Walk {
-                budget: self.budget,
-                errors: self.errors,
-            }
-            .run(&node, &schema.field("default"), None);
+            Walk { budget: self.budget, errors: self.errors }.run(
+                &node,
+                &schema.field("default"),
+                None,
+            );
         }
         Some(node)
     }
@@ -129,16 +108,9 @@ impl Compiler<'_> {
         of: &Type,
         has_old: bool,
     ) -> Option<Rule> {
-        let (source, optional, path) = (
-            rule.field("rule"),
-            rule.field("optionalOldSelf"),
-            rule.field("fieldPath"),
-        );
-        let old = if optional.is_true() {
-            Type::optional(of.clone())
-        } else {
-            of.clone()
-        };
+        let (source, optional, path) =
+            (rule.field("rule"), rule.field("optionalOldSelf"), rule.field("fieldPath"));
+        let old = if optional.is_true() { Type::optional(of.clone()) } else { of.clone() };
         let declared = Declarations {
             inputs: &[("self", of.clone()), ("oldSelf", old)],
             variables: &[],
@@ -151,21 +123,14 @@ impl Compiler<'_> {
             self.errors.invalid(&source, why);
             return None;
         }
-        let errors = if self.is_new {
-            &mut *self.errors
-        } else {
-            &mut Errors::default()
-        };
+        let errors = if self.is_new { &mut *self.errors } else { &mut Errors::default() };
         if optional.exists() && !is_transition {
             errors.invalid(&optional, "may not be set if oldSelf is not used in rule");
         }
         let message = rule.field("message");
         check_message(&message, errors);
         if source.text().trim().contains('\n') && message.text().is_empty() {
-            errors.required(
-                &message,
-                "message must be specified if rule contains line breaks",
-            );
+            errors.required(&message, "message must be specified if rule contains line breaks");
         }
         errors.one_of_if_set(&rule.field("reason"), &REASONS);
         let field_path = resolve_path(schema.value()?, path.text());

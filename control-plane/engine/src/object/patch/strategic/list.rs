@@ -144,9 +144,7 @@ fn clean_items(patch: Vec<Value>) -> Result<Vec<Value>, PatchError> {
 
 fn union(mut merged: Vec<Value>, patch: &[Value]) -> Result<Vec<Value>, PatchError> {
     if patch.iter().any(|item| item.is_object() || item.is_array()) {
-        return Err(PatchError::Malformed(
-            "invalid patch format of primitive list".into(),
-        ));
+        return Err(PatchError::Malformed("invalid patch format of primitive list".into()));
     }
     merged.extend(patch.iter().cloned());
     let mut seen = BTreeSet::new();
@@ -230,9 +228,7 @@ fn apply_directives(
 }
 
 fn no_merge_key(item: &Value, key: &str) -> PatchError {
-    PatchError::Malformed(format!(
-        "map: {item} does not contain declared merge key: {key}"
-    ))
+    PatchError::Malformed(format!("map: {item} does not contain declared merge key: {key}"))
 }
 
 /// Orders a merged list. The items that appear in `order` follow that order. The other items keep their relative
@@ -243,13 +239,10 @@ fn arrange(
     original_order: &[Value],
     identity: Identity<'_>,
 ) -> Vec<Value> {
-    let (order, original_order) = (
-        ItemIndex::of(order, identity),
-        ItemIndex::of(original_order, identity),
-    );
-    let (mut ordered, mut others): (Vec<Value>, Vec<Value>) = merged
-        .into_iter()
-        .partition(|item| order.find(item).is_some());
+    let (order, original_order) =
+        (ItemIndex::of(order, identity), ItemIndex::of(original_order, identity));
+    let (mut ordered, mut others): (Vec<Value>, Vec<Value>) =
+        merged.into_iter().partition(|item| order.find(item).is_some());
     ordered.sort_by_cached_key(|item| order.find(item));
     others.sort_by_cached_key(|item| original_order.find(item));
     let mut out = Vec::with_capacity(ordered.len() + others.len());

@@ -9,12 +9,7 @@ fn pod(spec: Value) -> Value {
 /// Joins the `key` field of each item in the list at `path`, for example the container names.
 fn order(value: &Value, path: &str, key: &str) -> String {
     let items = value.pointer(path).and_then(Value::as_array).unwrap();
-    items
-        .iter()
-        .map(|item| item[key].to_string())
-        .collect::<Vec<_>>()
-        .join(" ")
-        .replace('"', "")
+    items.iter().map(|item| item[key].to_string()).collect::<Vec<_>>().join(" ").replace('"', "")
 }
 
 #[test]
@@ -173,11 +168,7 @@ fn directives_do_what_a_plain_patch_cannot() {
 fn finalizers_are_a_set() {
     let object = json!({"metadata": {"finalizers": ["a/x", "b/y", "c/z"]}});
     let cases = [
-        (
-            "added once",
-            json!({"finalizers": ["d/w", "a/x"]}),
-            json!(["d/w", "a/x", "b/y", "c/z"]),
-        ),
+        ("added once", json!({"finalizers": ["d/w", "a/x"]}), json!(["d/w", "a/x", "b/y", "c/z"])),
         (
             "taken out",
             json!({"$deleteFromPrimitiveList/finalizers": ["b/y"]}),
@@ -200,28 +191,14 @@ fn finalizers_are_a_set() {
 #[test]
 fn element_order_follows_the_patch_and_other_elements_keep_their_position() {
     let names = |list: &str| -> Vec<Value> {
-        list.split_whitespace()
-            .map(|name| json!({"name": name}))
-            .collect()
+        list.split_whitespace().map(|name| json!({"name": name})).collect()
     };
     let cases = [
         // Columns: case name, items on the server, items in the patch, `$setElementOrder`, expected order.
         ("as ordered", "a b c", "", "c b a", "c b a"),
-        (
-            "a server's item keeps its place before the next",
-            "s a b",
-            "",
-            "a b",
-            "s a b",
-        ),
+        ("a server's item keeps its place before the next", "s a b", "", "a b", "s a b"),
         ("a server's item in the middle", "a s b", "", "a b", "a s b"),
-        (
-            "a new item goes where it is ordered",
-            "a b",
-            "n",
-            "a n b",
-            "a n b",
-        ),
+        ("a new item goes where it is ordered", "a b", "n", "a n b", "a n b"),
         ("server's items go behind new ones", "s", "n", "n", "n s"),
         ("order names what is not there", "a", "", "z a", "a"),
     ];
@@ -232,11 +209,7 @@ fn element_order_follows_the_patch_and_other_elements_keep_their_position() {
         }
         let object = pod(json!({"containers": names(stood)}));
         let found = merged(Kind::Pod, object, json!({"spec": patch})).unwrap();
-        assert_eq!(
-            order(&found, "/spec/containers", "name"),
-            expected,
-            "{name}"
-        );
+        assert_eq!(order(&found, "/spec/containers", "name"), expected, "{name}");
     }
 }
 
@@ -261,15 +234,9 @@ fn kubectls_patch_for_a_changed_deployment_is_applied() {
     assert_eq!(found["metadata"]["annotations"]["keep"], "1");
     let web = &found["spec"]["template"]["spec"]["containers"][0];
     assert_eq!(web["image"], "nginx:2");
-    assert_eq!(
-        web["ports"],
-        json!([{"containerPort": 80, "protocol": "TCP"}])
-    );
+    assert_eq!(web["ports"], json!([{"containerPort": 80, "protocol": "TCP"}]));
     assert_eq!(web["env"], json!([{"name": "A", "value": "b"}]));
-    assert_eq!(
-        found["spec"]["template"]["spec"]["containers"][1]["name"],
-        "injected"
-    );
+    assert_eq!(found["spec"]["template"]["spec"]["containers"][1]["name"], "injected");
     assert!(!found.to_string().contains('$'));
 }
 
@@ -279,11 +246,7 @@ fn conditions_taints_and_owners_follow_their_kinds() {
         "status": {"conditions": [{"type": "Ready", "status": "True"}, {"type": "DiskPressure", "status": "False"}]}});
     let patch = json!({"spec": {"taints": []}, "status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
     let found = merged(Kind::Node, node, patch).unwrap();
-    assert_eq!(
-        found["spec"]["taints"],
-        json!([]),
-        "kubectl taint sends what shall remain"
-    );
+    assert_eq!(found["spec"]["taints"], json!([]), "kubectl taint sends what shall remain");
     assert_eq!(
         found["status"]["conditions"],
         json!([
@@ -292,10 +255,7 @@ fn conditions_taints_and_owners_follow_their_kinds() {
     let owned = json!({"metadata": {"ownerReferences": [{"uid": "1", "name": "a"}]}});
     let patch = json!({"metadata": {"ownerReferences": [{"uid": "1", "$patch": "delete"}, {"uid": "2", "name": "b"}]}});
     let found = merged(Kind::Pod, owned, patch).unwrap();
-    assert_eq!(
-        found["metadata"]["ownerReferences"],
-        json!([{"uid": "2", "name": "b"}])
-    );
+    assert_eq!(found["metadata"]["ownerReferences"], json!([{"uid": "2", "name": "b"}]));
 }
 
 #[test]
@@ -305,30 +265,18 @@ fn a_malformed_strategic_patch_is_refused_as_kubernetes_does() {
             json!({"spec": {"containers": [{"image": "x"}]}}),
             "map: {\"image\":\"x\"} does not contain declared merge key: name",
         ),
-        (
-            json!({"spec": {"containers": ["x"]}}),
-            "expected a map, but received a string",
-        ),
+        (json!({"spec": {"containers": ["x"]}}), "expected a map, but received a string"),
         (
             json!({"spec": {"nodeSelector": {"$patch": "explode"}}}),
             "unknown patch type: \"explode\" in map: {}",
         ),
-        (
-            json!({"spec": {"$retainKeys": "name"}}),
-            "invalid patch format of retainKeys",
-        ),
-        (
-            json!({"spec": {"$retainKeys": ["a"], "b": 1}}),
-            "invalid patch format of retainKeys",
-        ),
+        (json!({"spec": {"$retainKeys": "name"}}), "invalid patch format of retainKeys"),
+        (json!({"spec": {"$retainKeys": ["a"], "b": 1}}), "invalid patch format of retainKeys"),
         (
             json!({"metadata": {"$deleteFromPrimitiveList/finalizers": "x"}}),
             "invalid patch format of primitive list",
         ),
-        (
-            json!({"metadata": {"finalizers": [{"x": 1}]}}),
-            "invalid patch format of primitive list",
-        ),
+        (json!({"metadata": {"finalizers": [{"x": 1}]}}), "invalid patch format of primitive list"),
         (
             json!({"spec": {"$setElementOrder/containers": {}}}),
             "expected a slice, but received a map",
@@ -337,10 +285,7 @@ fn a_malformed_strategic_patch_is_refused_as_kubernetes_does() {
             json!({"spec": {"$setElementOrder/containers": [{"name": "b"}, {"name": "a"}], "containers": [{"name": "a"}, {"name": "b"}]}}),
             "The order in patch list:\n[{\"name\":\"a\"},{\"name\":\"b\"}]\n doesn't match $setElementOrder list:\n[{\"name\":\"b\"},{\"name\":\"a\"}]\n",
         ),
-        (
-            json!(["x"]),
-            "error decoding patch: expected a map, but received a slice",
-        ),
+        (json!(["x"]), "error decoding patch: expected a map, but received a slice"),
     ];
     for (patch, expected) in cases {
         let object = json!({"metadata": {"finalizers": ["a/b"]},

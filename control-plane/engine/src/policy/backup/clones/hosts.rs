@@ -13,13 +13,8 @@ use crate::State;
 use crate::policy::host_names::metadata;
 
 /// Parts of the annotations that claim the original's host names, redirect to them, or need a certificate.
-const HOST_ANNOTATIONS: [&str; 5] = [
-    "acme",
-    "cert-manager",
-    "external-dns",
-    "redirect",
-    "server-alias",
-];
+const HOST_ANNOTATIONS: [&str; 5] =
+    ["acme", "cert-manager", "external-dns", "redirect", "server-alias"];
 
 /// Derives the host names of one clone.
 #[derive(Clone, Debug)]
@@ -33,10 +28,7 @@ impl CloneHosts {
     /// For a clone that is yet to be created.
     #[must_use]
     pub fn new(namespace: &str) -> Self {
-        Self {
-            namespace: namespace.to_owned(),
-            own: BTreeSet::new(),
-        }
+        Self { namespace: namespace.to_owned(), own: BTreeSet::new() }
     }
 
     /// `None` unless the Namespace is a clone.
@@ -46,10 +38,7 @@ impl CloneHosts {
         let name = namespace.name.clone()?;
         let mut record = host_names::record(namespace);
         record.retain(|_, one| one.owner == name);
-        Some(Self {
-            namespace: name,
-            own: record.into_keys().collect(),
-        })
+        Some(Self { namespace: name, own: record.into_keys().collect() })
     }
 
     fn prefix(&self) -> String {

@@ -59,10 +59,7 @@ fn shared_volume<'a>(spec: &PodSpec, volume: &'a Volume) -> Option<Shared<'a>> {
         return is_writable.then_some(Shared::HostPath(path));
     }
     let is_shared = volume.has_nfs() && is_writable && !volume.nfs().read_only();
-    is_shared.then(|| Shared::Nfs {
-        server: volume.nfs().server(),
-        path: volume.nfs().path(),
-    })
+    is_shared.then(|| Shared::Nfs { server: volume.nfs().server(), path: volume.nfs().path() })
 }
 
 fn may_have_socket(path: &str) -> bool {

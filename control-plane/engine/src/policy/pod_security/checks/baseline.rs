@@ -72,29 +72,20 @@ pub(super) fn added_capabilities(pod: &Pod<'_>, allowed: &[&str]) -> Option<Stri
 
 pub(super) fn host_namespaces(pod: &Pod<'_>) -> Option<Violation> {
     let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter();
-    let shared: Vec<String> = shared
-        .filter(|name| pod.spec[*name] == true)
-        .map(|name| format!("{name}=true"))
-        .collect();
+    let shared: Vec<String> =
+        shared.filter(|name| pod.spec[*name] == true).map(|name| format!("{name}=true")).collect();
     (!shared.is_empty()).then(|| Violation::new("host namespaces", shared.join(", ")))
 }
 
 pub(super) fn host_paths(pod: &Pod<'_>) -> Option<Violation> {
-    let volumes = pod
-        .spec
-        .volumes()
-        .iter()
-        .filter(|volume| volume.has_host_path());
+    let volumes = pod.spec.volumes().iter().filter(|volume| volume.has_host_path());
     let names: Vec<&str> = volumes.filter_map(|volume| volume.name_opt()).collect();
     (!names.is_empty()).then(|| Violation::new("hostPath volumes", named("volume", &names)))
 }
 
 pub(super) fn host_ports(pod: &Pod<'_>) -> Option<Violation> {
     let found = pod.containers(|container| {
-        let ports = container
-            .ports()
-            .iter()
-            .filter_map(|port| port.host_port_json().as_u64());
+        let ports = container.ports().iter().filter_map(|port| port.host_port_json().as_u64());
         let ports = ports.filter(|port| *port != 0);
         ports.map(|port| port.to_string()).collect()
     });
@@ -198,10 +189,8 @@ pub(super) fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
         ("net.ipv4.tcp_slow_start_after_idle", 37),
         ("net.ipv4.tcp_notsent_lowat", 37),
     ];
-    let is_safe = |name: &str| {
-        SAFE.iter()
-            .any(|(safe, since)| *safe == name && *since <= pod.minor)
-    };
+    let is_safe =
+        |name: &str| SAFE.iter().any(|(safe, since)| *safe == name && *since <= pod.minor);
     let all = pod.spec.security_context().sysctls().iter();
     let names = all.filter_map(|sysctl| sysctl.name_opt());
     let names: Vec<&str> = names.filter(|name| !is_safe(name)).collect();

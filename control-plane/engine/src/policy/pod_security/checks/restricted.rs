@@ -6,9 +6,7 @@ use crate::policy::pod_security::inspect::{Found, Pod, named, plural, quote, str
 
 pub(super) fn privilege_escalation(pod: &Pod<'_>) -> Option<Violation> {
     let found = pod.containers(|container| {
-        let allowed = container
-            .security_context()
-            .allow_privilege_escalation_json();
+        let allowed = container.security_context().allow_privilege_escalation_json();
         missing(*allowed == false)
     });
     Violation::by(&found, "allowPrivilegeEscalation != false", |by, _| {
@@ -24,9 +22,7 @@ pub(super) fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
     let mut details = Vec::new();
     if !keeping.is_empty() {
         let by = keeping.by();
-        details.push(format!(
-            "{by} must set securityContext.capabilities.drop=[\"ALL\"]"
-        ));
+        details.push(format!("{by} must set securityContext.capabilities.drop=[\"ALL\"]"));
     }
     details.extend(baseline::added_capabilities(pod, &["NET_BIND_SERVICE"]));
     (!details.is_empty()).then(|| Violation::new("unrestricted capabilities", details.join("; ")))
@@ -58,11 +54,7 @@ pub(super) fn volumes(pod: &Pod<'_>) -> Option<Violation> {
     (!names.is_empty()).then(|| {
         let use_ = if names.len() == 1 { "uses" } else { "use" };
         let what = plural("restricted volume type", types.len());
-        let detail = format!(
-            "{} {use_} {what} {}",
-            named("volume", &names),
-            quote(&types)
-        );
+        let detail = format!("{} {use_} {what} {}", named("volume", &names), quote(&types));
         Violation::new("restricted volume types", detail)
     })
 }
@@ -83,9 +75,7 @@ pub(super) fn non_root(pod: &Pod<'_>) -> Option<Violation> {
 
 pub(super) fn root_user(pod: &Pod<'_>) -> Option<Violation> {
     let found = pod.contexts(|context| is(context.run_as_user_json(), 0));
-    Violation::by(&found, "runAsUser=0", |by, _| {
-        format!("{by} must not set runAsUser=0")
-    })
+    Violation::by(&found, "runAsUser=0", |by, _| format!("{by} must not set runAsUser=0"))
 }
 
 pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {

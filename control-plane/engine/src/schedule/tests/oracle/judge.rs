@@ -14,21 +14,14 @@ pub(super) struct Judge {
 
 impl Judge {
     pub(super) fn new(nodes: Vec<Value>, namespaces: Vec<Value>, pods: Vec<Value>) -> Self {
-        let mut judge = Self {
-            pods: vec![Vec::new(); nodes.len()],
-            nodes,
-            namespaces,
-        };
+        let mut judge = Self { pods: vec![Vec::new(); nodes.len()], nodes, namespaces };
         pods.into_iter().for_each(|pod| judge.add(pod));
         judge
     }
 
     pub(super) fn add(&mut self, pod: Value) {
         let name = &pod["spec"]["nodeName"];
-        let at = self
-            .nodes
-            .iter()
-            .position(|node| node["metadata"]["name"] == *name);
+        let at = self.nodes.iter().position(|node| node["metadata"]["name"] == *name);
         if let Some(at) = at.filter(|_| pod["status"]["phase"] != "Succeeded") {
             self.pods[at].push(pod);
         }
@@ -61,10 +54,8 @@ impl Judge {
             let counts = self.counts(rule, pod);
             let are_enough = counts.len() as u64 >= rule["minDomains"].as_u64().unwrap_or(1);
             let least = counts.values().min().filter(|_| are_enough).unwrap_or(&0);
-            let (itself, most) = (
-                u64::from(self.selects(rule, pod, pod)),
-                rule["maxSkew"].as_u64().unwrap(),
-            );
+            let (itself, most) =
+                (u64::from(self.selects(rule, pod, pod)), rule["maxSkew"].as_u64().unwrap());
             nodes.retain(|node| {
                 domain(rule, node)
                     .and_then(|own| counts.get(own))
@@ -162,9 +153,7 @@ fn spreads(pod: &Value) -> impl Iterator<Item = &Value> {
 
 fn has_all(pairs: &Value, object: &Value) -> bool {
     pairs.as_object().is_none_or(|pairs| {
-        pairs
-            .iter()
-            .all(|(key, value)| object["metadata"]["labels"][key] == *value)
+        pairs.iter().all(|(key, value)| object["metadata"]["labels"][key] == *value)
     })
 }
 

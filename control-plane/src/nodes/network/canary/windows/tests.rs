@@ -3,10 +3,7 @@ use skiff_api::Kind;
 use super::*;
 
 fn step(weight_percent: u8) -> Step {
-    Step {
-        service: "b".to_owned(),
-        weight_percent,
-    }
+    Step { service: "b".to_owned(), weight_percent }
 }
 
 /// A gateway's observation of `requests` requests to the canary.
@@ -51,27 +48,15 @@ fn played(script: &str) -> (u64, u64) {
 #[test]
 fn gateway_counts_of_a_step_are_summed() {
     let cases = [
-        (
-            "counting begins with the first report",
-            "0 n1/i 10 500",
-            (0, 0),
-        ),
+        ("counting begins with the first report", "0 n1/i 10 500", (0, 0)),
         ("growth counts", "0 n1/i 10 500, 2 n1/i 10 510", (10, 2)),
-        (
-            "of all gateways",
-            "0 n1/i 10 500, 0 n2/j 10 9, 2 n1/i 10 510, 2 n2/j 10 12",
-            (13, 2),
-        ),
+        ("of all gateways", "0 n1/i 10 500, 0 n2/j 10 9, 2 n1/i 10 510, 2 n2/j 10 12", (13, 2)),
         (
             "a gateway that starts anew counts on from there",
             "0 n1/i 10 500, 2 n1/k 10 600, 4 n1/k 10 605",
             (5, 4),
         ),
-        (
-            "so does one that counts from zero",
-            "0 n1/i 10 500, 2 n1/i 10 3, 4 n1/i 10 5",
-            (2, 4),
-        ),
+        ("so does one that counts from zero", "0 n1/i 10 500, 2 n1/i 10 3, 4 n1/i 10 5", (2, 4)),
         (
             "a new step begins with nothing",
             "0 n1/i 10 500, 2 n1/i 10 510, 2 20, 4 n1/i 10 515",
@@ -98,12 +83,7 @@ fn a_gateway_that_stops_reporting_is_forgotten() {
     let (began, key) = (Instant::now(), Key::new(Kind::Ingress, "d", "web"));
     let mut windows = Windows::default();
     windows.take(("n1", "i"), &key, observed(10, 1), began);
-    windows.take(
-        ("n2", "j"),
-        &key,
-        observed(10, 1),
-        began + REPORT_EXPIRY / 2,
-    );
+    windows.take(("n2", "j"), &key, observed(10, 1), began + REPORT_EXPIRY / 2);
     windows.drop_expired(began + REPORT_EXPIRY);
     assert_eq!(windows.0["u"].last.keys().collect::<Vec<_>>(), ["n2"]);
     windows.drop_expired(began + REPORT_EXPIRY * 2);

@@ -34,11 +34,7 @@ pub(super) fn not_connected(
 
 /// The endpoint was removed while the gateway was connecting to it.
 pub(super) fn endpoint_removed(request: Request<Payload>) -> Failed {
-    Failed {
-        failure: Failure::Connect,
-        request: Some(request),
-        is_endpoint_fault: false,
-    }
+    Failed { failure: Failure::Connect, request: Some(request), is_endpoint_fault: false }
 }
 
 pub(super) fn failed(unsent: Unsent, is_pooled: bool, progress: Option<&Progress>) -> Failed {
@@ -54,11 +50,7 @@ pub(super) fn failed(unsent: Unsent, is_pooled: bool, progress: Option<&Progress
     // An endpoint may close a pooled connection at any time, so a failure on a pooled connection counts against the
     // endpoint only if it is a TCP timeout.
     let is_at_fault = !is_pooled || is_tcp_timeout(&unsent.error);
-    Failed {
-        failure,
-        request,
-        is_endpoint_fault: is_at_fault && !by_client,
-    }
+    Failed { failure, request, is_endpoint_fault: is_at_fault && !by_client }
 }
 
 /// Whether the error is a TCP timeout: the host did not acknowledge the data sent to it.

@@ -26,9 +26,7 @@ impl Waiting<'_> {
     pub(super) fn end(mut self, is_answered: bool) {
         self.record = None;
         if is_answered {
-            self.lease
-                .endpoint
-                .record_answer(self.began, self.clock.tick());
+            self.lease.endpoint.record_answer(self.began, self.clock.tick());
         }
     }
 }

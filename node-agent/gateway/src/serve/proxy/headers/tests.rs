@@ -32,26 +32,16 @@ fn only_grpc_is_grpc() {
 fn a_head_says_how_long_its_body_is() {
     let cases = [
         ("nothing is there and nothing was said", None, Some(0), None),
-        (
-            "nothing is there, as was said",
-            Some("0"),
-            Some(0),
-            Some("0"),
-        ),
+        ("nothing is there, as was said", Some("0"), Some(0), Some("0")),
         ("more was said than is there", Some("7"), Some(0), Some("0")),
         ("it was not said", None, Some(7), Some("7")),
         ("nobody knows", Some("7"), None, None),
     ];
     for (name, said, length, expected) in cases {
-        let said: Vec<_> = said
-            .map(|said| ("content-length", said))
-            .into_iter()
-            .collect();
+        let said: Vec<_> = said.map(|said| ("content-length", said)).into_iter().collect();
         let mut headers = headers(&said);
         frame(&mut headers, length);
-        let says = headers
-            .get("content-length")
-            .map(|value| value.to_str().unwrap());
+        let says = headers.get("content-length").map(|value| value.to_str().unwrap());
         assert_eq!(says, expected, "{name}");
     }
 }

@@ -98,13 +98,9 @@ async fn the_last_lines_are_found_in_whatever_file() {
     log.write(4);
     log.rotate();
     log.write(2);
-    for (count, expected) in [
-        (0, vec![]),
-        (1, vec![5]),
-        (2, vec![4, 5]),
-        (3, vec![3, 4, 5]),
-        (99, (0..6).collect()),
-    ] {
+    for (count, expected) in
+        [(0, vec![]), (1, vec![5]), (2, vec![4, 5]), (3, vec![3, 4, 5]), (99, (0..6).collect())]
+    {
         let mut files = Files::open(log.path(0), true).await.unwrap();
         files.skip_to_last(count).await.unwrap();
         assert_eq!(numbers(&mut files).await, expected, "{count}");

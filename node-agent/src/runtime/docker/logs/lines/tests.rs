@@ -18,9 +18,7 @@ fn records(words: &str) -> impl Iterator<Item = Vec<u8>> {
             None => ("stdout", word),
         };
         let (line, text) = word.split_once(':').unwrap();
-        let text = text
-            .strip_suffix('+')
-            .map_or_else(|| format!("{text}\n"), str::to_owned);
+        let text = text.strip_suffix('+').map_or_else(|| format!("{text}\n"), str::to_owned);
         record(stream, line.parse().unwrap(), &text)
     })
 }
@@ -29,12 +27,8 @@ fn joined(timestamps: bool, since: Option<Millis>, words: &str) -> String {
     let mut lines = Lines::new(timestamps, since);
     records(words).for_each(|record| lines.push(&record));
     let chunks: Vec<_> = lines.completed().chain(lines.rest()).collect();
-    let text = chunks
-        .iter()
-        .map(|chunk| String::from_utf8_lossy(&chunk.bytes));
-    text.collect::<String>()
-        .replace("2026-11-23T01:46:", "")
-        .replace(".500000000Z", "")
+    let text = chunks.iter().map(|chunk| String::from_utf8_lossy(&chunk.bytes));
+    text.collect::<String>().replace("2026-11-23T01:46:", "").replace(".500000000Z", "")
 }
 
 #[test]
@@ -42,48 +36,12 @@ fn records_become_lines() {
     let since = Millis::parse("2026-11-23T01:46:02Z");
     let cases = [
         ("lines", false, None, "1:one 2:two", "one\ntwo\n"),
-        (
-            "with their times",
-            true,
-            None,
-            "1:one 2:two",
-            "01 one\n02 two\n",
-        ),
-        (
-            "one time for each line",
-            true,
-            None,
-            "1:o+ 1:n+ 1:e 2:two",
-            "01 one\n02 two\n",
-        ),
-        (
-            "others do not come between",
-            true,
-            None,
-            "1:o+ !2:err 1:ne",
-            "02 err\n01 one\n",
-        ),
-        (
-            "what has no end",
-            true,
-            None,
-            "1:one 2:tw+",
-            "01 one\n02 tw",
-        ),
-        (
-            "from a time on",
-            false,
-            since,
-            "1:o+ 1:ne 2:tw+ 2:o 3:three",
-            "two\nthree\n",
-        ),
-        (
-            "though the clock goes back",
-            false,
-            since,
-            "1:one 2:two 1:three",
-            "two\nthree\n",
-        ),
+        ("with their times", true, None, "1:one 2:two", "01 one\n02 two\n"),
+        ("one time for each line", true, None, "1:o+ 1:n+ 1:e 2:two", "01 one\n02 two\n"),
+        ("others do not come between", true, None, "1:o+ !2:err 1:ne", "02 err\n01 one\n"),
+        ("what has no end", true, None, "1:one 2:tw+", "01 one\n02 tw"),
+        ("from a time on", false, since, "1:o+ 1:ne 2:tw+ 2:o 3:three", "two\nthree\n"),
+        ("though the clock goes back", false, since, "1:one 2:two 1:three", "two\nthree\n"),
     ];
     for (name, timestamps, since, words, expected) in cases {
         assert_eq!(joined(timestamps, since, words), expected, "{name}");
@@ -101,10 +59,7 @@ fn a_line_without_an_end_is_passed_on_in_parts() {
     }
     assert_eq!(passed.len(), 2);
     assert!(passed[0].bytes.starts_with(b"2026"));
-    assert!(
-        passed[1].bytes.iter().all(|byte| *byte == b'x'),
-        "one time for each line"
-    );
+    assert!(passed[1].bytes.iter().all(|byte| *byte == b'x'), "one time for each line");
 }
 
 #[test]

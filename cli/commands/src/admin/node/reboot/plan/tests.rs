@@ -11,16 +11,9 @@ use super::*;
 /// Three machines `a`, `b` and `c`, of which `a` leads. Each has a pod, and a budget needs two of those. `facts` are
 /// the deviations, such as `down:server/b`.
 fn cluster(facts: &str) -> Snapshot {
-    let has = |fact: &str, of: &str| {
-        facts
-            .split(' ')
-            .any(|one| one.split_once(':') == Some((fact, of)))
-    };
-    let names = || {
-        ["a", "b", "c"]
-            .into_iter()
-            .filter(|name| !has("absent", name))
-    };
+    let has =
+        |fact: &str, of: &str| facts.split(' ').any(|one| one.split_once(':') == Some((fact, of)));
+    let names = || ["a", "b", "c"].into_iter().filter(|name| !has("absent", name));
     let process = |id: String| Process {
         voter: id.starts_with("server/"),
         leader: id == "server/a",
@@ -43,11 +36,7 @@ fn cluster(facts: &str) -> Snapshot {
     };
     let pod = |name: &str| {
         let node = if has("on-b", name) { "b" } else { name };
-        let ready = if has("unready", name) {
-            "False"
-        } else {
-            "True"
-        };
+        let ready = if has("unready", name) { "False" } else { "True" };
         json!({"metadata": {"namespace": "shop", "name": name, "uid": name,
                 "ownerReferences": [{"controller": true, "kind": "ReplicaSet", "name": "web"}]},
             "spec": {"nodeName": node},
@@ -63,10 +52,7 @@ fn cluster(facts: &str) -> Snapshot {
     Snapshot {
         nodes: names().map(node).map(Node).collect(),
         status: json!({"members": Vec::from_iter(names().map(|name| json!({"name": name})))}),
-        view: View {
-            pending: None,
-            processes: ids.map(process).collect(),
-        },
+        view: View { pending: None, processes: ids.map(process).collect() },
         volumes: names().map(volume).map(PersistentVolume).collect(),
         budgets: vec![skiff_objects::PodDisruptionBudget(budget)],
         pods: pods.map(pod).map(Pod).collect(),
@@ -74,22 +60,13 @@ fn cluster(facts: &str) -> Snapshot {
 }
 
 fn rebuilding(volume: &str) -> Obstacle {
-    Obstacle::Volume {
-        volume: volume.into(),
-        summary: "rebuilding 0%".into(),
-    }
+    Obstacle::Volume { volume: volume.into(), summary: "rebuilding 0%".into() }
 }
 
 #[test]
 fn a_machine_reboots_only_when_the_cluster_can_spare_it() {
-    let budget = || Obstacle::Budget {
-        budget: "shop/web".into(),
-        node: "b".into(),
-    };
-    let crowded = Refusal::Budget {
-        budget: "shop/web".into(),
-        node: "b".into(),
-    };
+    let budget = || Obstacle::Budget { budget: "shop/web".into(), node: "b".into() };
+    let crowded = Refusal::Budget { budget: "shop/web".into(), node: "b".into() };
     let never = |refusal| Err(Obstacle::Permanent(refusal));
     // Columns: case, facts, the remaining nodes, the local node, the decision.
     #[rustfmt::skip]

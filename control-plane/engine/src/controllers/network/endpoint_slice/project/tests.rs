@@ -21,11 +21,7 @@ fn pod(word: &str) -> Value {
     let (letter, marks) = word.split_at(1);
     let name = letter.to_lowercase();
     let version = if name == letter { "first" } else { "second" };
-    let ready = if marks.contains(['u', 'l', 'p', 'e']) {
-        "False"
-    } else {
-        "True"
-    };
+    let ready = if marks.contains(['u', 'l', 'p', 'e']) { "False" } else { "True" };
     let mut pod = json!({"apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": name, "namespace": "d", "labels": {"app": "web"}, "uid": name,
             "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": version, "uid": version, "controller": true}]},
@@ -69,11 +65,7 @@ fn show(world: &mut World, service: &Key, pods: &str) -> (String, String) {
         .endpoints()
         .iter()
         .map(|endpoint| {
-            let mark = if endpoint.conditions().ready() {
-                ""
-            } else {
-                "?"
-            };
+            let mark = if endpoint.conditions().ready() { "" } else { "?" };
             format!("{}{mark}", endpoint.target_ref().name())
         })
         .collect();
@@ -105,11 +97,8 @@ fn the_fittest_pods_are_behind_a_name() {
     ];
     let mut former = service("web", json!({}));
     former["spec"]["publishNotReadyAddresses"] = true.into();
-    let services = [
-        service("web", json!({replicas::COUNT: "1"})),
-        former,
-        service("web", json!({})),
-    ];
+    let services =
+        [service("web", json!({replicas::COUNT: "1"})), former, service("web", json!({}))];
     for (case, pods, expected) in cases {
         let found = services.clone().map(|service| {
             let (mut world, key) = world(service);
@@ -150,33 +139,18 @@ fn a_pod_keeps_its_address_until_a_successor_is_healthy() {
 fn addresses_are_allocated_once_and_a_full_range_is_refused() {
     let mut world = World::new(1);
     let ranges = ["10.42.0.0/16", "10.43.0.0/24"].map(|range| range.parse().unwrap());
-    let config = Settings::new(ranges[0], ranges[1])
-        .unwrap()
-        .config_map(&mut world.stamper());
+    let config = Settings::new(ranges[0], ranges[1]).unwrap().config_map(&mut world.stamper());
     world.apply(vec![config.create()]);
     let asking = |name, count| {
-        service(
-            name,
-            json!({replicas::COUNT: count, replicas::ADDRESSES: "10.43.0.1"}),
-        )
+        service(name, json!({replicas::COUNT: count, replicas::ADDRESSES: "10.43.0.1"}))
     };
     let large = world.create(Kind::Service, asking("large", "250")).unwrap();
-    let refusal = world
-        .create(Kind::Service, asking("small", "5"))
-        .unwrap_err();
-    assert!(
-        refusal.contains("is full, and lacks 2 address"),
-        "{refusal}"
-    );
+    let refusal = world.create(Kind::Service, asking("small", "5")).unwrap_err();
+    assert!(refusal.contains("is full, and lacks 2 address"), "{refusal}");
     let small = world.create(Kind::Service, asking("small", "3")).unwrap();
     let before = addresses(&world, &small);
-    let all: std::collections::BTreeSet<_> = addresses(&world, &large)
-        .into_iter()
-        .chain(before.clone())
-        .collect();
+    let all: std::collections::BTreeSet<_> =
+        addresses(&world, &large).into_iter().chain(before.clone()).collect();
     assert_eq!(all.len(), 253);
-    assert!(
-        !all.contains(&[10, 43, 0, 1].into()),
-        "a client cannot choose an address"
-    );
+    assert!(!all.contains(&[10, 43, 0, 1].into()), "a client cannot choose an address");
 }

@@ -87,10 +87,7 @@ fn probe(world: &mut World, rounds: u32, network: Network) {
 fn in_grace(nodes: u8, before: Network) -> World {
     let mut world = stopping(nodes);
     probe(&mut world, 1, before);
-    assert!(
-        Probes::of(&world.value(&n1())).is_some(),
-        "the agent waits for it"
-    );
+    assert!(Probes::of(&world.value(&n1())).is_some(), "the agent waits for it");
     annotate(&mut world, json!({BACK_WITHIN: "300s"}));
     world
 }

@@ -58,10 +58,7 @@ fn only_more_than_a_moment_of_not_being_ready_is_another_failure() {
 #[test]
 fn a_node_that_does_not_follow_the_state_gets_no_pods_and_then_loses_its_own() {
     let mut world = world(3);
-    let stalled = Heartbeats {
-        stalled: ["n3".to_owned()].into(),
-        ..Heartbeats::default()
-    };
+    let stalled = Heartbeats { stalled: ["n3".to_owned()].into(), ..Heartbeats::default() };
     converge(&mut world, &stalled);
     let ready = &node(&world, "n3")["status"]["conditions"][0];
     assert_eq!(ready["status"], "False");

@@ -39,30 +39,15 @@ fn leave_only_a_stale_copy(site: &mut Site) {
 #[test]
 fn a_stale_copy_is_promoted_only_by_command() {
     let mut site = Site::running();
-    assert!(
-        promote(&mut site, "n2")
-            .unwrap_err()
-            .contains("no promotion is needed")
-    );
+    assert!(promote(&mut site, "n2").unwrap_err().contains("no promotion is needed"));
     leave_only_a_stale_copy(&mut site);
     site.run_long();
     assert_eq!(site.show("c"), "unavailable: n1 n2?");
     assert_eq!(site.record("c").health, Health::Unavailable);
     site.assert_says("skiff volume promote c n2 -n d");
-    assert!(
-        promote(&mut site, "n3")
-            .unwrap_err()
-            .contains("has no copy")
-    );
-    let outdated = Operation::Promote {
-        node: "n2".into(),
-        version: 1,
-    };
-    assert!(
-        site.operate("c", &outdated)
-            .unwrap_err()
-            .contains("changed")
-    );
+    assert!(promote(&mut site, "n3").unwrap_err().contains("has no copy"));
+    let outdated = Operation::Promote { node: "n2".into(), version: 1 };
+    assert!(site.operate("c", &outdated).unwrap_err().contains("changed"));
     promote(&mut site, "n2").unwrap();
     site.run(10);
     assert_eq!(site.show("c"), "in sync: n2 n3");
@@ -80,19 +65,10 @@ fn a_half_overwritten_copy_is_flagged_and_an_empty_one_is_refused() {
     site.run(5);
     leave_only_a_stale_copy(&mut site);
     site.run(5);
-    assert!(
-        site.record("c")
-            .promotion_loss("n2")
-            .unwrap()
-            .contains("CORRUPT")
-    );
+    assert!(site.record("c").promotion_loss("n2").unwrap().contains("CORRUPT"));
     site.node("n2").images.clear();
     site.run(5);
-    assert!(
-        promote(&mut site, "n2")
-            .unwrap_err()
-            .contains("never complete")
-    );
+    assert!(promote(&mut site, "n2").unwrap_err().contains("never complete"));
 }
 
 #[test]
@@ -101,8 +77,7 @@ fn a_restored_record_does_not_promote_a_copy_that_became_stale_since() {
         let mut site = Site::running();
         let backup = restored(&site.world.state).next().unwrap();
         leave_only_a_stale_copy(&mut site);
-        site.world
-            .apply(vec![Write::replace(&site.volume("c"), backup)]);
+        site.world.apply(vec![Write::replace(&site.volume("c"), backup)]);
         site.run(10);
         assert_eq!(site.show("c"), "unavailable: n1 n2");
         site.assert_says("waits for n1");
@@ -112,14 +87,7 @@ fn a_restored_record_does_not_promote_a_copy_that_became_stale_since() {
         }
         site.power_on("n1");
         site.run(10);
-        assert_eq!(
-            site.show("c"),
-            if is_forced {
-                "in sync: n2 n1"
-            } else {
-                "in sync: n1 n2"
-            }
-        );
+        assert_eq!(site.show("c"), if is_forced { "in sync: n2 n1" } else { "in sync: n1 n2" });
     }
 }
 
@@ -131,8 +99,7 @@ fn a_copy_that_was_built_after_the_backup_can_be_promoted() {
     site.run(6);
     site.off.insert("n1");
     site.run(5);
-    site.world
-        .apply(vec![Write::replace(&site.volume("c"), backup)]);
+    site.world.apply(vec![Write::replace(&site.volume("c"), backup)]);
     site.run(3);
     site.assert_says("skiff volume promote c n3");
     promote(&mut site, "n3").unwrap();
@@ -160,10 +127,7 @@ fn clients_cannot_change_or_duplicate_the_record() {
         let updated = admit::update(&stored, value.clone(), &request).unwrap();
         assert_eq!(Record::of(&updated.to_value()), Some(site.record("c")));
         assert!(
-            admit::update_status(&stored, value, &request)
-                .unwrap_err()
-                .message
-                .contains(RECORD)
+            admit::update_status(&stored, value, &request).unwrap_err().message.contains(RECORD)
         );
     }
     let create = |name: &str, annotations| {
@@ -174,16 +138,8 @@ fn clients_cannot_change_or_duplicate_the_record() {
     let annotations = || old["metadata"]["annotations"].clone();
     let again = create(&stored.key().name, annotations()).unwrap();
     assert!(Record::of(&again.to_value()).unwrap().is_unconfirmed);
-    assert!(
-        create("twin", annotations())
-            .unwrap_err()
-            .contains("same volumeHandle")
-    );
-    assert!(
-        create("bare", json!({}))
-            .unwrap_err()
-            .contains("only Skiff provisions")
-    );
+    assert!(create("twin", annotations()).unwrap_err().contains("same volumeHandle"));
+    assert!(create("bare", json!({})).unwrap_err().contains("only Skiff provisions"));
 }
 
 #[test]
@@ -209,20 +165,13 @@ fn a_move_keeps_both_copies_until_the_third_is_in_sync() {
         ("n3", Some("n1"), "pod w-0 uses"),
         ("n1", Some("n2"), "already has"),
     ] {
-        assert!(
-            site.operate("c", &move_to(to, from))
-                .unwrap_err()
-                .contains(why)
-        );
+        assert!(site.operate("c", &move_to(to, from)).unwrap_err().contains(why));
     }
     site.is_slow = true;
     site.operate("c", &move_to("n3", None)).unwrap();
     site.run(10);
     assert_eq!(site.show("c"), "in sync, moving to n3 50%: n1 n2 n3?");
-    site.node("n3")
-        .images
-        .values_mut()
-        .for_each(|report| report.is_failed = true);
+    site.node("n3").images.values_mut().for_each(|report| report.is_failed = true);
     site.scale(0);
     assert_eq!(site.show("c"), "in sync: n1 n2");
     assert_eq!(site.world.event_messages("MoveFailed").len(), 1);
@@ -236,31 +185,22 @@ fn a_move_keeps_both_copies_until_the_third_is_in_sync() {
 fn a_volume_grows_once_both_nodes_have_room() {
     let mut site = Site::running();
     site.node("n2").free_bytes = Some(1 << 29);
-    site.world.patch(
-        &claim_key("c"),
-        json!({"spec": {"resources": {"requests": {"storage": "2G"}}}}),
-    );
+    site.world
+        .patch(&claim_key("c"), json!({"spec": {"resources": {"requests": {"storage": "2G"}}}}));
     site.run(5);
     site.assert_says("n2 lacks the disk space");
     assert_eq!(volume::capacity(&site.volume("c").to_value()), 1 << 30);
     site.node("n2").free_bytes = Some(1 << 30);
     site.run(5);
     assert_eq!(site.record("c").placement.size_bytes, 1908 << 20);
-    assert_eq!(
-        site.world.value(&claim_key("c"))["status"]["capacity"]["storage"],
-        "2G"
-    );
+    assert_eq!(site.world.value(&claim_key("c"))["status"]["capacity"]["storage"], "2G");
 }
 
 #[test]
 fn a_converted_claim_keeps_its_spec_and_is_restored_into_new_images() {
     let (mut site, convert) = (Site::new(), Operation::Convert { node: None });
     site.start(Kind::StatefulSet, &[("c", "local")], json!({}));
-    assert!(
-        site.operate("c", &convert)
-            .unwrap_err()
-            .contains("pod w-0 uses")
-    );
+    assert!(site.operate("c", &convert).unwrap_err().contains("pod w-0 uses"));
     site.scale(0);
     let before = site.world.value(&claim_key("c"));
     let copy = site.operate("c", &convert).unwrap();
@@ -280,9 +220,6 @@ fn a_converted_claim_keeps_its_spec_and_is_restored_into_new_images() {
     site.power_on("n2");
     site.run(5);
     assert_eq!(images(&mut site), [1, 0, 1]);
-    assert_eq!(
-        site.world.state.list(Kind::PersistentVolume, None).count(),
-        2
-    );
+    assert_eq!(site.world.state.list(Kind::PersistentVolume, None).count(), 2);
     assert_eq!(site.show("c"), "in sync: n3 n1");
 }

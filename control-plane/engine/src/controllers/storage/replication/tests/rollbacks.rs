@@ -132,10 +132,7 @@ fn a_newer_copy_that_returns_late_is_kept_until_one_is_chosen() {
             assert_eq!(record.health, Health::InSync);
             assert_eq!(record.kept().count() + record.given_up.len(), 0);
             let left = steps(&mut site, other);
-            assert!(
-                left.is_none() || left == steps(&mut site, chosen),
-                "{record:?}"
-            );
+            assert!(left.is_none() || left == steps(&mut site, chosen), "{record:?}");
         }
     }
 }

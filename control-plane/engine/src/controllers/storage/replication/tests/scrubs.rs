@@ -29,12 +29,9 @@ fn a_scrub_follows_each_resync_and_repeats_at_its_interval() {
     site.power_on("n2");
     site.run(10);
     assert_eq!(site.scrubs.len(), 2);
-    for (every, days, expected) in [
-        (None, 6, 2),
-        (None, 1, 3),
-        (Some("1d"), 1, 4),
-        (Some("0"), 30, 4),
-    ] {
+    for (every, days, expected) in
+        [(None, 6, 2), (None, 1, 3), (Some("1d"), 1, 4), (Some("0"), 30, 4)]
+    {
         if let Some(every) = every {
             annotate(&mut site, "skiff.io/scrub-every", every);
         }
@@ -62,10 +59,7 @@ fn damage_stays_recorded_across_a_failover_until_a_copy_is_chosen() {
         assert_eq!(site.record("c").scrub.damaged_bytes, 4096);
     }
     assert!(!scrub(&mut site, Some("n1")), "that copy is away");
-    assert!(
-        !scrub(&mut site, Some("n2")),
-        "the copy that is away may be intact"
-    );
+    assert!(!scrub(&mut site, Some("n2")), "the copy that is away may be intact");
     assert_eq!(site.show("c"), "damaged, degraded: n2 n1?");
     site.power_on("n1");
     site.run(10);
@@ -117,10 +111,7 @@ fn a_copy_that_is_away_is_not_given_up_while_the_others_are_damaged() {
 fn a_class_can_ask_for_three_copies_and_other_settings_are_refused() {
     let mut site = Site::new();
     let class = skiff_api::Key::cluster(Kind::StorageClass, "replicated");
-    site.world.patch(
-        &class,
-        json!({"metadata": {"annotations": {"skiff.io/copies": "3"}}}),
-    );
+    site.world.patch(&class, json!({"metadata": {"annotations": {"skiff.io/copies": "3"}}}));
     site.start(Kind::StatefulSet, &[("c", "replicated")], json!({}));
     assert_eq!(site.show("c"), "in sync: n1 n2 n3");
     for (name, value) in [
@@ -132,11 +123,6 @@ fn a_class_can_ask_for_three_copies_and_other_settings_are_refused() {
     ] {
         let mut claim = claim("other", "replicated");
         claim["metadata"]["annotations"] = json!({format!("skiff.io/{name}"): value});
-        assert!(
-            site.world
-                .create(Kind::PersistentVolumeClaim, claim)
-                .is_err(),
-            "{name}: {value}"
-        );
+        assert!(site.world.create(Kind::PersistentVolumeClaim, claim).is_err(), "{name}: {value}");
     }
 }

@@ -85,29 +85,22 @@ impl Site {
     /// Starts the workload `w` with one pod that mounts new claims of these names and classes.
     pub(super) fn start(&mut self, kind: Kind, claims: &[(&str, &str)], mut pod: Value) {
         for (name, class) in claims {
-            self.world
-                .create(Kind::PersistentVolumeClaim, claim(name, class))
-                .unwrap();
+            self.world.create(Kind::PersistentVolumeClaim, claim(name, class)).unwrap();
         }
         let names = || claims.iter().map(|(name, _)| name);
-        let mounts: Value = names()
-            .map(|name| json!({"name": name, "mountPath": format!("/{name}")}))
-            .collect();
+        let mounts: Value =
+            names().map(|name| json!({"name": name, "mountPath": format!("/{name}")})).collect();
         pod["containers"] = json!([{"name": "c", "image": "db", "volumeMounts": mounts}]);
         pod["volumes"] = names()
             .map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}}))
             .collect();
-        self.world
-            .admit(kind, json!({"replicas": 1, "template": {"spec": pod}}))
-            .unwrap();
+        self.world.admit(kind, json!({"replicas": 1, "template": {"spec": pod}})).unwrap();
         self.run(10);
     }
 
     pub(super) fn scale(&mut self, replicas: i64) {
-        self.world.patch(
-            &Key::new(Kind::StatefulSet, "d", "w"),
-            json!({"spec": {"replicas": replicas}}),
-        );
+        self.world
+            .patch(&Key::new(Kind::StatefulSet, "d", "w"), json!({"spec": {"replicas": replicas}}));
         self.run(5);
     }
 
@@ -128,9 +121,7 @@ impl Site {
     }
 
     pub(super) fn volume(&self, claim: &str) -> Object {
-        bound_volume(&self.world.state, &self.world.value(&claim_key(claim)))
-            .unwrap()
-            .clone()
+        bound_volume(&self.world.state, &self.world.value(&claim_key(claim))).unwrap().clone()
     }
 
     pub(super) fn record(&self, claim: &str) -> Record {
@@ -141,10 +132,7 @@ impl Site {
     pub(super) fn show(&self, claim: &str) -> String {
         let record = self.record(claim);
         let mark = |node| record.placement.in_sync_image(node).map_or("?", |_| "");
-        let nodes: Vec<_> = record
-            .nodes()
-            .map(|node| format!("{node}{}", mark(node)))
-            .collect();
+        let nodes: Vec<_> = record.nodes().map(|node| format!("{node}{}", mark(node))).collect();
         format!("{}: {}", record.summary(), nodes.join(" "))
     }
 
@@ -158,18 +146,13 @@ impl Site {
     /// The node of each pod, or `-`.
     pub(super) fn pods(&self) -> Vec<String> {
         let pods = self.world.list(Kind::Pod).into_iter();
-        pods.map(|pod| pod.pod().unwrap().node.as_deref().unwrap_or("-").into())
-            .collect()
+        pods.map(|pod| pod.pod().unwrap().node.as_deref().unwrap_or("-").into()).collect()
     }
 
     pub(super) fn operate(&mut self, claim: &str, operation: &Operation) -> Result<String, String> {
         let mut stamper = self.world.stamper();
-        let write = operations::decide(
-            &self.world.state,
-            &claim_key(claim),
-            operation,
-            &mut stamper,
-        )?;
+        let write =
+            operations::decide(&self.world.state, &claim_key(claim), operation, &mut stamper)?;
         let name = write.key().name.to_string();
         self.world.apply(vec![write]);
         Ok(name)
@@ -197,11 +180,8 @@ impl Site {
         self.seen.age += TICK;
         let (mut heartbeats, stamper) = (Heartbeats::default(), &mut self.world.stamper());
         for (name, node) in &mut self.seen.nodes {
-            node.age = if self.off.contains(name.as_str()) {
-                node.age + TICK
-            } else {
-                Duration::ZERO
-            };
+            node.age =
+                if self.off.contains(name.as_str()) { node.age + TICK } else { Duration::ZERO };
             heartbeats.without_heartbeat.insert(name.clone(), node.age);
         }
         self.propose(node_health(&self.world.state, &heartbeats, stamper).writes);
@@ -258,10 +238,7 @@ impl Site {
         report.image.get_or_insert(ImageId(self.images));
         report.run.get_or_insert(RunId(self.images));
         assert!(
-            report
-                .placement
-                .iter()
-                .all(|old| old.version < placement.version || old == placement)
+            report.placement.iter().all(|old| old.version < placement.version || old == placement)
         );
         report.placement = Some(placement.clone());
         report.reserved_bytes = assignment.reserve_bytes;
@@ -270,10 +247,8 @@ impl Site {
         let scrub = report.scrub.take().unwrap_or_default();
         report.scrub = (placement.primary == node).then(|| self.scrub(instruction, scrub));
         (report.proposal, report.links) = (None, BTreeMap::new());
-        let peers = placement
-            .copies
-            .iter()
-            .filter(|(peer, _)| *peer != node && placement.primary == node);
+        let peers =
+            placement.copies.iter().filter(|(peer, _)| *peer != node && placement.primary == node);
         for (peer, recorded) in peers {
             let other = self.seen.nodes[peer].images.get(name).filter(|other| {
                 !other.is_failed
@@ -293,17 +268,12 @@ impl Site {
             }
         }
         let claims: Vec<_> = self.world.state.pods_on(node).flat_map(claims_of).collect();
-        let is_used = claims
-            .iter()
-            .any(|claim| image(&self.volume(&claim.name).to_value()) == Some(name));
+        let is_used =
+            claims.iter().any(|claim| image(&self.volume(&claim.name).to_value()) == Some(name));
         let is_written = placement.writer == report.run;
         let is_unclean = placement.is_new() || (placement.writer.is_some() && !is_written);
         if is_unclean || is_used != is_written {
-            report.proposal = Some(if is_used {
-                Proposal::Open
-            } else {
-                Proposal::Close
-            });
+            report.proposal = Some(if is_used { Proposal::Open } else { Proposal::Close });
         }
         if placement.primary == node {
             self.write(name, &mut report);

@@ -14,31 +14,19 @@ fn unsupported_autoscalers_are_refused() {
     for (spec, words) in [
         (json!({"minReplicas": 0}), ZERO_AFTER),
         (json!({"minReplicas": 11}), "spec.maxReplicas: Invalid"),
-        (
-            metric(json!({"type": "Weather"})),
-            "type: Unsupported value",
-        ),
-        (
-            metric(json!({"type": "Resource"})),
-            "target: Required value",
-        ),
+        (metric(json!({"type": "Weather"})), "type: Unsupported value"),
+        (metric(json!({"type": "Resource"})), "target: Required value"),
         (metric(utilization("gpu", &json!(5))), r#""cpu", "memory""#),
         (metric(cpu(0)), "must be greater than 0"),
         (metric(of_service("../queue", "1")), "may not contain '/'"),
-        (
-            metric(json!({"type": "External"})),
-            "external.metric.name: Required",
-        ),
+        (metric(json!({"type": "External"})), "external.metric.name: Required"),
         (
             metric(json!({"type": "Pods", "pods": {"target": {"value": "1"}}})),
             "averageValue: Required",
         ),
         (down(json!({"policies": []})), "at least one"),
         (down(json!({"tolerance": "-1"})), "tolerance: Invalid"),
-        (
-            down(json!({"stabilizationWindowSeconds": -1})),
-            "0 and 3600",
-        ),
+        (down(json!({"stabilizationWindowSeconds": -1})), "0 and 3600"),
     ] {
         let message = admitted(spec, &json!({})).unwrap_err().message;
         assert!(message.contains(words), "{message}");
@@ -48,9 +36,7 @@ fn unsupported_autoscalers_are_refused() {
         (ZERO_AFTER, "5m", "requires an Object metric"),
         (V2_FIELDS, "{", "Forbidden"),
     ] {
-        let message = admitted(json!({}), &json!({name: text}))
-            .unwrap_err()
-            .message;
+        let message = admitted(json!({}), &json!({name: text})).unwrap_err().message;
         assert!(message.contains(words), "{message}");
     }
 }
@@ -61,10 +47,7 @@ fn an_update_through_v1_loses_nothing() {
     for (spec, percent) in [
         (json!({}), json!(80)),
         (json!({"metrics": [requests]}), json!(null)),
-        (
-            json!({"metrics": [requests, cpu(7)], "behavior": {}}),
-            json!(7),
-        ),
+        (json!({"metrics": [requests, cpu(7)], "behavior": {}}), json!(7)),
     ] {
         let stored = admitted(spec, &json!({"a": "b"})).unwrap();
         let mut value = v1.read(&stored);

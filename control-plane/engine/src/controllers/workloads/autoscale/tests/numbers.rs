@@ -12,18 +12,10 @@ use crate::controllers::workloads::autoscale::ratio::Sample;
 
 /// The recommended replica count for pods that have a request of 100 and a target usage of 50.
 fn count(readings: &[Reading]) -> Option<i64> {
-    let sample = |reading: &Reading| Sample {
-        reading: *reading,
-        target: 50.0,
-        assumed: 100.0,
-    };
+    let sample = |reading: &Reading| Sample { reading: *reading, target: 50.0, assumed: 100.0 };
     let baseline = Behavior::of(skiff_objects::HorizontalPodAutoscaler::of(&json!({})))
         .baseline(readings.len().try_into().unwrap());
-    Some(
-        baseline
-            .for_pods(&Vec::from_iter(readings.iter().map(sample)))?
-            .0,
-    )
+    Some(baseline.for_pods(&Vec::from_iter(readings.iter().map(sample)))?.0)
 }
 
 /// Returns the replica count after each autoscaler pass. Passes are ten seconds apart and start from ten replicas.
@@ -70,22 +62,12 @@ fn behaviours_damp_recommendations() {
     for (direction, rules, recommended, expected) in [
         ("scaleUp", json!({}), [99; 4], [20, 20, 40, 40]),
         ("scaleUp", rules(0, "Max", 1), [99; 4], [13, 13, 17, 17]),
-        (
-            "scaleUp",
-            rules(20, "Max", 50),
-            [30, 12, 30, 30],
-            [10, 12, 12, 30],
-        ),
+        ("scaleUp", rules(20, "Max", 50), [30, 12, 30, 30], [10, 12, 12, 30]),
         ("scaleDown", json!({}), [1; 4], [10; 4]),
         ("scaleDown", rules(0, "Max", 1), [1; 4], [7, 7, 5, 5]),
         ("scaleDown", rules(0, "Min", 1), [1; 4], [9, 9, 8, 8]),
         ("scaleDown", rules(0, "Disabled", 1), [1; 4], [10; 4]),
-        (
-            "scaleDown",
-            rules(20, "Max", 50),
-            [1, 8, 1, 1],
-            [10, 8, 8, 1],
-        ),
+        ("scaleDown", rules(20, "Max", 50), [1, 8, 1, 1], [10, 8, 8, 1]),
     ] {
         assert_eq!(
             course(&json!({direction: rules}), &recommended),

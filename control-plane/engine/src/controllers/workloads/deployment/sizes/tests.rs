@@ -21,9 +21,7 @@ fn size(name: String, age: i64, text: &str) -> SetSize {
 /// Parses space-separated ReplicaSet sizes, ordered from newest to oldest.
 fn sizes(text: &str) -> Vec<SetSize> {
     let texts = text.split(' ').enumerate();
-    texts
-        .map(|(n, text)| size(format!("s{n}"), i64::try_from(n).unwrap(), text))
-        .collect()
+    texts.map(|(n, text)| size(format!("s{n}"), i64::try_from(n).unwrap(), text)).collect()
 }
 
 fn split(all: &mut [SetSize]) -> (&mut SetSize, Vec<&mut SetSize>) {
@@ -40,74 +38,25 @@ fn shown(all: &[SetSize]) -> String {
 type Roll = (&'static str, (i64, i64, i64), &'static str, &'static str);
 const ROLLS: [Roll; 14] = [
     ("the first rollout", (3, 1, 1), "0/0", "3"),
-    (
-        "surge and absence are both used at once",
-        (10, 3, 2),
-        "0/0 10/10",
-        "5 8",
-    ),
-    (
-        "while nothing new is available nothing more moves",
-        (10, 3, 2),
-        "5/0 8/8",
-        "5 8",
-    ),
-    (
-        "each new available pod lets an old one go",
-        (10, 3, 2),
-        "5/1 8/8",
-        "6 7",
-    ),
+    ("surge and absence are both used at once", (10, 3, 2), "0/0 10/10", "5 8"),
+    ("while nothing new is available nothing more moves", (10, 3, 2), "5/0 8/8", "5 8"),
+    ("each new available pod lets an old one go", (10, 3, 2), "5/1 8/8", "6 7"),
     ("no surge: the old goes first", (3, 0, 1), "0/0 3/3", "1 2"),
-    (
-        "no absence: the new comes first",
-        (3, 1, 0),
-        "0/0 3/3",
-        "1 3",
-    ),
-    (
-        "no absence: the old goes when the new is there",
-        (3, 1, 0),
-        "1/1 3/3",
-        "2 2",
-    ),
-    (
-        "one replica is replaced before it goes",
-        (1, 1, 0),
-        "0/0 1/1",
-        "1 1",
-    ),
-    (
-        "unhealthy old pods go first, even of a younger set",
-        (4, 1, 1),
-        "0/0 2/0 2/2",
-        "2 1 2",
-    ),
-    (
-        "the oldest set goes first",
-        (4, 1, 1),
-        "2/2 2/2 1/1",
-        "4 1 0",
-    ),
+    ("no absence: the new comes first", (3, 1, 0), "0/0 3/3", "1 3"),
+    ("no absence: the old goes when the new is there", (3, 1, 0), "1/1 3/3", "2 2"),
+    ("one replica is replaced before it goes", (1, 1, 0), "0/0 1/1", "1 1"),
+    ("unhealthy old pods go first, even of a younger set", (4, 1, 1), "0/0 2/0 2/2", "2 1 2"),
+    ("the oldest set goes first", (4, 1, 1), "2/2 2/2 1/1", "4 1 0"),
     ("a new set that is too large shrinks", (2, 1, 0), "4/4", "2"),
     ("the last old pod goes", (3, 1, 0), "3/3 1/1", "3 0"),
     ("nothing is wanted", (0, 1, 0), "2/2 1/1", "0 0"),
-    (
-        "a count of a larger past does not deceive",
-        (3, 1, 1),
-        "1/1 2/3",
-        "3 1",
-    ),
+    ("a count of a larger past does not deceive", (3, 1, 1), "1/1 2/3", "3 1"),
 ];
 
 #[test]
 fn a_rolling_update_moves_as_far_as_its_bounds_allow() {
     for (name, (replicas, surge, unavailable), text, expected) in ROLLS {
-        let bounds = RolloutLimits {
-            replicas,
-            surge,
-            unavailable,
-        };
+        let bounds = RolloutLimits { replicas, surge, unavailable };
         let mut all = sizes(text);
         let (new, mut old) = split(&mut all);
         roll(&bounds, new, &mut old);
@@ -120,40 +69,16 @@ fn scaling_is_proportional() {
     let cases = [
         // Columns: case name, (replicas, max surge), ReplicaSet sizes from newest to oldest, expected sizes.
         ("the only set takes it all", (5, 1), "3/3@4", "5"),
-        (
-            "the only active set takes it all",
-            (5, 1),
-            "0/0@4 3/3@4",
-            "0 5",
-        ),
-        (
-            "if none is active the new one does",
-            (5, 1),
-            "0/0@4 0/0@4",
-            "5 0",
-        ),
+        ("the only active set takes it all", (5, 1), "0/0@4 3/3@4", "0 5"),
+        ("if none is active the new one does", (5, 1), "0/0@4 0/0@4", "5 0"),
         ("growth is in proportion", (20, 5), "5/0@13 8/8@13", "10 15"),
         ("shrinking is in proportion", (5, 2), "5/0@13 8/8@13", "3 4"),
-        (
-            "the largest gets what rounding leaves",
-            (6, 0),
-            "1/1@3 1/1@3 1/1@3",
-            "2 2 2",
-        ),
+        ("the largest gets what rounding leaves", (6, 0), "1/1@3 1/1@3 1/1@3", "2 2 2"),
         ("down to nothing", (0, 1), "2/2@4 2/2@4", "0 0"),
-        (
-            "a saturated new set ends the others",
-            (3, 1),
-            "3/3@3 1/1@3",
-            "3 0",
-        ),
+        ("a saturated new set ends the others", (3, 1), "3/3@3 1/1@3", "3 0"),
     ];
     for (name, (replicas, surge), text, expected) in cases {
-        let bounds = RolloutLimits {
-            replicas,
-            surge,
-            unavailable: 0,
-        };
+        let bounds = RolloutLimits { replicas, surge, unavailable: 0 };
         let mut all = sizes(text);
         let (new, old) = split(&mut all);
         rescale(&bounds, Some(new), old, true);
@@ -163,16 +88,8 @@ fn scaling_is_proportional() {
 
 fn bounds() -> impl Strategy<Value = RolloutLimits> {
     (0..12i64, 0..4i64, 0..4i64).prop_map(|(replicas, surge, unavailable)| {
-        let unavailable = if surge == 0 {
-            unavailable.max(1)
-        } else {
-            unavailable
-        };
-        RolloutLimits {
-            replicas,
-            surge,
-            unavailable: unavailable.min(replicas),
-        }
+        let unavailable = if surge == 0 { unavailable.max(1) } else { unavailable };
+        RolloutLimits { replicas, surge, unavailable: unavailable.min(replicas) }
     })
 }
 

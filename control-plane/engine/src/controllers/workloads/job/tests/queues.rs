@@ -18,10 +18,8 @@ fn team(is_queue: bool) -> World {
 
 fn add_group(world: &mut World, name: &str, least: usize) {
     let spec = json!({"schedulingPolicy": {"gang": {"minCount": least}}});
-    world.put(
-        json!({"apiVersion": "scheduling.k8s.io/v1beta1", "kind": "PodGroup",
-        "metadata": {"name": name, "namespace": "d"}, "spec": spec}),
-    );
+    world.put(json!({"apiVersion": "scheduling.k8s.io/v1beta1", "kind": "PodGroup",
+        "metadata": {"name": name, "namespace": "d"}, "spec": spec}));
 }
 
 /// Submits a Job a second after the previous one. An empty `group` is none.
@@ -91,10 +89,7 @@ fn patch_node(world: &mut World, patch: Value) {
 fn shown(world: &World, job: &Key) -> String {
     let value = world.value(job);
     let status = crate::kinds::job::status(&value);
-    format!(
-        "{status} {}",
-        skiff_api::json::int(&value, "/status/active")
-    )
+    format!("{status} {}", skiff_api::json::int(&value, "/status/active"))
 }
 
 #[test]
@@ -193,11 +188,7 @@ fn a_gang_that_loses_its_room_after_admission_gives_its_quota_back() {
             |world| patch_node(world, json!({"status": {"conditions": []}})),
             "gang exceeds nodes",
         ),
-        (
-            "another team",
-            |world| drop(occupy(world, "1")),
-            "#1 for nodes",
-        ),
+        ("another team", |world| drop(occupy(world, "1")), "#1 for nodes"),
     ];
     for (name, loss, expected) in rows {
         let mut world = team(true);
@@ -209,11 +200,7 @@ fn a_gang_that_loses_its_room_after_admission_gives_its_quota_back() {
         assert_eq!(world.active().len(), 2, "{name}");
         loss(&mut world);
         run_scheduler(&mut world);
-        assert_eq!(
-            shown(&world, &gang),
-            format!("Queued ({expected}) 0"),
-            "{name}"
-        );
+        assert_eq!(shown(&world, &gang), format!("Queued ({expected}) 0"), "{name}");
     }
 }
 
@@ -228,10 +215,7 @@ fn a_waiting_gang_that_no_longer_fits_leaves_the_queue() {
         let next = submit(&mut world, "", 1, "100m");
         run_scheduler(&mut world);
         assert_eq!(shown(&world, &gang), format!("Queued ({expected}) 0"));
-        patch_node(
-            &mut world,
-            json!({"status": {"allocatable": {"cpu": "1500m"}}}),
-        );
+        patch_node(&mut world, json!({"status": {"allocatable": {"cpu": "1500m"}}}));
         assert_eq!(shown(&world, &gang), "Queued (gang exceeds nodes) 0");
         assert_eq!(shown(&world, &next), "Running 1");
     }
@@ -243,9 +227,7 @@ fn gangs_of_several_jobs_start_whole() {
     for is_queue in [true, false] {
         let mut world = team(is_queue);
         let first = submit(&mut world, "", 4, "0");
-        ["a", "b"]
-            .iter()
-            .for_each(|name| add_group(&mut world, name, 4));
+        ["a", "b"].iter().for_each(|name| add_group(&mut world, name, 4));
         let jobs = ["a", "b", "a", "b"].map(|group| submit(&mut world, group, 2, "100m"));
         finish(&mut world, &first);
         let pods = |world: &World| jobs.each_ref().map(|job| shown(world, job) == "Running 2");
@@ -303,10 +285,7 @@ fn a_gang_whose_first_job_has_pods_is_completed_or_withdrawn() {
 #[test]
 fn a_gang_with_a_member_that_can_have_no_pods_holds_nothing() {
     let rows = [
-        (
-            json!({"nodeSelector": {"gpu": "yes"}}),
-            "gang exceeds nodes",
-        ),
+        (json!({"nodeSelector": {"gpu": "yes"}}), "gang exceeds nodes"),
         (json!({"priorityClassName": "typo"}), "gang is incomplete"),
     ];
     for (pod, expected) in rows {

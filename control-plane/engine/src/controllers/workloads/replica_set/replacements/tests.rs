@@ -64,15 +64,7 @@ impl Fixture {
     }
 
     fn node_of(&self, pod: &Key) -> Key {
-        let node = self
-            .world
-            .state
-            .get(pod)
-            .unwrap()
-            .pod()
-            .unwrap()
-            .node
-            .clone();
+        let node = self.world.state.get(pod).unwrap().pod().unwrap().node.clone();
         Key::cluster(Kind::Node, &node.unwrap())
     }
 
@@ -105,8 +97,7 @@ impl Fixture {
 
     fn scale(&mut self, replicas: usize) {
         let set = Key::new(Kind::ReplicaSet, "d", "rs");
-        self.world
-            .change(&set, |set| set["spec"]["replicas"] = replicas.into());
+        self.world.change(&set, |set| set["spec"]["replicas"] = replicas.into());
         self.world.settle();
     }
 }
@@ -122,11 +113,7 @@ fn a_lost_pod_is_replaced_and_stays_when_it_is_back() {
     assert_eq!(original, *lost.name);
     assert_eq!(fixture.world.active().len(), 4, "nothing is deleted");
     fixture.find(&lost, true);
-    assert_eq!(
-        fixture.world.active().len(),
-        4,
-        "it may be gone again at once"
-    );
+    assert_eq!(fixture.world.active().len(), 4, "it may be gone again at once");
     fixture.wait(19);
     assert_eq!(fixture.world.active().len(), 4);
     fixture.wait(1);
@@ -141,15 +128,7 @@ fn a_pod_that_has_to_get_ready_again_is_given_time() {
         fixture.lose(&lost);
         fixture.find(&lost, false);
         fixture.wait(ready_after);
-        if fixture
-            .world
-            .state
-            .get(&lost)
-            .unwrap()
-            .meta()
-            .deletion
-            .is_none()
-        {
+        if fixture.world.state.get(&lost).unwrap().meta().deletion.is_none() {
             fixture.world.run(&lost, "n1", true);
         }
         fixture.wait(30);
@@ -183,13 +162,7 @@ fn a_pod_and_its_replacement_count_as_one_replica() {
         ("two are two", &[(0, 1), (3, 2)], 6, 4, &[]),
         ("one less is wanted", &[(0, 3)], 4, 2, &[0, 3]),
         ("none is wanted", &[(0, 1)], 3, 0, &[0, 1, 2]),
-        (
-            "a stand-in has one as well",
-            &[(0, 1), (1, 2)],
-            4,
-            1,
-            &[0, 1, 2],
-        ),
+        ("a stand-in has one as well", &[(0, 1), (1, 2)], 4, 1, &[0, 1, 2]),
     ];
     for (name, pairs, active, desired, expected) in cases {
         let pair = |(original, replacement): &(usize, usize)| ReplacementPair {
@@ -244,9 +217,7 @@ fn the_third_goes_first(ahead: Duration) {
     let lost = fixture.first[1].clone();
     fixture.lose(&lost);
     let second = fixture.others()[0].key().clone();
-    fixture
-        .world
-        .put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n9"}}));
+    fixture.world.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n9"}}));
     let made = fixture.world.now.after(ahead).rfc3339();
     fixture.world.change(&second, |pod| {
         pod["spec"]["nodeName"] = "n9".into();
@@ -271,19 +242,11 @@ fn a_scaled_down_set_needs_no_replacement() {
     fixture.lose(&lost);
     fixture.scale(2);
     assert_eq!(fixture.others(), [], "it went first");
-    assert_eq!(
-        fixture.world.active().len(),
-        3,
-        "a lost pod is not too many"
-    );
+    assert_eq!(fixture.world.active().len(), 3, "a lost pod is not too many");
     fixture.scale(0);
     assert_eq!(fixture.world.active().len(), 1);
     fixture.find(&lost, true);
-    assert_eq!(
-        fixture.world.active().len(),
-        0,
-        "there is nothing to wait for"
-    );
+    assert_eq!(fixture.world.active().len(), 0, "there is nothing to wait for");
 }
 
 #[test]
@@ -310,10 +273,7 @@ fn a_replacement_that_became_a_replica_survives_the_next_outage() {
     fixture.find(&pod, true);
     fixture.wait(120);
     let others = fixture.others();
-    assert_eq!(
-        others.iter().map(Object::key).collect::<Vec<_>>(),
-        [&replica]
-    );
+    assert_eq!(others.iter().map(Object::key).collect::<Vec<_>>(), [&replica]);
 }
 
 #[test]

@@ -11,31 +11,19 @@ fn object(kind: &str, name: &str, spec: Value) -> Value {
 }
 
 fn limit_range(name: &str, field: &str, amounts: Value) -> Value {
-    object(
-        "LimitRange",
-        name,
-        json!({"limits": [{"type": "Container", field: amounts}]}),
-    )
+    object("LimitRange", name, json!({"limits": [{"type": "Container", field: amounts}]}))
 }
 
 fn codes(world: &World) -> Vec<Fault> {
     let events = world.list(Kind::Event);
-    events
-        .iter()
-        .filter_map(|event| Fault::of(&event.to_value()))
-        .collect()
+    events.iter().filter_map(|event| Fault::of(&event.to_value())).collect()
 }
 
 /// Asserts that a ReplicaSet's Event and [`next_pod`] both have this code.
 fn assert_refused(mut world: World, spec: Value, code: Refusal) {
-    let key = world
-        .admit(Kind::ReplicaSet, json!({"template": {"spec": spec}}))
-        .unwrap();
-    let next = next_pod(
-        &world.state,
-        "d",
-        skiff_objects::Pod::of(&world.value(&key)["spec"]["template"]),
-    );
+    let key = world.admit(Kind::ReplicaSet, json!({"template": {"spec": spec}})).unwrap();
+    let next =
+        next_pod(&world.state, "d", skiff_objects::Pod::of(&world.value(&key)["spec"]["template"]));
     assert_eq!(next.unwrap_err().code, code);
     assert_eq!(codes(&world), [Fault::Refused(code)]);
 }
@@ -75,26 +63,15 @@ fn a_policy_has_its_code() {
 #[test]
 fn a_full_quota_keeps_its_event_but_allows_a_next_pod() {
     let mut world = World::new(1);
-    world.put(object(
-        "ResourceQuota",
-        "q",
-        json!({"hard": {"count/pods": "5", "pods": "0"}}),
-    ));
+    world.put(object("ResourceQuota", "q", json!({"hard": {"count/pods": "5", "pods": "0"}})));
     world.admit(Kind::ReplicaSet, json!({})).unwrap();
-    let expected = [Fault::Refused(Refusal::QuotaExceeded {
-        quota: "q".into(),
-        resource: "pods".into(),
-    })];
+    let expected =
+        [Fault::Refused(Refusal::QuotaExceeded { quota: "q".into(), resource: "pods".into() })];
     for _ in 0..8 {
         assert_eq!(codes(&world), expected);
         world.wait(1000);
     }
-    next_pod(
-        &world.state,
-        "d",
-        skiff_objects::Pod::of(&template("w", "one")),
-    )
-    .unwrap();
+    next_pod(&world.state, "d", skiff_objects::Pod::of(&template("w", "one"))).unwrap();
 }
 
 #[test]
@@ -105,10 +82,7 @@ fn the_next_pod_has_defaults_and_may_mount_a_claim_template() {
     template["spec"]["containers"][0]["volumeMounts"] =
         json!([{"name": "data", "mountPath": "/d"}]);
     let pod = next_pod(&world.state, "d", skiff_objects::Pod::of(&template)).unwrap();
-    assert_eq!(
-        pod["spec"]["containers"][0]["resources"]["limits"]["cpu"],
-        "1"
-    );
+    assert_eq!(pod["spec"]["containers"][0]["resources"]["limits"]["cpu"], "1");
 }
 
 #[test]
