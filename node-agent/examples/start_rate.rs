@@ -20,13 +20,13 @@ use skiff_node_agent::runtime::{
     Container, ContainerSpec, NetworkSpec, PodRef, Runtime, SandboxSpec,
 };
 
-type Failure = Box<dyn std::error::Error>;
+type AnyError = Box<dyn std::error::Error>;
 
 const INSTANCE: &str = "skiff-start-rate";
 
 #[tokio::main]
 #[expect(clippy::print_stdout, reason = "prints the benchmark results")]
-async fn main() -> Result<(), Failure> {
+async fn main() -> Result<(), AnyError> {
     let mut args = std::env::args().skip(1);
     let image = args.next().ok_or("usage: start_rate IMAGE [PODS] [ROUNDS]")?;
     let pods = args.next().map_or(Ok(24), |text| text.parse())?;
@@ -49,7 +49,7 @@ async fn main() -> Result<(), Failure> {
             let (raw, skiff) = (rate(raw), rate(skiff));
             println!("{round:>5} {raw:>6.2} {skiff:>6.2} {:>6.2}", skiff / raw);
         }
-        Ok::<_, Failure>(())
+        Ok::<_, AnyError>(())
     }
     .await;
     clean(&docker).await?;
@@ -57,7 +57,7 @@ async fn main() -> Result<(), Failure> {
     result
 }
 
-fn network_spec() -> Result<NetworkSpec, Failure> {
+fn network_spec() -> Result<NetworkSpec, AnyError> {
     Ok(NetworkSpec { subnet: "10.250.0.0/22".parse()?, mtu: 1500 })
 }
 
@@ -67,7 +67,7 @@ async fn skiff(
     image: &str,
     pods: u32,
     in_flight: usize,
-) -> Result<Duration, Failure> {
+) -> Result<Duration, AnyError> {
     let begun = Instant::now();
     stream::iter(0..pods)
         .map(|n| async move {
@@ -94,7 +94,7 @@ async fn raw(
     network: &str,
     pods: u32,
     in_flight: usize,
-) -> Result<Duration, Failure> {
+) -> Result<Duration, AnyError> {
     let begun = Instant::now();
     stream::iter(0..pods)
         .map(|n| async move {
@@ -132,7 +132,7 @@ async fn start(
 }
 
 /// Removes all containers of this benchmark.
-async fn clean(docker: &Docker) -> Result<(), Failure> {
+async fn clean(docker: &Docker) -> Result<(), AnyError> {
     let filters = HashMap::from([("label", vec![format!("io.skiff.instance={INSTANCE}")])]);
     let all = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
     for container in docker.list_containers(Some(all)).await? {

@@ -36,7 +36,7 @@ use crate::host::stats::{ContainerStats, LimitCounters};
 pub use crate::host::disk_usage::DiskUsage;
 pub(crate) use archive_reader::BlockingArchiveReader;
 pub use disk::Disk;
-pub use error::{RuntimeError, Step};
+pub use error::{RuntimeError, RuntimeOperation};
 pub use mount_namespace::MountNamespace;
 pub use observed::{
     ContainerState, HealthCheck, ImageInfo, ImageInventory, ImageSummary, NodeNetwork, Observed,

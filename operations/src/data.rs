@@ -26,7 +26,7 @@ use skiff_client::{Client, ClientError};
 use skiff_engine::kinds::age;
 
 pub use self::claim::{Claim, nodes_of, volume_key};
-pub use self::error::{Failure, Invalid};
+pub use self::error::{DataFailure, Invalid};
 pub use self::repository::{Repository, by_id};
 use crate::{Observer, Progress};
 

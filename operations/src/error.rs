@@ -32,7 +32,7 @@ pub enum Error {
     Invalid(#[from] data::Invalid),
     /// A backup, a restore or a clone has failed.
     #[error(transparent)]
-    Data(#[from] data::Failure),
+    Data(#[from] data::DataFailure),
     /// A workload has failed. The text says which, and why.
     #[error("{0}")]
     WorkloadFailed(String),

@@ -19,7 +19,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 
 /// Repeats requests that are safe to repeat while the servers are unreachable or have no leader.
-pub(crate) async fn persist<T, F>(mut requests: impl FnMut() -> F) -> Result<T, ClientError>
+pub(crate) async fn with_retries<T, F>(mut requests: impl FnMut() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,
 {

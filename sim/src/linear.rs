@@ -30,7 +30,7 @@ pub enum Verdict {
 }
 
 /// An operation that may have taken effect.
-struct Step {
+struct Candidate {
     /// Index of the operation in the history.
     index: usize,
     act: KeyOperation,
@@ -79,7 +79,7 @@ impl Observed {
 #[must_use]
 pub fn check(history: &[Operation]) -> Verdict {
     let observed = Observed::of(history);
-    let mut steps: Vec<Step> = history
+    let mut steps: Vec<Candidate> = history
         .iter()
         .enumerate()
         .filter_map(|(index, operation)| step(index, operation, &observed))
@@ -96,8 +96,8 @@ pub fn check(history: &[Operation]) -> Verdict {
     .run()
 }
 
-fn step(index: usize, operation: &Operation, observed: &Observed) -> Option<Step> {
-    let mut step = Step {
+fn step(index: usize, operation: &Operation, observed: &Observed) -> Option<Candidate> {
+    let mut step = Candidate {
         index,
         act: operation.act,
         found: None,
@@ -117,7 +117,7 @@ fn step(index: usize, operation: &Operation, observed: &Observed) -> Option<Step
 }
 
 /// Completes the step of an operation without a response; `None` if no valid order needs it.
-fn unanswered(mut step: Step, observed: &Observed) -> Option<Step> {
+fn unanswered(mut step: Candidate, observed: &Observed) -> Option<Candidate> {
     if let Some(value) = step.act.writes().filter(|value| observed.contains(*value)) {
         step.returned = observed.first_read.get(&value).copied();
         return Some(step);
@@ -133,7 +133,7 @@ fn unanswered(mut step: Step, observed: &Observed) -> Option<Step> {
 }
 
 /// The key's value after the operation; `None` if the operation's result is impossible given `value`.
-fn apply(value: Option<u64>, step: &Step) -> Option<Option<u64>> {
+fn apply(value: Option<u64>, step: &Candidate) -> Option<Option<u64>> {
     match step.act {
         KeyOperation::Create(new) => value.is_none().then_some(Some(new)),
         KeyOperation::Put(new) => value.is_some().then_some(Some(new)),
@@ -144,7 +144,7 @@ fn apply(value: Option<u64>, step: &Step) -> Option<Option<u64>> {
 }
 
 struct Search {
-    steps: Vec<Step>,
+    steps: Vec<Candidate>,
     done: Vec<bool>,
     /// Index of the first step that is not done.
     first: usize,
@@ -232,7 +232,7 @@ impl Search {
         self.seen.insert((self.first, bits, value))
     }
 
-    fn open(&self) -> impl Iterator<Item = (usize, &Step)> {
+    fn open(&self) -> impl Iterator<Item = (usize, &Candidate)> {
         let all = self.steps.iter().enumerate().skip(self.first);
         all.filter(|(index, _)| self.done.get(*index) == Some(&false))
     }

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::shell::{self, Done, Failure, command};
+use crate::shell::{self, Done, TaskError, command};
 use crate::{plan, sudo, tools};
 
 /// How long apt waits for another one. A new machine upgrades itself after its first boot.
@@ -23,14 +23,14 @@ pub(crate) fn install(program: &str, package: &str) -> Done {
         return Ok(());
     }
     if !is_allowed || !tools::on_path("apt-get") {
-        return Err(Failure::Missing(format!(
+        return Err(TaskError::Missing(format!(
             "`{program}` is not installed: as root on Debian or Ubuntu, run `apt-get install {package}`"
         )));
     }
     update();
     let was_installed = is_installed(package);
     apt_get(&["install", "--no-install-recommends", "--no-remove", package]).map_err(
-        |failure| Failure::Missing(format!("`{program}` could not be installed: {failure}")),
+        |failure| TaskError::Missing(format!("`{program}` could not be installed: {failure}")),
     )?;
     if was_installed {
         return Ok(());
@@ -92,5 +92,5 @@ fn record(package: &str) -> Done {
     fs::create_dir_all(&directory)
         .and_then(|()| File::options().create(true).append(true).open(&path))
         .and_then(|mut file| writeln!(file, "{package}"))
-        .map_err(Failure::file(&path))
+        .map_err(TaskError::file(&path))
 }

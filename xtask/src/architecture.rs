@@ -5,7 +5,7 @@ use std::io::Read as _;
 use std::path::Path;
 use std::process::Command;
 
-use crate::shell::{Done, Failure};
+use crate::shell::{Done, TaskError};
 use crate::tools;
 
 /// The ELF magic number, followed by the codes for 64 bits and for little endian.
@@ -28,7 +28,7 @@ impl Architecture {
         };
         let found = [Self::Amd64, Self::Arm64].into_iter().find(is_named);
         found.ok_or_else(|| {
-            Failure::Usage(format!("Skiff is packaged for x86-64 and arm64, not for `{name}`"))
+            TaskError::Usage(format!("Skiff is packaged for x86-64 and arm64, not for `{name}`"))
         })
     }
 
@@ -41,9 +41,9 @@ impl Architecture {
     pub(crate) fn of(binary: &Path) -> Done<Self> {
         let mut header = Vec::new();
         let read = File::open(binary).and_then(|file| file.take(20).read_to_end(&mut header));
-        read.map_err(Failure::file(binary))?;
+        read.map_err(TaskError::file(binary))?;
         Self::of_header(&header).ok_or_else(|| {
-            Failure::Usage(format!(
+            TaskError::Usage(format!(
                 "{} is not a Linux binary for x86-64 or arm64",
                 binary.display()
             ))

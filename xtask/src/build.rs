@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::shell::{self, Done, Failure, cargo, read, run};
+use crate::shell::{self, Done, TaskError, cargo, read, run};
 use crate::tools::{self, Need};
 
 /// The packages of that build. Cargo unifies the features of their dependencies, so every command selects the same ones.
@@ -71,7 +71,7 @@ pub(crate) fn host_triple() -> Done<String> {
         .lines()
         .find_map(|line| line.strip_prefix("host: "))
         .map(str::to_owned)
-        .ok_or_else(|| Failure::Missing("`rustc -vV` did not print a host triple".to_owned()))
+        .ok_or_else(|| TaskError::Missing("`rustc -vV` did not print a host triple".to_owned()))
 }
 
 /// What a user without root or Docker can do.

@@ -1,7 +1,7 @@
 //! `check` and `fix`: static checks to run before the tests. `check` never modifies files.
 
 use crate::deny::CargoDeny;
-use crate::shell::{self, Done, Failure, cargo, command, run};
+use crate::shell::{self, Done, TaskError, cargo, command, run};
 use crate::{build, counterparts, notices, plan, tools};
 
 /// Shell scripts that are older than the `shellcheck` rule. Do not add to this list.
@@ -95,7 +95,7 @@ fn python_tools() -> Done {
 }
 
 /// Only CI fails if a tool from conda-forge cannot be installed.
-fn unchecked(what: &str, failure: Failure) -> Done {
+fn unchecked(what: &str, failure: TaskError) -> Done {
     if shell::on_ci() {
         return Err(failure);
     }

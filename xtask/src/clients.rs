@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::shell::{self, Done, Failure, command};
+use crate::shell::{self, Done, TaskError, command};
 use crate::{plan, sudo, tools};
 
 /// A program's name, version, conda-forge package, and the PyPI wheel used as a fallback.
@@ -150,10 +150,10 @@ fn install_with(name: &str, script: &str, needs_root: bool) -> Done {
     if plan::notes_client(name) {
         return Ok(());
     }
-    fs::create_dir_all(&all).map_err(Failure::file(&all))?;
+    fs::create_dir_all(&all).map_err(TaskError::file(&all))?;
     // The script starts by emptying its directory, which would break another run's installation.
-    let lock = fs::File::open(&all).map_err(Failure::file(&all))?;
-    lock.lock().map_err(Failure::file(&all))?;
+    let lock = fs::File::open(&all).map_err(TaskError::file(&all))?;
+    lock.lock().map_err(TaskError::file(&all))?;
     if is_installed() {
         return Ok(());
     }
@@ -161,15 +161,16 @@ fn install_with(name: &str, script: &str, needs_root: bool) -> Done {
     // The script is in a file, because sudo logs its command line. The user owns the directory, to write the stamp.
     let file = all.join(format!("{name}.sh"));
     let start = r#"rm -rf "$1"; mkdir "$1"; chown "$2" "$1"; cd "$1"; set --"#;
-    fs::write(&file, format!("{start}\n{script}")).map_err(Failure::file(&file))?;
+    fs::write(&file, format!("{start}\n{script}")).map_err(TaskError::file(&file))?;
     let mut sh = command("sh", ["-e"]);
     sh.arg(&file).arg(dir()).arg(sudo::user());
     let outcome = shell::read(&mut if needs_root { sudo::as_root(&sh) } else { sh });
-    fs::remove_file(&file).map_err(Failure::file(&file))?;
+    fs::remove_file(&file).map_err(TaskError::file(&file))?;
     let printed = outcome.map_err(|failure| {
-        let why = if let Failure::Exit { said, .. } = failure { said } else { failure.to_string() };
-        Failure::Missing(format!("{name} could not be installed: {why}"))
+        let why =
+            if let TaskError::Exit { said, .. } = failure { said } else { failure.to_string() };
+        TaskError::Missing(format!("{name} could not be installed: {why}"))
     })?;
     printed.lines().for_each(shell::say);
-    fs::write(&stamp, recipe()).map_err(Failure::file(&stamp))
+    fs::write(&stamp, recipe()).map_err(TaskError::file(&stamp))
 }

@@ -28,7 +28,7 @@ use load::Load;
 pub(crate) use options::Tour;
 use options::{DemoAction, Options};
 
-use crate::shell::{self, Done, Failure, say};
+use crate::shell::{self, Done, TaskError, say};
 use crate::tools::{self, Need};
 use crate::{build, phases, plan, sudo};
 
@@ -83,7 +83,7 @@ fn install(options: &Options) -> Done {
     let machine = [Need::Network, Need::Docker];
     machine.into_iter().try_for_each(tools::provide).map_err(|why| {
         let instead = build::without_docker();
-        Failure::Missing(format!("the demo cannot run: {why}.\n{instead}"))
+        TaskError::Missing(format!("the demo cannot run: {why}.\n{instead}"))
     })?;
     if options.servers > 1 || options.tour == Tour::Spark {
         tools::provide(Need::Kubectl)?;
@@ -103,7 +103,7 @@ fn run_as_root(skiff: Installation, args: &[String]) -> Done {
     }
     // Root must not be the one to create it.
     let target = shell::target_dir();
-    std::fs::create_dir_all(&target).map_err(Failure::file(&target))?;
+    std::fs::create_dir_all(&target).map_err(TaskError::file(&target))?;
     let paths = [Path::new(AS_ROOT), skiff.binary(), skiff.directory()];
     let mut line: Vec<OsString> = paths.into_iter().map(OsString::from).collect();
     line.extend(args.iter().map(OsString::from));
@@ -113,7 +113,7 @@ fn run_as_root(skiff: Installation, args: &[String]) -> Done {
 /// Runs the command [`AS_ROOT`].
 pub(crate) fn as_root(args: &[String]) -> Done {
     let [binary, directory, args @ ..] = args else {
-        return Err(Failure::Usage("use `cargo xtask demo`".to_owned()));
+        return Err(TaskError::Usage("use `cargo xtask demo`".to_owned()));
     };
     let skiff = Installation::new(Path::new(binary), PathBuf::from(directory))?;
     run(skiff, args)

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::architecture::Architecture;
-use crate::shell::{self, Done, Failure, cargo, read, run};
+use crate::shell::{self, Done, TaskError, cargo, read, run};
 use crate::toolchain::Toolchain;
 use crate::{notices, tools};
 
@@ -78,7 +78,7 @@ fn check_portable(builder: &str, needed: Glibc) -> Done {
         return Ok(());
     }
     let (major, minor) = needed;
-    Err(Failure::Broken(format!(
+    Err(TaskError::Broken(format!(
         "the binary needs glibc {major}.{minor}, which RHEL 9 lacks: `objdump -T` shows the functions with that version"
     )))
 }
@@ -99,7 +99,7 @@ fn parse(args: &[String]) -> Done<Request<'_>> {
             let words = Vec::from_iter(args.iter().flat_map(|arg| arg.splitn(2, '=')));
             let targets = words.chunks(2).map(|pair| match pair {
                 ["--target", name] => Architecture::parse(name),
-                _ => Err(Failure::Usage(USAGE.to_owned())),
+                _ => Err(TaskError::Usage(USAGE.to_owned())),
             });
             targets.collect::<Done<_>>().map(Request::Build)
         }
@@ -325,9 +325,9 @@ fn absolute(path: &Path) -> Done<PathBuf> {
     std::path::absolute(path).map_err(failed(path))
 }
 
-fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
+fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> TaskError {
     let path = path.to_owned();
-    |source| Failure::File { path, source }
+    |source| TaskError::File { path, source }
 }
 
 #[cfg(test)]

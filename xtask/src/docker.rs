@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::shell::{self, Done, Failure};
+use crate::shell::{self, Done, TaskError};
 use crate::{apt, plan, sudo, tools};
 
 /// How long a newly started Docker daemon may take to respond.
@@ -45,7 +45,7 @@ pub(crate) fn provide() -> Done {
     // Distributions that derive from Debian may also have split the package.
     tools::installed("docker", "docker-cli")?;
     if root.is_err() {
-        return Err(Failure::Missing(
+        return Err(TaskError::Missing(
             "Docker is not responding: start it (systemctl start docker) and make sure that you have \
              access (`docker info` must work)"
                 .to_owned(),
@@ -87,7 +87,7 @@ fn start() -> Done {
     let timeout = shell::scaled(START_TIMEOUT);
     while !responds() {
         if began.elapsed() > timeout {
-            return Err(Failure::Missing(format!(
+            return Err(TaskError::Missing(format!(
                 "Docker did not respond within {} s of starting",
                 timeout.as_secs()
             )));

@@ -6,7 +6,7 @@ use crate::parts::{self, LIMIT, PARTS, Part, Work};
 use crate::phases::timed;
 use crate::record::{self, Entry, Record};
 use crate::release::{self, Outcome};
-use crate::shell::{self, Done, Failure, say};
+use crate::shell::{self, Done, TaskError, say};
 use crate::{sudo, test};
 
 /// Runs the named parts, or else those that have not passed on this commit. Continues after a failure.
@@ -56,7 +56,7 @@ pub(crate) fn show(args: &[String]) -> Done {
             say(&format!("{names:?}"));
             return Ok(());
         }
-        _ => return Err(Failure::Usage("cargo xtask parts [--names]".to_owned())),
+        _ => return Err(TaskError::Usage("cargo xtask parts [--names]".to_owned())),
     }
     let record = Record::read();
     let commit = record::commit().unwrap_or_else(|why| {
@@ -91,7 +91,7 @@ fn select(names: &[String]) -> Done<Vec<Part>> {
     let find = |name: &String| {
         let found = PARTS.iter().copied().find(|(known, _)| known == name);
         let unknown = format!("unknown part `{name}`; `cargo xtask parts` lists them");
-        found.ok_or(Failure::Usage(unknown))
+        found.ok_or(TaskError::Usage(unknown))
     };
     names.iter().map(find).collect()
 }
@@ -150,7 +150,7 @@ fn conclude(count: usize, failed: &[&str], unchecked: &[&str]) -> Done<String> {
     if failed.is_empty() {
         return Ok(summary);
     }
-    Err(Failure::Broken(format!(
+    Err(TaskError::Broken(format!(
         "FAILED: {summary}. To repeat: cargo xtask test --full --part {}",
         failed.join(" --part ")
     )))

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::shell::{self, Done, Failure, cargo, read};
+use crate::shell::{self, Done, TaskError, cargo, read};
 use crate::tools::{self, Need};
 use crate::{build, docker, plan};
 
@@ -44,7 +44,7 @@ pub(crate) fn build() -> Done<PathBuf> {
     if let Some(given) = shell::prebuilt(PREBUILT)? {
         let libraries = read(Command::new("ldd").arg(&given)).unwrap_or_default();
         if libraries.contains(".so") {
-            return Err(Failure::Usage(format!("${PREBUILT} is not static")));
+            return Err(TaskError::Usage(format!("${PREBUILT} is not static")));
         }
         return Ok(given);
     }
@@ -65,7 +65,7 @@ fn import(binary: &Path, tag: &str, version: &str, digest: &str) -> Done {
         .arg(binary)
         .stdout(Stdio::piped())
         .spawn()
-        .map_err(Failure::start("tar"))?;
+        .map_err(TaskError::start("tar"))?;
     let mut import = docker::command(["import"]);
     for change in [
         "ENTRYPOINT [\"/shop\"]".to_owned(),
@@ -81,12 +81,12 @@ fn import(binary: &Path, tag: &str, version: &str, digest: &str) -> Done {
     if let Some(archive) = tar.stdout.take() {
         import.stdin(archive);
     }
-    let imported = import.status().map_err(Failure::start("docker import"))?;
-    let packed = tar.wait().map_err(Failure::start("tar"))?;
+    let imported = import.status().map_err(TaskError::start("docker import"))?;
+    let packed = tar.wait().map_err(TaskError::start("tar"))?;
     for (name, status) in [("tar", packed), ("docker import", imported)] {
         if !status.success() {
             let command = format!("{name} {tag}");
-            return Err(Failure::Exit { command, status, said: String::new() });
+            return Err(TaskError::Exit { command, status, said: String::new() });
         }
     }
     Ok(())

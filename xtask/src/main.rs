@@ -39,7 +39,7 @@ mod tools;
 
 use std::process::ExitCode;
 
-use shell::{Done, Failure};
+use shell::{Done, TaskError};
 
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
@@ -136,6 +136,6 @@ fn run(args: &[String]) -> Done {
             shell::say(USAGE);
             Ok(())
         }
-        other => Err(Failure::Usage(format!("unknown command `{other}`\n{USAGE}"))),
+        other => Err(TaskError::Usage(format!("unknown command `{other}`\n{USAGE}"))),
     }
 }

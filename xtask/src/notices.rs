@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::shell::{self, Done, Failure, cargo, read, run};
+use crate::shell::{self, Done, TaskError, cargo, read, run};
 use crate::{clients, counterparts};
 
 /// The notices, relative to the repository's root.
@@ -33,12 +33,15 @@ pub(crate) fn verify() -> Done {
                 --target x86_64-unknown-linux-gnu --target aarch64-unknown-linux-gnu";
     let tree = read(&mut cargo(tree))?;
     let path = shell::root().join(FILE);
-    let notices = fs::read_to_string(&path).map_err(Failure::file(&path))?;
+    let notices = fs::read_to_string(&path).map_err(TaskError::file(&path))?;
     let lacking = lacking(&tree, &notices);
     if lacking.is_empty() {
         return Ok(());
     }
-    Err(Failure::Broken(format!("{FILE} lacks {}: run `cargo xtask notices`", lacking.join(", "))))
+    Err(TaskError::Broken(format!(
+        "{FILE} lacks {}: run `cargo xtask notices`",
+        lacking.join(", ")
+    )))
 }
 
 /// The third-party crates in the output of `cargo tree` that have no notice.

@@ -5,7 +5,7 @@ use std::collections::btree_map::Entry;
 
 use crate::plan::Plan;
 use crate::runner::Listing;
-use crate::shell::{Done, Failure};
+use crate::shell::{Done, TaskError};
 use crate::suites::{BINARIES, SUITES};
 use crate::tools::{self, Need};
 
@@ -91,7 +91,7 @@ impl Prerequisites {
 fn why_missing(need: Need) -> Done<Option<String>> {
     match tools::provide(need) {
         Ok(()) => Ok(None),
-        Err(Failure::Missing(why)) => Ok(Some(why)),
+        Err(TaskError::Missing(why)) => Ok(Some(why)),
         Err(failure) => Err(failure),
     }
 }

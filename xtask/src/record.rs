@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::PathBuf;
 
-use crate::shell::{self, Done, Failure, command, read};
+use crate::shell::{self, Done, TaskError, command, read};
 
 /// The results, oldest first. Each line is `COMMIT PART SECONDS`, or `COMMIT PART failed`.
 pub(crate) struct Record(String);
@@ -48,7 +48,7 @@ pub(crate) fn add(part: &str, entry: &Entry<'_>) -> Done {
     let result = result.unwrap_or_else(|| "failed".to_owned());
     let line = format!("{} {part} {result}\n", entry.commit);
     let file = File::options().create(true).append(true).open(&path);
-    file.and_then(|mut file| file.write_all(line.as_bytes())).map_err(Failure::file(&path))
+    file.and_then(|mut file| file.write_all(line.as_bytes())).map_err(TaskError::file(&path))
 }
 
 /// The commit that a run would test now.
@@ -58,10 +58,10 @@ pub(crate) fn add(part: &str, entry: &Entry<'_>) -> Done {
 pub(crate) fn commit() -> Done<String> {
     let mut names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     if let Some(name) = names.find(|name| changes_tests(name)) {
-        return Err(Failure::Usage(format!("${name} is set")));
+        return Err(TaskError::Usage(format!("${name} is set")));
     }
     if !read(&mut command("git", ["status", "--porcelain"]))?.is_empty() {
-        return Err(Failure::Usage("there are uncommitted changes".to_owned()));
+        return Err(TaskError::Usage("there are uncommitted changes".to_owned()));
     }
     read(&mut command("git", ["rev-parse", "HEAD"]))
 }

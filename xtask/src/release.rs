@@ -9,7 +9,7 @@ use crate::architecture::Architecture;
 use crate::demo::{self, Installation, Tour};
 use crate::deny::CargoDeny;
 use crate::phases::timed;
-use crate::shell::{self, Done, Failure, cargo, command, read, run};
+use crate::shell::{self, Done, TaskError, cargo, command, read, run};
 use crate::toolchain::Toolchain;
 use crate::tools::{self, Need};
 use crate::{build, clients, counterparts, dist, sudo};
@@ -18,10 +18,10 @@ use crate::{build, clients, counterparts, dist, sudo};
 const MACOS: &str = "aarch64-apple-darwin";
 
 /// A step's name, and its function, which gets the temporary directory.
-type Step = (&'static str, fn(&Path) -> Done<Outcome>);
+type ReleaseCheck = (&'static str, fn(&Path) -> Done<Outcome>);
 
 /// The steps, the quickest first.
-pub(crate) const STEPS: [Step; 10] = [
+pub(crate) const STEPS: [ReleaseCheck; 10] = [
     ("advisories", |_| advisories()),
     ("doctests", |_| doctests()),
     ("interfaces", |_| interfaces()),
@@ -56,10 +56,10 @@ pub(crate) fn check(names: &[String]) -> Done<Outcome> {
     }
     tools::provide(Need::Compiler)?;
     let scratch = std::env::temp_dir().join(format!("skiff-release-{}", std::process::id()));
-    fs::create_dir(&scratch).map_err(Failure::file(&scratch))?;
-    let run_step = |(name, step): Step| (name, timed(name, || step(&scratch)));
+    fs::create_dir(&scratch).map_err(TaskError::file(&scratch))?;
+    let run_step = |(name, step): ReleaseCheck| (name, timed(name, || step(&scratch)));
     let outcomes = Vec::from_iter(steps.into_iter().map(run_step));
-    let removed = fs::remove_dir_all(&scratch).map_err(Failure::file(&scratch));
+    let removed = fs::remove_dir_all(&scratch).map_err(TaskError::file(&scratch));
     let mut failed = Vec::new();
     let mut overall = Outcome::Passed;
     for (name, outcome) in outcomes {
@@ -79,13 +79,13 @@ pub(crate) fn check(names: &[String]) -> Done<Outcome> {
     if failed.is_empty() {
         return removed.map(|()| overall);
     }
-    Err(Failure::Broken(format!(
+    Err(TaskError::Broken(format!(
         "to repeat what failed: cargo xtask release-check {}",
         failed.join(" ")
     )))
 }
 
-fn select(names: &[String]) -> Done<Vec<Step>> {
+fn select(names: &[String]) -> Done<Vec<ReleaseCheck>> {
     if names.is_empty() {
         return Ok(STEPS.to_vec());
     }
@@ -93,7 +93,7 @@ fn select(names: &[String]) -> Done<Vec<Step>> {
         let found = STEPS.into_iter().find(|(known, _)| known == name);
         found.ok_or_else(|| {
             let known = STEPS.map(|(known, _)| known).join(", ");
-            Failure::Usage(format!("unknown step `{name}`; the steps are {known}"))
+            TaskError::Usage(format!("unknown step `{name}`; the steps are {known}"))
         })
     };
     names.iter().map(find).collect()
@@ -229,7 +229,7 @@ fn binary(architecture: Architecture) -> Done<PathBuf> {
     };
     if Architecture::of(&given)? != architecture {
         let name = architecture.name();
-        return Err(Failure::Usage(format!("${variable} is not for {name}")));
+        return Err(TaskError::Usage(format!("${variable} is not for {name}")));
     }
     shell::say(&format!("${variable} replaces the shipped binary"));
     Ok(given)
@@ -239,7 +239,7 @@ fn binary(architecture: Architecture) -> Done<PathBuf> {
 fn unpack(scratch: &Path, architecture: Architecture) -> Done<Installation> {
     let tarball = packages(scratch, architecture)?.join(dist::tarball(architecture));
     let prefix = scratch.join(architecture.name());
-    fs::create_dir_all(&prefix).map_err(Failure::file(&prefix))?;
+    fs::create_dir_all(&prefix).map_err(TaskError::file(&prefix))?;
     let mut tar = command("tar", ["--strip-components=1", "-xf"]);
     read(tar.arg(tarball).arg("-C").arg(&prefix))?;
     installed_in(&prefix)

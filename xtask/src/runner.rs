@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::build::{self, Scope};
 use crate::selection::{self, Selection};
-use crate::shell::{self, Done, Failure};
+use crate::shell::{self, Done, TaskError};
 use crate::{counterparts, sudo, times};
 
 /// The options of `nextest run` without a value that `nextest list` refuses.
@@ -24,14 +24,14 @@ impl Runner {
     pub(crate) fn new(scope: &Scope) -> Done<Self> {
         let name = format!("target/nextest/build-{}", std::process::id());
         let runner = Self { directory: shell::root().join(name) };
-        fs::create_dir_all(&runner.directory).map_err(Failure::file(&runner.directory))?;
+        fs::create_dir_all(&runner.directory).map_err(TaskError::file(&runner.directory))?;
         let mut binaries = nextest("list --list-type binaries-only --message-format json");
         binaries.args(scope.targets());
         let mut packages = shell::cargo("metadata --locked --format-version 1 --filter-platform");
         packages.arg(build::host_triple()?);
         for (name, mut command) in [("binaries", binaries), ("cargo", packages)] {
             let path = runner.directory.join(name);
-            fs::write(&path, shell::read(&mut command)?).map_err(Failure::file(&path))?;
+            fs::write(&path, shell::read(&mut command)?).map_err(TaskError::file(&path))?;
         }
         Ok(runner)
     }
@@ -49,7 +49,7 @@ impl Runner {
         let report = shell::root().join(format!("target/nextest/{}/times.xml", profile()));
         // An interrupted run must not leave a directory of root's.
         let directory = report.parent().unwrap_or(&report);
-        fs::create_dir_all(directory).map_err(Failure::file(directory))?;
+        fs::create_dir_all(directory).map_err(TaskError::file(directory))?;
         let run = |filter: &str, as_root: bool| {
             let mut nextest = self.run_command(selection, filter);
             // The path is set in `.config/nextest.toml`. A report of an earlier run must not be taken for this one's.

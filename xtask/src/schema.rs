@@ -1,7 +1,7 @@
 //! `cargo xtask schema`: generates `lib/api/schema.txt`, a compact table of Kubernetes' types, from their Go modules,
 //! and the descriptions of those types from the crate k8s-openapi.
 
-use crate::shell::{self, Done, Failure, command};
+use crate::shell::{self, Done, TaskError, command};
 
 /// The default Kubernetes version.
 const VERSION: &str = "1.37";
@@ -17,7 +17,7 @@ pub(crate) fn schema(args: &[String]) -> Done {
     let version = match args {
         [] => VERSION,
         [version] => version,
-        [..] => return Err(Failure::Usage("cargo xtask schema [VERSION]".to_owned())),
+        [..] => return Err(TaskError::Usage("cargo xtask schema [VERSION]".to_owned())),
     };
     let dir = shell::target_dir().join("schema").join(version);
     let minor = version.strip_prefix("1.").unwrap_or(version);

@@ -1,7 +1,7 @@
 //! Turns the arguments of `test` into the tests to build and to run. Pure.
 
 use crate::build::Scope;
-use crate::shell::{Done, Failure};
+use crate::shell::{Done, TaskError};
 use crate::suites::{BINARIES, SUITES};
 
 /// The filterset of the tests in a module named `full`.
@@ -61,7 +61,7 @@ impl Selection {
 /// Parses the arguments. Those that xtask does not know are for nextest.
 ///
 /// # Errors
-/// [`Failure::Usage`] if they contradict each other.
+/// [`TaskError::Usage`] if they contradict each other.
 pub(crate) fn parse(args: &[String]) -> Done<Request> {
     let mut args = args.to_vec();
     let is_full = take_flag(&mut args, "--full");
@@ -75,7 +75,7 @@ pub(crate) fn parse(args: &[String]) -> Done<Request> {
     }
     if !parts.is_empty() {
         let text = "--part needs --full, and takes no other arguments";
-        return Err(Failure::Usage(text.to_owned()));
+        return Err(TaskError::Usage(text.to_owned()));
     }
     if is_everything {
         return Ok(Request::Gate);
@@ -138,7 +138,7 @@ fn take_values(args: &mut Vec<String>, flag: &str) -> Done<Vec<String>> {
     let mut words = std::mem::take(args).into_iter();
     while let Some(word) = words.next() {
         if word == flag {
-            let missing = || Failure::Usage(format!("{flag} needs a name"));
+            let missing = || TaskError::Usage(format!("{flag} needs a name"));
             values.push(words.next().ok_or_else(missing)?);
         } else if let Some(value) = word.strip_prefix(&format!("{flag}=")) {
             values.push(value.to_owned());

@@ -12,11 +12,11 @@ pub(crate) const SLOWDOWN: &str = "SKIFF_TEST_SLOWDOWN";
 const SLOWDOWN_MAX: u32 = 1000;
 
 /// The result of an xtask step.
-pub(crate) type Done<T = ()> = Result<T, Failure>;
+pub(crate) type Done<T = ()> = Result<T, TaskError>;
 
 /// Why an xtask command failed.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum TaskError {
     /// The arguments are invalid.
     Usage(String),
     /// A program could not be started.
@@ -31,19 +31,19 @@ pub(crate) enum Failure {
     File { path: PathBuf, source: std::io::Error },
 }
 
-impl Failure {
-    /// A function for `map_err` that turns an I/O error on `path` into a [`Failure::File`].
+impl TaskError {
+    /// A function for `map_err` that turns an I/O error on `path` into a [`TaskError::File`].
     pub(crate) fn file(path: &Path) -> impl Fn(std::io::Error) -> Self + Copy {
         move |source| Self::File { path: path.to_owned(), source }
     }
 
-    /// A function for `map_err` that turns an error from starting `command` into a [`Failure::Start`].
+    /// A function for `map_err` that turns an error from starting `command` into a [`TaskError::Start`].
     pub(crate) fn start(command: &str) -> impl Fn(std::io::Error) -> Self {
         move |source| Self::Start { command: command.to_owned(), source }
     }
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for TaskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Usage(text) | Self::Missing(text) | Self::Broken(text) => f.write_str(text),
@@ -66,7 +66,7 @@ pub(crate) fn say(line: &str) {
 /// Prints a command, then runs it with inherited standard streams.
 ///
 /// # Errors
-/// [`Failure::Start`] or [`Failure::Exit`].
+/// [`TaskError::Start`] or [`TaskError::Exit`].
 pub(crate) fn run(command: &mut Command) -> Done {
     start(command)?.wait()
 }
@@ -81,14 +81,14 @@ pub(crate) fn run_as(plain: &Command, command: &mut Command) -> Done {
 /// Like [`run`], but does not wait.
 ///
 /// # Errors
-/// [`Failure::Start`].
+/// [`TaskError::Start`].
 pub(crate) fn start(command: &mut Command) -> Done<Running> {
     start_as(shown(command), command)
 }
 
 fn start_as(line: String, command: &mut Command) -> Done<Running> {
     say(&format!("$ {line}"));
-    let child = command.spawn().map_err(Failure::start(&line))?;
+    let child = command.spawn().map_err(TaskError::start(&line))?;
     Ok(Running { line, child })
 }
 
@@ -102,13 +102,13 @@ impl Running {
     /// Waits for the command to end.
     ///
     /// # Errors
-    /// [`Failure::Exit`] if it fails.
+    /// [`TaskError::Exit`] if it fails.
     pub(crate) fn wait(mut self) -> Done {
-        let status = self.child.wait().map_err(Failure::start(&self.line))?;
+        let status = self.child.wait().map_err(TaskError::start(&self.line))?;
         if status.success() {
             return Ok(());
         }
-        Err(Failure::Exit { command: self.line.clone(), status, said: String::new() })
+        Err(TaskError::Exit { command: self.line.clone(), status, said: String::new() })
     }
 }
 
@@ -123,13 +123,13 @@ impl Drop for Running {
 /// Runs a command without showing it and returns its trimmed standard output.
 ///
 /// # Errors
-/// [`Failure::Start`], or [`Failure::Exit`] with the command's standard error.
+/// [`TaskError::Start`], or [`TaskError::Exit`] with the command's standard error.
 pub(crate) fn read(command: &mut Command) -> Done<String> {
     let output = command.stdin(Stdio::null()).output();
-    let output = output.map_err(Failure::start(&shown(command)))?;
+    let output = output.map_err(TaskError::start(&shown(command)))?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        return Err(Failure::Exit { command: shown(command), status: output.status, said });
+        return Err(TaskError::Exit { command: shown(command), status: output.status, said });
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -137,10 +137,10 @@ pub(crate) fn read(command: &mut Command) -> Done<String> {
 /// Writes `text` and a newline to `file`, relative to the repository root.
 ///
 /// # Errors
-/// [`Failure::File`].
+/// [`TaskError::File`].
 pub(crate) fn write(file: &str, text: &str) -> Done {
     let path = root().join(file);
-    std::fs::write(&path, format!("{text}\n")).map_err(Failure::file(&path))
+    std::fs::write(&path, format!("{text}\n")).map_err(TaskError::file(&path))
 }
 
 /// Whether a command starts and exits successfully. Prints nothing.
@@ -197,7 +197,7 @@ pub(crate) fn root() -> &'static Path {
 /// The factor in [`SLOWDOWN`].
 ///
 /// # Errors
-/// [`Failure::Usage`] if it is invalid.
+/// [`TaskError::Usage`] if it is invalid.
 pub(crate) fn slowdown() -> Done<u32> {
     let text = std::env::var(SLOWDOWN).unwrap_or_default();
     if text.is_empty() {
@@ -206,7 +206,7 @@ pub(crate) fn slowdown() -> Done<u32> {
     let factor = text.parse().ok();
     let factor = factor.filter(|factor| (1..=SLOWDOWN_MAX).contains(factor));
     factor.ok_or_else(|| {
-        Failure::Usage(format!(
+        TaskError::Usage(format!(
             "{SLOWDOWN} must be a whole number from 1 to {SLOWDOWN_MAX}, not `{text}`"
         ))
     })
@@ -223,7 +223,7 @@ pub(crate) fn prebuilt(variable: &str) -> Done<Option<PathBuf>> {
         return Ok(None);
     };
     let found = given.canonicalize().map(Some);
-    found.map_err(|why| Failure::Usage(format!("${variable}: {}: {why}", given.display())))
+    found.map_err(|why| TaskError::Usage(format!("${variable}: {}: {why}", given.display())))
 }
 
 /// Cargo's target directory, as an absolute path. Cargo runs in the repository's root.

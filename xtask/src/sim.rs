@@ -1,6 +1,6 @@
 //! `sim`: builds the release binary and simulates 1000 small clusters with it.
 
-use crate::shell::{self, Done, Failure, cargo, command, run};
+use crate::shell::{self, Done, TaskError, cargo, command, run};
 use crate::tools::{self, Need};
 
 /// Default number of seeds.
@@ -26,7 +26,7 @@ pub(crate) fn sim(args: &[String]) -> Done {
             }
         };
         let number = args.next().and_then(|text| text.parse().ok());
-        *target = number.ok_or_else(|| Failure::Usage(format!("{arg} needs a number")))?;
+        *target = number.ok_or_else(|| TaskError::Usage(format!("{arg} needs a number")))?;
     }
     tools::provide(Need::Compiler)?;
     run(&mut cargo("build --release --package skiff"))?;

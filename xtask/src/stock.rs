@@ -1,7 +1,7 @@
 //! Builds the disks of emulated machines that are set up like Debian's cloud images.
 
 use crate::counterparts::UNPACK;
-use crate::shell::{Done, Failure};
+use crate::shell::{Done, TaskError};
 use crate::{clients, tools};
 
 /// Each release's number and suite.
@@ -15,7 +15,7 @@ const QEMU: &str = "unpack_with_libraries '^libspice|^libgst' bookworm qemu-syst
 /// Installs `qemu`, and builds `guest-12` and `guest-13`.
 pub(crate) fn provide() -> Done {
     if !cfg!(target_arch = "x86_64") {
-        return Err(Failure::Missing("the guests require x86-64".into()));
+        return Err(TaskError::Missing("the guests require x86-64".into()));
     }
     clients::install("qemu", &format!("{UNPACK}{QEMU}"))?;
     tools::installed("debootstrap", "debootstrap")?;

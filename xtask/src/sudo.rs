@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 
-use crate::shell::{self, Done, Failure, command};
+use crate::shell::{self, Done, TaskError, command};
 use crate::{counterparts, plan, tools};
 
 /// How often sudo's timestamp is renewed. It expires after 15 minutes by default, and after 5 on some systems.
@@ -37,12 +37,12 @@ pub(crate) fn is_used() -> bool {
 /// Makes [`as_root`] work, because `what` needs it. Only the first call asks for the password.
 ///
 /// # Errors
-/// [`Failure::Missing`] if this user cannot become root.
+/// [`TaskError::Missing`] if this user cannot become root.
 pub(crate) fn require(what: &str) -> Done {
     if is_root() || plan::notes_root() || *IS_GRANTED.get_or_init(ask) {
         return Ok(());
     }
-    Err(Failure::Missing(format!("{what} requires root or sudo")))
+    Err(TaskError::Missing(format!("{what} requires root or sudo")))
 }
 
 /// Asks for the password now, so that no prompt follows a long build. The steps report it if that has failed.
@@ -127,15 +127,15 @@ fn path() -> OsString {
 
 /// Runs xtask itself as root, with these arguments.
 pub(crate) fn run_xtask(args: &[OsString]) -> Done {
-    let own = std::env::current_exe().map_err(Failure::start("xtask"))?;
+    let own = std::env::current_exe().map_err(TaskError::start("xtask"))?;
     // Cargo may have replaced the file since this process started.
     let own = own.to_string_lossy();
     let mut xtask = command(own.trim_end_matches(" (deleted)"), []);
     let status = as_root(xtask.args(args)).status();
-    if status.map_err(Failure::start("xtask"))?.success() {
+    if status.map_err(TaskError::start("xtask"))?.success() {
         return Ok(());
     }
-    Err(Failure::Broken("FAILED: see above".to_owned()))
+    Err(TaskError::Broken("FAILED: see above".to_owned()))
 }
 
 /// Runs `plain` as root, and then gives the user the reports, logs and golden files that it has written.

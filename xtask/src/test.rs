@@ -8,7 +8,7 @@ use crate::phases::timed;
 use crate::prerequisites::{Prerequisites, Skipped};
 use crate::runner::Runner;
 use crate::selection::{self, Request, Selection};
-use crate::shell::{self, Done, Failure};
+use crate::shell::{self, Done, TaskError};
 use crate::suites::{BINARIES, SUITES, is_full_only};
 use crate::tools::{self, Need};
 use crate::{full, sudo};
@@ -35,7 +35,7 @@ pub(crate) fn install(names: &[String]) -> Done {
     let is_known = |name: &&String| SUITES.iter().chain(&BINARIES).any(|(row, _)| row == name);
     if let Some(name) = names.iter().find(|name| !is_known(name)) {
         let text = format!("unknown suite `{name}`; xtask/src/suites.rs lists them");
-        return Err(Failure::Usage(text));
+        return Err(TaskError::Usage(text));
     }
     // The row `SUITE::full` has only what it adds to `SUITE`.
     let is_named =
@@ -49,7 +49,7 @@ pub(crate) fn install(names: &[String]) -> Done {
     if skipped.is_empty() {
         return Ok(());
     }
-    Err(Failure::Missing(report(&skipped)))
+    Err(TaskError::Missing(report(&skipped)))
 }
 
 fn gate() -> Done {
@@ -87,7 +87,7 @@ pub(crate) fn run(selection: &Selection) -> Done {
     let runner = Runner::new(&selection.scope)?;
     let mut prerequisites = match runner.list(selection) {
         Ok(listing) if listing.is_empty() => {
-            return Err(Failure::Usage("no test is selected".to_owned()));
+            return Err(TaskError::Usage("no test is selected".to_owned()));
         }
         Ok(listing) => Prerequisites::of(&listing),
         // Some options of `nextest run` are unknown to `nextest list`.
@@ -124,7 +124,7 @@ fn announce(skipped: &Skipped) -> Done {
         return Ok(());
     }
     if shell::on_ci() {
-        return Err(Failure::Missing(report(skipped)));
+        return Err(TaskError::Missing(report(skipped)));
     }
     shell::say(&report(skipped));
     if !(sudo::is_root() || sudo::is_used()) {
@@ -154,11 +154,11 @@ fn conclude(outcome: Done, skipped: usize, suites: usize) -> Done<String> {
         Ok(()) if suites == 0 => Ok("PASSED".to_owned()),
         Ok(()) if skipped == 0 => Ok(format!("PASSED: {count}")),
         Ok(()) => {
-            Err(Failure::Missing(format!("INCOMPLETE: the tests that ran passed, but {count}")))
+            Err(TaskError::Missing(format!("INCOMPLETE: the tests that ran passed, but {count}")))
         }
         Err(failure) => {
             shell::say(&failure.to_string());
-            Err(Failure::Broken(format!("FAILED: see above; {count}")))
+            Err(TaskError::Broken(format!("FAILED: see above; {count}")))
         }
     }
 }
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn only_a_run_without_failures_and_skipped_suites_passes() {
-        let failed = || Err(Failure::Broken("a test failed".to_owned()));
+        let failed = || Err(TaskError::Broken("a test failed".to_owned()));
         let cases = [
             (Ok(()), 0, Ok("PASSED: 0 of 9")),
             (Ok(()), 2, Err("passed, but 2 of 9")),

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 pub(crate) use crate::apt::install;
-use crate::shell::{self, Done, Failure, command};
+use crate::shell::{self, Done, TaskError, command};
 use crate::{apt, clients, counterparts, docker, image, plan, stock, sudo};
 
 /// A prerequisite of a test suite or an xtask command.
@@ -125,7 +125,7 @@ pub(crate) enum Need {
 /// Ensures that a prerequisite is met, installing it if that is possible without user interaction.
 ///
 /// # Errors
-/// [`Failure::Missing`] with instructions for the user, or another failure if the installation fails.
+/// [`TaskError::Missing`] with instructions for the user, or another failure if the installation fails.
 pub(crate) fn provide(need: Need) -> Done {
     match need {
         Need::Compiler => installed("cc", "build-essential"),
@@ -220,7 +220,7 @@ fn mounts() -> Done {
     if plan::is_dry_run() || shell::works(&mut sudo::as_root(&command("losetup", ["--find"]))) {
         return Ok(());
     }
-    Err(Failure::Missing("this machine has no loop devices (`losetup --find` fails)".to_owned()))
+    Err(TaskError::Missing("this machine has no loop devices (`losetup --find` fails)".to_owned()))
 }
 
 fn hosts() -> Done {

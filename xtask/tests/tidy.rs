@@ -317,13 +317,13 @@ fn xtask_knows_every_suite() {
 }
 
 /// A Rust source file in this repository.
-struct Source {
+struct SourceFile {
     /// The file's path relative to the repository root.
     name: String,
     text: String,
 }
 
-impl Source {
+impl SourceFile {
     /// The file's text without its tests.
     fn production(&self) -> &str {
         if self.is_test() {
@@ -356,12 +356,12 @@ impl Source {
     }
 }
 
-fn sources() -> Vec<Source> {
-    let files: Vec<Source> =
+fn sources() -> Vec<SourceFile> {
+    let files: Vec<SourceFile> =
         ["cli", "control-plane", "lib", "node-agent", "operations", "sim", "tests", "xtask"]
             .iter()
             .flat_map(|folder| files_below(&root().join(folder), "rs"))
-            .map(|path| Source {
+            .map(|path| SourceFile {
                 name: path.strip_prefix(root()).unwrap_or(&path).display().to_string(),
                 text: read(&path),
             })

@@ -50,7 +50,7 @@ use crate::args::{ComposeCommand, Connection, ConvertArgs, ProjectArgs};
 use crate::client::connect;
 use crate::output::error::CliError;
 use crate::output::print;
-use convert::{Conversion, Target};
+use convert::{Conversion, Destination};
 use project::{Project, ProjectName};
 
 /// The namespace that `convert` assumes without `--namespace`.
@@ -127,12 +127,12 @@ fn in_namespace(connection: &Connection, project: &ProjectArgs) -> Connection {
 /// Runs `skiff compose convert`.
 fn show(connection: &Connection, args: &ConvertArgs) -> Result<(), CliError> {
     let namespace = connection.namespace.as_deref().unwrap_or(NAMESPACE);
-    let conversion = Project::read(&args.target.project)?.convert(&Target {
+    let conversion = Project::read(&args.target.project)?.convert(&Destination {
         namespace: namespace.to_owned(),
         node: args.target.node.clone(),
         directories: placement::local_directories(namespace),
         avoids_claims: args.target.volume_dirs,
-        ..Target::default()
+        ..Destination::default()
     })?;
     let files = files_of(&conversion);
     let Some(folder) = &args.out else {

@@ -42,7 +42,7 @@ pub struct Horizon {
 }
 
 /// Where the entries are kept.
-pub trait Source {
+pub trait EntryStore {
     /// Visits the entries up to revision `newest`, newest first, and stops before any gap. Returns the horizon, unless
     /// the visitor has ended the scan.
     fn scan(
@@ -187,7 +187,7 @@ pub struct Past<'a> {
     /// The user and the current state.
     pub viewer: &'a Viewer,
     /// The entries.
-    pub source: &'a dyn Source,
+    pub source: &'a dyn EntryStore,
 }
 
 fn too_old(horizon: Horizon) -> Status {

@@ -4,7 +4,7 @@
 //! The order is Kubernetes': mutating policies and webhooks, defaults, field ownership, validation, authorization of the
 //! change (with the RBAC escalation check), validating policies and webhooks, then Service addresses, host names and quota.
 //!
-//! This module performs no I/O. [`begin`] returns a [`Step`] when webhooks must be called. [`Admitted::finish`] takes a
+//! This module performs no I/O. [`begin`] returns a [`WriteProgress`] when webhooks must be called. [`Admitted::finish`] takes a
 //! fresh state as an argument, so that the caller can first take the lock for address and quota allocation.
 
 mod admitted;
@@ -121,7 +121,7 @@ pub struct Request<'a> {
 }
 
 /// The progress of a request.
-pub enum Step<'a> {
+pub enum WriteProgress<'a> {
     /// The caller must call webhooks, then [`WebhookCall::resume`].
     Webhooks(Box<WebhookCall<'a>>),
     /// The request has passed admission.
@@ -132,7 +132,10 @@ pub enum Step<'a> {
 ///
 /// # Errors
 /// The refusal to respond with.
-pub fn begin<'a>(request: &'a Request<'a>, operation: Operation<'a>) -> Result<Step<'a>, Status> {
+pub fn begin<'a>(
+    request: &'a Request<'a>,
+    operation: Operation<'a>,
+) -> Result<WriteProgress<'a>, Status> {
     request.requester.warn(crate::kinds::custom::skipped_rules(request.of)?);
     match operation {
         Operation::Create(namespace, value) => create::create(request, namespace, value),
@@ -146,7 +149,7 @@ pub fn begin<'a>(request: &'a Request<'a>, operation: Operation<'a>) -> Result<S
     }
 }
 
-impl<'a> Step<'a> {
+impl<'a> WriteProgress<'a> {
     /// The admitted request, for a caller that cannot call webhooks.
     ///
     /// # Errors

@@ -40,7 +40,7 @@ pub(crate) struct BodyReader {
 }
 
 impl Gate for BodyReader {
-    type Held = Option<BodyReservation>;
+    type Kept = Option<BodyReservation>;
 
     async fn pass(&self, request: Request) -> Result<(Request, Option<BodyReservation>), Response> {
         if request.body().is_end_stream() {

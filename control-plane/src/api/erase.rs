@@ -17,7 +17,7 @@ use skiff_engine::journal::ErasureReport;
 use super::{Api, journal::key_in, store::propose_error_status};
 use crate::cluster::{Cluster, members};
 use crate::http::response::{Refused, bad_request, ok, refuse};
-use crate::http::{failure::Failure, query::Query};
+use crate::http::{failure::ErrorResponse, query::Query};
 use crate::identity::audit::{DRY_RUN, Entry};
 use crate::identity::auth::Identity;
 use crate::util::stamper;
@@ -44,7 +44,7 @@ async fn everywhere(
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
     extensions: http::Extensions,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let api = &eraser.api;
     let query = Query::parse(query.as_deref())?;
     let viewer = api.viewer(&who).await?;
@@ -83,7 +83,7 @@ async fn everywhere(
     Ok(ok(&report))
 }
 
-async fn here(Shared(eraser): Shared<Eraser>) -> Result<Response, Failure> {
+async fn here(Shared(eraser): Shared<Eraser>) -> Result<Response, ErrorResponse> {
     eraser.rewrite_files().await?;
     Ok(ok(&()))
 }

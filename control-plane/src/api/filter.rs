@@ -5,7 +5,7 @@ use skiff_engine::{Change, State};
 use skiff_store::watch::Interest;
 
 use super::fields;
-use super::path::Target;
+use super::path::ResourcePath;
 use crate::http::query::Query;
 use crate::http::response::Refused;
 
@@ -32,7 +32,7 @@ impl Filter {
     ///
     /// # Errors
     /// 400 for a malformed selector or an unsupported field.
-    pub(crate) fn parse(target: &Target, query: &Query) -> Result<Self, Refused> {
+    pub(crate) fn parse(target: &ResourcePath, query: &Query) -> Result<Self, Refused> {
         let bad = |parameter: &str, why: String| {
             let message = format!("unable to parse {parameter}: {why}");
             Status::failure(Reason::BadRequest, message)
@@ -149,7 +149,7 @@ mod tests {
     use skiff_api::Revision;
 
     fn filter(namespace: Option<&str>, query: &str) -> Filter {
-        let target = Target {
+        let target = ResourcePath {
             finalizes: false,
             is_watch: false,
             of: Kind::Pod.into(),

@@ -15,7 +15,7 @@ use skiff_engine::{Author, State, Viewer};
 
 use super::request::Call;
 use super::{Api, owner, plan, undo};
-use crate::http::failure::Failure;
+use crate::http::failure::ErrorResponse;
 use crate::http::query::Query;
 use crate::http::response::{Refused, bad_request, ok, overloaded};
 use crate::identity::auth::{Identity, demand};
@@ -96,7 +96,7 @@ impl Api {
         verb: &str,
         key: &Key,
         subresource: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ErrorResponse> {
         let (info, name) = (key.kind.info(), Some(&*key.name).filter(|name| !name.is_empty()));
         let namespace =
             if key.kind == skiff_api::Kind::Namespace { &key.name } else { &key.namespace };
@@ -184,7 +184,7 @@ async fn commands(
     Shared(api): Shared<Arc<Api>>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let namespace = Query::parse(query.as_deref())?.get("namespace").unwrap_or("").to_owned();
     let items =
         api.analyze(&api.viewer(&who).await?, move |past| past.commands(&namespace)).await?;
@@ -195,7 +195,7 @@ async fn changes(
     Shared(api): Shared<Arc<Api>>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let (query, viewer) = (Query::parse(query.as_deref())?, api.viewer(&who).await?);
     let (key, reveals) = (key_in(&query, &viewer.state)?, query.flag("showSecrets"));
     api.require(&who, "get", &key, "history").await?;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use skiff_api::{Kind, Subresource};
 use skiff_engine::rbac::Action;
 
-use super::path::Target;
+use super::path::ResourcePath;
 use super::request::Call;
 use super::{Api, create, not_allowed, not_found, pod};
 use crate::http::body;
@@ -73,7 +73,7 @@ async fn bind(
     if name.is_empty() {
         return Err(bad_request("a Binding needs the name of its pod in metadata.name"));
     }
-    let target = Target {
+    let target = ResourcePath {
         of: Kind::Pod.into(),
         namespace: Some(namespace),
         name: Some(name.to_owned()),

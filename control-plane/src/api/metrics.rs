@@ -9,7 +9,7 @@ use skiff_api::{Kind, Object, Reason};
 use skiff_engine::controllers::workloads::usage::Measured;
 
 use super::filter::Filter;
-use super::path::Target;
+use super::path::ResourcePath;
 use super::{Api, not_allowed};
 use crate::http::query::Query;
 use crate::http::response::{self, Refused, refuse};
@@ -23,7 +23,7 @@ pub(super) const KINDS: [Kind; 2] = [Kind::Node, Kind::Pod];
 pub(super) async fn objects(
     api: &Api,
     user: &str,
-    target: &Target,
+    target: &ResourcePath,
     query: Option<&str>,
 ) -> Result<Response, Refused> {
     let query = Query::parse(query)?;

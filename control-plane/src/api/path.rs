@@ -52,9 +52,9 @@ pub(crate) enum Route {
     /// `/api/v1/nodes/NAME/proxy/PATH`: the metrics of a node.
     NodeProxy(String, NodePath),
     /// Resource usage of pods or nodes, in `metrics.k8s.io`.
-    Usage(Target),
+    Usage(ResourcePath),
     /// Stored objects of one kind.
-    Objects(Target),
+    Objects(ResourcePath),
 }
 
 /// An API group and version from a path. The core group is the empty string.
@@ -66,7 +66,7 @@ pub(crate) struct GroupVersion {
 
 /// The collection, object or subresource that a path refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Target {
+pub(crate) struct ResourcePath {
     /// The resource, in the API version of the path.
     pub(crate) of: Resource,
     /// `None` for cluster-scoped kinds and for requests across all namespaces.
@@ -83,7 +83,7 @@ pub(crate) struct Target {
 /// Finds a kind by group, version and plural.
 pub(crate) type Find<'a> = &'a dyn Fn(&str, &str, &str) -> Option<Resource>;
 
-impl Target {
+impl ResourcePath {
     pub(crate) const fn kind(&self) -> Kind {
         self.of.kind()
     }
@@ -124,9 +124,9 @@ impl Route {
                 let name = prometheus::node_name(node).to_owned();
                 Some(Self::NodeProxy(name, NodePath::parse(rest)))
             }
-            ["api", "v1", "namespaces", name, FINALIZE] => Some(Self::Objects(Target {
+            ["api", "v1", "namespaces", name, FINALIZE] => Some(Self::Objects(ResourcePath {
                 finalizes: true,
-                ..Target::of(Kind::Namespace.into(), None, &[name])?
+                ..ResourcePath::of(Kind::Namespace.into(), None, &[name])?
             })),
             ["api", "v1", "namespaces", namespace, "bindings"] => {
                 Some(Self::Legacy(Legacy::Bindings((*namespace).into())))
@@ -194,12 +194,12 @@ impl Route {
                 let of = find(group, version, plural)?;
                 let is_inside = of.kind().info().scope == Scope::Namespaced;
                 (is_inside && !namespace.is_empty()).then_some(())?;
-                Target::of(of, Some(namespace), rest).map(Self::Objects)
+                ResourcePath::of(of, Some(namespace), rest).map(Self::Objects)
             }
             [plural, rest @ ..] => {
                 let of = find(group, version, plural)?;
                 (of.kind().info().scope == Scope::Cluster || rest.is_empty()).then_some(())?;
-                Target::of(of, None, rest).map(Self::Objects)
+                ResourcePath::of(of, None, rest).map(Self::Objects)
             }
         }
     }
@@ -220,7 +220,7 @@ impl GroupVersion {
     }
 }
 
-impl Target {
+impl ResourcePath {
     fn of(of: Resource, namespace: Option<&str>, rest: &[&str]) -> Option<Self> {
         let (name, subresource) = match rest {
             [] => (None, None),

@@ -19,7 +19,7 @@ use skiff_engine::{Fork, Viewer};
 use super::path::Route;
 use super::request::{Call, Verb};
 use super::{Api, dispatch};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::{Refused, bad_request, ok, overloaded, refuse};
 use crate::identity::audit::{DRY_RUN, Entry};
 use crate::identity::auth::Identity;
@@ -161,7 +161,7 @@ pub(super) async fn handle(
     Extension(who): Extension<Identity>,
     outer: Parts,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let Question { mut requests, scenario } = read(&body)?;
     let too_large = || {
         refuse(
@@ -203,7 +203,7 @@ async fn check_nodes(
     who: &Identity,
     viewer: &Viewer,
     scenario: &Scenario,
-) -> Result<(), Failure> {
+) -> Result<(), ErrorResponse> {
     for name in scenario.drain.iter().chain(&scenario.without_nodes) {
         let key = Key::cluster(Kind::Node, name);
         api.require(who, "patch", &key, "").await?;

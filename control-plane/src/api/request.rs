@@ -10,7 +10,7 @@ use skiff_engine::admit::webhook::{Attempt, Operation};
 use skiff_engine::rbac::Action;
 
 use super::encode::Encoder;
-use super::path::Target;
+use super::path::ResourcePath;
 use super::{Api, not_allowed, not_found};
 use crate::api::webhooks::Review;
 use crate::http::negotiate;
@@ -44,7 +44,11 @@ impl Verb {
     ///
     /// # Errors
     /// 405 if the target does not support the method.
-    pub(super) fn of(method: &Method, target: &Target, query: &Query) -> Result<Self, Refused> {
+    pub(super) fn of(
+        method: &Method,
+        target: &ResourcePath,
+        query: &Query,
+    ) -> Result<Self, Refused> {
         let named = target.name.is_some();
         let is_written = matches!(
             target.subresource,
@@ -107,7 +111,7 @@ impl Verb {
 pub(super) struct Call {
     pub(super) api: Arc<Api>,
     pub(super) verb: Verb,
-    pub(super) target: Target,
+    pub(super) target: ResourcePath,
     pub(super) query: Query,
     pub(super) headers: HeaderMap,
     pub(super) who: Identity,
@@ -127,7 +131,7 @@ impl Call {
     /// 401 or 403 if access is denied, 400 or 405 for an invalid query or method.
     pub(super) async fn begin(
         api: Arc<Api>,
-        target: Target,
+        target: ResourcePath,
         mut parts: Parts,
     ) -> Result<Self, Refused> {
         let who = parts.extensions.remove().ok_or_else(unauthorized)?;
@@ -145,7 +149,7 @@ impl Call {
             warnings: Mutex::default(),
             sandbox: parts.extensions.remove(),
         };
-        let Target { of, namespace, name, .. } = call.target.clone();
+        let ResourcePath { of, namespace, name, .. } = call.target.clone();
         let action = Action {
             subresource: call.target.subresource_name(),
             ..Action::new(call.verb.as_str(), of.group(), of.kind().info().plural, None)

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use skiff_api::{Object, Reason, Subresource};
 use skiff_engine::admit::webhook::Operation;
 use skiff_streams::websocket::Side::Server;
-use skiff_streams::{Stdio, Target, V4, V5};
+use skiff_streams::{SessionTarget, Stdio, V4, V5};
 
 use super::json::set;
 use super::request::Call;
@@ -80,7 +80,7 @@ pub(super) async fn process(call: &Call, upgrade: Option<Upgrade>) -> Result<Res
         has_status: matches!(protocol, V5 | V4 | V4_BASE64),
     };
     let container = pod::container(&pod, container.as_deref())?;
-    let target = Target::Process {
+    let target = SessionTarget::Process {
         container,
         command: is_exec.then_some(command),
         stdio,

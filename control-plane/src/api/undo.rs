@@ -12,7 +12,7 @@ use skiff_api::{Key, Kind, Millis, Object, Reason, Revision, Status, finding::Re
 use skiff_diagnosis::plan::{Plan, Scenario};
 use skiff_engine::admit::{DeleteOptions, Propagation, ownership::Writer};
 use skiff_engine::journal::Recorded;
-use skiff_engine::journal::undo::{Inverse, RETURN_PROGRAM, Step, reattach_data, recreated};
+use skiff_engine::journal::undo::{Inverse, RETURN_PROGRAM, UndoWrite, reattach_data, recreated};
 use skiff_engine::policy::backup::points;
 use skiff_engine::write::Operation;
 use skiff_engine::{Author, Fork, Outcome, Write};
@@ -22,7 +22,7 @@ use super::Api;
 use super::journal::{key_in, time_in};
 use super::plan::Sandbox;
 use super::store::existing;
-use crate::http::failure::Failure;
+use crate::http::failure::ErrorResponse;
 use crate::http::query::Query;
 use crate::http::response::{Refused, bad_request, ok, refuse};
 use crate::identity::audit::Entry;
@@ -54,7 +54,7 @@ pub(super) async fn command(
     Shared(api): Shared<Arc<Api>>,
     Extension(who): Extension<Identity>,
     outer: Parts,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     require_journal(&api)?;
     let query = Query::parse(outer.uri.query())?;
     let id = query.number("id")?.map(|id| Revision(id.cast_unsigned()));
@@ -81,7 +81,7 @@ pub(super) async fn object(
     Shared(api): Shared<Arc<Api>>,
     Extension(who): Extension<Identity>,
     outer: Parts,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     require_journal(&api)?;
     let query = Query::parse(outer.uri.query())?;
     let key = key_in(&query, &api.read().await?)?;
@@ -96,7 +96,7 @@ async fn undo(
     who: &Identity,
     outer: &Parts,
     subject: Subject,
-) -> Result<Plan, Failure> {
+) -> Result<Plan, ErrorResponse> {
     let is_forecast = Query::parse(outer.uri.query())?.get("dryRun").is_some();
     let mut author = Author {
         user: who.user.to_string(),
@@ -146,7 +146,7 @@ async fn admit(
     sandbox: &Arc<Sandbox>,
     what: &str,
     inverse: &mut Inverse,
-) -> Result<(Fork, Option<Write>), Failure> {
+) -> Result<(Fork, Option<Write>), ErrorResponse> {
     for (key, step) in &inverse.steps {
         Box::pin(take_step(sandbox, key, step, &mut inverse.notes)).await.map_err(|status| {
             Status { message: format!("cannot undo {what}: {}", status.message), ..*status }
@@ -203,26 +203,28 @@ fn collection_path(key: &Key, api_version: &str) -> String {
 async fn take_step(
     sandbox: &Arc<Sandbox>,
     key: &Key,
-    step: &Step,
+    step: &UndoWrite,
     notes: &mut Vec<String>,
 ) -> Result<(), Refused> {
     let state = sandbox.fork().state.clone();
     let options =
         DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
     let (method, operation) = match step {
-        Step::Create(last) => (
+        UndoWrite::Create(last) => (
             "POST",
             Operation::Create(
                 &key.namespace,
                 recreated(&state, key, PersistentVolumeClaim::of(last), notes),
             ),
         ),
-        Step::Update(value) => ("PUT", Operation::Update(existing(&state, key)?, value.clone())),
-        Step::Delete => ("DELETE", Operation::Delete(existing(&state, key)?, &options)),
+        UndoWrite::Update(value) => {
+            ("PUT", Operation::Update(existing(&state, key)?, value.clone()))
+        }
+        UndoWrite::Delete => ("DELETE", Operation::Delete(existing(&state, key)?, &options)),
     };
     let path = match step {
-        Step::Create(last) => collection_path(key, last.api_version()),
-        Step::Update(_) | Step::Delete => {
+        UndoWrite::Create(last) => collection_path(key, last.api_version()),
+        UndoWrite::Update(_) | UndoWrite::Delete => {
             let encoded = skiff_client::request::object_path(key, None);
             format!(
                 "{}/{}",
@@ -239,8 +241,8 @@ async fn take_step(
         .await?;
     let stored = call.commit(decided).await?.ok_or_else(|| Status::stale(key.kind, &key.name))?;
     match step {
-        Step::Create(last) => finish_creation(sandbox, &stored, last, notes),
-        Step::Update(_) | Step::Delete => Ok(()),
+        UndoWrite::Create(last) => finish_creation(sandbox, &stored, last, notes),
+        UndoWrite::Update(_) | UndoWrite::Delete => Ok(()),
     }
 }
 

@@ -10,7 +10,7 @@ use serde_json::Value;
 use skiff_api::fault::Refusal;
 use skiff_api::{Millis, Resource, Status};
 use skiff_engine::admit::webhook::{Attempt, Match, Verdict};
-use skiff_engine::write::{Admitted, Phase, Step, WebhookCall};
+use skiff_engine::write::{Admitted, Phase, WebhookCall, WriteProgress};
 use skiff_engine::{Stamper, State, admit};
 
 pub(crate) use client::Webhooks;
@@ -48,11 +48,14 @@ impl Webhooks {
     ///
     /// # Errors
     /// The first denial by a webhook, or an error from a later step of the write path.
-    pub(crate) async fn resolve<'a>(&self, mut step: Step<'a>) -> Result<Admitted<'a>, Denied> {
+    pub(crate) async fn resolve<'a>(
+        &self,
+        mut step: WriteProgress<'a>,
+    ) -> Result<Admitted<'a>, Denied> {
         loop {
             let mut call = match step {
-                Step::Admitted(admitted) => return Ok(admitted),
-                Step::Webhooks(call) => call,
+                WriteProgress::Admitted(admitted) => return Ok(admitted),
+                WriteProgress::Webhooks(call) => call,
             };
             let warnings = self.answer(&mut call).await?;
             step = call.resume(warnings)?;

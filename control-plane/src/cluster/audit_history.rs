@@ -19,7 +19,7 @@ use skiff_engine::rbac::Action;
 use tokio::sync::Mutex;
 
 use crate::cluster::Cluster;
-use crate::http::failure::Failure;
+use crate::http::failure::ErrorResponse;
 use crate::http::query::Query;
 use crate::http::response;
 use crate::identity::audit::event::{CHANGED, DRY_RUN};
@@ -58,7 +58,7 @@ async fn cluster_history(
     Shared(history): Shared<History>,
     Extension(who): Extension<Identity>,
     uri: Uri,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let (object, store) = (object(&uri)?, history.cluster.store());
     let [group, resource, namespace, name] = &object;
     let action =
@@ -91,7 +91,10 @@ async fn cluster_history(
     Ok(response::ok(&json!({"items": changes, "silentServers": unreachable})))
 }
 
-async fn local_history(Shared(history): Shared<History>, uri: Uri) -> Result<Response, Failure> {
+async fn local_history(
+    Shared(history): Shared<History>,
+    uri: Uri,
+) -> Result<Response, ErrorResponse> {
     Ok(response::ok(&history.search(object(&uri)?).await?))
 }
 

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::{Cluster, refuse};
 use crate::cluster::members::{self, Member, Members};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::{ok, unavailable};
 use crate::identity::ca_rotation::{CaRotation, Stage, nodes_on_other_ca};
 use crate::identity::pki::{Ca, PkiError};
@@ -71,13 +71,13 @@ enum Change {
 }
 
 /// Reports the rotation stage and which servers and nodes are not ready yet.
-pub(super) async fn status(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
+pub(super) async fn status(Shared(cluster): Shared<Cluster>) -> Result<Response, ErrorResponse> {
     Ok(ok(&cluster.ca_rotation_view().await))
 }
 
 /// Applies the latest CA rotation step on this server and reports that step. The leader calls this on every server
 /// before it responds to `rotate-ca`. A server that is reported as ready therefore has a current `admin.kubeconfig`.
-pub(super) async fn progress(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
+pub(super) async fn progress(Shared(cluster): Shared<Cluster>) -> Result<Response, ErrorResponse> {
     // Without a quorum, fall back to the local state.
     drop(timeout(PEER_TIMEOUT / 2, cluster.store().read()).await);
     cluster.apply_ca_rotation().map_err(pki_error_status)?;
@@ -89,7 +89,7 @@ pub(super) async fn progress(Shared(cluster): Shared<Cluster>) -> Result<Respons
 pub(super) async fn change(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let wanted: RotationRequest = read(&body)?;
     cluster.require_leader()?;
     // Block joins meanwhile: a server that joined now would be missed by the readiness check.

@@ -12,7 +12,7 @@ use skiff_store::{MemberChange, TransferError};
 
 use super::{Cluster, not_leader, refuse, request_error_status, transfer_error_status};
 use crate::cluster::members::{Members, Role, agreement, removal, role};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::ok;
 
 /// Number of attempts, and the delay between them, when asking a new leader to remove the old one. The new leader
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The server to change, by name or by id.
 #[derive(Debug, Serialize, Deserialize)]
-struct Target {
+struct NamedServer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     name: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -50,8 +50,8 @@ struct Changed {
 pub(super) async fn remove(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
-) -> Result<Response, Failure> {
-    let target: Target = read(&body)?;
+) -> Result<Response, ErrorResponse> {
+    let target: NamedServer = read(&body)?;
     cluster.require_leader()?;
     let _changing = cluster.0.changing.lock().await;
     let (list, status) = cluster.view().await?;
@@ -72,8 +72,8 @@ pub(super) async fn remove(
 pub(super) async fn promote(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
-) -> Result<Response, Failure> {
-    let target: Target = read(&body)?;
+) -> Result<Response, ErrorResponse> {
+    let target: NamedServer = read(&body)?;
     cluster.require_leader()?;
     let _changing = cluster.0.changing.lock().await;
     let (list, status) = cluster.view().await?;
@@ -88,7 +88,7 @@ pub(super) async fn promote(
 pub(super) async fn transfer(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let request: TransferRequest = read(&body)?;
     cluster.require_leader()?;
     let _changing = cluster.0.changing.lock().await;
@@ -115,7 +115,7 @@ impl Cluster {
         let moved = self.store().transfer_leadership(None).await;
         let leader = moved.map_err(transfer_error_status)?;
         let members = self.members();
-        let target = Target { name: None, id: Some(id), force };
+        let target = NamedServer { name: None, id: Some(id), force };
         let leader = members.get(&leader).ok_or_else(|| not_leader(None))?;
         let request = self.server_request(&leader.address, protocol::CLUSTER_REMOVE);
         let mut attempts = 1;
@@ -167,7 +167,7 @@ impl Cluster {
     }
 }
 
-impl Target {
+impl NamedServer {
     fn find(&self, members: &Members, status: &RaftStatus) -> Result<Changed, Status> {
         let id = match (&self.name, self.id) {
             (Some(name), None) => find(members, status, name)?,

@@ -98,7 +98,7 @@ impl Role {
 
 /// What to do with a leader-only request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum Routing {
     Here,
     To(u64),
     /// No leader is ready yet.
@@ -107,14 +107,14 @@ enum Step {
     SendBack,
 }
 
-const fn step(role: Role, forwarded: bool) -> Step {
+const fn step(role: Role, forwarded: bool) -> Routing {
     match role.leader {
-        _ if role.leads => Step::Here,
+        _ if role.leads => Routing::Here,
         // This server was elected, but has not yet applied all writes of the previous leader.
-        Some(leader) if leader == role.member => Step::Wait,
-        Some(_) | None if forwarded => Step::SendBack,
-        Some(leader) => Step::To(leader),
-        None => Step::Wait,
+        Some(leader) if leader == role.member => Routing::Wait,
+        Some(_) | None if forwarded => Routing::SendBack,
+        Some(leader) => Routing::To(leader),
+        None => Routing::Wait,
     }
 }
 
@@ -183,8 +183,8 @@ impl Forwarder {
             // Check the role after a pause, during which it may change.
             let in_progress = self.pause.enter(parts.uri.path()).await;
             let step = step(self.role(), forwarded);
-            entry.set_forwarded(step != Step::Here);
-            if step == Step::Here
+            entry.set_forwarded(step != Routing::Here);
+            if step == Routing::Here
                 && let Some(response) = self.lead(local, &parts, &body).await
             {
                 return Ok(response);
@@ -192,9 +192,9 @@ impl Forwarder {
             drop(in_progress);
             let begun = *begun.get_or_insert_with(Instant::now);
             match step {
-                Step::SendBack => return Ok(send_back()),
-                Step::Here | Step::Wait => {}
-                Step::To(leader) => {
+                Routing::SendBack => return Ok(send_back()),
+                Routing::Here | Routing::Wait => {}
+                Routing::To(leader) => {
                     let sent = Box::pin(self.peers.forward(leader, to_leader(&parts, &body)?));
                     let sent = tokio::time::timeout_at(begun + RESPONSE_TIMEOUT, sent).await;
                     match outcome(leader, sent.map_err(|_| lost())?)? {
@@ -289,7 +289,7 @@ mod tests {
 
     #[test]
     fn a_request_is_forwarded_to_the_current_leader() {
-        use Step::{Here, SendBack, To, Wait};
+        use Routing::{Here, SendBack, To, Wait};
         let cases = [
             ("the leader", true, Some(1), false, Here),
             ("the leader, forwarded to", true, Some(1), true, Here),

@@ -18,7 +18,7 @@ use super::{Cluster, refuse};
 use crate::cluster::bootstrap::{self, Tokens};
 use crate::cluster::members::admission::{self, Admission, ServerJoinRequest};
 use crate::cluster::members::{Formats, Member, role, urls};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::ok;
 use crate::identity::join::check_name;
 use crate::identity::token::{self, Token, TokenTerms, Usage};
@@ -67,7 +67,7 @@ pub(crate) struct Announcement {
 pub(super) async fn join(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let applicant: ServerJoinRequest = read(&body)?;
     check_name("server", &applicant.name)?;
     cluster.require_leader()?;
@@ -97,7 +97,7 @@ pub(super) async fn join(
 pub(super) async fn announce(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let announcement: Announcement = read(&body)?;
     cluster.announced(&announcement).await?;
     Ok(ok(&json!({})))
@@ -113,7 +113,7 @@ pub(crate) struct TokensRequest {
 pub(super) async fn tokens(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     cluster.require_leader()?;
     let TokensRequest { server } = read(&body)?;
     Ok(ok(&cluster.issue_tokens(&server).await?))
@@ -154,7 +154,7 @@ struct CreatedToken {
 pub(super) async fn create_token(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     cluster.require_leader()?;
     let wanted: CreateTokenRequest = read(&body)?;
     let usage = Usage::parse(&wanted.usage).ok_or_else(|| {

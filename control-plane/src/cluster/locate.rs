@@ -26,7 +26,7 @@ use super::members::admission::{MEMBERS_MAX, check_address};
 use super::members::{Member, roster::Roster};
 use super::request::{ServerRequest, ServerRequestError};
 use super::{Cluster, joining::JoinOptions, refuse};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::ok;
 
 /// Interval between rounds while there is no leader. An ordinary election is over sooner.
@@ -196,7 +196,7 @@ impl Locator {
     }
 }
 
-async fn respond(Shared(locator): Shared<Locator>, body: Bytes) -> Result<Response, Failure> {
+async fn respond(Shared(locator): Shared<Locator>, body: Bytes) -> Result<Response, ErrorResponse> {
     locator.learn(&read(&body)?).await?;
     Ok(ok(&locator.own_location()))
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
-use crate::cluster::members::agreement::{ConditionTimers, Step, next_step};
+use crate::cluster::members::agreement::{ConditionTimers, MembershipChange, next_step};
 use crate::cluster::members::of;
 use crate::util::ticker;
 
@@ -44,11 +44,11 @@ async fn reconcile_forever(cluster: &Cluster) {
 }
 
 impl Cluster {
-    async fn apply_step(&self, step: Step) -> Result<(), String> {
+    async fn apply_step(&self, step: MembershipChange) -> Result<(), String> {
         let change = match step {
-            Step::Promote(id) => MemberChange::Promote(id),
-            Step::RemoveLearner(id) => MemberChange::Remove(id),
-            Step::DropEntry(id) => {
+            MembershipChange::Promote(id) => MemberChange::Promote(id),
+            MembershipChange::RemoveLearner(id) => MemberChange::Remove(id),
+            MembershipChange::DropEntry(id) => {
                 tracing::info!(
                     member = id,
                     "removing a server from the member list because it is not in the Raft group"

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::{Cluster, OptionalIdentity, upgrade};
 use crate::cluster::members::{Members, Role, agreement, is_active, role, write_format};
-use crate::http::failure::Failure;
+use crate::http::failure::ErrorResponse;
 use crate::http::response::ok;
 
 /// Query string that requests only this server's local view, without contacting other servers.
@@ -91,7 +91,7 @@ struct MemberView {
 }
 
 /// Lists the servers. Agents connect to all of them.
-pub(super) async fn servers(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
+pub(super) async fn servers(Shared(cluster): Shared<Cluster>) -> Result<Response, ErrorResponse> {
     let members = cluster.members();
     let servers = members.values().map(|member| ServerAddress {
         id: member.id,
@@ -110,7 +110,7 @@ pub(super) async fn status(
     Shared(cluster): Shared<Cluster>,
     who: OptionalIdentity,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let build = tokio::task::spawn_blocking(build::own).await.ok();
     let own = || {
         let members = cluster.members();

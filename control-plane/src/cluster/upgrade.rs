@@ -11,7 +11,7 @@ use skiff_upgrade::wire::{Change, Pending};
 
 use super::{Cluster, refuse};
 use crate::cluster::members::{self, Member, write_format};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::{ok, unavailable};
 use crate::util::stamper;
 
@@ -46,7 +46,7 @@ pub(crate) fn held_back(member: &Member, state: &State) -> Member {
 pub(super) async fn change(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let change: Change = read(&body)?;
     cluster.require_leader()?;
     // Keeps a server from announcing a newer format between the read and the write.

@@ -18,7 +18,7 @@ use skiff_util::dial::host_of;
 
 use super::Cluster;
 use crate::cluster::members::urls;
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::ok;
 use crate::identity::audit::Entry;
 use crate::identity::auth::MASTERS;
@@ -46,7 +46,7 @@ pub(super) async fn add(
     Shared(cluster): Shared<Cluster>,
     extensions: Extensions,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     cluster.require_leader()?;
     let AddUserRequest { name, groups, ttl_seconds, mut server, replace_loopback } = read(&body)?;
     let bad = |why: String| Status::failure(Reason::BadRequest, why);

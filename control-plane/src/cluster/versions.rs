@@ -49,7 +49,7 @@ pub(crate) async fn check_servers(
 pub(crate) struct AgentVersion;
 
 impl Gate for AgentVersion {
-    type Held = ();
+    type Kept = ();
 
     async fn pass(&self, request: Request) -> Result<(Request, ()), Response> {
         let program = request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok());

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::Scanner;
 use super::status::TURN_TIMEOUT;
-use crate::http::failure::Failure;
+use crate::http::failure::ErrorResponse;
 use crate::http::query::Query;
 use crate::http::response::{ok, overloaded, unavailable};
 use crate::identity::auth::Identity;
@@ -22,7 +22,7 @@ pub(super) async fn list(
     Shared(scanner): Shared<Scanner>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let only = Query::parse(query.as_deref())?.get("namespace").map(str::to_owned);
     let turn = timeout(TURN_TIMEOUT, Arc::clone(&scanner.listing_turn).lock_owned()).await;
     let turn = turn.map_err(|_| overloaded("too many requests for applications are waiting"))?;

@@ -13,7 +13,7 @@ use skiff_api::{Key, Kind, Object, Revision};
 use skiff_diagnosis::observe::{Answer, Answers, Inquiry};
 use skiff_diagnosis::{Context, Observations, Observer};
 use skiff_engine::Viewer;
-use skiff_engine::journal::{Entry, HelmAdvice, Horizon, Past, Source};
+use skiff_engine::journal::{Entry, EntryStore, HelmAdvice, Horizon, Past};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
@@ -229,9 +229,9 @@ impl Inquirer {
 }
 
 /// A journal whose scans each end a fixed time after their first entry.
-struct Hurried<'a>(&'a dyn Source);
+struct Hurried<'a>(&'a dyn EntryStore);
 
-impl Source for Hurried<'_> {
+impl EntryStore for Hurried<'_> {
     fn scan(
         &self,
         newest: Revision,

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::Scanner;
 use crate::cluster::members::{self, is_active};
-use crate::http::failure::Failure;
+use crate::http::failure::ErrorResponse;
 use crate::http::query::Query;
 use crate::http::response::ok;
 use crate::nodes::Caller;
@@ -41,7 +41,7 @@ pub(super) async fn own_disks(Shared(scanner): Shared<Scanner>) -> Response {
 pub(super) async fn node_disks(
     Shared(scanner): Shared<Scanner>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref())?;
     let node = query.get("node").unwrap_or_default();
     let answer = if query.flag("consumers") {
@@ -58,7 +58,7 @@ pub(super) async fn node_disks(
 pub(super) async fn own_denials(
     Shared(scanner): Shared<Scanner>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     Ok(ok(&scanner.denials.recent(Query::parse(query.as_deref())?.get("namespace"))))
 }
 

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::Scanner;
 use super::observe::Cache;
-use crate::http::failure::Failure;
+use crate::http::failure::ErrorResponse;
 use crate::http::query::Query;
 use crate::http::response::{ok, overloaded, unavailable};
 use crate::identity::auth::Identity;
@@ -36,7 +36,7 @@ pub(super) async fn report(
     Shared(scanner): Shared<Scanner>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref()).map_err(|refused| *refused)?;
     let only = query.get("namespace").map(str::to_owned);
     let turn = timeout(TURN_TIMEOUT, Arc::clone(&scanner.turn).lock_owned()).await;

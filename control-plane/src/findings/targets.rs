@@ -13,7 +13,7 @@ use skiff_engine::{State, Write};
 use super::Scanner;
 use super::webhook::{self, Address};
 use crate::http::client::roots;
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::{ok, unavailable};
 use crate::nodes::volumes::update;
 use crate::util::stamper;
@@ -72,7 +72,7 @@ async fn latest(scanner: &Scanner) -> Result<State, Status> {
 pub(super) async fn add(
     Shared(scanner): Shared<Scanner>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let target: Target = read(&body)?;
     check(&target)?;
     let (state, name) = (latest(&scanner).await?, &target.name);
@@ -93,7 +93,7 @@ pub(super) async fn add(
     Ok(ok(&json!({})))
 }
 
-pub(super) async fn list(Shared(scanner): Shared<Scanner>) -> Result<Response, Failure> {
+pub(super) async fn list(Shared(scanner): Shared<Scanner>) -> Result<Response, ErrorResponse> {
     let targets = alerts::targets(&latest(&scanner).await?).into_iter();
     let listed = targets.map(|Stored { target, ledger, .. }| TargetStatus {
         origin: Address::parse(&target.url).map(|one| one.origin).unwrap_or_default(),
@@ -110,7 +110,7 @@ pub(super) async fn list(Shared(scanner): Shared<Scanner>) -> Result<Response, F
 pub(super) async fn remove(
     Shared(scanner): Shared<Scanner>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let TargetName { name } = read(&body)?;
     let key = alerts::key(&name);
     if latest(&scanner).await?.get(&key).is_none() {
@@ -126,7 +126,7 @@ pub(super) async fn remove(
 pub(super) async fn test(
     Shared(scanner): Shared<Scanner>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let TargetName { name } = read(&body)?;
     let stored = latest(&scanner).await?.get(&alerts::key(&name)).and_then(Stored::read);
     let target = stored.ok_or_else(|| not_found(&name))?.target;

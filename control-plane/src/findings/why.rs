@@ -19,7 +19,7 @@ use skiff_engine::rbac::Action;
 use super::Scanner;
 use super::observe::{Cache, Inquirer};
 use crate::api::{Api, journal::key_in, plan::Sandbox};
-use crate::http::failure::Failure;
+use crate::http::failure::ErrorResponse;
 use crate::http::query::Query;
 use crate::http::response::{bad_request, ok};
 use crate::identity::auth::{Identity, demand};
@@ -54,7 +54,7 @@ async fn handle(
     Shared((api, scanner)): Shared<(Arc<Api>, Scanner)>,
     Extension(who): Extension<Identity>,
     outer: Parts,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(outer.uri.query())?;
     if query.get("server").is_some() || query.flag("observations") {
         demand(&api.store, &who, "", Action::ANY).await?;
@@ -94,7 +94,7 @@ impl Explainer {
         self.diagnose(move |context| why::explain_server(context, &name)).await
     }
 
-    async fn question(&self, who: &Identity, query: &Query) -> Result<Question, Failure> {
+    async fn question(&self, who: &Identity, query: &Query) -> Result<Question, ErrorResponse> {
         let state = &self.inquirer.viewer.state;
         let object = key_in(query, state)?;
         self.api.require(who, "get", &object, "").await?;
@@ -111,7 +111,7 @@ impl Explainer {
         Ok(Question { object, client: Some(client.clone()), includes_routes: false })
     }
 
-    async fn object(&self, who: &Identity, query: &Query) -> Result<Explanation, Failure> {
+    async fn object(&self, who: &Identity, query: &Query) -> Result<Explanation, ErrorResponse> {
         let question = self.question(who, query).await?;
         let is_brief = query.flag("brief");
         let asked = question.clone();

@@ -9,21 +9,21 @@ use super::response;
 
 /// A `Status` that can be returned as an error response.
 #[derive(Debug)]
-pub(crate) struct Failure(pub(crate) Status);
+pub(crate) struct ErrorResponse(pub(crate) Status);
 
-impl From<Status> for Failure {
+impl From<Status> for ErrorResponse {
     fn from(status: Status) -> Self {
         Self(status)
     }
 }
 
-impl From<Box<Status>> for Failure {
+impl From<Box<Status>> for ErrorResponse {
     fn from(status: Box<Status>) -> Self {
         Self(*status)
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response {
         let code = StatusCode::from_u16(self.0.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         response::value(code, &self.0)

@@ -19,16 +19,16 @@ pub(crate) struct Handler(Arc<dyn Fn(Request) -> ResponseFuture + Send + Sync>);
 /// Middleware that runs before a handler.
 pub(crate) trait Gate: Send + Sync + 'static {
     /// State kept from `pass` until the response is ready.
-    type Held: Send;
+    type Kept: Send;
 
     /// Passes the request on, possibly modified, or short-circuits with a response.
     fn pass(
         &self,
         request: Request,
-    ) -> impl Future<Output = Result<(Request, Self::Held), Response>> + Send;
+    ) -> impl Future<Output = Result<(Request, Self::Kept), Response>> + Send;
 
     /// Inspects or modifies the response to a request that was passed on.
-    fn on_response(_held: Self::Held, _response: &mut Response) {}
+    fn on_response(_kept: Self::Kept, _response: &mut Response) {}
 }
 
 impl Handler {

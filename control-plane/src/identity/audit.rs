@@ -105,7 +105,7 @@ pub(crate) struct AuditTarget {
 }
 
 impl Gate for Arc<Audit> {
-    type Held = Entry;
+    type Kept = Entry;
 
     async fn pass(&self, mut request: Request) -> Result<(Request, Entry), Response> {
         let record = Record {

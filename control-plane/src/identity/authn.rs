@@ -60,9 +60,9 @@ pub(crate) struct Authenticator {
 
 impl Gate for Authenticator {
     /// The credential, if the request was authenticated by a token.
-    type Held = Option<Arc<Credential>>;
+    type Kept = Option<Arc<Credential>>;
 
-    async fn pass(&self, request: Request) -> Result<(Request, Self::Held), Response> {
+    async fn pass(&self, request: Request) -> Result<(Request, Self::Kept), Response> {
         let shown = request.extensions().get::<Identity>();
         if shown.is_some_and(|shown| users::record_of(shown).is_none())
             && !impersonation::is_requested(request.headers())
@@ -76,7 +76,7 @@ impl Gate for Authenticator {
         }
     }
 
-    fn on_response(by_token: Self::Held, response: &mut Response) {
+    fn on_response(by_token: Self::Kept, response: &mut Response) {
         let Some(credential) = by_token else { return };
         response.extensions_mut().insert(TokenAuthenticated);
         if let Some(warning) = credential.warning {

@@ -19,7 +19,7 @@ use skiff_api::protocol::{CertificateRequest, JoinRequest, NodeCertificate};
 use skiff_api::{Reason, Status, protocol};
 use skiff_store::Store;
 
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::ok;
 use crate::identity::auth::{self, Identity};
 use crate::identity::credentials::KeyHash;
@@ -55,7 +55,10 @@ async fn ca(Shared(join): Shared<Arc<Join>>) -> Response {
     (headers, join.pki.ca_pem()).into_response()
 }
 
-async fn join_node(Shared(join): Shared<Arc<Join>>, body: Bytes) -> Result<Response, Failure> {
+async fn join_node(
+    Shared(join): Shared<Arc<Join>>,
+    body: Bytes,
+) -> Result<Response, ErrorResponse> {
     let request: JoinRequest = read(&body)?;
     check_name("node", &request.node)?;
     let key = key_of(&request.request.csr)?;
@@ -74,7 +77,7 @@ async fn renew(
     identity: Option<Extension<Identity>>,
     shown: Option<Extension<KeyHash>>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let identity = identity.ok_or_else(auth::unauthorized)?;
     let node = identity.node().ok_or_else(auth::unauthorized)?;
     let request: CertificateRequest = read(&body)?;
@@ -90,7 +93,12 @@ async fn renew(
 }
 
 impl Join {
-    fn sign(&self, authorities: &Authorities, csr: &str, node: &str) -> Result<Response, Failure> {
+    fn sign(
+        &self,
+        authorities: &Authorities,
+        csr: &str,
+        node: &str,
+    ) -> Result<Response, ErrorResponse> {
         let certificate = self.pki.sign_node(authorities.signing(), csr, node);
         let serving = authorities.serving().hash();
         let joined = NodeCertificate {

@@ -29,7 +29,7 @@ use skiff_engine::{Outcome, Stamper, State, Write};
 use skiff_store::Store;
 
 use self::certificate::Certificate;
-use self::failure::Failure;
+use self::failure::OrderError;
 use self::order::{Finalized, Request};
 use self::reach::Reach;
 use self::renewal::RenewalChecks;
@@ -146,7 +146,7 @@ impl Controller {
         let mut finalized = self.failed.remove(&key).and_then(|last| last.finalized);
         // The leader's DNS may differ from the public one, so an obstacle only delays the order.
         let obtained = match found.as_ref().and_then(Reach::obstacle).filter(|_| !is_overdue) {
-            Some(why) => Err(Failure::NotHere(why)),
+            Some(why) => Err(OrderError::NotHere(why)),
             None => self.obtain(lacking, &inputs, &mut finalized).await,
         };
         let Err(why) = obtained else {
@@ -182,13 +182,13 @@ impl Controller {
         lacking: &NeededCertificate,
         inputs: &AttemptInputs,
         finalized: &mut Option<Finalized>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), OrderError> {
         if let Some(why) = &lacking.refused {
-            return Err(Failure::Refused(why.clone()));
+            return Err(OrderError::Refused(why.clone()));
         }
         let settings = Settings::read(&self.store.state())?;
         if !inputs.has_gateway {
-            return Err(Failure::NoGateway);
+            return Err(OrderError::NoGateway);
         }
         finalized.take_if(|earlier| earlier.directory != settings.directory);
         let replaced = lacking.replaced(&settings.directory);
@@ -206,7 +206,7 @@ impl Controller {
         else {
             *finalized = None;
             let why = "the ACME server's response is not a certificate for the requested key";
-            return Err(Failure::Other(why.to_owned()));
+            return Err(OrderError::Other(why.to_owned()));
         };
         let issued = IssuedCertificate {
             chain: STANDARD.encode(chain),
@@ -217,7 +217,7 @@ impl Controller {
         let put =
             |state: &State, stamper: &mut Stamper| certificate(state, lacking, &issued, stamper);
         if !write(&self.store, put).await {
-            return Err(Failure::NotStored);
+            return Err(OrderError::NotStored);
         }
         self.checks.issued(&lacking.secret, &new);
         let hosts: Vec<&str> = lacking.hosts.iter().map(String::as_str).collect();
@@ -237,9 +237,9 @@ async fn mark_issuer(store: &Store, stored: &StoredCertificate, directory: &str)
     }
 }
 
-fn failure_message(lacking: &NeededCertificate, why: &Failure, pause: Duration) -> String {
+fn failure_message(lacking: &NeededCertificate, why: &OrderError, pause: Duration) -> String {
     let secret = &lacking.secret.name;
-    if matches!(why, Failure::NotHere(_)) {
+    if matches!(why, OrderError::NotHere(_)) {
         return format!("no certificate for Secret {secret}: {why}");
     }
     let minutes = pause.as_secs().div_ceil(60);

@@ -13,7 +13,7 @@ use skiff_engine::controllers::RefusedPod;
 use skiff_engine::controllers::driver::reviews::{new_pod, user};
 use skiff_engine::policy::quota::{self, Quotas};
 use skiff_engine::rbac::Subject;
-use skiff_engine::write::{self, Change, Operation, Step};
+use skiff_engine::write::{self, Change, Operation, WriteProgress};
 use skiff_engine::{Stamp, State, Write, controllers};
 use skiff_objects::{AnyObject as _, Pod};
 use skiff_store::Store;
@@ -128,8 +128,8 @@ impl PendingReview {
         let mut step = write::begin(&request, Operation::Create(namespace, pod.to_value()))?;
         let admitted = loop {
             let mut call = match step {
-                Step::Admitted(admitted) => break admitted,
-                Step::Webhooks(call) => call,
+                WriteProgress::Admitted(admitted) => break admitted,
+                WriteProgress::Webhooks(call) => call,
             };
             let warnings = self.webhooks.answer(&mut call).await?;
             let pod = call.new.clone();

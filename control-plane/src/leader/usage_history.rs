@@ -16,7 +16,7 @@ use skiff_store::Store;
 
 use super::LiveReports;
 use crate::api::journal::key_in;
-use crate::http::{failure::Failure, query::Query, response::ok};
+use crate::http::{failure::ErrorResponse, query::Query, response::ok};
 use crate::identity::auth::{Identity, demand};
 use crate::nodes::Caller;
 use crate::util::{lock, now, ticker};
@@ -157,7 +157,7 @@ async fn serve(
     Shared((history, store)): Shared<(UsageHistory, Store)>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref())?;
     let subject = match query.get("resource") {
         Some(_) => Subject::Object(key_in(&query, &store.state())?),

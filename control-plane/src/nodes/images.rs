@@ -20,7 +20,7 @@ use skiff_engine::{State, Write, rbac::Action};
 use skiff_store::Store;
 
 use super::volumes::{transfer::Transfer, update};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::query::Query;
 use crate::http::response::{bad_request, ok, unavailable};
 use crate::identity::auth::{Identity, demand};
@@ -65,7 +65,7 @@ pub(crate) fn named<'a>(
 async fn filter_needed(
     Shared(cluster): Shared<Transfer>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref())?;
     let all = needed(&cluster.store.state());
     let names = query.all("name").filter(|name| all.contains(&ImageName::parse(name).canonical()));
@@ -75,7 +75,7 @@ async fn filter_needed(
 async fn resolve(
     Shared(cluster): Shared<Transfer>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref())?;
     let name = query.get("name").unwrap_or_default();
     // An outdated record would start a container from the name's previous image.
@@ -93,7 +93,7 @@ async fn resolve(
 async fn assignment(
     Shared(cluster): Shared<Transfer>,
     Extension(who): Extension<Identity>,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     // The node deletes what is not listed, so a server that is cut off must not answer.
     let state = Box::pin(cluster.store.read()).await.map_err(unavailable)?;
     Ok(ok(&images::assignment(&state, who.node().unwrap_or_default())))
@@ -102,7 +102,7 @@ async fn assignment(
 async fn list(
     Shared(cluster): Shared<Transfer>,
     Extension(who): Extension<Identity>,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     authorize(&cluster.store, &who, None).await?;
     let state = Box::pin(cluster.store.read()).await.map_err(unavailable)?;
     Ok(ok(&images::catalog(&state, &needed(&state))))
@@ -112,7 +112,7 @@ async fn add(
     Shared(cluster): Shared<Transfer>,
     Extension(who): Extension<Identity>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     authorize(&cluster.store, &who, None).await?;
     let record: Record = read(&body)?;
     save(&cluster.store, &record).await?;
@@ -140,7 +140,7 @@ async fn remove(
     Shared(cluster): Shared<Transfer>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     authorize(&cluster.store, &who, None).await?;
     let query = Query::parse(query.as_deref())?;
     let name = query.get("name").unwrap_or_default();

@@ -15,7 +15,7 @@ use skiff_node_contract::inspection::{Answer, Pull, Question};
 
 use super::images::copies::{QUERY_TIMEOUT, WORK_TIMEOUT, ask};
 use super::volumes::transfer::Transfer;
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::query::Query;
 use crate::http::response::{bad_request, ok};
 use crate::identity::auth::{Identity, demand};
@@ -83,7 +83,7 @@ async fn image(
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
     body: axum::body::Body,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref())?;
     let namespace = namespace(&cluster, &who, &query).await?;
     let question: Question = read(&crate::http::body::read(body).await?)?;
@@ -109,7 +109,7 @@ async fn anonymous_volumes(
     Shared(cluster): Shared<Transfer>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref())?;
     let namespace = namespace(&cluster, &who, &query).await?;
     let name = query.get("pod").unwrap_or_default();

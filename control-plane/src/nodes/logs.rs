@@ -23,7 +23,7 @@ use skiff_engine::{State, rbac::Action};
 use skiff_store::Store;
 
 use super::{Caller, Nodes};
-use crate::http::{failure::Failure, query::Query, response};
+use crate::http::{failure::ErrorResponse, query::Query, response};
 use crate::identity::auth::{Identity, demand, retry_on_latest_state};
 use crate::identity::authn::{Authenticator, receipt};
 use crate::identity::pki::Authorities;
@@ -55,7 +55,7 @@ async fn issue_receipt(
     Shared((store, _, authn)): Shared<Services>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref()).map_err(|refused| *refused)?;
     let [namespace, name, uid] =
         ["namespace", "name", "uid"].map(|field| query.get(field).unwrap_or(""));
@@ -113,7 +113,7 @@ async fn list_deleted(
     Shared((store, nodes, authn)): Shared<Services>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref()).map_err(|refused| *refused)?;
     let (namespace, name) = (query.get("namespace").unwrap_or(""), query.get("name"));
     let action = Action { subresource: "log", ..Action::new("get", "", "pods", name) };

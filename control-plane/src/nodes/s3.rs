@@ -25,7 +25,7 @@ use crate::http::client::{Https, Kept, roots};
 use crate::http::progress::{Progress, stalled};
 use crate::util::now;
 pub(crate) use config::{SECRET, Settings};
-use failure::Failure;
+use failure::AttemptError;
 pub(crate) use folder::Folder;
 use retry::Retries;
 use sigv4::Call;
@@ -74,10 +74,10 @@ impl S3Object {
         }))
     }
 
-    async fn with_retries<T, F: Future<Output = Result<T, Failure>>>(
+    async fn with_retries<T, F: Future<Output = Result<T, AttemptError>>>(
         &self,
         attempt: impl Fn() -> F,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, AttemptError> {
         let mut retries = Retries::default();
         loop {
             match attempt().await {
@@ -88,51 +88,51 @@ impl S3Object {
     }
 
     /// Sends a request with retries and reads its data.
-    async fn fetch(&self, get: &Call, bytes_max: usize) -> Result<Vec<u8>, Failure> {
+    async fn fetch(&self, get: &Call, bytes_max: usize) -> Result<Vec<u8>, AttemptError> {
         self.with_retries(|| self.fetch_once(get, bytes_max)).await
     }
 
-    async fn fetch_once(&self, get: &Call, bytes_max: usize) -> Result<Vec<u8>, Failure> {
+    async fn fetch_once(&self, get: &Call, bytes_max: usize) -> Result<Vec<u8>, AttemptError> {
         let (head, body) = self.send(get).await?.into_parts();
         // A whole object is a valid response to a request for its end.
         let range = get.headers.iter().find(|(name, _)| *name == "range");
         let has_offset = range.is_some_and(|(_, range)| !range.starts_with("bytes=-"));
         if has_offset && head.status != StatusCode::PARTIAL_CONTENT {
-            return Err(Failure::permanent("the server does not support Range"));
+            return Err(AttemptError::permanent("the server does not support Range"));
         }
         let bytes = read_body(body, bytes_max).await?;
         match bytes.trim_ascii_end().ends_with(get.expects.as_bytes()) {
             true => Ok(bytes),
-            false => Err(Failure::transient("the response is incomplete")),
+            false => Err(AttemptError::transient("the response is incomplete")),
         }
     }
 
     /// Sends a request with retries and reads its XML response.
-    async fn exchange(&self, call: &Call) -> Result<Response<String>, Failure> {
+    async fn exchange(&self, call: &Call) -> Result<Response<String>, AttemptError> {
         self.with_retries(|| self.exchange_once(call)).await
     }
 
-    async fn exchange_once(&self, call: &Call) -> Result<Response<String>, Failure> {
+    async fn exchange_once(&self, call: &Call) -> Result<Response<String>, AttemptError> {
         let (head, body) = self.send(call).await?.into_parts();
         let text = read_xml(body).await?;
         // S3 may send status 200 before it has done the work, so the body can still be an error.
         if text.contains("<Error>") || !text.contains(call.expects) {
-            return Err(Failure::of_response(&head, &text, &(self.settings)()));
+            return Err(AttemptError::of_response(&head, &text, &(self.settings)()));
         }
         Ok(Response::from_parts(head, text))
     }
 
     /// Sends a request once. An unsuccessful status is returned as an error.
-    async fn send(&self, call: &Call) -> Result<Response<Body>, Failure> {
+    async fn send(&self, call: &Call) -> Result<Response<Body>, AttemptError> {
         let settings = (self.settings)();
-        let signer = settings.signer().map_err(Failure::permanent)?;
+        let signer = settings.signer().map_err(AttemptError::permanent)?;
         let request = signer.request(&self.url, call, now());
-        let request = request.map_err(Failure::permanent)?;
+        let request = request.map_err(AttemptError::permanent)?;
         let build = || request.clone().map(|bytes| self.body(bytes, call.position));
         let sending = Box::pin(self.https.open_kept(&self.connection, build));
         let response = self.progress.unless_idle(call.idle_max, sending).await;
-        let response = response.map_err(Failure::transient)?;
-        let response = response.map_err(|error| Failure::of_connection(&*error))?;
+        let response = response.map_err(AttemptError::transient)?;
+        let response = response.map_err(|error| AttemptError::of_connection(&*error))?;
         self.has_responded.store(true, Ordering::Relaxed);
         if response.status().is_success() {
             self.progress.set_retrying(None);
@@ -140,7 +140,7 @@ impl S3Object {
         }
         let (head, body) = response.into_parts();
         let text = read_xml(Body::new(body)).await.unwrap_or_default();
-        Err(Failure::of_response(&head, &text, &settings))
+        Err(AttemptError::of_response(&head, &text, &settings))
     }
 
     /// Builds a request body. If it has a `position` in the object, sending it is counted as progress.
@@ -159,7 +159,11 @@ impl S3Object {
     }
 
     /// Waits before the next attempt, or returns the failure if it must not be retried.
-    async fn back_off(&self, retries: &mut Retries, failure: Failure) -> Result<(), Failure> {
+    async fn back_off(
+        &self,
+        retries: &mut Retries,
+        failure: AttemptError,
+    ) -> Result<(), AttemptError> {
         let has_responded = self.has_responded.load(Ordering::Relaxed);
         let Some(wait) = retries.next(&failure, has_responded, Instant::now(), rand::random())
         else {
@@ -189,26 +193,26 @@ fn call(method: Method, query: impl Into<String>) -> Call {
     }
 }
 
-async fn next_chunk(body: &mut BodyDataStream) -> Result<Option<Bytes>, Failure> {
+async fn next_chunk(body: &mut BodyDataStream) -> Result<Option<Bytes>, AttemptError> {
     let chunk = timeout(IDLE_TIMEOUT, body.next()).await;
-    let chunk = chunk.map_err(|_| Failure::transient(stalled(IDLE_TIMEOUT)))?;
-    chunk.transpose().map_err(|error| Failure::of_connection(&*error.into_inner()))
+    let chunk = chunk.map_err(|_| AttemptError::transient(stalled(IDLE_TIMEOUT)))?;
+    chunk.transpose().map_err(|error| AttemptError::of_connection(&*error.into_inner()))
 }
 
-async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, Failure> {
+async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, AttemptError> {
     let length = usize::try_from(body.size_hint().lower()).unwrap_or(0);
     let mut bytes = Vec::with_capacity(length.min(bytes_max));
     let mut body = body.into_data_stream();
     while let Some(chunk) = next_chunk(&mut body).await? {
         if bytes.len() + chunk.len() > bytes_max {
-            return Err(Failure::permanent("the response is too long"));
+            return Err(AttemptError::permanent("the response is too long"));
         }
         bytes.extend_from_slice(&chunk);
     }
     Ok(bytes)
 }
 
-async fn read_xml(body: Body) -> Result<String, Failure> {
+async fn read_xml(body: Body) -> Result<String, AttemptError> {
     Ok(String::from_utf8_lossy(&read_body(body, XML_MAX).await?).into())
 }
 

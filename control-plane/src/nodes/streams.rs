@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Method;
 use skiff_api::{Status, Uid};
-use skiff_streams::{End, Input, Output, Sink, Target, channel, record};
+use skiff_streams::{End, Input, Output, SessionTarget, Sink, channel, record};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
 
@@ -44,7 +44,7 @@ impl PodLink {
     ///
     /// # Errors
     /// If the agent is unreachable or rejects the session.
-    pub(crate) async fn open(&self, target: &Target) -> Result<Session, Status> {
+    pub(crate) async fn open(&self, target: &SessionTarget) -> Result<Session, Status> {
         let path = format!("/pods/{}/session", self.uid);
         let (caller, first) = (Caller::Client(&self.user), record::encode_target(target));
         let pipe = self.nodes.pipe(&self.node, caller, Method::POST, &path, &first);
@@ -60,7 +60,7 @@ impl PodLink {
         frame: impl Fn(Bytes) -> Vec<u8>,
     ) -> Option<String> {
         let frame = |(channel, data)| (channel == channel::STDOUT).then(|| frame(data));
-        let end = match self.open(&Target::Port(port)).await {
+        let end = match self.open(&SessionTarget::Port(port)).await {
             Ok(session) => session.run(inputs, client, frame).await?,
             Err(status) => End::Failed(status.message),
         };

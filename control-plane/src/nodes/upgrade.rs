@@ -28,7 +28,7 @@ use tokio_util::io::ReaderStream;
 use super::{Caller, Nodes, refusal};
 use crate::cluster::members::{self, Member};
 use crate::cluster::{Cluster, request::ServerRequestError, upgrade};
-use crate::http::{failure::Failure, query::Query, response::ok};
+use crate::http::{failure::ErrorResponse, query::Query, response::ok};
 
 pub(crate) use own::end_trial;
 
@@ -71,12 +71,12 @@ pub(crate) fn router(cluster: Cluster, nodes: Nodes) -> Router {
 
 /// A process of the cluster.
 #[derive(Clone)]
-enum Target {
+enum ClusterProcess {
     Server(Member),
     Agent(String),
 }
 
-impl Target {
+impl ClusterProcess {
     fn id(&self) -> String {
         match self {
             Self::Server(member) => format!("{}/{}", Role::Server, member.name),
@@ -89,7 +89,7 @@ impl Target {
 async fn view(
     Shared(relay): Shared<Relay>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = parse(query.as_deref())?;
     // Without a quorum the local state must do, so that the command can say which servers are missing.
     own::is_ready(relay.cluster.store()).await;
@@ -108,7 +108,7 @@ async fn distribute(
     Shared(relay): Shared<Relay>,
     RawQuery(query): RawQuery,
     body: Body,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = parse(query.as_deref())?;
     let sha256 = query.get("sha256").unwrap_or_default();
     let is_foreign = |given: &str| elf::own_architecture().is_ok_and(|own| own != given);
@@ -122,13 +122,13 @@ async fn distribute(
     }
     let installed = || layout::binary(build::id_of(sha256).unwrap_or_default());
     let file = foreign.as_ref().map_or_else(installed, Foreign::path);
-    let is_server = |target: &Target| matches!(target, Target::Server(_));
+    let is_server = |target: &ClusterProcess| matches!(target, ClusterProcess::Server(_));
     let (servers, agents): (Vec<_>, Vec<_>) =
         relay.targets(&query).into_iter().partition(is_server);
     let mut errors = BTreeMap::new();
     // Servers go first, so that an agent on a server's machine finds the binary there.
     for targets in [servers, agents] {
-        let source = Source { file: &file, sha256, is_described: version.is_some() };
+        let source = ReceivedBinary { file: &file, sha256, is_described: version.is_some() };
         let copies = stream::iter(targets).map(|target| relay.copy(target, source));
         let copied: Vec<_> = copies.buffer_unordered(COPIES_AT_ONCE).collect().await;
         for (id, outcome) in copied {
@@ -143,7 +143,7 @@ async fn distribute(
 
 /// A binary that this server has received.
 #[derive(Clone, Copy)]
-struct Source<'a> {
+struct ReceivedBinary<'a> {
     file: &'a Path,
     sha256: &'a str,
     /// Whether its version is known. If not, it is also sent to a machine that has it, which responds with the version.
@@ -154,7 +154,7 @@ struct Source<'a> {
 async fn switch(
     Shared(relay): Shared<Relay>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = parse(query.as_deref())?;
     let id = query.get("build").filter(|id| build::is_id(id));
     let targets = relay.targets(&query);
@@ -163,12 +163,12 @@ async fn switch(
         return Err(Status::failure(Reason::BadRequest, why).into());
     };
     match target {
-        Target::Server(member) => {
+        ClusterProcess::Server(member) => {
             let path = format!("{}?build={id}", protocol::SERVER_UPGRADE);
             let request = relay.cluster.server_request(&member.address, &path);
             request.post::<Value>(&json!({})).await.map_err(status)?;
         }
-        Target::Agent(node) => {
+        ClusterProcess::Agent(node) => {
             let path = format!("/upgrade/switch/{id}");
             relay.post(node, &path, stream::empty(), START_MAX).await?;
         }
@@ -180,7 +180,7 @@ async fn switch(
 async fn reboot(
     Shared(relay): Shared<Relay>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = parse(query.as_deref())?;
     let boot_id = query.get("bootID").unwrap_or_default();
     let is_id = !boot_id.is_empty() && boot_id.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
@@ -194,21 +194,22 @@ async fn reboot(
 
 impl Relay {
     /// The processes that the parameters `process` name, or all if there is no such parameter.
-    fn targets(&self, query: &Query) -> Vec<Target> {
+    fn targets(&self, query: &Query) -> Vec<ClusterProcess> {
         let state = self.cluster.store().state();
-        let servers = members::of(&state).into_values().map(Target::Server);
+        let servers = members::of(&state).into_values().map(ClusterProcess::Server);
         let nodes = state.list(Kind::Node, None);
-        let agents = nodes.map(|node| Target::Agent(node.key().name.to_string()));
+        let agents = nodes.map(|node| ClusterProcess::Agent(node.key().name.to_string()));
         let named: Vec<&str> = query.all("process").collect();
-        let is_named = |target: &Target| named.is_empty() || named.contains(&target.id().as_str());
+        let is_named =
+            |target: &ClusterProcess| named.is_empty() || named.contains(&target.id().as_str());
         servers.chain(agents).filter(is_named).collect()
     }
 
-    async fn process(&self, target: Target) -> Process {
+    async fn process(&self, target: ClusterProcess) -> Process {
         let asked = async {
             match &target {
-                Target::Server(member) => self.ask_server(member).await,
-                Target::Agent(node) => self.ask_agent(node).await,
+                ClusterProcess::Server(member) => self.ask_server(member).await,
+                ClusterProcess::Agent(node) => self.ask_agent(node).await,
             }
         };
         let asked = timeout(REPORT_MAX, asked).await;
@@ -217,7 +218,7 @@ impl Relay {
             Ok((report, ready)) => (process.report, process.ready) = (Some(report), ready),
             Err(status) => process.error = status.message,
         }
-        if let Target::Server(member) = &target {
+        if let ClusterProcess::Server(member) = &target {
             let status = self.cluster.store().status();
             process.voter = status.voters.contains(&member.id);
             process.leader = status.leader == Some(member.id);
@@ -252,8 +253,8 @@ impl Relay {
     /// process has told it.
     async fn copy(
         &self,
-        target: Target,
-        source: Source<'_>,
+        target: ClusterProcess,
+        source: ReceivedBinary<'_>,
     ) -> (String, Result<Option<String>, Status>) {
         let id = build::id_of(source.sha256).unwrap_or_default();
         let report = self.process(target.clone()).await.report;
@@ -265,20 +266,24 @@ impl Relay {
     }
 
     /// Sends a binary to a process, and returns the version that it has found.
-    async fn send(&self, target: &Target, source: Source<'_>) -> Result<String, Status> {
+    async fn send(
+        &self,
+        target: &ClusterProcess,
+        source: ReceivedBinary<'_>,
+    ) -> Result<String, Status> {
         let sha256 = source.sha256;
         let file = tokio::fs::File::open(source.file).await;
         let pieces =
             stream::iter([file]).map_ok(|file| ReaderStream::with_capacity(file, CHUNK_BYTES));
         let pieces = pieces.try_flatten();
         let mut description: Description = match target {
-            Target::Server(member) => {
+            ClusterProcess::Server(member) => {
                 let path = format!("{}?sha256={sha256}", protocol::SERVER_UPGRADE);
                 let request = self.cluster.server_request(&member.address, &path);
                 let sent = request.put(Body::from_stream(pieces), COPY_MAX).await;
                 sent.map_err(status)?
             }
-            Target::Agent(node) => {
+            ClusterProcess::Agent(node) => {
                 let path = format!("/upgrade/binary/{sha256}");
                 let response = self.post(node, &path, pieces, COPY_MAX).await?;
                 serde_json::from_slice(&response).map_err(|_| malformed())?

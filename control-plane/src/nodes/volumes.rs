@@ -35,7 +35,7 @@ use skiff_engine::{Outcome, State, Write};
 use skiff_store::Store;
 use tokio::sync::Semaphore;
 
-use crate::http::failure::{self, Failure};
+use crate::http::failure::{self, ErrorResponse};
 use crate::http::response::{Refused, bad_request, ok, refuse, with_body};
 use crate::http::{progress::Progress, query::Query};
 use crate::util::stamper;
@@ -77,7 +77,7 @@ async fn step(
     Shared(store): Shared<Store>,
     RawQuery(query): RawQuery,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let claim = claim_in(query.as_deref())?;
     let step = failure::read(&body)?;
     let copy = perform_step(&store, &claim, &step).await.map_err(bad)?;
@@ -85,7 +85,10 @@ async fn step(
 }
 
 /// Restores or purges data. Returns `{"volume": NAME}`: what was purged, or what a restore has moved to the trash.
-async fn operate_trash(Shared(store): Shared<Store>, body: Bytes) -> Result<Response, Failure> {
+async fn operate_trash(
+    Shared(store): Shared<Store>,
+    body: Bytes,
+) -> Result<Response, ErrorResponse> {
     let operation = failure::read(&body)?;
     let written = perform(&store, |state| trash::decide(state, &operation, &mut stamper()));
     let key = written.await.map_err(bad)?;
@@ -96,7 +99,7 @@ async fn copy(
     Shared((transfer, slots)): Shared<(Transfer, Arc<Semaphore>)>,
     RawQuery(query): RawQuery,
     body: Body,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref())?;
     let slot = slots
         .try_acquire_owned()
@@ -118,7 +121,7 @@ async fn copy(
         let _held = slot;
         let source = match from {
             Some(from) => transfer.open(&from, &progress).await.map_err(bad)?,
-            None => transfer::Source {
+            None => transfer::SizedArchive {
                 size: body.size_hint().exact(),
                 archive: transfer::archive(body),
             },

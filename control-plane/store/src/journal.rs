@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use skiff_api::{Millis, Revision};
-use skiff_engine::journal::{Entry, Erasures, Horizon, Source};
+use skiff_engine::journal::{Entry, EntryStore, Erasures, Horizon};
 use skiff_engine::{Author, Change, State};
 use tokio::sync::Notify;
 
@@ -183,7 +183,7 @@ impl Journal {
     }
 }
 
-impl Source for Journal {
+impl EntryStore for Journal {
     fn scan(
         &self,
         newest: Revision,

@@ -44,7 +44,7 @@ pub(crate) use node::Node;
 pub(crate) use packing::{PACK_OVERHEAD, unpack};
 pub(crate) use shared::Shared;
 pub(crate) use vital::{abort_on_fatal, spawn_vital};
-pub(crate) use writer::{Job, Step, Unfinished, Writer};
+pub(crate) use writer::{Job, Unfinished, Writer, WriterOutcome};
 
 /// Duration of one Raft tick.
 pub(crate) const TICK: Duration = Duration::from_millis(50);

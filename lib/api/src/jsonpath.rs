@@ -28,10 +28,10 @@ enum Part {
 
 /// A JSONPath expression: a sequence of steps that selects values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Path(Vec<Step>);
+pub struct Path(Vec<PathSegment>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Step {
+enum PathSegment {
     Field(String),
     Index(i64),
     /// A half-open index range; negative indexes count from the end.
@@ -107,9 +107,12 @@ impl Path {
 
     fn descends(&self) -> bool {
         self.0.iter().any(|step| match step {
-            Step::Descend => true,
-            Step::Where { path, .. } | Step::Has(path) => path.descends(),
-            Step::Field(_) | Step::Index(_) | Step::Slice(..) | Step::All => false,
+            PathSegment::Descend => true,
+            PathSegment::Where { path, .. } | PathSegment::Has(path) => path.descends(),
+            PathSegment::Field(_)
+            | PathSegment::Index(_)
+            | PathSegment::Slice(..)
+            | PathSegment::All => false,
         })
     }
 
@@ -124,7 +127,7 @@ impl Path {
     }
 }
 
-impl Step {
+impl PathSegment {
     fn select<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
         match self {
             Self::Field(name) => value.get(name).into_iter().collect(),

@@ -24,12 +24,12 @@ const EVENT_FIELDS: [(&str, &str); 7] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
     kind: Kind,
-    source: Source,
+    source: DefinedIn,
 }
 
 /// Where a resource's version is defined.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Source {
+enum DefinedIn {
     /// In the table of built-in kinds.
     Table,
     /// In a CustomResourceDefinition, at this index of `spec.versions`.
@@ -51,18 +51,18 @@ pub struct Custom<'a> {
 
 impl From<Kind> for Resource {
     fn from(kind: Kind) -> Self {
-        let source = Source::Table;
+        let source = DefinedIn::Table;
         Self { kind, source }
     }
 }
 
 impl Resource {
     /// Core Events, served as `events.k8s.io/v1`.
-    pub const EVENTS: Self = Self { kind: Kind::Event, source: Source::Events };
+    pub const EVENTS: Self = Self { kind: Kind::Event, source: DefinedIn::Events };
 
     /// HorizontalPodAutoscalers, served as `autoscaling/v1`.
     pub const AUTOSCALERS_V1: Self =
-        Self { kind: Kind::HorizontalPodAutoscaler, source: Source::Autoscalers };
+        Self { kind: Kind::HorizontalPodAutoscaler, source: DefinedIn::Autoscalers };
 
     /// All built-in resources.
     pub fn built_in() -> impl Iterator<Item = Self> {
@@ -86,7 +86,7 @@ impl Resource {
             let served = versions.filter(|(_, version)| version.served);
             served.map(|(place, _)| Self {
                 kind: defined.kind,
-                source: Source::Definition(definition.clone(), place),
+                source: DefinedIn::Definition(definition.clone(), place),
             })
         })
     }
@@ -99,8 +99,8 @@ impl Resource {
 
     fn place(&self) -> Option<(&Object, usize)> {
         match &self.source {
-            Source::Definition(definition, place) => Some((definition, *place)),
-            Source::Table | Source::Events | Source::Autoscalers => None,
+            DefinedIn::Definition(definition, place) => Some((definition, *place)),
+            DefinedIn::Table | DefinedIn::Events | DefinedIn::Autoscalers => None,
         }
     }
 
@@ -146,15 +146,17 @@ impl Resource {
     #[must_use]
     pub fn group(&self) -> &'static str {
         match self.source {
-            Source::Events => "events.k8s.io",
-            Source::Table | Source::Autoscalers | Source::Definition(..) => self.kind.info().group,
+            DefinedIn::Events => "events.k8s.io",
+            DefinedIn::Table | DefinedIn::Autoscalers | DefinedIn::Definition(..) => {
+                self.kind.info().group
+            }
         }
     }
 
     /// The version, such as `v1`.
     #[must_use]
     pub fn version(&self) -> &str {
-        if self.source == Source::Autoscalers {
+        if self.source == DefinedIn::Autoscalers {
             return "v1";
         }
         let defined = self.defined_version();
@@ -267,10 +269,10 @@ impl Resource {
     #[must_use]
     pub fn schema(&self) -> Type<'_> {
         let schema = match self.source {
-            Source::Table => Some(self.kind.schema()),
-            Source::Events => schema::kubernetes("events.v1.Event"),
-            Source::Autoscalers => schema::kubernetes("autoscaling.v1.HorizontalPodAutoscaler"),
-            Source::Definition(..) => self.custom().map(|custom| custom.structure.types()),
+            DefinedIn::Table => Some(self.kind.schema()),
+            DefinedIn::Events => schema::kubernetes("events.v1.Event"),
+            DefinedIn::Autoscalers => schema::kubernetes("autoscaling.v1.HorizontalPodAutoscaler"),
+            DefinedIn::Definition(..) => self.custom().map(|custom| custom.structure.types()),
         };
         schema.unwrap_or_else(Type::any)
     }
@@ -298,7 +300,7 @@ impl Resource {
         let place = self.defined()?.versions.iter().position(|one| one.name == name)?;
         Some(Self {
             kind: self.kind,
-            source: Source::Definition(self.definition()?.clone(), place),
+            source: DefinedIn::Definition(self.definition()?.clone(), place),
         })
     }
 
@@ -307,8 +309,8 @@ impl Resource {
     #[must_use]
     pub fn internal(&self) -> Self {
         match self.source {
-            Source::Events | Source::Autoscalers => self.kind.into(),
-            Source::Table | Source::Definition(..) => self.clone(),
+            DefinedIn::Events | DefinedIn::Autoscalers => self.kind.into(),
+            DefinedIn::Table | DefinedIn::Definition(..) => self.clone(),
         }
     }
 
@@ -323,8 +325,8 @@ impl Resource {
 
     fn renamed(&self) -> &'static [(&'static str, &'static str)] {
         match self.source {
-            Source::Events => &EVENT_FIELDS,
-            Source::Table | Source::Autoscalers | Source::Definition(..) => &[],
+            DefinedIn::Events => &EVENT_FIELDS,
+            DefinedIn::Table | DefinedIn::Autoscalers | DefinedIn::Definition(..) => &[],
         }
     }
 
@@ -340,9 +342,9 @@ impl Resource {
             }
         }
         fields.insert("apiVersion".into(), to.api_version().into());
-        if self.source == Source::Autoscalers {
+        if self.source == DefinedIn::Autoscalers {
             autoscaler::to_v2(value);
-        } else if to.source == Source::Autoscalers {
+        } else if to.source == DefinedIn::Autoscalers {
             autoscaler::to_v1(value);
         }
     }
@@ -361,9 +363,9 @@ impl Resource {
     /// Appends an object's JSON, converted to this version, to `out`.
     pub fn write(&self, object: &Object, out: &mut Vec<u8>) {
         let is_as_stored = match &self.source {
-            Source::Table => true,
-            Source::Events | Source::Autoscalers => false,
-            Source::Definition(definition, _) => {
+            DefinedIn::Table => true,
+            DefinedIn::Events | DefinedIn::Autoscalers => false,
+            DefinedIn::Definition(definition, _) => {
                 let is_stored = self.defined_version().is_some_and(|one| one.storage);
                 is_stored
                     && object.revision() > definition.revision()

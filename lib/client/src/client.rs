@@ -25,7 +25,7 @@ use crate::body::{self, BODY_MAX, ByteStream, ERROR_BODY_MAX};
 use crate::config::{ClientConfig, Server, Token, Writes};
 use crate::error::{ClientError, ConfigError};
 use crate::request::{REPLY_TIMEOUT, Request};
-use crate::retry::{self, Attempts, Effect, Failure, RetryDecision};
+use crate::retry::{self, Attempts, Effect, FailedAttempt, RetryDecision};
 use crate::server_pool::{ServerCursor, ServerPool};
 use crate::tls::{self, Identity, Trust};
 use crate::transport::{self, Body, SendError, Transport};
@@ -163,7 +163,7 @@ impl Client {
             let response = self.send(&request, &mut retries).await?;
             match body::collect(response.into_body(), BODY_MAX).await {
                 Err(error @ (ClientError::Body(_) | ClientError::BodyStalled(_))) => {
-                    retries.recover(Failure::Lost, error).await?;
+                    retries.recover(FailedAttempt::Lost, error).await?;
                 }
                 collected => return collected,
             }
@@ -271,7 +271,7 @@ impl Client {
                 Err(Failed::Final(error)) => return Err(error),
                 Err(Failed::Retryable(failure, error)) => {
                     // A server that fails slowly can use up this request's time. The next one must not start there.
-                    if matches!(failure, Failure::Unready { .. }) {
+                    if matches!(failure, FailedAttempt::Unready { .. }) {
                         self.0.pool.avoid(&retries.cursor);
                     }
                     retries.recover(failure, error).await?;
@@ -300,9 +300,9 @@ impl Client {
         match answer {
             Ok(response) if response.status().is_success() => Ok(response),
             Ok(response) => Err(read_error_response(response).await),
-            Err(SendError::Dial(error)) => Err(Failed::Retryable(Failure::Dial, error)),
-            Err(SendError::Stale(error)) => Err(Failed::Retryable(Failure::Stale, error)),
-            Err(SendError::Lost(error)) => Err(Failed::Retryable(Failure::Lost, error)),
+            Err(SendError::Dial(error)) => Err(Failed::Retryable(FailedAttempt::Dial, error)),
+            Err(SendError::Stale(error)) => Err(Failed::Retryable(FailedAttempt::Stale, error)),
+            Err(SendError::Lost(error)) => Err(Failed::Retryable(FailedAttempt::Lost, error)),
         }
     }
 
@@ -348,7 +348,11 @@ struct RetryState {
 
 impl RetryState {
     /// Prepares the next attempt, or returns `error` if the request must not be retried.
-    async fn recover(&mut self, failure: Failure, error: ClientError) -> Result<(), ClientError> {
+    async fn recover(
+        &mut self,
+        failure: FailedAttempt,
+        error: ClientError,
+    ) -> Result<(), ClientError> {
         self.tried.push(Arc::clone(self.cursor.current()));
         let (elapsed, jitter) = (self.began.elapsed(), retry::jitter());
         match self.attempts.decide_retry(failure, elapsed, jitter) {
@@ -368,13 +372,13 @@ impl RetryState {
     /// gets one attempt. If none of those is reachable, the error is the last response.
     fn try_remaining_server(
         &mut self,
-        failure: Failure,
+        failure: FailedAttempt,
         error: ClientError,
     ) -> Result<(), ClientError> {
         let unready = match failure {
-            Failure::Unready { .. } => error,
-            Failure::Dial | Failure::Stale => self.unready.take().ok_or(error)?,
-            Failure::Lost | Failure::Busy { .. } => return Err(error),
+            FailedAttempt::Unready { .. } => error,
+            FailedAttempt::Dial | FailedAttempt::Stale => self.unready.take().ok_or(error)?,
+            FailedAttempt::Lost | FailedAttempt::Busy { .. } => return Err(error),
         };
         self.cursor.advance();
         let next = self.cursor.current();
@@ -391,7 +395,7 @@ enum Failed {
     /// Retrying would not help.
     Final(ClientError),
     /// Retrying may help, if the retry policy allows it.
-    Retryable(Failure, ClientError),
+    Retryable(FailedAttempt, ClientError),
 }
 
 impl Failed {
@@ -411,19 +415,19 @@ async fn read_error_response(response: Response<Incoming>) -> Failed {
         .map(Duration::from_secs);
     let body = match body::collect(response.into_body(), ERROR_BODY_MAX).await {
         Ok(body) => body,
-        Err(error) => return Failed::Retryable(Failure::Lost, error),
+        Err(error) => return Failed::Retryable(FailedAttempt::Lost, error),
     };
     let status = serde_json::from_slice::<Status>(&body).ok().filter(|s| s.kind == "Status");
     let failure = match code {
-        StatusCode::TOO_MANY_REQUESTS => Some(Failure::Busy { retry_after }),
+        StatusCode::TOO_MANY_REQUESTS => Some(FailedAttempt::Busy { retry_after }),
         // A 503 with a `Status` body comes from the API server, which has not executed the request, so a retry is
         // safe. Any other 503 may come from a proxy.
         StatusCode::SERVICE_UNAVAILABLE if status.is_some() => {
-            Some(Failure::Unready { retry_after })
+            Some(FailedAttempt::Unready { retry_after })
         }
-        _ if status.as_ref().is_some_and(is_behind) => Some(Failure::Unready { retry_after }),
+        _ if status.as_ref().is_some_and(is_behind) => Some(FailedAttempt::Unready { retry_after }),
         // The leader failed while handling the request, so the write may have been applied.
-        StatusCode::GATEWAY_TIMEOUT if status.is_some() => Some(Failure::Lost),
+        StatusCode::GATEWAY_TIMEOUT if status.is_some() => Some(FailedAttempt::Lost),
         _ => None,
     };
     let status = status.unwrap_or_else(|| status_from_body(code, &body));

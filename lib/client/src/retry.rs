@@ -66,7 +66,7 @@ pub(crate) enum Effect {
 
 /// A failed attempt, classified by whether the server may have applied the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub(crate) enum FailedAttempt {
     /// The server could not be reached.
     Dial,
     /// A pooled connection was closed before the request was sent.
@@ -131,7 +131,7 @@ impl Attempts {
     /// jitter.
     pub(crate) fn decide_retry(
         &mut self,
-        failure: Failure,
+        failure: FailedAttempt,
         elapsed: Duration,
         chance: f64,
     ) -> RetryDecision {
@@ -139,30 +139,30 @@ impl Attempts {
             return RetryDecision::GiveUp;
         }
         match (failure, self.effect) {
-            (Failure::Lost, Effect::Write) => RetryDecision::GiveUp,
-            (Failure::Stale, _) if self.stale_allowed => {
+            (FailedAttempt::Lost, Effect::Write) => RetryDecision::GiveUp,
+            (FailedAttempt::Stale, _) if self.stale_allowed => {
                 self.stale_allowed = false;
                 RetryDecision::Again
             }
-            (Failure::Lost, _) if self.servers == 1 && self.stale_allowed => {
+            (FailedAttempt::Lost, _) if self.servers == 1 && self.stale_allowed => {
                 self.stale_allowed = false;
                 RetryDecision::Again
             }
-            (Failure::Dial | Failure::Stale | Failure::Lost, _) => {
+            (FailedAttempt::Dial | FailedAttempt::Stale | FailedAttempt::Lost, _) => {
                 if self.others == 0 {
                     return RetryDecision::GiveUp;
                 }
                 self.others -= 1;
                 RetryDecision::Elsewhere
             }
-            (Failure::Busy { retry_after }, _) => {
+            (FailedAttempt::Busy { retry_after }, _) => {
                 let wait = match retry_after {
                     Some(wait) => spread(wait.min(LONGEST_WAIT), chance),
                     None => self.busy.wait(chance),
                 };
                 self.after(wait)
             }
-            (Failure::Unready { retry_after }, _) => {
+            (FailedAttempt::Unready { retry_after }, _) => {
                 // Another server may be ready sooner, so `Retry-After` is only an upper limit.
                 let wait = self.unready.wait(chance);
                 self.after(retry_after.map_or(wait, |longest| wait.min(longest)))
@@ -203,11 +203,11 @@ pub(crate) fn jitter() -> f64 {
 mod tests {
     use super::*;
     use Effect::{Read, RepeatableWrite, Write};
-    use Failure::{Dial, Lost, Stale};
+    use FailedAttempt::{Dial, Lost, Stale};
     use RetryDecision::{Again, Elsewhere, GiveUp};
 
-    const BUSY: Failure = Failure::Busy { retry_after: None };
-    const UNREADY: Failure = Failure::Unready { retry_after: None };
+    const BUSY: FailedAttempt = FailedAttempt::Busy { retry_after: None };
+    const UNREADY: FailedAttempt = FailedAttempt::Unready { retry_after: None };
 
     fn after(millis: u64) -> RetryDecision {
         RetryDecision::After(Duration::from_millis(millis))
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     #[expect(clippy::too_many_lines, reason = "one table")]
     fn failures_are_classified() {
-        type Row<'a> = (&'a str, Effect, usize, &'a [Failure], &'a [RetryDecision]);
+        type Row<'a> = (&'a str, Effect, usize, &'a [FailedAttempt], &'a [RetryDecision]);
         let hour = Some(Duration::from_secs(3600));
         let cases: [Row<'_>; 12] = [
             ("a lost write is never repeated", Write, 3, &[Lost], &[GiveUp]),
@@ -269,20 +269,21 @@ mod tests {
                 "a server without a leader cannot send others away for long",
                 Write,
                 3,
-                &[Failure::Unready { retry_after: hour }],
+                &[FailedAttempt::Unready { retry_after: hour }],
                 &[after(50)],
             ),
             (
                 "a busy server can, within bounds",
                 Write,
                 3,
-                &[Failure::Busy { retry_after: hour }],
+                &[FailedAttempt::Busy { retry_after: hour }],
                 &[after(1000)],
             ),
         ];
         for (name, effect, servers, failures, expected) in cases {
             let mut attempts = Attempts::new(effect, servers);
-            let judge = |failure: &Failure| attempts.decide_retry(*failure, Duration::ZERO, 0.0);
+            let judge =
+                |failure: &FailedAttempt| attempts.decide_retry(*failure, Duration::ZERO, 0.0);
             let found: Vec<_> = failures.iter().map(judge).collect();
             assert_eq!(found, expected, "{name}");
         }

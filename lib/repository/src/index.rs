@@ -43,7 +43,7 @@ impl Stored {
 }
 
 /// An index file.
-pub(crate) struct Source {
+pub(crate) struct LoadedIndex {
     pub(crate) id: Id,
     pub(crate) blobs: usize,
     /// Whether it is readable, and lists only packs that exist and that no earlier file lists.
@@ -54,7 +54,7 @@ pub(crate) struct Index {
     table: Table,
     /// Sorted by id.
     pub(crate) packs: Vec<Stored>,
-    pub(crate) sources: Vec<Source>,
+    pub(crate) sources: Vec<LoadedIndex>,
     /// What is wrong with packs and index files.
     pub(crate) problems: BTreeMap<Id, String>,
 }
@@ -80,7 +80,7 @@ impl Index {
         };
         repository.load_each::<IndexFile>(&files, |Fetch { id, .. }, file| {
             let file = damage(file)?;
-            let mut source = Source { id, blobs: 0, is_exact: file.is_ok() };
+            let mut source = LoadedIndex { id, blobs: 0, is_exact: file.is_ok() };
             index.problems.extend(file.as_ref().err().map(|error| (id, error.to_string())));
             for pack in file.unwrap_or_default().packs {
                 source.blobs += pack.blobs.len();

@@ -43,7 +43,7 @@ pub(crate) struct LockFile {
 
 /// The operation's own lock.
 #[derive(Clone, Copy)]
-pub(crate) struct Held {
+pub(crate) struct OwnLock {
     id: Id,
     pub(crate) time: Time,
     mode: Mode,
@@ -87,10 +87,10 @@ impl Repository<'_> {
         }
     }
 
-    fn write_lock(&self, mode: Mode) -> io::Result<Held> {
+    fn write_lock(&self, mode: Mode) -> io::Result<OwnLock> {
         let (time, exclusive) = (Time::now(), mode == Mode::Exclusive);
         let id = self.save(Kind::Lock, &LockFile { time, exclusive, hostname: HOST.into() })?;
-        Ok(Held { id, time, mode })
+        Ok(OwnLock { id, time, mode })
     }
 
     fn check_others(&self, mode: Mode, compatible: &mut Compatible) -> io::Result<()> {

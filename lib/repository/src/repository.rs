@@ -15,7 +15,7 @@ use crate::format::key::{Cipher, KeyFile, MasterKey};
 use crate::format::pack::truncated;
 use crate::format::snapshot::SnapshotFile;
 use crate::format::{self, Id};
-use crate::lock::Held;
+use crate::lock::OwnLock;
 use crate::storage::{Access, Directory, Fetch, Kind, Name, Storage, batches, if_exists};
 use crate::{context, damage, invalid, scratch};
 
@@ -45,7 +45,7 @@ pub(crate) struct Repository<'a> {
     pub(crate) scratch: &'a Path,
     /// Encrypted copies of index, snapshot and lock files. An error in using it is treated as a cache miss.
     pub(crate) cache: Option<Directory>,
-    pub(crate) held: Cell<Option<Held>>,
+    pub(crate) held: Cell<Option<OwnLock>>,
     /// The bytes that the operation has processed, and their expected total.
     pub(crate) progress: Cell<(u64, Option<u64>)>,
     /// The bytes that it has uploaded.

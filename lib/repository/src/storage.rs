@@ -165,7 +165,7 @@ impl Directory {
         }
         let (failure, body) = match self.access(access, &body) {
             Ok(body) => (None, body),
-            Err(error) => (Some(crate::wire::Failure::from(error)), Vec::new()),
+            Err(error) => (Some(crate::wire::WireError::from(error)), Vec::new()),
         };
         crate::wire::write(to, &failure, &body)?;
         to.flush()

@@ -22,12 +22,12 @@ const TEXT_MAX: usize = 800;
 
 /// An error in a frame.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Failure {
+pub struct WireError {
     kind: Option<usize>,
     message: String,
 }
 
-impl From<io::Error> for Failure {
+impl From<io::Error> for WireError {
     fn from(error: io::Error) -> Self {
         Self {
             kind: KINDS.iter().position(|kind| *kind == error.kind()),
@@ -36,8 +36,8 @@ impl From<io::Error> for Failure {
     }
 }
 
-impl From<Failure> for io::Error {
-    fn from(failure: Failure) -> Self {
+impl From<WireError> for io::Error {
+    fn from(failure: WireError) -> Self {
         let kind = failure.kind.and_then(|kind| KINDS.get(kind).copied());
         Self::new(kind.unwrap_or(ErrorKind::Other), printable(&failure.message))
     }

@@ -17,7 +17,7 @@ use crate::lock::Mode;
 use crate::operations::{backup, prune, restore, verify};
 use crate::repository::{self, Repository};
 use crate::storage::{Access, Fetch, Id, Kind, Name, Storage};
-use crate::wire::{self, Failure};
+use crate::wire::{self, WireError};
 use crate::{BLOB_MAX, MasterKey, NewSnapshot};
 
 /// Maximum size of a frame between server and worker.
@@ -77,7 +77,7 @@ pub enum Request {
     /// The bytes processed, and their expected total.
     Progress(u64, Option<u64>),
     /// The last frame. Its body is the result.
-    Finished(Option<Failure>),
+    Finished(Option<WireError>),
 }
 
 struct Server {
@@ -96,7 +96,7 @@ impl Server {
     }
 
     fn response(&self) -> io::Result<Vec<u8>> {
-        let (failure, body) = wire::read::<Option<Failure>>(&mut &self.socket, FRAME_MAX)?;
+        let (failure, body) = wire::read::<Option<WireError>>(&mut &self.socket, FRAME_MAX)?;
         failure.map_or(Ok(body), |failure| Err(failure.into()))
     }
 }

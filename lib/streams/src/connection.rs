@@ -17,7 +17,7 @@ const PING_AFTER: Duration = Duration::from_secs(5);
 const LINGER_MAX: Duration = Duration::from_secs(600);
 
 /// The read half of a connection.
-pub type Source = BufReader<Box<dyn AsyncRead + Send + Unpin>>;
+pub type ReadHalf = BufReader<Box<dyn AsyncRead + Send + Unpin>>;
 
 /// A handle to a connection's outgoing frame queue.
 #[derive(Clone)]
@@ -26,7 +26,7 @@ pub struct Sink(mpsc::Sender<Vec<u8>>);
 /// Both directions of a connection. Dropping it closes the connection immediately.
 pub struct Connection {
     /// The incoming bytes.
-    pub from: Source,
+    pub from: ReadHalf,
     /// The outgoing frame queue.
     pub to: Sink,
     writer: AbortOnDropHandle<io::Result<()>>,

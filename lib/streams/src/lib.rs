@@ -1,7 +1,7 @@
 //! The wire formats of exec, attach and port-forward, shared by the server, the agent and the CLI. This crate only
 //! encodes and decodes. It never allocates a length supplied by the peer without checking it.
 //!
-//! - [`Target`], [`Input`], [`Output`]: the messages of a session;
+//! - [`SessionTarget`], [`Input`], [`Output`]: the messages of a session;
 //! - [`record`]: their encoding between server and agent;
 //! - [`websocket`], [`spdy`]: the frames between client and server, on a [`Connection`].
 
@@ -18,8 +18,8 @@ use std::io;
 use bytes::{BufMut as _, Bytes};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-pub use connection::{Connection, Sink, Source};
-pub use message::{End, Input, Output, Overrides, Size, Stdio, Target, V4, V5, channel};
+pub use connection::{Connection, ReadHalf, Sink};
+pub use message::{End, Input, Output, Overrides, SessionTarget, Size, Stdio, V4, V5, channel};
 
 /// Maximum data size of one message. Longer client frames are read in pieces.
 pub const PIECE_MAX: usize = 32 << 10;

@@ -28,7 +28,7 @@ pub mod channel {
 /// The part of a pod that a session is connected to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Target {
+pub enum SessionTarget {
     /// A process in a container.
     Process {
         /// The container's name.

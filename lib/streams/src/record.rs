@@ -6,14 +6,14 @@ use std::io;
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use crate::{PIECE_MAX, Target, invalid};
+use crate::{PIECE_MAX, SessionTarget, invalid};
 
 /// A record's data is padded to at least this length, to limit the number of tiny HTTP/2 frames. Flow control counts
 /// only bytes, and the `h2` crate closes a connection that has too many small unread frames, because each costs memory.
 const PADDED: usize = 256;
-/// Size limit of the encoded [`Target`]. Large, because a command line may contain a script.
+/// Size limit of the encoded [`SessionTarget`]. Large, because a command line may contain a script.
 const TARGET_MAX: usize = 1 << 20;
-/// The channel number of a request's first record, which holds the [`Target`].
+/// The channel number of a request's first record, which holds the [`SessionTarget`].
 const TARGET: u8 = 254;
 
 /// Encodes a message as a record.
@@ -26,7 +26,7 @@ pub fn encode((channel, data): (u8, Bytes)) -> Bytes {
 
 /// Encodes the target, which is the first record of a request.
 #[must_use]
-pub fn encode_target(target: &Target) -> Bytes {
+pub fn encode_target(target: &SessionTarget) -> Bytes {
     encode((TARGET, serde_json::to_vec(target).unwrap_or_default().into()))
 }
 
@@ -42,7 +42,7 @@ pub async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(u8, Bytes)
 ///
 /// # Errors
 /// The stream has ended, or the record is not a valid target.
-pub async fn read_target(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Target> {
+pub async fn read_target(from: &mut (impl AsyncRead + Unpin)) -> io::Result<SessionTarget> {
     Ok(serde_json::from_slice(&read_within(from, TARGET_MAX).await?.1)?)
 }
 

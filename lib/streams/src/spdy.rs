@@ -9,7 +9,7 @@ use std::io;
 use bytes::{Buf as _, Bytes};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
-use crate::{Connection, PIECE_MAX, Sink, Source, invalid, read_piece};
+use crate::{Connection, PIECE_MAX, ReadHalf, Sink, invalid, read_piece};
 use headers::Inflater;
 
 const SYN_STREAM: u32 = 0x8003_0001;
@@ -63,7 +63,7 @@ fn frame(first: u32, flags: u8, content: &[u8]) -> Vec<u8> {
 /// Reads a client's frames, accepts its streams and replies to its pings. Not cancel-safe: a cancelled read loses its
 /// position in the stream.
 pub struct Reader<'a> {
-    from: &'a mut Source,
+    from: &'a mut ReadHalf,
     to: &'a Sink,
     inflater: Inflater,
     /// The highest stream ID so far; 0 before the first stream.
@@ -78,7 +78,7 @@ pub struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     /// Creates a reader for a new connection.
-    pub fn new(from: &'a mut Source, to: &'a Sink) -> Self {
+    pub fn new(from: &'a mut ReadHalf, to: &'a Sink) -> Self {
         Self {
             from,
             to,

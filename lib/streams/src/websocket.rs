@@ -8,7 +8,7 @@ use bytes::{Buf as _, Bytes};
 use ring::digest;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
-use crate::{Connection, Sink, Source, invalid, read_piece};
+use crate::{Connection, ReadHalf, Sink, invalid, read_piece};
 
 /// The RFC 6455 constant that is hashed with the handshake key.
 const GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
@@ -57,7 +57,7 @@ impl Side {
     }
 
     /// Creates a reader for a connection. The reader replies to pings.
-    pub const fn reader<'a>(self, from: &'a mut Source, to: &'a Sink) -> Reader<'a> {
+    pub const fn reader<'a>(self, from: &'a mut ReadHalf, to: &'a Sink) -> Reader<'a> {
         Reader { side: self, from, to, left: 0, mask: None, is_continued: false, channel: None }
     }
 
@@ -124,7 +124,7 @@ fn apply(mask: Option<[u8; 4]>, data: &mut [u8]) {
 /// Reads the peer's messages. Not cancel-safe: a cancelled read loses its position in the stream.
 pub struct Reader<'a> {
     side: Side,
-    from: &'a mut Source,
+    from: &'a mut ReadHalf,
     to: &'a Sink,
     /// The number of unread bytes in the current frame.
     left: u64,

@@ -27,7 +27,7 @@ pub const REACHED: &str = "PeersReached";
 
 /// Another node whose pod network is checked in one round.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
+pub struct CheckedNode {
     /// The node's name.
     pub node: Arc<str>,
     /// The address of the node's [`Probe`].
@@ -38,7 +38,7 @@ pub struct Target {
     pub same_host: bool,
 }
 
-/// Which pings to a [`Target`] got a reply.
+/// Which pings to a [`CheckedNode`] got a reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerReplies {
     /// A small ping to the peer's probe.
@@ -47,7 +47,7 @@ pub struct PeerReplies {
     pub large: bool,
     /// A ping to the peer's probe with a TTL that expires on the peer's host, as in traceroute.
     pub host: bool,
-    /// Pings to all of [`Target::pods`] with a TTL that expires on the peer's host. They go through Docker's
+    /// Pings to all of [`CheckedNode::pods`] with a TTL that expires on the peer's host. They go through Docker's
     /// per-container `PREROUTING` rules, but expire before the `FORWARD` hook, where NetworkPolicies apply.
     pub pods: bool,
 }
@@ -83,7 +83,7 @@ pub struct TrialReplies {
 /// The replies of one round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replies {
-    /// Those of each [`Target`], by node.
+    /// Those of each [`CheckedNode`], by node.
     pub peers: BTreeMap<Arc<str>, PeerReplies>,
     /// Those of each [`Trial`], by node.
     pub trials: BTreeMap<Arc<str>, TrialReplies>,

@@ -9,7 +9,7 @@ use skiff_network::catalog::Cidr;
 const COMMENT: &str = "skiff-pods";
 
 /// The arguments of one `iptables` invocation.
-pub(super) type Step = Vec<String>;
+pub(super) type IptablesCall = Vec<String>;
 
 /// An iptables chain that Skiff adds rules to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ pub(super) fn jumps_to_docker_user(listed: &str) -> bool {
 /// The commands that put Skiff's rules into a chain, given its listing. Skiff's rules go after the administrator's
 /// rules, which take precedence, and before the chain's final drop or return. A misplaced Skiff rule is moved, except
 /// in `INPUT`.
-pub(super) fn steps(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
+pub(super) fn steps(chain: Chain, listed: &str, pods: Cidr) -> Vec<IptablesCall> {
     let mut rules = chain.parse(listed);
     let mut steps = Vec::new();
     for rule in chain.rules(pods) {
@@ -125,7 +125,7 @@ pub(super) fn steps(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
 }
 
 /// The commands that delete Skiff's rules from a chain, including duplicates.
-pub(super) fn removal(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
+pub(super) fn removal(chain: Chain, listed: &str, pods: Cidr) -> Vec<IptablesCall> {
     let ours = chain.rules(pods);
     let rules = chain.parse(listed).into_iter();
     rules
@@ -134,7 +134,7 @@ pub(super) fn removal(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
         .collect()
 }
 
-fn split_args(line: &str) -> Step {
+fn split_args(line: &str) -> IptablesCall {
     line.split(' ').map(str::to_owned).collect()
 }
 

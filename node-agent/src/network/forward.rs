@@ -11,7 +11,7 @@ use skiff_network::catalog::Cidr;
 use skiff_network::routes::{Mode, Overlay};
 use skiff_util::ticks::next_tick;
 
-use super::accept::{self, Chain, Step};
+use super::accept::{self, Chain, IptablesCall};
 use super::program::{self, ProgramError, find};
 use super::settings::Settings;
 use super::state::{self, NetworkComponent};
@@ -166,7 +166,7 @@ pub(crate) async fn remove(pods: Cidr, overlay: Overlay) -> Result<(), String> {
 async fn change(
     iptables: &Path,
     chain: Chain,
-    compute_steps: impl Fn(&str) -> Vec<Step>,
+    compute_steps: impl Fn(&str) -> Vec<IptablesCall>,
 ) -> Result<(), ProgramError> {
     // Usually there is nothing to change, so check before taking the lock.
     if pending(iptables, chain, &compute_steps).await?.is_empty() {
@@ -185,8 +185,8 @@ async fn change(
 async fn pending(
     iptables: &Path,
     chain: Chain,
-    compute_steps: &impl Fn(&str) -> Vec<Step>,
-) -> Result<Vec<Step>, ProgramError> {
+    compute_steps: &impl Fn(&str) -> Vec<IptablesCall>,
+) -> Result<Vec<IptablesCall>, ProgramError> {
     match run(iptables, chain, &["-S", chain.name()]).await {
         Ok(listed) => Ok(compute_steps(&listed)),
         // The chain or table does not exist, so it cannot drop anything.

@@ -7,7 +7,7 @@ use skiff_network::rules::guard::{self, Guard};
 use skiff_util::Chain;
 use tokio::time::sleep;
 
-use super::accept::Step;
+use super::accept::IptablesCall;
 use super::forward::RECHECK;
 use super::last_state::LastState;
 use super::state::{self, NetworkComponent};
@@ -76,12 +76,12 @@ async fn remove_guard(network: &Network) {
 
 /// The iptables commands that open or close WireGuard's port, given the listing of `INPUT`. Unlike VXLAN's, the port
 /// can be open to everyone, because WireGuard ignores packets that are not authenticated.
-pub(super) fn port_steps(listed: &str, overlay: Overlay, is_open: bool) -> Vec<Step> {
+pub(super) fn port_steps(listed: &str, overlay: Overlay, is_open: bool) -> Vec<IptablesCall> {
     let comment = guard::name(overlay);
     let rule =
         format!("INPUT -p udp -m udp --dport {PORT} -m comment --comment {comment} -j ACCEPT");
     let is_rule = |line: &&str| line.trim().strip_prefix("-A ") == Some(rule.as_str());
-    let step = |verb: &str| -> Step {
+    let step = |verb: &str| -> IptablesCall {
         let words = std::iter::once(verb).chain(rule.split(' '));
         words.map(str::to_owned).collect()
     };

@@ -36,11 +36,11 @@ pub const WHOLE_POD: &str = "";
 
 /// Failed starts, by pod uid and container name. Sandbox and volume failures use [`WHOLE_POD`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Failures(BTreeMap<Arc<str>, BTreeMap<Arc<str>, Failure>>);
+pub struct Failures(BTreeMap<Arc<str>, BTreeMap<Arc<str>, StartFailure>>);
 
 /// A failed start.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct StartFailure {
     /// The step that failed.
     pub kind: FailureKind,
     /// The underlying error message.
@@ -82,7 +82,7 @@ pub enum FailureKind {
     PostStart,
 }
 
-impl Failure {
+impl StartFailure {
     /// The delay before the next attempt.
     #[must_use]
     pub fn pause(&self) -> Duration {
@@ -132,7 +132,7 @@ impl Failure {
 impl Failures {
     /// The latest start failure of a container, or of the pod for [`WHOLE_POD`].
     #[must_use]
-    pub fn get(&self, uid: &str, container: &str) -> Option<&Failure> {
+    pub fn get(&self, uid: &str, container: &str) -> Option<&StartFailure> {
         self.0.get(uid)?.get(container)
     }
 
@@ -142,11 +142,11 @@ impl Failures {
     }
 
     /// Records a failure, and increments the count if the previous one was of the same kind.
-    pub fn record(&mut self, uid: &Arc<str>, container: &Arc<str>, failure: Failure) {
+    pub fn record(&mut self, uid: &Arc<str>, container: &Arc<str>, failure: StartFailure) {
         let pod = self.0.entry(Arc::clone(uid)).or_default();
         let before = pod.get(container).filter(|before| before.kind == failure.kind);
         let count = before.map_or(1, |before| before.count.saturating_add(1));
-        pod.insert(Arc::clone(container), Failure { count, ..failure });
+        pod.insert(Arc::clone(container), StartFailure { count, ..failure });
     }
 
     /// Clears a container's failure after a successful start.

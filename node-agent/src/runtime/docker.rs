@@ -59,7 +59,7 @@ use super::{
     Archive, Container, ContainerId, ContainerSpec, Credentials, Disk, ExecOutcome, ExecSpec,
     ImageInfo, ImageInventory, ImageSummary, LogChunk, LogOptions, MountNamespace, NetworkSpec,
     NodeNetwork, Observed, Process, Progress, Resources, Runtime, RuntimeError, RuntimeFuture,
-    RuntimeInfo, RuntimeStream, SandboxId, SandboxSpec, Step, Wake,
+    RuntimeInfo, RuntimeOperation, RuntimeStream, SandboxId, SandboxSpec, Wake,
 };
 pub use config::DockerConfig;
 use error::{Subject, classify, within};
@@ -140,7 +140,7 @@ impl DockerRuntime {
 
     async fn system_info(&self) -> Result<SystemInfo, RuntimeError> {
         let asked = self.docker.info();
-        within(Step::Info, Subject::Daemon, INFO_TIMEOUT, asked).await
+        within(RuntimeOperation::Info, Subject::Daemon, INFO_TIMEOUT, asked).await
     }
 
     /// Queries which image store Docker uses. An upgrade can change it.
@@ -150,7 +150,7 @@ impl DockerRuntime {
         Ok(store)
     }
 
-    async fn start(&self, step: Step, id: &str) -> Result<(), RuntimeError> {
+    async fn start(&self, step: RuntimeOperation, id: &str) -> Result<(), RuntimeError> {
         let options = None::<StartContainerOptions>;
         let start = self.docker.start_container(id, options);
         within(step, Subject::Existing(id), CREATE_TIMEOUT, start).await
@@ -160,7 +160,7 @@ impl DockerRuntime {
 /// Creates a container and returns its ID.
 async fn create_named(
     docker: &Docker,
-    step: Step,
+    step: RuntimeOperation,
     name: &str,
     body: ContainerCreateBody,
 ) -> Result<String, RuntimeError> {
@@ -172,7 +172,11 @@ async fn create_named(
 }
 
 /// Removes a container and its anonymous volumes, killing it if necessary.
-async fn force_remove(docker: &Docker, step: Step, id: &str) -> Result<(), RuntimeError> {
+async fn force_remove(
+    docker: &Docker,
+    step: RuntimeOperation,
+    id: &str,
+) -> Result<(), RuntimeError> {
     let options = RemoveContainerOptionsBuilder::default().force(true).v(true);
     let remove = docker.remove_container(id, Some(options.build()));
     ignore_gone(within(step, Subject::Existing(id), END_TIMEOUT, remove).await)
@@ -184,12 +188,12 @@ fn open(host: &str) -> Result<Docker, RuntimeError> {
     let path = host.strip_prefix("unix://").unwrap_or(host);
     if !path.starts_with('/') {
         return Err(RuntimeError::Refused {
-            step: Step::Connect,
+            step: RuntimeOperation::Connect,
             message: format!("{host:?} is not a Unix socket address; expected unix:///PATH"),
         });
     }
     Docker::connect_with_unix(path, CLIENT_TIMEOUT_SECONDS, API_DEFAULT_VERSION)
-        .map_err(|err| classify(Step::Connect, Subject::Daemon, err))
+        .map_err(|err| classify(RuntimeOperation::Connect, Subject::Daemon, err))
 }
 
 /// Treats [`RuntimeError::Gone`] as success, for stop and remove calls.
@@ -208,7 +212,7 @@ impl Runtime for DockerRuntime {
     fn ping(&self) -> RuntimeFuture<'_, ()> {
         Box::pin(async {
             let ping = self.docker.ping();
-            within(Step::Ping, Subject::Daemon, PING_TIMEOUT, ping).await?;
+            within(RuntimeOperation::Ping, Subject::Daemon, PING_TIMEOUT, ping).await?;
             Ok(())
         })
     }
@@ -289,7 +293,10 @@ impl Runtime for DockerRuntime {
             let options = StopContainerOptionsBuilder::default().t(seconds).build();
             let stop = self.docker.stop_container(&id.0, Some(options));
             let limit = grace.saturating_add(END_TIMEOUT);
-            ignore_gone(within(Step::StopContainer, Subject::Existing(&id.0), limit, stop).await)
+            ignore_gone(
+                within(RuntimeOperation::StopContainer, Subject::Existing(&id.0), limit, stop)
+                    .await,
+            )
         })
     }
 
@@ -301,13 +308,13 @@ impl Runtime for DockerRuntime {
         Box::pin(async move {
             let options = KillContainerOptionsBuilder::default().signal(signal);
             let kill = self.docker.kill_container(&id.0, Some(options.build()));
-            let step = Step::StopContainer;
+            let step = RuntimeOperation::StopContainer;
             ignore_gone(within(step, Subject::Existing(&id.0), END_TIMEOUT, kill).await)
         })
     }
 
     fn remove_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()> {
-        Box::pin(force_remove(&self.docker, Step::RemoveContainer, &id.0))
+        Box::pin(force_remove(&self.docker, RuntimeOperation::RemoveContainer, &id.0))
     }
 
     fn linger<'a>(
@@ -319,7 +326,7 @@ impl Runtime for DockerRuntime {
     }
 
     fn remove_sandbox<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, ()> {
-        Box::pin(force_remove(&self.docker, Step::RemoveSandbox, &id.0))
+        Box::pin(force_remove(&self.docker, RuntimeOperation::RemoveSandbox, &id.0))
     }
 
     fn image<'a>(&'a self, image: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {

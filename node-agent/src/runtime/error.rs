@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// The runtime operation that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Step {
+pub enum RuntimeOperation {
     /// Connecting to Docker.
     Connect,
     /// Checking that Docker responds.
@@ -59,7 +59,7 @@ pub enum Step {
     Events,
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for RuntimeOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Connect => "connect to Docker",
@@ -98,7 +98,7 @@ pub enum RuntimeError {
     #[error("{step}: Docker is not responding")]
     Unreachable {
         /// The failed operation.
-        step: Step,
+        step: RuntimeOperation,
         /// The underlying error.
         #[source]
         source: Box<dyn Error + Send + Sync>,
@@ -107,7 +107,7 @@ pub enum RuntimeError {
     #[error("{step}: timed out after {after:?}")]
     TimedOut {
         /// The failed operation.
-        step: Step,
+        step: RuntimeOperation,
         /// The timeout that expired.
         after: Duration,
     },
@@ -135,7 +135,7 @@ pub enum RuntimeError {
     #[error("{step}: the name {name:?} is already in use")]
     NameTaken {
         /// The failed operation.
-        step: Step,
+        step: RuntimeOperation,
         /// The conflicting name.
         name: String,
     },
@@ -143,7 +143,7 @@ pub enum RuntimeError {
     #[error("{step}: {id} is stopped or removed: {message}")]
     Gone {
         /// The failed operation.
-        step: Step,
+        step: RuntimeOperation,
         /// The container's ID.
         id: String,
         /// Docker's error message.
@@ -165,7 +165,7 @@ pub enum RuntimeError {
     #[error("{message}")]
     Refused {
         /// The failed operation.
-        step: Step,
+        step: RuntimeOperation,
         /// Docker's error message.
         message: String,
     },
@@ -173,7 +173,7 @@ pub enum RuntimeError {
     #[error("{step}: cannot read data from Docker")]
     Unreadable {
         /// The failed operation.
-        step: Step,
+        step: RuntimeOperation,
         /// The underlying error.
         #[source]
         source: Box<dyn Error + Send + Sync>,
@@ -183,7 +183,7 @@ pub enum RuntimeError {
 impl RuntimeError {
     /// The failed operation.
     #[must_use]
-    pub const fn step(&self) -> Step {
+    pub const fn step(&self) -> RuntimeOperation {
         match self {
             Self::Unreachable { step, .. }
             | Self::TimedOut { step, .. }
@@ -191,10 +191,10 @@ impl RuntimeError {
             | Self::Gone { step, .. }
             | Self::Refused { step, .. }
             | Self::Unreadable { step, .. } => *step,
-            Self::ImageMissing { .. } => Step::CreateContainer,
-            Self::NoNetwork | Self::HostPort { .. } => Step::CreateSandbox,
-            Self::ImageName { .. } => Step::InspectImage,
-            Self::Pull { .. } => Step::PullImage,
+            Self::ImageMissing { .. } => RuntimeOperation::CreateContainer,
+            Self::NoNetwork | Self::HostPort { .. } => RuntimeOperation::CreateSandbox,
+            Self::ImageName { .. } => RuntimeOperation::InspectImage,
+            Self::Pull { .. } => RuntimeOperation::PullImage,
         }
     }
 }

@@ -24,7 +24,7 @@ use super::{
     Archive, Container, ContainerId, ContainerSpec, Credentials, Disk, ExecOutcome, ExecSpec,
     ImageInfo, ImageInventory, ImageSummary, LogChunk, LogOptions, LogStream, MountNamespace,
     NetworkSpec, NodeNetwork, Observed, Process, Progress, Resources, Runtime, RuntimeError,
-    RuntimeFuture, RuntimeInfo, RuntimeStream, SandboxId, SandboxSpec, Step, Wake,
+    RuntimeFuture, RuntimeInfo, RuntimeOperation, RuntimeStream, SandboxId, SandboxSpec, Wake,
 };
 pub use images::Images;
 pub use program::{Fault, Program};
@@ -39,7 +39,7 @@ pub struct SimRuntime {
     clock: Box<dyn Fn() -> Millis + Send + Sync>,
     info: Arc<RuntimeInfo>,
     /// The runtime operations that [`SimRuntime::hold`] currently blocks.
-    held: watch::Sender<BTreeSet<Step>>,
+    held: watch::Sender<BTreeSet<RuntimeOperation>>,
 }
 
 impl SimRuntime {
@@ -117,17 +117,17 @@ impl SimRuntime {
     }
 
     /// Makes the next call of `step` fail.
-    pub fn fail_next(&self, step: Step, fault: Fault) {
+    pub fn fail_next(&self, step: RuntimeOperation, fault: Fault) {
         self.lock().faults.entry(step).or_default().push_back(fault);
     }
 
     /// Blocks calls of `step` until [`SimRuntime::release`].
-    pub fn hold(&self, step: Step) {
+    pub fn hold(&self, step: RuntimeOperation) {
         self.held.send_modify(|held| _ = held.insert(step));
     }
 
     /// Unblocks the waiting and future calls of `step`.
-    pub fn release(&self, step: Step) {
+    pub fn release(&self, step: RuntimeOperation) {
         self.held.send_modify(|held| _ = held.remove(&step));
     }
 
@@ -144,7 +144,7 @@ impl SimRuntime {
 
     /// The number of calls of `step` so far, including failed ones.
     #[must_use]
-    pub fn calls(&self, step: Step) -> u64 {
+    pub fn calls(&self, step: RuntimeOperation) -> u64 {
         self.lock().calls.get(&step).copied().unwrap_or_default()
     }
 
@@ -156,7 +156,7 @@ impl SimRuntime {
     /// `act`.
     fn call<'a, T: Send + 'a>(
         &'a self,
-        step: Step,
+        step: RuntimeOperation,
         act: impl FnOnce(&mut World, Millis) -> Result<T, RuntimeError> + Send + 'a,
     ) -> RuntimeFuture<'a, T> {
         Box::pin(async move {
@@ -173,22 +173,22 @@ impl SimRuntime {
     }
 }
 
-fn no_process(step: Step) -> RuntimeError {
+fn no_process(step: RuntimeOperation) -> RuntimeError {
     let message = "a simulated container has no process to connect to".to_owned();
     RuntimeError::Refused { step, message }
 }
 
 impl Runtime for SimRuntime {
     fn info(&self) -> RuntimeFuture<'_, RuntimeInfo> {
-        self.call(Step::Info, |_, _| Ok(RuntimeInfo::clone(&self.info)))
+        self.call(RuntimeOperation::Info, |_, _| Ok(RuntimeInfo::clone(&self.info)))
     }
 
     fn ping(&self) -> RuntimeFuture<'_, ()> {
-        self.call(Step::Ping, |_, _| Ok(()))
+        self.call(RuntimeOperation::Ping, |_, _| Ok(()))
     }
 
     fn remove_volume<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, ()> {
-        self.call(Step::RemoveVolume, |_, _| Ok(()))
+        self.call(RuntimeOperation::RemoveVolume, |_, _| Ok(()))
     }
 
     fn mount_space(&self) -> RuntimeFuture<'_, MountNamespace> {
@@ -196,27 +196,27 @@ impl Runtime for SimRuntime {
     }
 
     fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> RuntimeFuture<'a, NodeNetwork> {
-        self.call(Step::CreateNetwork, |world, _| Ok(world.prepare(network)))
+        self.call(RuntimeOperation::CreateNetwork, |world, _| Ok(world.prepare(network)))
     }
 
     fn list(&self) -> RuntimeFuture<'_, Observed> {
-        self.call(Step::List, |world, _| Ok(world.list()))
+        self.call(RuntimeOperation::List, |world, _| Ok(world.list()))
     }
 
     fn run_sandbox<'a>(&'a self, spec: &'a SandboxSpec) -> RuntimeFuture<'a, SandboxId> {
-        self.call(Step::CreateSandbox, |world, now| world.run_sandbox(spec, now))
+        self.call(RuntimeOperation::CreateSandbox, |world, now| world.run_sandbox(spec, now))
     }
 
     fn sandbox_ip<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, Option<IpAddr>> {
-        self.call(Step::List, |world, _| Ok(world.sandbox_ip(id)))
+        self.call(RuntimeOperation::List, |world, _| Ok(world.sandbox_ip(id)))
     }
 
     fn create_container<'a>(&'a self, spec: &'a ContainerSpec) -> RuntimeFuture<'a, ContainerId> {
-        self.call(Step::CreateContainer, |world, now| world.create(spec, now))
+        self.call(RuntimeOperation::CreateContainer, |world, now| world.create(spec, now))
     }
 
     fn start_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()> {
-        self.call(Step::StartContainer, |world, now| world.start(id, now))
+        self.call(RuntimeOperation::StartContainer, |world, now| world.start(id, now))
     }
 
     fn resize_container<'a>(
@@ -224,13 +224,13 @@ impl Runtime for SimRuntime {
         id: &'a ContainerId,
         resources: &'a Resources,
     ) -> RuntimeFuture<'a, ()> {
-        self.call(Step::ResizeContainer, |world, _| world.resize(id, resources))
+        self.call(RuntimeOperation::ResizeContainer, |world, _| world.resize(id, resources))
     }
 
     /// Does not wait for the grace period. A container that ignores SIGTERM is killed immediately, with its exit time
     /// set to the end of the grace period.
     fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> RuntimeFuture<'a, ()> {
-        self.call(Step::StopContainer, move |world, now| {
+        self.call(RuntimeOperation::StopContainer, move |world, now| {
             world.signal(id, "SIGTERM", now)?;
             world.signal(id, "SIGKILL", now.after(grace))
         })
@@ -241,37 +241,37 @@ impl Runtime for SimRuntime {
         id: &'a ContainerId,
         signal: &'a str,
     ) -> RuntimeFuture<'a, ()> {
-        self.call(Step::StopContainer, |world, now| world.signal(id, signal, now))
+        self.call(RuntimeOperation::StopContainer, |world, now| world.signal(id, signal, now))
     }
 
     fn remove_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()> {
-        self.call(Step::RemoveContainer, |world, _| {
+        self.call(RuntimeOperation::RemoveContainer, |world, _| {
             world.remove_container(id);
             Ok(())
         })
     }
 
     fn remove_sandbox<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, ()> {
-        self.call(Step::RemoveSandbox, |world, _| {
+        self.call(RuntimeOperation::RemoveSandbox, |world, _| {
             world.remove_sandbox(id);
             Ok(())
         })
     }
 
     fn image<'a>(&'a self, image: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {
-        self.call(Step::InspectImage, |world, _| Ok(world.images.find(image)))
+        self.call(RuntimeOperation::InspectImage, |world, _| Ok(world.images.find(image)))
     }
 
     fn images(&self) -> RuntimeFuture<'_, ImageInventory> {
-        self.call(Step::InspectImage, |world, _| Ok(world.image_inventory()))
+        self.call(RuntimeOperation::InspectImage, |world, _| Ok(world.image_inventory()))
     }
 
     fn remove_image<'a>(&'a self, image: &'a ImageSummary) -> RuntimeFuture<'a, ()> {
-        self.call(Step::RemoveImage, |world, _| world.remove_image(image))
+        self.call(RuntimeOperation::RemoveImage, |world, _| world.remove_image(image))
     }
 
     fn disk(&self) -> RuntimeFuture<'_, Disk> {
-        self.call(Step::Disk, |world, _| Ok(world.disk()))
+        self.call(RuntimeOperation::Disk, |world, _| Ok(world.disk()))
     }
 
     fn pull<'a>(
@@ -280,7 +280,9 @@ impl Runtime for SimRuntime {
         credentials: Option<&'a Credentials>,
         _progress: &'a Progress,
     ) -> RuntimeFuture<'a, ImageInfo> {
-        self.call(Step::PullImage, move |world, _| world.images.pull(image, credentials))
+        self.call(RuntimeOperation::PullImage, move |world, _| {
+            world.images.pull(image, credentials)
+        })
     }
 
     /// A simulated archive is text with one image name per line.
@@ -289,14 +291,15 @@ impl Runtime for SimRuntime {
             let mut text = Vec::new();
             while let Some(piece) = archive.next().await {
                 let piece = piece.map_err(|error| RuntimeError::Refused {
-                    step: Step::LoadImages,
+                    step: RuntimeOperation::LoadImages,
                     message: error.to_string(),
                 })?;
                 text.extend_from_slice(&piece);
             }
             let text = String::from_utf8_lossy(&text).into_owned();
-            let load =
-                self.call(Step::LoadImages, move |world, _| Ok(world.images.load(text.lines())));
+            let load = self.call(RuntimeOperation::LoadImages, move |world, _| {
+                Ok(world.images.load(text.lines()))
+            });
             load.await
         })
     }
@@ -307,7 +310,7 @@ impl Runtime for SimRuntime {
         container: &'a Container,
         image: &'a str,
     ) -> RuntimeFuture<'a, (ContainerId, Archive)> {
-        self.call(Step::CreateContainer, move |world, _| {
+        self.call(RuntimeOperation::CreateContainer, move |world, _| {
             let image = image.to_owned();
             if world.images.find(&image).is_none() {
                 return Err(RuntimeError::ImageMissing { image });
@@ -319,7 +322,7 @@ impl Runtime for SimRuntime {
     }
 
     fn disk_use<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, super::DiskUsage> {
-        self.call(Step::List, |world, _| {
+        self.call(RuntimeOperation::List, |world, _| {
             Ok(super::DiskUsage { bytes: world.disk_use(id), inodes: 0 })
         })
     }
@@ -330,7 +333,7 @@ impl Runtime for SimRuntime {
 
     fn logs(&self, id: &ContainerId, options: LogOptions) -> RuntimeStream<LogChunk> {
         let mut world = self.lock();
-        match world.admit(Step::Logs).and_then(|()| world.log(id)) {
+        match world.admit(RuntimeOperation::Logs).and_then(|()| world.log(id)) {
             Ok(log) => log::read(log, &options),
             Err(err) => Box::pin(stream::iter([Err(err)])),
         }
@@ -345,7 +348,7 @@ impl Runtime for SimRuntime {
         id: &'a ContainerId,
         _exec: &'a ExecSpec,
     ) -> RuntimeFuture<'a, ExecOutcome> {
-        self.call(Step::Exec, |world, _| world.exec(id))
+        self.call(RuntimeOperation::Exec, |world, _| world.exec(id))
     }
 
     fn open<'a>(
@@ -354,16 +357,16 @@ impl Runtime for SimRuntime {
         _: Option<(&'a [String], &'a skiff_streams::Overrides)>,
         _: Stdio,
     ) -> RuntimeFuture<'a, Process> {
-        Box::pin(async { Err(no_process(Step::Exec)) })
+        Box::pin(async { Err(no_process(RuntimeOperation::Exec)) })
     }
 
     fn dial_loopback<'a>(&'a self, _: &'a SandboxId, _: u16) -> RuntimeFuture<'a, TcpStream> {
-        Box::pin(async { Err(no_process(Step::Dial)) })
+        Box::pin(async { Err(no_process(RuntimeOperation::Dial)) })
     }
 
     fn events(&self) -> RuntimeStream<Wake> {
         let mut world = self.lock();
-        match world.admit(Step::Events) {
+        match world.admit(RuntimeOperation::Events) {
             Ok(()) => world.events(),
             Err(err) => Box::pin(stream::iter([Err(err)])),
         }

@@ -93,7 +93,7 @@ impl HandlerError {
 
 /// The container that a handler runs against.
 #[derive(Clone)]
-pub struct Target {
+pub struct HandlerTarget {
     /// The container's runtime.
     pub runtime: Arc<dyn Runtime>,
     /// The container's id.
@@ -102,7 +102,7 @@ pub struct Target {
     pub ip: Option<IpAddr>,
 }
 
-impl Target {
+impl HandlerTarget {
     fn address(&self, port: u16) -> Result<SocketAddr, HandlerError> {
         let ip = self.ip.ok_or_else(|| HandlerError::other("the pod has no IP address".into()))?;
         Ok(SocketAddr::new(ip, port))
@@ -192,7 +192,7 @@ impl Handler {
     /// [`HandlerError::Failed`] if the container failed, [`HandlerError::Unknown`] if the runtime did.
     pub async fn run(
         &self,
-        target: &Target,
+        target: &HandlerTarget,
         limit: Duration,
     ) -> Result<HandlerSuccess, HandlerError> {
         if let Some(freezer) = target.runtime.freezer() {
@@ -232,7 +232,7 @@ async fn with_timeout(
 }
 
 async fn connect(
-    target: &Target,
+    target: &HandlerTarget,
     host: Option<&str>,
     port: u16,
 ) -> Result<HandlerSuccess, HandlerError> {

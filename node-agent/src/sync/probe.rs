@@ -23,7 +23,7 @@ pub use tally::{ProbeThresholds, Tally};
 use crate::pod::transient::{ProbeFailure, ProbeResults};
 use crate::pod::{DesiredPod, seconds};
 use crate::servers::events::{EventType, Events};
-use crate::sync::handler::{Handler, HandlerError, HandlerSuccess, Target};
+use crate::sync::handler::{Handler, HandlerError, HandlerSuccess, HandlerTarget};
 use results::ProbeResultStore;
 
 /// Retry delays after the first failures of a new container's readiness probe. Most programs start listening within
@@ -82,7 +82,7 @@ impl ProbeSettings {
 struct Prober {
     pod: Arc<DesiredPod>,
     container: Container,
-    target: Target,
+    target: HandlerTarget,
     image_id: Arc<str>,
     /// How long the container had been running when the prober was created.
     age: Duration,

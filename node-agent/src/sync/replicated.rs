@@ -35,7 +35,7 @@ const DOCKER_TIMEOUT: Duration = Duration::from_secs(20);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum VolumeAction {
     /// Look up what an earlier agent has left.
     Adopt,
     /// The mounted file returns only errors: stop the pods, and unmount.
@@ -49,16 +49,18 @@ enum Step {
 }
 
 /// `opened` is `None` while the state of the volume process is unknown.
-fn next_step(volume: &Attachment, opened: Option<Option<&Opened>>) -> Option<Step> {
+fn next_step(volume: &Attachment, opened: Option<Option<&Opened>>) -> Option<VolumeAction> {
     if !volume.is_adopted {
-        return Some(Step::Adopt);
+        return Some(VolumeAction::Adopt);
     }
     match (&volume.mounted, opened?) {
         (Some(name), opened) if opened.is_none_or(|opened| !opened.file.ends_with(name)) => {
-            Some(Step::Recover)
+            Some(VolumeAction::Recover)
         }
-        _ if volume.pods.is_empty() => (!volume.is_closed).then_some(Step::Detach),
-        (Some(_), Some(opened)) if opened.size_bytes > volume.size_bytes => Some(Step::Grow),
+        _ if volume.pods.is_empty() => (!volume.is_closed).then_some(VolumeAction::Detach),
+        (Some(_), Some(opened)) if opened.size_bytes > volume.size_bytes => {
+            Some(VolumeAction::Grow)
+        }
         _ => None,
     }
 }
@@ -101,9 +103,9 @@ pub(crate) async fn monitor(tools: Arc<PodServices>, mut view: watch::Receiver<V
             if let Some(damaged) = opened.flatten().filter(|opened| volume.is_damaged(opened)) {
                 supervisor.report_damage(&volume.name, damaged);
             }
-            let abandon = must_abandon(&view, &volume).then_some(Step::Abandon);
+            let abandon = must_abandon(&view, &volume).then_some(VolumeAction::Abandon);
             let is_due = volume.synced_at.is_some_and(|at| at.elapsed() >= SYNC_INTERVAL);
-            let sync = (is_due && opened.flatten().is_some()).then_some(Step::Sync);
+            let sync = (is_due && opened.flatten().is_some()).then_some(VolumeAction::Sync);
             let Some(step) = next_step(&volume, opened.or(absent)).or(abandon).or(sync) else {
                 continue;
             };
@@ -127,9 +129,14 @@ pub(crate) async fn monitor(tools: Arc<PodServices>, mut view: watch::Receiver<V
     }
 }
 
-async fn execute(tools: &PodServices, view: &View, volume: Locked, step: Step) -> io::Result<()> {
+async fn execute(
+    tools: &PodServices,
+    view: &View,
+    volume: Locked,
+    step: VolumeAction,
+) -> io::Result<()> {
     let space = match tools.runtime.mount_space().await {
-        Err(error) if matches!(step, Step::Adopt | Step::Grow) => {
+        Err(error) if matches!(step, VolumeAction::Adopt | VolumeAction::Grow) => {
             return Err(io::Error::other(error));
         }
         // Removing the mount point in the agent's namespace also unmounts it in Docker's.
@@ -137,7 +144,7 @@ async fn execute(tools: &PodServices, view: &View, volume: Locked, step: Step) -
     };
     let name = volume.name.clone();
     match step {
-        Step::Adopt => {
+        VolumeAction::Adopt => {
             let volumes = tools.volumes.clone();
             let adopt = move |volume: &mut Attachment| {
                 volume.inspect(&space)?;
@@ -147,17 +154,19 @@ async fn execute(tools: &PodServices, view: &View, volume: Locked, step: Step) -
             };
             with_volume(volume, adopt).await.map(drop)
         }
-        Step::Recover => {
+        VolumeAction::Recover => {
             kill_users(tools, view, &volume).await?;
             with_volume(volume, move |volume| volume.unmount(&space)).await.map(drop)
         }
-        Step::Abandon => {
+        VolumeAction::Abandon => {
             end_processes(view, &volume, ABANDON_GRACE).await;
             tools.volumes.replicated()?.detach(volume, space).await
         }
-        Step::Detach => tools.volumes.replicated()?.detach(volume, space).await,
-        Step::Sync => with_volume(volume, move |volume| volume.sync(&space)).await.map(drop),
-        Step::Grow => {
+        VolumeAction::Detach => tools.volumes.replicated()?.detach(volume, space).await,
+        VolumeAction::Sync => {
+            with_volume(volume, move |volume| volume.sync(&space)).await.map(drop)
+        }
+        VolumeAction::Grow => {
             let status = tools.volumes.replicated()?.supervisor.status(&name);
             let Some(opened) = status.and_then(|status| status.opened) else {
                 return Ok(());
@@ -274,12 +283,12 @@ mod tests {
         let cases = [
             ("in use", Some("a"), true, opened("a", 0), None),
             ("the process has not answered yet", Some("a"), true, None, None),
-            ("demoted", Some("a"), true, Some(None), Some(Step::Recover)),
-            ("opened again", Some("a"), true, opened("b", 0), Some(Step::Recover)),
-            ("expanded", Some("a"), true, opened("a", 9), Some(Step::Grow)),
-            ("the last pod stopped", Some("a"), false, opened("a", 9), Some(Step::Detach)),
+            ("demoted", Some("a"), true, Some(None), Some(VolumeAction::Recover)),
+            ("opened again", Some("a"), true, opened("b", 0), Some(VolumeAction::Recover)),
+            ("expanded", Some("a"), true, opened("a", 9), Some(VolumeAction::Grow)),
+            ("the last pod stopped", Some("a"), false, opened("a", 9), Some(VolumeAction::Detach)),
             ("a pod waits", None, true, Some(None), None),
-            ("the waiting pod is gone", None, false, Some(None), Some(Step::Detach)),
+            ("the waiting pod is gone", None, false, Some(None), Some(VolumeAction::Detach)),
         ];
         for (name, mounted, has_pod, opened, expected) in cases {
             let mut volume = Attachment::default();

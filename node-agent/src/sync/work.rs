@@ -35,7 +35,7 @@ use crate::pod::downward_api::NodeContext;
 use crate::pod::node_policy::NodePolicy;
 use crate::pod::observed::ObservedPod;
 use crate::pod::refs::{RefSet, Refs};
-use crate::pod::transient::{Failure, FailureKind, Failures, PendingRestarts, WHOLE_POD};
+use crate::pod::transient::{FailureKind, Failures, PendingRestarts, StartFailure, WHOLE_POD};
 use crate::pod::{DesiredPod, Role};
 use crate::runtime::{PodRef, Runtime, RuntimeError};
 use crate::servers::events::{EventType, Events};
@@ -352,7 +352,8 @@ impl PodWorker {
     }
 
     fn record_failure(&self, name: &Arc<str>, kind: FailureKind, message: &str) {
-        let failure = Failure { kind, message: message.into(), at: (self.tools.clock)(), count: 1 };
+        let failure =
+            StartFailure { kind, message: message.into(), at: (self.tools.clock)(), count: 1 };
         self.tools.failures().record(&self.pod.uid, name, failure);
     }
 }

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use super::Tunnel;
 use super::router::TunnelResponse;
 use crate::identity::wall_clock;
-use crate::runtime::{RuntimeError, Step};
+use crate::runtime::{RuntimeError, RuntimeOperation};
 
 /// Size of an archive chunk, in bytes.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
@@ -52,7 +52,7 @@ impl Tunnel {
         let end = stream::once(async { packing.await?.map(|()| Bytes::new()) });
         let pieces = stream::iter([first]).chain(rest).map(Ok).chain(end);
         let frames = pieces.map_ok(Frame::data).map_err(|error| RuntimeError::Refused {
-            step: Step::Disk,
+            step: RuntimeOperation::Disk,
             message: error.to_string(),
         });
         Ok(TunnelResponse::new(StreamBody::new(frames).boxed_unsync()))

@@ -15,7 +15,7 @@ use skiff_util::Chain;
 use super::Tunnel;
 use super::router::{TunnelResponse, json_response};
 use crate::images::Copies;
-use crate::runtime::{RuntimeError, Step};
+use crate::runtime::{RuntimeError, RuntimeOperation};
 
 /// More than the record of an image with the most layers.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -63,7 +63,7 @@ impl Tunnel {
     async fn send_blob(&self, digest: &str) -> io::Result<TunnelResponse> {
         let pieces = self.copies()?.serve(parse(digest)?).await?;
         let unreadable = |source: io::Error| RuntimeError::Unreadable {
-            step: Step::Disk,
+            step: RuntimeOperation::Disk,
             source: Box::new(source),
         };
         let frames = pieces.map_ok(Frame::data).map_err(unreadable);

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use skiff_api::{Reason, Status};
 use skiff_node_contract::compose::{Options, is_service_container};
-use skiff_streams::{End, Input, Output, Overrides, Target, read_some, record};
+use skiff_streams::{End, Input, Output, Overrides, SessionTarget, read_some, record};
 use skiff_util::Chain;
 use tokio::io::{AsyncRead, AsyncWriteExt as _};
 use tokio::sync::mpsc;
@@ -45,8 +45,8 @@ impl Tunnel {
         let target = record::read_target(&mut from).await;
         let mut stall_timeout = Duration::MAX;
         let process = match target.map_err(|err| bad_request(err.to_string()))? {
-            Target::Port(port) => self.port(uid, port).await?,
-            Target::Process { container, command, stdio, overrides } => match command {
+            SessionTarget::Port(port) => self.port(uid, port).await?,
+            SessionTarget::Process { container, command, stdio, overrides } => match command {
                 None if self.options(uid, &container).attached => self.streams(uid, &container)?,
                 command => {
                     let id = self.running(uid, &container)?;

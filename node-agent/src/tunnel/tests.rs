@@ -5,7 +5,7 @@ use http::{Method, Request};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2::SendRequest;
 use serde_json::{Value, json};
-use skiff_streams::{Target, record};
+use skiff_streams::{SessionTarget, record};
 use tokio::time::Instant;
 
 use super::*;
@@ -64,7 +64,7 @@ async fn agent_of(
     let id = sim.create_container(&ContainerSpec::new(container, sandbox, "shop:1")).await.unwrap();
     sim.start_container(&id).await.unwrap();
     // No request may wait for Docker to measure its disk.
-    sim.hold(crate::runtime::Step::Disk);
+    sim.hold(crate::runtime::RuntimeOperation::Disk);
     sim.write(&id, LogStream::Stdout, "one\ntwo\n");
     let pods = [(Arc::clone(&pod.pod.uid), Arc::new(pod))].into();
     let sights = Arc::new(crate::pod::observed::group_by_pod(sim.list().await.unwrap()));
@@ -218,7 +218,7 @@ async fn a_passive_port_test_connects_if_the_sockets_are_unknown() {
 
 /// Requests for the pod's log, for a session with one of its ports, and for a connection to that port.
 fn pod_requests(port: u16) -> [Request<Full<Bytes>>; 3] {
-    let target = record::encode_target(&Target::Port(port));
+    let target = record::encode_target(&SessionTarget::Port(port));
     [
         Request::get("http://agent/pods/shop/front/u/log").body(Full::default()),
         Request::post("http://agent/pods/u/session").body(Full::from(target)),

@@ -22,7 +22,7 @@ const RECORDS: &str = "claims";
 /// The storage behind one of a pod's volumes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ResolvedVolume {
-    source: Source,
+    source: ClaimSource,
     pub(super) read_only: bool,
     /// Whether the agent may create the managed volume's directory. Always false when loaded from a pod's claim record,
     /// because the directory has existed before and must not be recreated empty.
@@ -31,7 +31,7 @@ pub(crate) struct ResolvedVolume {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-enum Source {
+enum ClaimSource {
     /// A managed volume, by directory name.
     Managed(String),
     /// A replicated volume, by name.
@@ -56,17 +56,17 @@ pub(crate) fn claim_name(pod: &DesiredPod, volume: &Volume) -> Option<String> {
 impl ResolvedVolume {
     /// Whether this is a Docker volume, whose location only Docker knows.
     pub(crate) const fn is_docker(&self) -> bool {
-        matches!(self.source, Source::Docker(..))
+        matches!(self.source, ClaimSource::Docker(..))
     }
 
     /// Whether this is a directory that the agent manages.
     pub(super) const fn is_managed(&self) -> bool {
-        matches!(self.source, Source::Managed(_) | Source::Replicated(_))
+        matches!(self.source, ClaimSource::Managed(_) | ClaimSource::Replicated(_))
     }
 
     /// The volume's name, if it is replicated.
     pub(crate) fn replicated(&self) -> Option<&str> {
-        let Source::Replicated(name) = &self.source else {
+        let ClaimSource::Replicated(name) = &self.source else {
             return None;
         };
         Some(name)
@@ -77,16 +77,20 @@ impl ResolvedVolume {
         let spec = persistent.spec();
         let field = |pointer| text(spec, pointer).to_owned();
         let source = if let Some(name) = skiff_api::volume::replicated::image(persistent) {
-            Source::Replicated(name.into())
+            ClaimSource::Replicated(name.into())
         } else if let Some(name) = skiff_api::volume::directory(persistent) {
-            Source::Managed(name.into())
+            ClaimSource::Managed(name.into())
         } else if spec.get("local").is_some() {
-            Source::Local(field("/local/path").into())
+            ClaimSource::Local(field("/local/path").into())
         } else if spec.get("hostPath").is_some() {
-            Source::Host(field("/hostPath/path"), field("/hostPath/type"))
+            ClaimSource::Host(field("/hostPath/path"), field("/hostPath/type"))
         } else if spec.get("nfs").is_some() {
             let options = spec.mount_options().iter().map(str::to_owned).collect();
-            Source::Nfs(Export { server: field("/nfs/server"), path: field("/nfs/path"), options })
+            ClaimSource::Nfs(Export {
+                server: field("/nfs/server"),
+                path: field("/nfs/path"),
+                options,
+            })
         } else if spec.csi().driver() == skiff_api::volume::DOCKER {
             let name = at(spec, "/csi/volumeAttributes/driver").as_str();
             let name = name.unwrap_or("local").into();
@@ -95,7 +99,7 @@ impl ResolvedVolume {
             let options = options
                 .filter_map(|(key, value)| Some((key.into(), value.as_str()?.into())))
                 .collect();
-            Source::Docker(field("/csi/volumeHandle"), Driver { name, options })
+            ClaimSource::Docker(field("/csi/volumeHandle"), Driver { name, options })
         } else {
             return None;
         };
@@ -121,8 +125,11 @@ impl Volumes {
         volume: &Volume,
     ) -> Result<Option<ResolvedVolume>, VolumeError> {
         if let Some(nfs) = volume.nfs.clone() {
-            let source =
-                Source::Nfs(Export { server: nfs.server, path: nfs.path, options: Vec::new() });
+            let source = ClaimSource::Nfs(Export {
+                server: nfs.server,
+                path: nfs.path,
+                options: Vec::new(),
+            });
             return Ok(Some(ResolvedVolume {
                 source,
                 read_only: nfs.read_only == Some(true),
@@ -143,14 +150,14 @@ impl Volumes {
         claimed: ResolvedVolume,
     ) -> (PathBuf, Option<Driver>) {
         match claimed.source {
-            Source::Managed(name) => (self.managed.dir(&name), None),
-            Source::Replicated(name) => {
+            ClaimSource::Managed(name) => (self.managed.dir(&name), None),
+            ClaimSource::Replicated(name) => {
                 (replicated::pod_dir(self.data_dir().unwrap_or(&self.root), &name), None)
             }
-            Source::Local(path) => (path, None),
-            Source::Host(path, _) => (path.into(), None),
-            Source::Nfs(_) => (mount_points::of_pod(&pod.pod.uid).join(&volume.name), None),
-            Source::Docker(name, driver) => (name.into(), Some(driver)),
+            ClaimSource::Local(path) => (path, None),
+            ClaimSource::Host(path, _) => (path.into(), None),
+            ClaimSource::Nfs(_) => (mount_points::of_pod(&pod.pod.uid).join(&volume.name), None),
+            ClaimSource::Docker(name, driver) => (name.into(), Some(driver)),
         }
     }
 
@@ -164,26 +171,28 @@ impl Volumes {
     ) -> Result<(), VolumeError> {
         let (dir, _) = self.locate(pod, volume, claimed.clone());
         let ready = match &claimed.source {
-            Source::Managed(name) if claimed.is_new => self.managed.create(name),
-            Source::Managed(name) => self.managed.existing(name).map(drop),
-            Source::Local(path) => fs::read_dir(path).map(drop),
-            Source::Host(path, kind) => {
+            ClaimSource::Managed(name) if claimed.is_new => self.managed.create(name),
+            ClaimSource::Managed(name) => self.managed.existing(name).map(drop),
+            ClaimSource::Local(path) => fs::read_dir(path).map(drop),
+            ClaimSource::Host(path, kind) => {
                 let (path, type_) = (path.clone(), Some(kind.clone()));
                 host_path::check(&volume.name, &HostPathVolumeSource { path, type_ })?;
                 Ok(())
             }
-            Source::Nfs(export) => export.mount(&dir, claimed.read_only, space),
-            Source::Docker(..) | Source::Replicated(_) => Ok(()),
+            ClaimSource::Nfs(export) => export.mount(&dir, claimed.read_only, space),
+            ClaimSource::Docker(..) | ClaimSource::Replicated(_) => Ok(()),
         };
         ready.map_err(disk_error(&volume.name, "attach", &dir))?;
         let record = self.record(pod, volume);
         if read(&record).is_ok() {
             return Ok(());
         }
-        if matches!(claimed.source, Source::Managed(_) | Source::Replicated(_) | Source::Local(_))
-            && !claimed.read_only
+        if matches!(
+            claimed.source,
+            ClaimSource::Managed(_) | ClaimSource::Replicated(_) | ClaimSource::Local(_)
+        ) && !claimed.read_only
         {
-            let is_used = matches!(&claimed.source, Source::Managed(name) | Source::Replicated(name) if self.is_attached(name, |_| true));
+            let is_used = matches!(&claimed.source, ClaimSource::Managed(name) | ClaimSource::Replicated(name) if self.is_attached(name, |_| true));
             let applied = match claimed.replicated() {
                 Some(_) => space.enter(|| apply_fs_group(pod, &dir, is_used)),
                 None => apply_fs_group(pod, &dir, is_used),
@@ -196,7 +205,7 @@ impl Volumes {
     /// The directory of an attached claim. `None` for NFS, whose server may not respond, and for Docker volumes.
     pub(crate) fn local_claim(&self, pod: &DesiredPod, volume: &Volume) -> Option<PathBuf> {
         let claimed = self.claimed(pod, volume).ok()??;
-        let is_local = !matches!(claimed.source, Source::Nfs(_) | Source::Docker(..));
+        let is_local = !matches!(claimed.source, ClaimSource::Nfs(_) | ClaimSource::Docker(..));
         is_local.then(|| self.locate(pod, volume, claimed).0)
     }
 
@@ -207,7 +216,8 @@ impl Volumes {
             fs::read_dir(self.root.join(uid).join(RECORDS)).into_iter().flatten().flatten()
         {
             if let Ok(claimed) = read(&record.path())
-                && let (Source::Managed(directory), false) = (claimed.source, claimed.read_only)
+                && let (ClaimSource::Managed(directory), false) =
+                    (claimed.source, claimed.read_only)
             {
                 found.entry(directory).or_default().extend(record.file_name().into_string());
             }
@@ -236,7 +246,7 @@ impl Volumes {
         let records =
             fs::read_dir(self.root.join(uid).join(RECORDS)).into_iter().flatten().flatten();
         let mut claims = records.flat_map(|record| read(&record.path()));
-        claims.any(|claimed| matches!(claimed.source, Source::Managed(name) | Source::Replicated(name) if name == directory))
+        claims.any(|claimed| matches!(claimed.source, ClaimSource::Managed(name) | ClaimSource::Replicated(name) if name == directory))
     }
 }
 

@@ -89,7 +89,7 @@ pub enum ContentError {
 }
 
 /// A ConfigMap or Secret that provides files.
-struct Source<'a> {
+struct FileSource<'a> {
     kind: RefKind,
     name: &'a str,
     items: Option<&'a Vec<KeyToPath>>,
@@ -162,9 +162,9 @@ pub(super) fn of(
 }
 
 /// The ConfigMaps and Secrets that a volume references, in spec order.
-fn sources(volume: &Volume) -> Vec<Source<'_>> {
+fn sources(volume: &Volume) -> Vec<FileSource<'_>> {
     if let Some(map) = &volume.config_map {
-        return vec![Source {
+        return vec![FileSource {
             kind: RefKind::ConfigMap,
             name: &map.name,
             items: map.items.as_ref(),
@@ -173,7 +173,7 @@ fn sources(volume: &Volume) -> Vec<Source<'_>> {
         }];
     }
     if let Some(secret) = &volume.secret {
-        return vec![Source {
+        return vec![FileSource {
             kind: RefKind::Secret,
             name: secret.secret_name.as_deref().unwrap_or(""),
             items: secret.items.as_ref(),
@@ -184,18 +184,18 @@ fn sources(volume: &Volume) -> Vec<Source<'_>> {
     volume.projected.iter().flat_map(projections).collect()
 }
 
-fn projections(projected: &ProjectedVolumeSource) -> Vec<Source<'_>> {
+fn projections(projected: &ProjectedVolumeSource) -> Vec<FileSource<'_>> {
     let mode = projected.default_mode.unwrap_or(MODE_DEFAULT);
     let all = projected.sources.iter().flatten();
     all.filter_map(|source| match (&source.config_map, &source.secret) {
-        (Some(map), _) => Some(Source {
+        (Some(map), _) => Some(FileSource {
             kind: RefKind::ConfigMap,
             name: &map.name,
             items: map.items.as_ref(),
             optional: map.optional.unwrap_or(false),
             mode,
         }),
-        (None, Some(secret)) => Some(Source {
+        (None, Some(secret)) => Some(FileSource {
             kind: RefKind::Secret,
             name: &secret.name,
             items: secret.items.as_ref(),
@@ -209,7 +209,7 @@ fn projections(projected: &ProjectedVolumeSource) -> Vec<Source<'_>> {
 
 fn add_object(
     content: &mut Gathered,
-    source: &Source<'_>,
+    source: &FileSource<'_>,
     refs: &Refs,
 ) -> Result<(), ContentError> {
     let Some(data) = refs.files(source.kind, source.name) else {

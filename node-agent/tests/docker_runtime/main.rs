@@ -16,7 +16,7 @@ use skiff_api::Millis;
 use skiff_node_agent::runtime::docker::{DockerConfig, DockerRuntime};
 use skiff_node_agent::runtime::{
     ContainerId, ContainerState, ExecOutcome, ExecSpec, LogChunk, LogOptions, LogStream, Mount,
-    Observed, Progress, Resources, Runtime, RuntimeError, SandboxSpec, Step,
+    Observed, Progress, Resources, Runtime, RuntimeError, RuntimeOperation, SandboxSpec,
 };
 
 #[tokio::test]
@@ -128,7 +128,7 @@ async fn a_container_exit_is_reported_in_full() {
     absent.entrypoint = Some(vec!["/no/such/program".into()]);
     let id = rig.runtime.create_container(&absent).await.unwrap();
     let refusal = rig.runtime.start_container(&id).await.unwrap_err();
-    assert_eq!(refusal.step(), Step::StartContainer);
+    assert_eq!(refusal.step(), RuntimeOperation::StartContainer);
     assert!(refusal.to_string().contains("no such file or directory"), "{refusal}");
     let end = rig.ended(&id).await;
     assert!(
@@ -435,7 +435,13 @@ async fn without_docker_every_error_says_so() {
     let config = DockerConfig { host: path.display().to_string(), ..DockerConfig::new("n1") };
     let runtime = DockerRuntime::connect(config).unwrap();
     let err = runtime.list().await.unwrap_err();
-    assert!(matches!(err, RuntimeError::Unreachable { step: Step::List, .. }), "{err:?}");
+    assert!(
+        matches!(err, RuntimeError::Unreachable { step: RuntimeOperation::List, .. }),
+        "{err:?}"
+    );
     let err = runtime.events().next().await.unwrap().unwrap_err();
-    assert!(matches!(err, RuntimeError::Unreachable { step: Step::Events, .. }), "{err:?}");
+    assert!(
+        matches!(err, RuntimeError::Unreachable { step: RuntimeOperation::Events, .. }),
+        "{err:?}"
+    );
 }

@@ -14,12 +14,12 @@ use skiff_backup::claim::{self, Copier, Written};
 use skiff_backup::wire::ExchangeStep;
 use skiff_client::{DeleteOptions, ListOptions, Patch, Request, WriteOptions};
 use skiff_engine::controllers::storage::copies::exchange::{Exchange, Replaced};
-use skiff_engine::policy::backup::release_points::Held;
+use skiff_engine::policy::backup::release_points::CopyContents;
 use skiff_objects::PersistentVolume;
 use tokio::time::Instant;
 
 use super::Session;
-use crate::objects::{delete, persist};
+use crate::objects::{delete, with_retries};
 use crate::{Error, Progress};
 
 /// A claim as it was read.
@@ -79,7 +79,7 @@ impl Claim {
     }
 
     /// Reserves a copy for an exchange, which pods do not block.
-    pub(super) async fn stage(&self, node: Option<String>) -> Result<Held, Error> {
+    pub(super) async fn stage(&self, node: Option<String>) -> Result<CopyContents, Error> {
         let step = ExchangeStep::Stage {
             namespace: self.key.namespace.to_string(),
             claim: self.key.name.to_string(),
@@ -198,7 +198,7 @@ impl Session {
     /// Gives claims their staged copies, and replaces their pods.
     pub(super) async fn exchange(&self, exchange: Exchange) -> Result<Replaced, Error> {
         let step = ExchangeStep::Switch(exchange);
-        Ok(persist(|| self.step_of_exchange(&step)).await?)
+        Ok(with_retries(|| self.step_of_exchange(&step)).await?)
     }
 
     /// Waits until the pods that an exchange has replaced are gone. Returns their workloads, except those that end.

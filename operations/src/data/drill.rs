@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind, json};
 use skiff_client::{ListOptions, Patch, WriteOptions};
 use skiff_engine::policy::backup::Damaged;
-use skiff_engine::policy::backup::drill::{self, Check, Drill, Failure, Outcome, Settings};
+use skiff_engine::policy::backup::drill::{self, Check, Drill, DrillFailure, Outcome, Settings};
 use skiff_objects::{ConfigMap, Pod, Workload};
 use skiff_streams::websocket::{self, Side};
 use skiff_streams::{End, Output, V5};
@@ -39,7 +39,8 @@ pub enum Runner {
 /// # Errors
 /// If it is damaged.
 pub fn read(namespace: &str, config: &ConfigMap) -> Result<Drill, Error> {
-    Drill::read(config).map_err(|Damaged| data::Failure::DamagedDrill(namespace.to_owned()).into())
+    Drill::read(config)
+        .map_err(|Damaged| data::DataFailure::DamagedDrill(namespace.to_owned()).into())
 }
 
 /// The settings of a namespace's scheduled drill, or else the defaults.
@@ -88,8 +89,8 @@ async fn perform(session: &Session, clone: &Request, settings: &Settings) -> Out
     let mut outcome =
         Outcome { ended: String::new(), backup: None, failure: None, untested: Vec::new() };
     outcome.failure = match Box::pin(clone.create(session, Purpose::Drill)).await {
-        Err(Error::Data(data::Failure::Drill(failure))) => Some(failure),
-        Err(error) => Some(Failure::Restore(error.to_string())),
+        Err(Error::Data(data::DataFailure::Drill(failure))) => Some(failure),
+        Err(error) => Some(DrillFailure::Restore(error.to_string())),
         Ok(report) => {
             outcome.backup = Some(report.backup);
             outcome.untested.clone_from(&report.expectation.untested);
@@ -97,7 +98,7 @@ async fn perform(session: &Session, clone: &Request, settings: &Settings) -> Out
                 session.warn(warning);
             }
             match report.errors.into_iter().next() {
-                Some(error) => Some(Failure::Restore(error)),
+                Some(error) => Some(DrillFailure::Restore(error)),
                 None => test(session, &clone.new, &report.expectation, settings).await.err(),
             }
         }
@@ -114,13 +115,13 @@ async fn test(
     namespace: &str,
     expected: &Expectation,
     settings: &Settings,
-) -> Result<(), Failure> {
+) -> Result<(), DrillFailure> {
     let limit = Duration::from_secs(settings.timeout_seconds).min(drill::RUN_MAX);
     let deadline = Instant::now() + limit;
     let Session { client, observer } = session;
     let not_ready = |error: Error| {
         session.warn(error.to_string());
-        Failure::NotReady
+        DrillFailure::NotReady
     };
     let all = &expected.workloads;
     match &settings.check {
@@ -166,17 +167,17 @@ async fn repeat(
     namespace: &str,
     check: &Check,
     deadline: Instant,
-) -> Result<(), Failure> {
+) -> Result<(), DrillFailure> {
     session.note(format!("Running the check in {}", check.target));
-    let mut failure = Failure::CheckTimedOut;
+    let mut failure = DrillFailure::CheckTimedOut;
     while Instant::now() < deadline {
         let began = Instant::now();
         failure = match timeout_at(deadline, Box::pin(attempt(session, namespace, check))).await {
             Ok(Ok(0)) => return Ok(()),
-            Ok(Ok(code)) => Failure::CheckExited(code),
-            Ok(Err(error)) => Failure::CheckNotRun(Chain(&error).to_string()),
+            Ok(Ok(code)) => DrillFailure::CheckExited(code),
+            Ok(Err(error)) => DrillFailure::CheckNotRun(Chain(&error).to_string()),
             // A check that hangs has often failed before, while its pod was starting.
-            Err(_) if began.elapsed() > RETRY => return Err(Failure::CheckTimedOut),
+            Err(_) if began.elapsed() > RETRY => return Err(DrillFailure::CheckTimedOut),
             Err(_) => break,
         };
         sleep(RETRY).await;

@@ -29,7 +29,7 @@ pub enum Invalid {
 
 /// It has failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub enum DataFailure {
     /// The server's own words.
     #[error("{0}")]
     Reported(String),
@@ -104,7 +104,7 @@ pub enum Failure {
     )]
     NoSpace { node: String, purpose: &'static str, needed: u64, room: u64 },
     #[error(transparent)]
-    Drill(drill::Failure),
+    Drill(drill::DrillFailure),
     /// The claim, and the list of its other restore points.
     #[error(
         "no usable backup of claim {0} is recorded, and it is not in the trash; specify one with --from{1}"

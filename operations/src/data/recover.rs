@@ -14,7 +14,7 @@ use skiff_engine::policy::backup::release_points;
 
 use super::catalog::{self, describe, offers};
 use super::restore::{self, Options, Report, Scope};
-use super::{Claim, Failure, Invalid, Repository, Session, WAIT, age_of, nodes_of, volume_key};
+use super::{Claim, DataFailure, Invalid, Repository, Session, WAIT, age_of, nodes_of, volume_key};
 use crate::Error;
 use crate::objects::ready;
 
@@ -208,7 +208,7 @@ impl Claim {
 fn default_source(name: &str, own: &[Point], prefers_trash: bool) -> Result<String, Error> {
     let eligible = own.iter().filter(|point| point.standing == Standing::Eligible);
     let newest = eligible.min_by_key(|point| prefers_trash && !point.role.is_trash());
-    let none = || Failure::NoPoint(name.to_owned(), offers(own));
+    let none = || DataFailure::NoPoint(name.to_owned(), offers(own));
     Ok(newest.ok_or_else(none)?.location.clone())
 }
 
@@ -240,8 +240,8 @@ pub async fn in_trash(session: &Session, claim: &Key) -> Result<String, Error> {
     own.retain(|one| one.claim == name_of(claim) && one.role.is_trash());
     match own.as_slice() {
         [one] => Ok(volume_name(one)),
-        [] => Err(Failure::NotInTrash(name_of(claim)).into()),
-        _ => Err(Failure::InTrashTwice(claim.name.to_string(), offers(&own)).into()),
+        [] => Err(DataFailure::NotInTrash(name_of(claim)).into()),
+        _ => Err(DataFailure::InTrashTwice(claim.name.to_string(), offers(&own)).into()),
     }
 }
 

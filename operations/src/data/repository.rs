@@ -13,7 +13,7 @@ use skiff_engine::policy::backup::{self as policy, Run, Status};
 use skiff_objects::Secret;
 use tokio::time::{Instant, sleep};
 
-use super::{Failure, Invalid, Session, WAIT, is_temporary};
+use super::{DataFailure, Invalid, Session, WAIT, is_temporary};
 use crate::Error;
 
 /// The interval at which a run is asked for its progress.
@@ -69,7 +69,7 @@ impl Repository {
 /// If there is none with that ID.
 pub fn by_id<'a>(catalog: &'a Catalog, id: &str) -> Result<&'a Backup, Error> {
     let found = catalog.items.iter().find(|backup| backup.id == id);
-    found.ok_or_else(|| Failure::NoSuchBackup(id.to_owned()).into())
+    found.ok_or_else(|| DataFailure::NoSuchBackup(id.to_owned()).into())
 }
 
 impl Session {
@@ -92,9 +92,9 @@ impl Session {
         let names = Vec::from_iter(views.iter().map(|view| view.name.as_str())).join(", ");
         Err(Error::Data(match (views.pop(), name) {
             (Some(view), _) if views.is_empty() => return Ok(view),
-            (Some(_), _) => Failure::SeveralSchedules(names),
-            (None, Some(name)) => Failure::NoSuchSchedule(name.to_owned()),
-            (None, None) => Failure::NoSchedule,
+            (Some(_), _) => DataFailure::SeveralSchedules(names),
+            (None, Some(name)) => DataFailure::NoSuchSchedule(name.to_owned()),
+            (None, None) => DataFailure::NoSchedule,
         }))
     }
 
@@ -142,7 +142,7 @@ impl Session {
             };
             answered = Instant::now();
             if view.status.requested < request {
-                return Err(Failure::ScheduleReplaced(name.to_owned()).into());
+                return Err(DataFailure::ScheduleReplaced(name.to_owned()).into());
             }
             let is_served = view.status.served >= request;
             if let Some(run) = view.status.last_run.filter(|_| is_served) {

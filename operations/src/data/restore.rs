@@ -32,7 +32,7 @@ pub(crate) use self::confine::adapt;
 pub(super) use self::exchange::check_users;
 pub(super) use self::expect::Expectation;
 pub use self::report::{Filled, Report};
-use super::{Failure, Repository, Session, WAIT, age_of, by_id, now};
+use super::{DataFailure, Repository, Session, WAIT, age_of, by_id, now};
 use crate::Error;
 use crate::objects::ready;
 use confine::Confinement;
@@ -96,7 +96,7 @@ struct Restore<'a> {
 }
 
 /// What is restored.
-struct Source {
+struct RestoreSource {
     backup: Backup,
     /// All backups that may supply a claim, oldest first.
     backups: Vec<Backup>,
@@ -117,7 +117,7 @@ async fn read_record(
     let key = Key::new(Kind::ConfigMap, policy::NAMESPACE, &name);
     let stored = client.get_opt(&key).await?.unwrap_or_default();
     let record = RestoreRecord::read(&stored, now());
-    let record = record.map_err(|policy::Damaged| Failure::DamagedRecord(name))?;
+    let record = record.map_err(|policy::Damaged| DataFailure::DamagedRecord(name))?;
     Ok((key, record.unwrap_or_default()))
 }
 
@@ -186,7 +186,7 @@ async fn restore(
 }
 
 impl Restore<'_> {
-    async fn read_backup(&self, repository: &Repository) -> Result<Source, Error> {
+    async fn read_backup(&self, repository: &Repository) -> Result<RestoreSource, Error> {
         let mut catalog: Catalog = repository.call(Operation::List).await?;
         let is_own = |one: &Backup| one.cluster == catalog.cluster && self.scope.is_in(one);
         if self.args.takes_newest && catalog.items.iter().any(is_own) {
@@ -195,18 +195,18 @@ impl Restore<'_> {
         let backup = self.choose(&catalog, repository.schedule.as_deref())?.clone();
         let snapshot = backup.objects.clone().unwrap_or_default().snapshot;
         let list: String = repository.call(Operation::Objects(snapshot)).await?;
-        Ok(Source {
+        Ok(RestoreSource {
             backup,
             backups: catalog.items,
             list: serde_json::from_str(&list).map_err(ClientError::Decode)?,
         })
     }
 
-    async fn read_live(&self) -> Result<Source, Error> {
+    async fn read_live(&self) -> Result<RestoreSource, Error> {
         let original = self.clone.map_or("", |clone| &clone.args.original);
         let request = Request::get(protocol::BACKUP_LIVE).query("namespace", original);
         let Live { backup, items } = self.client.json(request).await?;
-        Ok(Source {
+        Ok(RestoreSource {
             backups: vec![backup.clone()],
             backup,
             list: Value::from_iter([("items", items)]),
@@ -230,7 +230,7 @@ impl Restore<'_> {
         };
         let Backup { id, time, .. } = backup;
         if !self.scope.is_in(backup) {
-            return Err(Failure::NotInBackup(id.clone(), self.scope.describe()).into());
+            return Err(DataFailure::NotInBackup(id.clone(), self.scope.describe()).into());
         }
         let age = age_of(time);
         self.session.note(format!("Using backup {id}, which is {age} old ({time})"));
@@ -238,10 +238,10 @@ impl Restore<'_> {
     }
 
     /// Checks what can be checked before the first change, and records the choices.
-    async fn begin(&mut self, source: &Source, plan: &Plan<'_>) -> Result<(), Error> {
+    async fn begin(&mut self, source: &RestoreSource, plan: &Plan<'_>) -> Result<(), Error> {
         let backup = &source.backup;
         if plan.errors.is_empty() && plan.items.iter().all(|item| item.is_dependency) {
-            return Err(Failure::NotInBackup(backup.id.clone(), self.scope.describe()).into());
+            return Err(DataFailure::NotInBackup(backup.id.clone(), self.scope.describe()).into());
         }
         self.settle_staged().await?;
         self.record_choices(backup, plan);

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use skiff_client::{Client, Request};
 
-use super::Failure;
+use super::DataFailure;
 use crate::Error;
 
 /// A copy leaves this part of each disk free. With less, a node may purge its trash and evict pods.
@@ -49,9 +49,9 @@ pub async fn check(
     let summary: Summary = client.json(request).await?;
     let node = node.to_owned();
     match summary.node.fs.room() {
-        None => Err(Failure::UnknownSpace(node).into()),
+        None => Err(DataFailure::UnknownSpace(node).into()),
         Some(room) if needed > room => {
-            Err(Error::Data(Failure::NoSpace { node, purpose, needed, room }))
+            Err(Error::Data(DataFailure::NoSpace { node, purpose, needed, room }))
         }
         Some(_) => Ok(()),
     }

@@ -11,7 +11,7 @@ use skiff_backup::claim::Written;
 use skiff_client::{ByteStream, ClientError, Request};
 use tokio::time::timeout;
 
-use super::{Failure, Session};
+use super::{DataFailure, Session};
 use crate::{Copied, Error, Progress};
 
 /// Maximum time between two chunks of a response.
@@ -53,7 +53,7 @@ impl Session {
         let stream = self.client.stream(request).await?;
         let mut line = match self.follow(stream, "result").await {
             Err(Error::Request(ClientError::Status(status))) => {
-                return Err(Failure::Reported(status.message).into());
+                return Err(DataFailure::Reported(status.message).into());
             }
             line => line?,
         };
@@ -85,7 +85,7 @@ impl Session {
                 self.report(&line);
             }
         }
-        Err(Failure::ServerStopped.into())
+        Err(DataFailure::ServerStopped.into())
     }
 
     pub(super) fn report(&self, report: &Value) {

@@ -8,7 +8,7 @@ use skiff_client::{Client, DeleteOptions, Propagation};
 use skiff_diagnosis::plan;
 use tokio::time::{Instant, sleep};
 
-use super::{POLL_INTERVAL, persist};
+use super::{POLL_INTERVAL, with_retries};
 use crate::{Error, Observer, Progress};
 
 #[derive(Default, Deserialize)]
@@ -48,7 +48,7 @@ pub async fn all(
     };
     for of_kind in objects.chunk_by(|a, b| a.0.kind == b.0.kind) {
         for (key, _) in of_kind {
-            match persist(|| client.delete(key, &options)).await {
+            match with_retries(|| client.delete(key, &options)).await {
                 Err(error) if !error.is_not_found() => return Err(error.into()),
                 Ok(_) | Err(_) => {}
             }
@@ -72,7 +72,7 @@ pub async fn until_gone(
     uid: &str,
     deadline: Option<Instant>,
 ) -> Result<(), Error> {
-    while let Some(Stored { metadata }) = persist(|| client.get_opt(key)).await? {
+    while let Some(Stored { metadata }) = with_retries(|| client.get_opt(key)).await? {
         if !uid.is_empty() && metadata.uid != uid {
             break;
         }

@@ -10,7 +10,7 @@ use skiff_objects::AnyObject as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::rollout::{self, State};
-use super::{POLL_INTERVAL, blocking, persist};
+use super::{POLL_INTERVAL, blocking, with_retries};
 use crate::{Error, Observer, Progress};
 
 /// Waits until all workloads and pods among `objects` are ready in the same poll. An object that was ready only briefly
@@ -89,7 +89,7 @@ type Jobs = BTreeMap<Key, Value>;
 
 /// Reads an object. A Job may be deleted as soon as it finishes, so for a deleted Job this returns its final state.
 async fn read(client: &Client, key: &Key, jobs: &mut Jobs) -> Result<Value, ClientError> {
-    let object = match (persist(|| client.get::<Value>(key)).await, jobs.get(key)) {
+    let object = match (with_retries(|| client.get::<Value>(key)).await, jobs.get(key)) {
         (Err(gone), Some(seen)) if gone.is_not_found() => {
             final_state(client, key, seen).await.ok_or(gone)?
         }

@@ -23,7 +23,7 @@ use super::snapshot::Snapshot;
 use super::switch::{Running, Switch};
 use super::target::Target;
 use super::view::service_of;
-use crate::objects::{POLL_INTERVAL, persist};
+use crate::objects::{POLL_INTERVAL, with_retries};
 use crate::{Error, Progress};
 
 /// The most characters of a failure's message that are recorded.
@@ -115,7 +115,7 @@ impl Held {
         let project = &self.project;
         let name = &migration.name;
         let key = project.key(Kind::Pod, name);
-        while let Some(pod) = persist(|| project.client.get_opt::<Pod>(&key)).await? {
+        while let Some(pod) = with_retries(|| project.client.get_opt::<Pod>(&key)).await? {
             if pod.has_ended() {
                 migration.succeeded = Some(pod.status().phase() == "Succeeded");
                 migration.output = project.output(name).await;
@@ -280,7 +280,7 @@ impl Attempt {
         let options = WriteOptions::default();
         let client = &self.project().client;
         for key in deployments {
-            persist(|| client.patch::<Value>(key, None, &patch, &options)).await?;
+            with_retries(|| client.patch::<Value>(key, None, &patch, &options)).await?;
         }
         Ok(())
     }

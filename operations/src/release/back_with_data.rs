@@ -21,7 +21,7 @@ use super::rollback::{self, Rollback, unchanged};
 use super::target::Target;
 use super::view::{Template, is_workload};
 use crate::objects::write::Reach;
-use crate::objects::{delete, persist};
+use crate::objects::{delete, with_retries};
 use crate::{Error, Progress, Refusal};
 
 /// What a rollback with data would do.
@@ -242,7 +242,7 @@ impl Attempt {
         let leaving = Vec::from_iter(live.iter().filter(|one| target.deletes(one)));
         delete::all(client, &leaving, Instant::now() + timeout, observer).await?;
         for wanted in target.objects().filter(|one| one.key.kind != Kind::Pod) {
-            let written = persist(|| wanted.write(client, Reach::Store)).await;
+            let written = with_retries(|| wanted.write(client, Reach::Store)).await;
             written.map_err(|error| Error::writing(&wanted.key, error))?;
         }
         let by = (&self.release).into();

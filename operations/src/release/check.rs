@@ -16,7 +16,7 @@ use super::find;
 use super::project::Project;
 use super::target::{Service, Target};
 use super::view::{Template, claim};
-use crate::objects::persist;
+use crate::objects::with_retries;
 use crate::objects::write::{Desired, Reach};
 use crate::{Error, Progress, Refusal};
 
@@ -127,7 +127,7 @@ impl Project {
         let (question, _) = target.question(&basis.live);
         let request =
             Request::new(Method::POST, protocol::PLAN).json("application/json", &question)?;
-        Ok(persist(|| self.client.json(request.clone())).await?)
+        Ok(with_retries(|| self.client.json(request.clone())).await?)
     }
 
     /// Has the server check each write, so that an invalid object stops the release before the valid ones are written.
@@ -141,7 +141,7 @@ impl Project {
                 None => true,
             };
             if is_written {
-                let checked = persist(|| wanted.write(&self.client, Reach::Admission)).await;
+                let checked = with_retries(|| wanted.write(&self.client, Reach::Admission)).await;
                 checked.map_err(|error| Error::writing(&wanted.key, error))?;
             }
         }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::project::Project;
-use crate::objects::{POLL_INTERVAL, persist};
+use crate::objects::{POLL_INTERVAL, with_retries};
 use crate::{Error, Progress};
 
 /// Several renewals may fail before the lease expires.
@@ -67,12 +67,13 @@ struct UserInfo {
 impl Clock {
     /// A server from before the journal does not tell its time. This machine's then stands for it.
     pub(super) async fn read(client: &Client) -> Result<Self, ClientError> {
-        let answer: Answer = match persist(|| client.json(Request::get(protocol::JOURNAL_TIME)))
-            .await
-        {
-            Err(error) if error.is_not_found() || error.is(Reason::Forbidden) => Answer::default(),
-            answer => answer?,
-        };
+        let answer: Answer =
+            match with_retries(|| client.json(Request::get(protocol::JOURNAL_TIME))).await {
+                Err(error) if error.is_not_found() || error.is(Reason::Forbidden) => {
+                    Answer::default()
+                }
+                answer => answer?,
+            };
         let own = || Millis(0).after(UNIX_EPOCH.elapsed().unwrap_or_default());
         Ok(Self { time: Millis::parse(&answer.time).unwrap_or_else(own), read_at: Instant::now() })
     }
@@ -107,12 +108,12 @@ impl Project {
         let clock = Clock::read(&self.client).await?;
         let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
         let request = Request::new(Method::POST, WHO_AM_I).json("application/json", &review)?;
-        let answer: Answer = persist(|| self.client.json(request.clone())).await?;
+        let answer: Answer = with_retries(|| self.client.json(request.clone())).await?;
         let user = answer.status.user_info.username;
         let holder = format!("{user}#{:016x}", rand::random::<u64>());
         let key = self.own_key(Kind::Lease);
         let revision = loop {
-            let other = match persist(|| take(&self.client, &key, &holder, clock)).await {
+            let other = match with_retries(|| take(&self.client, &key, &holder, clock)).await {
                 Ok(Outcome::Taken { revision }) => break revision,
                 Ok(Outcome::Busy { user }) => user,
                 Err(error) if error.is(Reason::Conflict) || error.is(Reason::AlreadyExists) => {

@@ -16,7 +16,7 @@ use super::basis::Basis;
 use super::project::Project;
 use super::target::{Role, Service, Target};
 use super::view::Template;
-use crate::data::{Failure, Session};
+use crate::data::{DataFailure, Session};
 use crate::{Error, Progress};
 
 impl Project {
@@ -96,7 +96,7 @@ impl Attempt {
         let began = Instant::now();
         let taken =
             timeout(limit, Box::pin(project.on_server::<Option<ReleasePoint>>(&step))).await;
-        match taken.unwrap_or_else(|_| Err(Failure::Late(limit.as_secs()).into())) {
+        match taken.unwrap_or_else(|_| Err(DataFailure::Late(limit.as_secs()).into())) {
             Ok(None) => {}
             Ok(Some(point)) => project.tell(Progress::Note(format!(
                 "Took a restore point of {} in {:.1}s.",

@@ -8,7 +8,7 @@ use skiff_objects::AnyObject as _;
 
 use super::Stored;
 use crate::objects::merge::LAST_APPLIED;
-use crate::objects::persist;
+use crate::objects::with_retries;
 use crate::{Observer, Progress};
 
 /// The label that tells objects from those of storage format 8, whose project may have had another name.
@@ -32,7 +32,7 @@ pub struct Project {
     /// The value of its label.
     pub name: String,
     /// That value up to storage format 8.
-    pub former: String,
+    pub format_8_name: String,
     /// Receives the progress of operations on it.
     pub observer: Observer,
 }
@@ -57,7 +57,7 @@ impl Project {
     async fn of_kinds(&self, kinds: &[Kind]) -> Result<Vec<Stored>, ClientError> {
         let mut all = Vec::new();
         for &kind in kinds {
-            let found = match persist(|| self.of_kind(kind)).await {
+            let found = match with_retries(|| self.of_kind(kind)).await {
                 // Only a project with a host name or a schedule needs these rights.
                 Err(error)
                     if matches!(kind, Kind::Ingress | Kind::CronJob)
@@ -74,8 +74,8 @@ impl Project {
 
     /// Its objects of one kind.
     pub(super) async fn of_kind(&self, kind: Kind) -> Result<Vec<Value>, ClientError> {
-        let Self { name, former, .. } = self;
-        let options = ListOptions::labels(format!("{COMPOSE_PROJECT} in ({name},{former})"));
+        let Self { name, format_8_name, .. } = self;
+        let options = ListOptions::labels(format!("{COMPOSE_PROJECT} in ({name},{format_8_name})"));
         let listed = self.client.list(kind, Some(&self.namespace), &options);
         let mut found: Vec<Value> = listed.await?.items;
         found.retain(|object| {

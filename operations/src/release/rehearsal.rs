@@ -18,7 +18,7 @@ use super::project::Project;
 use super::switch::Switch;
 use super::target::{Role, Service, Target};
 use super::{find, view};
-use crate::data::{Failure, restore};
+use crate::data::{DataFailure, restore};
 use crate::objects::write::Desired;
 use crate::objects::{POLL_INTERVAL, delete, ready};
 use crate::{Error, Observer, Progress};
@@ -128,7 +128,7 @@ impl Attempt {
         let cloned = project.on_server::<Rehearsal>(&ReleaseData::BeginRehearsal).await;
         let result = match cloned {
             Ok(clone) if clone.claims == 0 && self.basis().migrates(target) => {
-                Err(not_rehearsed(Failure::NothingToClone.into()))
+                Err(not_rehearsed(DataFailure::NothingToClone.into()))
             }
             Ok(clone) => {
                 let clone = Project {

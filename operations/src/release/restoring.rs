@@ -24,7 +24,7 @@ pub async fn restore(
             client: repository.session.client.clone(),
             namespace: namespace.clone(),
             name: name.clone(),
-            former: name.clone(),
+            format_8_name: name.clone(),
             observer: repository.session.observer.clone(),
         };
         held = match project.hold(Instant::now() + options.timeout).await {

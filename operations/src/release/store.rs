@@ -15,7 +15,7 @@ use super::project::Project;
 use super::snapshot::Snapshot;
 use super::view::Template;
 use crate::Error;
-use crate::objects::persist;
+use crate::objects::with_retries;
 
 #[derive(Deserialize)]
 struct Part {
@@ -97,7 +97,7 @@ impl Project {
 
     async fn record(&self) -> Result<Record, Error> {
         let key = self.own_key(Kind::ConfigMap);
-        match persist(|| self.client.get_opt::<Value>(&key)).await? {
+        match with_retries(|| self.client.get_opt::<Value>(&key)).await? {
             Some(stored) => Record::read(&stored).map_err(|_| self.damaged(&key)),
             None => Ok(Record::default()),
         }
@@ -126,7 +126,7 @@ impl Project {
         let mut key = self.own_key(Kind::ConfigMap);
         for name in &release.content {
             key = self.key(Kind::Secret, name);
-            let stored = persist(|| self.client.get_opt::<Value>(&key)).await?;
+            let stored = with_retries(|| self.client.get_opt::<Value>(&key)).await?;
             let part = stored.and_then(|secret| Part::deserialize(secret).ok());
             let part = part.and_then(|part| STANDARD.decode(part.data.objects).ok());
             bytes.extend(part.ok_or_else(|| self.damaged(&key))?);
@@ -144,7 +144,7 @@ impl Project {
         for (name, bytes) in snapshot.pack(&self.own_key(Kind::ConfigMap).name) {
             let data = json!({"objects": STANDARD.encode(bytes)});
             let key = self.key(Kind::Secret, &name);
-            persist(|| self.put(&key, &data)).await?;
+            with_retries(|| self.put(&key, &data)).await?;
             names.push(name);
         }
         Ok(names)
@@ -153,7 +153,7 @@ impl Project {
     pub(super) async fn save_record(&self, record: &Record) -> Result<(), Error> {
         let key = self.own_key(Kind::ConfigMap);
         let data = record.to_data();
-        Ok(persist(|| self.put(&key, &data)).await?)
+        Ok(with_retries(|| self.put(&key, &data)).await?)
     }
 
     async fn put(&self, key: &Key, data: &Value) -> Result<(), ClientError> {

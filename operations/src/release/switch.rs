@@ -25,7 +25,7 @@ use super::target::{Dependency, Role, Service, Target, Until};
 use super::view::{self, is_workload};
 use super::{Stored, order};
 use crate::objects::write::{Desired, Form, Reach};
-use crate::objects::{POLL_INTERVAL, delete, persist};
+use crate::objects::{POLL_INTERVAL, delete, with_retries};
 use crate::{Error, Fault, Progress};
 
 /// How long to wait for new claims to be bound. After that, their pods report what is wrong.
@@ -79,7 +79,7 @@ impl<'a> Switch<'a> {
         let basis = attempt.basis();
         let project = attempt.project().clone();
         let mut switch = Self {
-            observed: persist(|| Observed::read(&project, &target.services)).await?,
+            observed: with_retries(|| Observed::read(&project, &target.services)).await?,
             project,
             target,
             options,
@@ -204,7 +204,7 @@ impl<'a> Switch<'a> {
     }
 
     async fn write(&self, wanted: &Desired) -> Result<(), Error> {
-        let written = persist(|| wanted.write(&self.project.client, Reach::Store)).await;
+        let written = with_retries(|| wanted.write(&self.project.client, Reach::Store)).await;
         let change = written.map_err(|error| Error::writing(&wanted.key, error))?;
         self.project.tell(Progress::Written(wanted.key.clone(), change));
         Ok(())
@@ -225,7 +225,7 @@ impl<'a> Switch<'a> {
         for claim in self.target.shared.iter().filter(is_placed) {
             while Instant::now() < deadline {
                 let stored: skiff_objects::PersistentVolumeClaim =
-                    persist(|| self.project.client.get(&claim.key)).await?;
+                    with_retries(|| self.project.client.get(&claim.key)).await?;
                 if stored.status().phase() == "Bound" {
                     break;
                 }
@@ -238,7 +238,7 @@ impl<'a> Switch<'a> {
     async fn observe(&mut self, attempt: &mut Attempt) -> Result<(), Error> {
         attempt.check_lease()?;
         let services = &self.target.services;
-        self.observed = persist(|| Observed::read(&self.project, services)).await?;
+        self.observed = with_retries(|| Observed::read(&self.project, services)).await?;
         for service in services {
             let name = service.name.as_str();
             if self.pending.contains_key(name) {
@@ -311,7 +311,8 @@ impl<'a> Switch<'a> {
         if let Some(patch) = service.start_patch(&self.live).map(Patch::Merge) {
             let key = self.project.key(Kind::Deployment, name);
             let options = WriteOptions::default();
-            persist(|| self.project.client.patch::<Value>(&key, None, &patch, &options)).await?;
+            with_retries(|| self.project.client.patch::<Value>(&key, None, &patch, &options))
+                .await?;
         }
         self.run_again(service).await?;
         self.replace_held_pods(name, check).await

@@ -89,7 +89,7 @@ impl Undo {
         let project = Project {
             client: client.with_query(UNDOES_PARAMETER, command.id.to_string()),
             namespace: key.namespace.to_string(),
-            former: name.clone(),
+            format_8_name: name.clone(),
             name,
             observer,
         };

@@ -11,7 +11,7 @@ use skiff_node_agent::pod::downward_api::NodeContext;
 use skiff_node_agent::pod::node_policy::NodePolicy;
 use skiff_node_agent::pod::observed::ObservedPod;
 use skiff_node_agent::pod::refs::Refs;
-use skiff_node_agent::pod::transient::{Failure, FailureKind, WHOLE_POD};
+use skiff_node_agent::pod::transient::{FailureKind, StartFailure, WHOLE_POD};
 use skiff_node_agent::pod::{DesiredPod, env};
 use skiff_node_agent::runtime::{Runtime as _, RuntimeError, SandboxId};
 use skiff_node_agent::sync::actions::Action;
@@ -106,7 +106,7 @@ impl AgentStep<'_> {
                     } else {
                         WHOLE_POD.into()
                     };
-                    let failure = Failure {
+                    let failure = StartFailure {
                         kind,
                         message: message.into(),
                         at: Self::wall(context),

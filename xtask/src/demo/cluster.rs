@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::{Installation, NODES, network, request, volumes};
 use crate::clients;
-use crate::shell::{self, Done, Failure, command, read, run, say};
+use crate::shell::{self, Done, TaskError, command, read, run, say};
 use crate::table::Table;
 
 /// Timeout for each step of the demo. On two cores, most take a few seconds.
@@ -41,7 +41,7 @@ impl Cluster {
     /// Starts the servers and waits until all are voters. The first creates the cluster and the others join it.
     pub(super) fn start(skiff: Installation, servers: usize) -> Done<Self> {
         let folder = demo_dir();
-        fs::create_dir_all(&folder).map_err(Failure::file(&folder))?;
+        fs::create_dir_all(&folder).map_err(TaskError::file(&folder))?;
         let mut cluster =
             Self { skiff, demo_dir: folder, servers, active_server: 0, processes: BTreeMap::new() };
         for number in 0..servers {
@@ -133,7 +133,7 @@ impl Cluster {
 
     fn token(&self, name: &str) -> Done<String> {
         let path = self.demo_dir.join(server_name(0)).join(name);
-        fs::read_to_string(&path).map_err(Failure::file(&path))
+        fs::read_to_string(&path).map_err(TaskError::file(&path))
     }
 
     /// Starts a node's agent with all server addresses and the first server's join token.
@@ -217,7 +217,7 @@ impl Cluster {
             if began.elapsed() > shell::scaled(STEP_TIMEOUT) {
                 let seen = seen.unwrap_or_else(|failure| failure.to_string());
                 let after = shell::scaled(STEP_TIMEOUT).as_secs();
-                return Err(Failure::Broken(format!(
+                return Err(TaskError::Broken(format!(
                     "timed out after {after} s waiting until {fact}:\n{seen}"
                 )));
             }
@@ -231,7 +231,7 @@ impl Cluster {
         let found = ids(&["ps", "--quiet", "--filter", OF_SHOP, "--filter", &wanted])?;
         let first = found
             .first()
-            .ok_or_else(|| Failure::Broken(format!("no {service} container is running")))?;
+            .ok_or_else(|| TaskError::Broken(format!("no {service} container is running")))?;
         run(&mut command("docker", ["kill", first]))
     }
 
@@ -296,8 +296,8 @@ impl Cluster {
     fn spawn(&mut self, name: &str, args: &[&str]) -> Done {
         let path = self.demo_dir.join(format!("{name}.log"));
         let log = File::options().create(true).append(true).open(&path);
-        let log = log.map_err(Failure::file(&path))?;
-        let errors = log.try_clone().map_err(Failure::file(&path))?;
+        let log = log.map_err(TaskError::file(&path))?;
+        let errors = log.try_clone().map_err(TaskError::file(&path))?;
         let mut command = self.skiff.command(args);
         command
             .env("SKIFF_LOG_LINK_DIR", self.demo_dir.join("log"))
@@ -305,9 +305,9 @@ impl Cluster {
             .stdout(log)
             .stderr(errors);
         let shown = format!("skiff {}", args.first().copied().unwrap_or_default());
-        let child = command.spawn().map_err(Failure::start(&shown))?;
+        let child = command.spawn().map_err(TaskError::start(&shown))?;
         let pid = self.demo_dir.join(format!("{name}.pid"));
-        fs::write(&pid, child.id().to_string()).map_err(Failure::file(&pid))?;
+        fs::write(&pid, child.id().to_string()).map_err(TaskError::file(&pid))?;
         self.processes.insert(name.to_owned(), child);
         Ok(())
     }
@@ -319,7 +319,7 @@ impl Cluster {
                 let log = self.demo_dir.join(format!("{name}.log"));
                 let said = fs::read_to_string(log).unwrap_or_default();
                 let command = format!("skiff ({name})");
-                return Err(Failure::Exit { command, status, said });
+                return Err(TaskError::Exit { command, status, said });
             }
         }
         Ok(())
@@ -373,7 +373,7 @@ fn clean(folder: &Path) -> Done {
     }
     network::remove_rules(&NODES)?;
     if folder.exists() {
-        fs::remove_dir_all(folder).map_err(Failure::file(folder))?;
+        fs::remove_dir_all(folder).map_err(TaskError::file(folder))?;
     }
     Ok(())
 }

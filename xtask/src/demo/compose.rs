@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::cluster::Cluster;
 use super::{all_nodes_ready, title};
-use crate::shell::{self, Done, Failure, command, read, say};
+use crate::shell::{self, Done, TaskError, command, read, say};
 use crate::{counterparts, plan, sudo, tools};
 
 /// Script that builds an image from the BusyBox in `$0`.
@@ -43,7 +43,7 @@ pub(super) fn show(cluster: &mut Cluster) -> Done {
         "A Compose project: web calls api ten times a second, with new and with kept connections",
     );
     let path = cluster.demo_dir().join("compose.yaml");
-    fs::write(&path, include_str!("compose.yaml")).map_err(Failure::file(&path))?;
+    fs::write(&path, include_str!("compose.yaml")).map_err(TaskError::file(&path))?;
     let file = format!("--file={}", path.display());
     cluster.show_and_wait(&["compose", "up", &file, "api"])?;
     let node = "--output=jsonpath={.items[0].spec.nodeName}";
@@ -69,7 +69,7 @@ pub(super) fn show(cluster: &mut Cluster) -> Done {
     await_calls(cluster, outage.len(), CALLS)?;
     let after = &calls(cluster)?[outage.len()..];
     if after.iter().any(|call| call.ends_with("failed")) {
-        return Err(Failure::Broken(format!("calls still fail: {}", summary(after))));
+        return Err(TaskError::Broken(format!("calls still fail: {}", summary(after))));
     }
     say(&format!("from then on, no call fails: {}", summary(after)));
 

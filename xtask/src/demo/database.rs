@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use super::cluster::{Cluster, kill_process};
 use super::{title, volumes};
-use crate::shell::{Done, Failure, command, read, say};
+use crate::shell::{Done, TaskError, command, read, say};
 use crate::{plan, sudo, tools};
 
 /// Script that builds the Redis image. Debian's `redis-tools` contains the server under another name and, unlike
@@ -41,7 +41,7 @@ pub(super) fn start(cluster: &mut Cluster) -> Done {
         manifest = on_shared_directory(cluster, &manifest);
     }
     let path = cluster.demo_dir().join("database.yaml");
-    fs::write(&path, manifest).map_err(Failure::file(&path))?;
+    fs::write(&path, manifest).map_err(TaskError::file(&path))?;
     cluster.show_and_wait(&["apply", "--wait", "-f", &path.display().to_string()])?;
     cluster.show(&["get", "statefulsets,pvc,cronjobs"])
 }
@@ -73,10 +73,10 @@ pub(super) fn show_copies(cluster: &mut Cluster) -> Done {
 pub(super) fn lose_during_orders(cluster: &mut Cluster, node: &str) -> Done<u64> {
     say(&format!("$ skiff {PLACE_ORDERS} &"));
     let path = cluster.demo_dir().join("orders.log");
-    let log = File::create(&path).map_err(Failure::file(&path))?;
+    let log = File::create(&path).map_err(TaskError::file(&path))?;
     let mut client = cluster.skiff(&Vec::from_iter(PLACE_ORDERS.split(' ')));
     client.stdin(Stdio::null()).stdout(log).stderr(Stdio::null());
-    let client = client.spawn().map_err(Failure::start("skiff exec"))?;
+    let client = client.spawn().map_err(TaskError::start("skiff exec"))?;
     let confirmed = || {
         let log = fs::read_to_string(&path).unwrap_or_default();
         log.lines().filter_map(|line| line.parse().ok()).max().unwrap_or(0)
@@ -102,7 +102,7 @@ pub(super) fn survives(cluster: &mut Cluster, lost: &str, confirmed: u64) -> Don
     let stored = cluster.read(&COUNT_ORDERS)?;
     let counts = format!("{confirmed} orders were confirmed, and the database has {stored}");
     if !stored.parse().is_ok_and(|stored: u64| stored >= confirmed) {
-        return Err(Failure::Broken(format!("data was lost: {counts}")));
+        return Err(TaskError::Broken(format!("data was lost: {counts}")));
     }
     say(&format!("no order was lost: {counts}"));
     cluster.show(&["volume", "ls"])?;

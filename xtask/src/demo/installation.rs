@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::architecture::Architecture;
-use crate::shell::{Done, Failure};
+use crate::shell::{Done, TaskError};
 
 /// A `skiff` binary, and a directory that contains `manifests/`.
 pub(crate) struct Installation {
@@ -19,7 +19,7 @@ impl Installation {
         let architecture = Architecture::of(binary)?;
         architecture.provide_emulator()?;
         Ok(Self {
-            binary: binary.canonicalize().map_err(Failure::file(binary))?,
+            binary: binary.canonicalize().map_err(TaskError::file(binary))?,
             architecture,
             directory,
         })

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::cluster::{Cluster, server_name};
 use super::title;
 use super::writes::Writes;
-use crate::shell::{self, Done, Failure, say};
+use crate::shell::{self, Done, TaskError, say};
 use crate::table::Table;
 
 /// How long writes run before the leader is killed, and again after a new one is elected.
@@ -51,7 +51,7 @@ pub(super) fn killed(cluster: &mut Cluster) -> Done {
     ));
     come_back(cluster, leader)?;
     if cluster.containers_of_shop()? != before {
-        return Err(Failure::Broken(
+        return Err(TaskError::Broken(
             "the shop's containers changed during the failover".to_owned(),
         ));
     }
@@ -96,7 +96,7 @@ fn leader(cluster: &Cluster) -> Done<usize> {
     let name = find(&Table::parse(&text), "ROLE", "leader");
     (0..cluster.servers())
         .find(|number| name.as_ref() == Some(&server_name(*number)))
-        .ok_or_else(|| Failure::Broken(format!("there is no leader:\n{text}")))
+        .ok_or_else(|| TaskError::Broken(format!("there is no leader:\n{text}")))
 }
 
 /// The NAME of the first row whose value in `column` equals `cell`.

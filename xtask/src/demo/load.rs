@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::request;
-use crate::shell::{self, Done, Failure, say};
+use crate::shell::{self, Done, TaskError, say};
 
 /// The requested paths, each with a description of its backend. A single-pod backend fails while its pod is down.
 const PATHS: [(&str, &str); 3] = [
@@ -67,7 +67,7 @@ impl Load {
     pub(super) fn stop(self) -> Done {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads {
-            let broken = |_| Failure::Broken("a load thread panicked".to_owned());
+            let broken = |_| TaskError::Broken("a load thread panicked".to_owned());
             thread.join().map_err(broken)?;
         }
         Ok(())

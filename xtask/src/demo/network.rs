@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::shell::{Done, Failure, command, read};
+use crate::shell::{Done, TaskError, command, read};
 
 /// The demo's pod IP range. It differs from the default, which a real cluster on this machine may use.
 pub(super) const PODS: &str = "10.97.0.0/16";
@@ -29,7 +29,7 @@ pub(super) fn remove_rules(nodes: &[&str]) -> Done {
     for path in notes.map(|note| note.path()) {
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
         if is_ours(&name) {
-            fs::remove_file(&path).map_err(Failure::file(&path))?;
+            fs::remove_file(&path).map_err(TaskError::file(&path))?;
         }
     }
     for table in ["filter", "raw"] {

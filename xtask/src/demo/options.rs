@@ -1,6 +1,6 @@
 //! Parses the arguments of `demo`.
 
-use crate::shell::{Done, Failure};
+use crate::shell::{Done, TaskError};
 
 const USAGE: &str = "demo [shop|server|spark] takes --servers 1|3|5 and --keep, or --stop alone";
 
@@ -56,10 +56,10 @@ impl Default for Options {
 /// Parses the arguments.
 ///
 /// # Errors
-/// [`Failure::Usage`] if they are invalid.
+/// [`TaskError::Usage`] if they are invalid.
 pub(super) fn parse(args: &[String]) -> Done<DemoAction> {
     let mut options = Options::default();
-    let usage = || Failure::Usage(USAGE.to_owned());
+    let usage = || TaskError::Usage(USAGE.to_owned());
     let mut args = args.iter().map(String::as_str);
     let mut first = true;
     while let Some(arg) = args.next() {

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::shell::{self, Done, Failure};
+use crate::shell::{self, Done, TaskError};
 
 /// Connect and read timeout; a real user would give up after this long.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,12 +40,12 @@ fn send(method: &str, port: u16, target: &str) -> Done<String> {
         Ok(response)
     };
     let url = format!("{method} http://127.0.0.1:{port}{target}");
-    let response = exchange().map_err(|why| Failure::Broken(format!("{url}: {why}")))?;
+    let response = exchange().map_err(|why| TaskError::Broken(format!("{url}: {why}")))?;
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     if head.starts_with("HTTP/1.1 2") {
         return Ok(format!("$ {url}\n{}", body.trim_end()));
     }
     let first = head.lines().next().unwrap_or("no response");
     let why = format!("{url}: {first}: {}", body.trim());
-    Err(Failure::Broken(why))
+    Err(TaskError::Broken(why))
 }

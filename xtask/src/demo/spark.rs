@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::cluster::Cluster;
 use super::{PODS, title, wait_for_shop};
-use crate::shell::{self, Done, Failure, command, read, say};
+use crate::shell::{self, Done, TaskError, command, read, say};
 use crate::{clients, plan, sudo};
 
 const IMAGE: &str = "skiff-demo/spark:4.3";
@@ -47,7 +47,7 @@ pub(super) fn show(cluster: &mut Cluster) -> Done {
     let result = log.lines().find(|line| line.starts_with("Pi is roughly"));
     result
         .map(say)
-        .ok_or_else(|| Failure::Missing(format!("the driver's log has no result:\n{log}")))
+        .ok_or_else(|| TaskError::Missing(format!("the driver's log has no result:\n{log}")))
 }
 
 fn submit(cluster: &Cluster) -> Done {

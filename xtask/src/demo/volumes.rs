@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use super::cluster::kill_recorded;
-use crate::shell::{Done, Failure, command, read};
+use crate::shell::{Done, TaskError, command, read};
 use crate::tools::{self, Need};
 
 /// Installs what replicated volumes need.
@@ -15,7 +15,7 @@ use crate::tools::{self, Need};
 pub(super) fn provide() -> Done {
     for (device, module) in [("/dev/fuse", "fuse"), ("/dev/loop-control", "loop")] {
         File::open(device).map_err(|why| {
-            Failure::Missing(format!("cannot open {device}: {why}; try `modprobe {module}`"))
+            TaskError::Missing(format!("cannot open {device}: {why}; try `modprobe {module}`"))
         })?;
     }
     tools::provide(Need::Mounts)

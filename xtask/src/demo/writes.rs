@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::clients;
-use crate::shell::{self, Done, Failure, read};
+use crate::shell::{self, Done, TaskError, read};
 
 /// Interval between writes.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
@@ -51,9 +51,9 @@ impl Writes {
     pub(super) fn start(dir: &Path, kubeconfigs: Vec<PathBuf>) -> Done<Self> {
         let first = kubeconfigs
             .first()
-            .ok_or_else(|| Failure::Broken("no server to write to".to_owned()))?;
+            .ok_or_else(|| TaskError::Broken("no server to write to".to_owned()))?;
         let path = dir.join("beat.yaml");
-        fs::write(&path, MANIFEST).map_err(Failure::file(&path))?;
+        fs::write(&path, MANIFEST).map_err(TaskError::file(&path))?;
         read(kubectl(first).args(["apply", "-f"]).arg(&path))?;
         let stop = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&stop);
@@ -70,7 +70,7 @@ impl Writes {
         let stats = self
             .thread
             .join()
-            .map_err(|_| Failure::Broken("the writer thread panicked".to_owned()))?;
+            .map_err(|_| TaskError::Broken("the writer thread panicked".to_owned()))?;
         let stored = read(kubectl(kubeconfig).args(["get", "configmap", OBJECT, "-o", FIELD]))?;
         read(kubectl(kubeconfig).args(["delete", "configmap", OBJECT]))?;
         // The stored value can be higher, because an unacknowledged write may still have been committed.
@@ -79,7 +79,7 @@ impl Writes {
             return Ok(stats);
         }
         let last = stats.last;
-        Err(Failure::Broken(format!(
+        Err(TaskError::Broken(format!(
             "write {last} was acknowledged, but the server has {stored:?}"
         )))
     }

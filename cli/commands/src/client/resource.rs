@@ -12,7 +12,7 @@ use crate::output::print;
 
 /// A kind and the selected object names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Target {
+pub(crate) struct Selection {
     /// The kind.
     pub kind: Kind,
     /// The object names; empty selects the whole collection.
@@ -55,7 +55,7 @@ impl<'a> Filter<'a> {
 }
 
 /// Parses `TYPE[,TYPE…] [NAME…]` or `TYPE/NAME…`.
-pub(crate) fn parse(words: &[String]) -> Result<Vec<Target>, CliError> {
+pub(crate) fn parse(words: &[String]) -> Result<Vec<Selection>, CliError> {
     if words.iter().any(|word| word.contains('/')) {
         let targets = words.iter().map(|word| parse_slashed(word));
         return targets.collect::<Result<_, _>>().map(join);
@@ -73,13 +73,16 @@ pub(crate) fn parse(words: &[String]) -> Result<Vec<Target>, CliError> {
                 "object names cannot be combined with the resource category `{word}`"
             )));
         }
-        targets.extend(kinds.into_iter().map(|kind| Target { kind, names: names.to_vec() }));
+        targets.extend(kinds.into_iter().map(|kind| Selection { kind, names: names.to_vec() }));
     }
     Ok(targets)
 }
 
 /// Like [`parse`], but first runs discovery for a built-in category such as `all`, which can include custom kinds.
-pub(crate) async fn resolve(cluster: &Cluster, words: &[String]) -> Result<Vec<Target>, CliError> {
+pub(crate) async fn resolve(
+    cluster: &Cluster,
+    words: &[String],
+) -> Result<Vec<Selection>, CliError> {
     let is_built_in = |word| Kind::all().any(|kind| kind.info().categories.contains(&word));
     if let Some(types) = words.first()
         && types.split(',').any(is_built_in)
@@ -90,7 +93,7 @@ pub(crate) async fn resolve(cluster: &Cluster, words: &[String]) -> Result<Vec<T
 }
 
 /// Like [`parse`], but requires object names.
-pub(crate) fn parse_named(words: &[String]) -> Result<Vec<Target>, CliError> {
+pub(crate) fn parse_named(words: &[String]) -> Result<Vec<Selection>, CliError> {
     let targets = parse(words)?;
     match targets.iter().find(|target| target.names.is_empty()) {
         Some(target) => {
@@ -104,7 +107,7 @@ pub(crate) fn parse_named(words: &[String]) -> Result<Vec<Target>, CliError> {
 /// Like [`parse_named`], but returns the key of each object.
 pub(crate) fn named_keys(cluster: &Cluster, words: &[String]) -> Result<Vec<Key>, CliError> {
     let mut keys = Vec::new();
-    for Target { kind, names } in parse_named(words)? {
+    for Selection { kind, names } in parse_named(words)? {
         keys.extend(names.iter().map(|name| cluster.key(kind, name)));
     }
     Ok(keys)
@@ -116,10 +119,10 @@ pub(crate) fn kind(word: &str) -> Result<Kind, CliError> {
 }
 
 /// Parses `TYPE/NAME`.
-pub(crate) fn parse_slashed(word: &str) -> Result<Target, CliError> {
+pub(crate) fn parse_slashed(word: &str) -> Result<Selection, CliError> {
     match word.split_once('/') {
         Some((alias, name)) if !alias.is_empty() && !name.is_empty() && !name.contains('/') => {
-            Ok(Target { kind: kind(alias)?, names: vec![name.to_owned()] })
+            Ok(Selection { kind: kind(alias)?, names: vec![name.to_owned()] })
         }
         _ => Err(CliError::Usage(format!(
             "{word:?} is not TYPE/NAME; if one argument has a slash, all must have one"
@@ -128,8 +131,8 @@ pub(crate) fn parse_slashed(word: &str) -> Result<Target, CliError> {
 }
 
 /// Merges adjacent targets of the same kind.
-fn join(targets: Vec<Target>) -> Vec<Target> {
-    let mut joined: Vec<Target> = Vec::new();
+fn join(targets: Vec<Selection>) -> Vec<Selection> {
+    let mut joined: Vec<Selection> = Vec::new();
     for target in targets {
         match joined.last_mut().filter(|last| last.kind == target.kind) {
             Some(last) => last.names.extend(target.names),
@@ -142,7 +145,7 @@ fn join(targets: Vec<Target>) -> Vec<Target> {
 /// Fetches the selected objects. A name that does not exist is an error.
 pub(crate) async fn fetch(
     cluster: &Cluster,
-    targets: &[Target],
+    targets: &[Selection],
     filter: &Filter<'_>,
 ) -> Result<Vec<(Kind, Value)>, CliError> {
     let mut found = Vec::new();
@@ -194,8 +197,8 @@ pub(crate) fn display_object(kind: Kind, object: &Value) -> String {
 }
 
 /// Prints kubectl's message for an empty result.
-pub(crate) fn note_empty(cluster: &Cluster, targets: &[Target], all_namespaces: bool) {
-    let is_namespaced = |target: &Target| target.kind.info().scope == Scope::Namespaced;
+pub(crate) fn note_empty(cluster: &Cluster, targets: &[Selection], all_namespaces: bool) {
+    let is_namespaced = |target: &Selection| target.kind.info().scope == Scope::Namespaced;
     match cluster.scope(all_namespaces) {
         Some(namespace) if targets.iter().any(is_namespaced) => {
             print::note(&format!("No resources found in {namespace} namespace."));
@@ -212,7 +215,7 @@ mod tests {
         let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
         match parse(&words) {
             Ok(targets) => {
-                let show = |t: &Target| format!("{}[{}]", t.kind, t.names.join(" "));
+                let show = |t: &Selection| format!("{}[{}]", t.kind, t.names.join(" "));
                 targets.iter().map(show).collect::<Vec<_>>().join(" ")
             }
             Err(error) => error.to_string(),

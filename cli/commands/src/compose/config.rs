@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::{Map, Value};
 use skiff_operations::release::view::Template;
 
-use super::convert::Target;
+use super::convert::Destination;
 use super::load::ORIGINS;
 use super::project::Project;
 use super::text;
@@ -16,12 +16,12 @@ use crate::output::print;
 
 pub(super) fn run(args: &ConfigArgs) -> Result<(), CliError> {
     let project = Project::read(&args.of.project)?;
-    let known = Target {
+    let known = Destination {
         is_up: true,
         selected: text::names(&args.of.services),
         // `up` finds the node of the project's data.
         node: Some(String::new()),
-        ..Target::default()
+        ..Destination::default()
     };
     let steps = project.convert(&known)?.steps;
     if args.quiet {

@@ -56,7 +56,7 @@ use volumes::Volumes;
 
 /// What is known about the cluster that the objects are for.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Target {
+pub(super) struct Destination {
     pub namespace: String,
     /// The node for new claims, and for pods that use directories on their host.
     pub node: Option<String>,
@@ -104,7 +104,7 @@ pub(super) struct Context<'a> {
     /// The enabled profiles.
     pub profiles: &'a [String],
     /// The cluster.
-    pub target: &'a Target,
+    pub target: &'a Destination,
     /// Reads local files.
     pub read_path: PathReader<'a>,
 }
@@ -145,21 +145,21 @@ pub(super) struct Conversion {
     /// The claims, ConfigMaps, Secrets and NetworkPolicies that must exist before the services start.
     pub shared: Vec<Value>,
     /// The services, each after those that it depends on.
-    pub steps: Vec<Step>,
+    pub steps: Vec<OrderedService>,
     /// What the file asks of each claim.
     pub wishes: BTreeMap<String, Wish>,
 }
 
 /// A converted service and its dependencies.
 #[derive(Clone, Debug)]
-pub(super) struct Step {
+pub(super) struct OrderedService {
     /// The service's objects.
     pub unit: ConvertedService,
     /// The services that this one depends on, with the state that each must reach first.
     pub after: Vec<Dependency>,
 }
 
-impl Step {
+impl OrderedService {
     fn record_dependencies(&mut self) {
         let link = |dependency: &Dependency| Link {
             name: dependency.name.clone(),
@@ -239,10 +239,10 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
                 format!("a step of pre_start is named {}, like a service; rename that", hook.name);
             remarks.error(&spot, text);
         }
-        steps.extend(pre_start::in_order(hooks, Step { unit, after }));
+        steps.extend(pre_start::in_order(hooks, OrderedService { unit, after }));
     }
     if context.target.is_up {
-        steps.iter_mut().for_each(Step::record_dependencies);
+        steps.iter_mut().for_each(OrderedService::record_dependencies);
     }
     let wishes = std::mem::take(&mut shared.volumes.wishes);
     let objects = [

@@ -11,7 +11,7 @@ use skiff_operations::release::dependencies::add_dependents;
 use skiff_operations::release::view::{Template, is_workload, service_of};
 use skiff_operations::release::{DOWN_PROGRAM, Project, Stored};
 
-use super::convert::{EXTERNAL, PRECEDES, Target};
+use super::convert::{Destination, EXTERNAL, PRECEDES};
 use super::placement::HostData;
 use super::project::ProjectName;
 use super::{grace, marks, text};
@@ -86,7 +86,8 @@ impl Staying {
             return Ok(Self::default());
         }
         let project = super::project::Project::read(&args.project).ok();
-        let known = Target { namespace: namespace.to_owned(), is_up: true, ..Target::default() };
+        let known =
+            Destination { namespace: namespace.to_owned(), is_up: true, ..Destination::default() };
         let all = project
             .iter()
             .flat_map(|project| project.with_all_profiles().try_convert(&known).0.steps);

@@ -29,14 +29,14 @@ const READS_MAX: usize = 2000;
 
 /// A file's display name and its path.
 #[derive(Clone, Debug)]
-pub(super) struct Source {
+pub(super) struct SourceFile {
     /// The name used in messages.
     pub name: String,
     /// Absolute, or relative to the project directory.
     pub path: PathBuf,
 }
 
-impl Source {
+impl SourceFile {
     /// A file that is named by its path.
     pub(super) fn at(path: PathBuf) -> Self {
         Self { name: path.display().to_string(), path }
@@ -77,7 +77,7 @@ impl<'a> Loader<'a> {
     /// The last top-level `name` in `files`; empty if there is none.
     pub(super) fn name(
         &mut self,
-        files: &[Source],
+        files: &[SourceFile],
         variables: &Variables,
     ) -> Result<String, CliError> {
         let mut name = Value::Null;
@@ -101,7 +101,7 @@ impl<'a> Loader<'a> {
     /// If a file cannot be read or is not YAML, or if `include` or `extends` refers to a missing file or service.
     pub(super) fn load(
         &mut self,
-        files: &[Source],
+        files: &[SourceFile],
         variables: &Variables,
     ) -> Result<Value, CliError> {
         self.project(files, Scope { dir: Path::new(""), variables, depth: 0 })
@@ -110,11 +110,11 @@ impl<'a> Loader<'a> {
     /// Adds the variables of `files`, or else of the `.env` in `dir`, to `variables`. Existing ones take precedence.
     pub(super) fn add_variables(
         &self,
-        files: &[Source],
+        files: &[SourceFile],
         dir: &Path,
         variables: &mut Variables,
     ) -> Result<(), CliError> {
-        let own = Source::at(dir.join(".env"));
+        let own = SourceFile::at(dir.join(".env"));
         let is_absent = || {
             matches!((self.read_path)(&own.path), Ok(PathEntry::Missing | PathEntry::Directory(_)))
         };
@@ -136,7 +136,7 @@ impl<'a> Loader<'a> {
         self.texts
     }
 
-    fn project(&mut self, files: &[Source], scope: Scope<'_>) -> Result<Value, CliError> {
+    fn project(&mut self, files: &[SourceFile], scope: Scope<'_>) -> Result<Value, CliError> {
         let mut all = json!({});
         for file in files {
             for mut document in self.documents(file, scope)? {
@@ -155,7 +155,7 @@ impl<'a> Loader<'a> {
         Ok(all)
     }
 
-    fn parse(&mut self, file: &Source) -> Result<Vec<Document>, CliError> {
+    fn parse(&mut self, file: &SourceFile) -> Result<Vec<Document>, CliError> {
         self.reads += 1;
         if self.reads > READS_MAX {
             return Err(file
@@ -169,7 +169,11 @@ impl<'a> Loader<'a> {
     }
 
     /// The documents of a file, interpolated and normalized.
-    fn documents(&mut self, file: &Source, scope: Scope<'_>) -> Result<Vec<Document>, CliError> {
+    fn documents(
+        &mut self,
+        file: &SourceFile,
+        scope: Scope<'_>,
+    ) -> Result<Vec<Document>, CliError> {
         if scope.depth > DEPTH_MAX {
             return Err(file.error("include or extends is cyclic or nested too deeply"));
         }
@@ -201,7 +205,10 @@ impl<'a> Loader<'a> {
                 Item::root(json!({"include": entry}), self.remarks).fields().take_fields("include");
             let [files, env_files] = ["path", "env_file"].map(|field| {
                 Vec::from_iter(
-                    fields.take_texts(field).iter().map(|path| Source::at(scope.dir.join(path))),
+                    fields
+                        .take_texts(field)
+                        .iter()
+                        .map(|path| SourceFile::at(scope.dir.join(path))),
                 )
             });
             let dir = fields.take_text("project_directory").map(|dir| scope.dir.join(dir));
@@ -227,7 +234,7 @@ impl<'a> Loader<'a> {
         &mut self,
         document: &Document,
         name: &str,
-        file: &Source,
+        file: &SourceFile,
         mut scope: Scope<'_>,
     ) -> Result<Value, CliError> {
         let found = json::at(&document.value, "/services").get(name).cloned();
@@ -248,7 +255,7 @@ impl<'a> Loader<'a> {
         let mut below = match extends.get("file").and_then(Value::as_str) {
             None => self.extended(document, base, file, scope)?,
             Some(path) => {
-                let file = Source::at(scope.dir.join(path));
+                let file = SourceFile::at(scope.dir.join(path));
                 let scope = Scope { dir: file.dir(), ..scope };
                 let mut other = Document { value: Value::Null, resets: Vec::new() };
                 for Document { value, resets } in self.documents(&file, scope)? {
@@ -289,7 +296,7 @@ fn inherit_variables(project: &mut Value, variables: &Variables) {
 /// Adds the variables of an env file to `read`, and returns warnings. References are looked up in `outer` first.
 pub(super) fn read_variables(
     read_path: PathReader<'_>,
-    file: &Source,
+    file: &SourceFile,
     is_raw: bool,
     outer: Lookup<'_>,
     read: &mut Variables,
@@ -311,7 +318,7 @@ pub(super) fn read_variables(
 }
 
 /// Reads a file as text, without its byte order mark. The name `-` stands for standard input.
-fn read_text(read_path: PathReader<'_>, file: &Source) -> Result<String, CliError> {
+fn read_text(read_path: PathReader<'_>, file: &SourceFile) -> Result<String, CliError> {
     let path = match file.name.as_str() {
         "-" => Path::new(files::STDIN),
         _ => &file.path,

@@ -33,7 +33,7 @@ pub(super) fn project(cluster: &Cluster, id: &ProjectName) -> release::Project {
         client: cluster.client.clone(),
         namespace: cluster.namespace.clone(),
         name: text::label(&id.name),
-        former: text::label(&id.former),
+        format_8_name: text::label(&id.format_8_name),
         observer: operation::printer(),
     }
 }

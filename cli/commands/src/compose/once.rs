@@ -14,7 +14,7 @@ use skiff_operations::objects::merge::LAST_APPLIED;
 use skiff_operations::release::dependencies::add_dependencies;
 use skiff_operations::release::{LABEL_VERSION, Stored, view};
 
-use super::convert::{Step, Target};
+use super::convert::{Destination, OrderedService};
 use super::inspect::{self, Deployed};
 use super::load::Variables;
 use super::project::Project;
@@ -42,10 +42,11 @@ pub(super) async fn run(
     let task = Task { args, command, variables: deploy::given_variables(&args.of.env)? };
     let deployed = Deployed::read(cluster, &args.of.project, service).await?;
     let name = &text::name(&service.concat());
-    let known = Target { is_up: true, selected: deployed.names.clone(), ..Target::default() };
+    let known =
+        Destination { is_up: true, selected: deployed.names.clone(), ..Destination::default() };
     let project = Project::read(&args.of.project).ok().filter(|project| project.defines(name));
     let steps = project.iter().flat_map(|project| project.try_convert(&known).0.steps);
-    let steps: Vec<Step> = steps.collect();
+    let steps: Vec<OrderedService> = steps.collect();
     let stored = deployed.selected().next();
     let disconnection = cluster.key(Kind::NetworkPolicy, &format!("{name}-no-network"));
     let mut objects = steps.iter().flat_map(|step| &step.unit.objects);
@@ -98,7 +99,7 @@ async fn start_dependencies(
     connection: &Connection,
     cluster: &Cluster,
     deployed: &Deployed,
-    steps: &[Step],
+    steps: &[OrderedService],
     args: &ComposeRunArgs,
 ) -> Result<(), CliError> {
     let services = steps.iter().filter(|step| step.unit.precedes.is_none());

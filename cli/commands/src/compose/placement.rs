@@ -14,7 +14,7 @@ use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::host::{self, DIRECTORIES, SYSCTLS, VOLUMES};
 use skiff_objects::{AnyObject as _, ConfigMap, Pod};
 
-use super::convert::{Conversion, Target, VOLUME};
+use super::convert::{Conversion, Destination, VOLUME};
 use super::project::{Project, ProjectName};
 use super::up::claims;
 use super::{marks, text};
@@ -140,7 +140,7 @@ pub(super) async fn target(
     existing: &[(Key, Value)],
     args: &TargetArgs,
     selected: &[String],
-) -> Result<Target, CliError> {
+) -> Result<Destination, CliError> {
     let (namespace, id) = (cluster.namespace.as_str(), &project.id);
     let nodes = nodes(cluster).await?;
     let claims =
@@ -150,7 +150,7 @@ pub(super) async fn target(
     // A user who may not list nodes can have created directories only with `--node`.
     let is_unknown = nodes.iter().any(|node| node.directories.is_none())
         || nodes.is_empty() && args.node.is_some();
-    let mut target = Target {
+    let mut target = Destination {
         namespace: namespace.to_owned(),
         node: None,
         is_up: true,
@@ -161,7 +161,7 @@ pub(super) async fn target(
         sysctls: nodes.iter().map(|node| node.sysctls.clone()).collect(),
         variables: project.kept_variables.clone(),
         selected: text::names(selected),
-        ..Target::default()
+        ..Destination::default()
     };
     let needs = Needs::of(&project.try_convert(&target).0, &claims, namespace)?;
     if is_unknown && !needs.directories.is_subset(&target.directories) {
@@ -203,7 +203,9 @@ async fn host_data(
     // A directory with the former name is not this project's if another project has taken it, or if this one already
     // uses a directory with its present name.
     let is_foreign = |name: &String| {
-        let key = name.strip_prefix(&format!("{}_", id.former)).filter(|_| id.former != id.name);
+        let key = name
+            .strip_prefix(&format!("{}_", id.format_8_name))
+            .filter(|_| id.format_8_name != id.name);
         key.is_some_and(|key| {
             of_others.contains(name) || known.directories.contains(&format!("{}_{key}", id.name))
         })

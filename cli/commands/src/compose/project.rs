@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use skiff_api::manifest::Place;
 
-use super::convert::{self, Context, Conversion, Target};
+use super::convert::{self, Context, Conversion, Destination};
 use super::diagnostic::{Diagnostic, Diagnostics, KeyPath, Severity, line_of};
 use super::files::{self, normalize_path};
-use super::load::{Loader, Source, Variables};
+use super::load::{Loader, SourceFile, Variables};
 use crate::args::ProjectArgs;
 use crate::output::error::CliError;
 use crate::output::print;
@@ -36,7 +36,7 @@ pub(super) struct ProjectName {
     /// The name as in Docker Compose.
     pub name: String,
     /// The name that Skiff gave the project up to storage format 8. It did not take the name from `.env`.
-    pub former: String,
+    pub format_8_name: String,
 }
 
 impl ProjectName {
@@ -56,7 +56,7 @@ impl ProjectName {
     }
 
     /// Normalizes both names as Compose does: lowercase letters, digits, dashes and underscores.
-    pub(super) fn new(name: &str, former: &str) -> Self {
+    pub(super) fn new(name: &str, format_8_name: &str) -> Self {
         let normalize = |text: &str| {
             let allowed = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
             let name: String = text.to_ascii_lowercase().chars().filter(allowed).collect();
@@ -64,7 +64,7 @@ impl ProjectName {
         };
         Self {
             name: normalize(name),
-            former: normalize(former).trim_end_matches(['-', '_']).to_owned(),
+            format_8_name: normalize(format_8_name).trim_end_matches(['-', '_']).to_owned(),
         }
     }
 }
@@ -155,7 +155,7 @@ impl Project {
     }
 
     /// Like [`Self::convert`], but prints only if there is an error.
-    pub(super) fn check(&self, target: &Target) -> Result<Conversion, CliError> {
+    pub(super) fn check(&self, target: &Destination) -> Result<Conversion, CliError> {
         let (conversion, remarks) = self.try_convert(target);
         let has_error =
             self.remarks.iter().chain(&remarks).any(|one| one.severity == Severity::Error);
@@ -179,7 +179,7 @@ impl Project {
 
     /// The names of the services that its profiles enable, in the cluster.
     pub(super) fn enabled(&self) -> std::collections::BTreeSet<String> {
-        let steps = self.try_convert(&Target::default()).0.steps;
+        let steps = self.try_convert(&Destination::default()).0.steps;
         steps.into_iter().map(|step| step.unit.name).collect()
     }
 
@@ -213,7 +213,7 @@ impl Project {
     }
 
     /// Converts the project and returns the diagnostics without printing them.
-    pub(super) fn try_convert(&self, target: &Target) -> (Conversion, Vec<Diagnostic>) {
+    pub(super) fn try_convert(&self, target: &Destination) -> (Conversion, Vec<Diagnostic>) {
         let remarks = Diagnostics::default();
         let read_path = files::on_disk(&self.dir);
         let context = Context {
@@ -232,7 +232,7 @@ impl Project {
     ///
     /// # Errors
     /// [`CliError::Reported`] if something cannot be converted.
-    pub(super) fn convert(&self, target: &Target) -> Result<Conversion, CliError> {
+    pub(super) fn convert(&self, target: &Destination) -> Result<Conversion, CliError> {
         let (conversion, remarks) = self.try_convert(target);
         let mut outcome = Ok(conversion);
         for remark in self.remarks.iter().chain(&remarks) {
@@ -272,19 +272,19 @@ fn environment() -> Variables {
         .collect()
 }
 
-fn named(here: &Path, file: &Path) -> Source {
-    Source { name: file.display().to_string(), path: here.join(file) }
+fn named(here: &Path, file: &Path) -> SourceFile {
+    SourceFile { name: file.display().to_string(), path: here.join(file) }
 }
 
 /// Finds the nearest Compose file in `here` or its parents, and its override file if there is one.
-fn find(here: &Path) -> Result<Vec<Source>, CliError> {
+fn find(here: &Path) -> Result<Vec<SourceFile>, CliError> {
     for dir in here.ancestors() {
         let Some(name) = NAMES.into_iter().find(|name| dir.join(name).is_file()) else {
             continue;
         };
         let overriding = OVERRIDES.into_iter().find(|name| dir.join(name).is_file());
         let names = std::iter::once(name).chain(overriding);
-        let source = |name: &str| Source { path: dir.join(name), name: name.to_owned() };
+        let source = |name: &str| SourceFile { path: dir.join(name), name: name.to_owned() };
         return Ok(names.map(source).collect());
     }
     Err(CliError::usage(
@@ -299,13 +299,13 @@ fn locate(
     here: &Path,
     variables: &mut Variables,
     remarks: &Diagnostics,
-) -> Result<(Vec<Source>, PathBuf), CliError> {
+) -> Result<(Vec<SourceFile>, PathBuf), CliError> {
     let sources = |given: &[PathBuf], listed: &str, separator: &str| {
         let given = Vec::from_iter(given.iter().map(|path| path.to_string_lossy())).join(separator);
         let paths: Vec<PathBuf> = list(non_empty_or(&given, listed), separator);
         Vec::from_iter(paths.iter().map(|path| named(here, path)))
     };
-    let dir_of = |files: &[Source]| match &args.project_directory {
+    let dir_of = |files: &[SourceFile]| match &args.project_directory {
         Some(dir) => here.join(dir),
         None => files.first().and_then(|file| file.path.parent()).unwrap_or(here).to_owned(),
     };

@@ -4,7 +4,7 @@
 use skiff_api::Kind;
 use skiff_operations::release::view::Template;
 
-use super::convert::Target;
+use super::convert::Destination;
 use super::inspect::Deployed;
 use super::marks;
 use super::project::Project;
@@ -21,7 +21,8 @@ pub(super) async fn check(
     let Ok(project) = Project::read(args) else {
         return Ok(());
     };
-    let known = Target { namespace: cluster.namespace.clone(), is_up: true, ..Target::default() };
+    let known =
+        Destination { namespace: cluster.namespace.clone(), is_up: true, ..Destination::default() };
     let shared = project.with_all_profiles().try_convert(&known).0.shared;
     let local = marks::desired(&deployed.id, &cluster.namespace, &shared);
     let mut outdated = Vec::new();

@@ -6,11 +6,11 @@ use std::path::Path;
 use serde_json::{Value, json};
 use snapbox::{assert_data_eq, str};
 
-use super::convert::{self, Context, Conversion, Target};
+use super::convert::{self, Context, Conversion, Destination};
 use super::diagnostic::{Diagnostics, Severity};
 use super::files::{LocalFile, PathEntry, normalize_path};
 use super::files_of;
-use super::load::{Loader, Source, Variables};
+use super::load::{Loader, SourceFile, Variables};
 use super::project::ProjectName;
 
 mod extension;
@@ -22,11 +22,15 @@ type Files<'a> = &'a [(&'a str, &'a str)];
 
 /// Converts the files whose names start with `compose`, in order. Also returns the warnings, one per line.
 fn converted(files: Files<'_>, profiles: &[&str]) -> (Conversion, Vec<String>) {
-    converted_for(files, profiles, Target::default())
+    converted_for(files, profiles, Destination::default())
 }
 
 /// Like [`converted`]. The project was formerly named `old`, and files named `*.key` are private to the user 1000.
-fn converted_for(files: Files<'_>, profiles: &[&str], target: Target) -> (Conversion, Vec<String>) {
+fn converted_for(
+    files: Files<'_>,
+    profiles: &[&str],
+    target: Destination,
+) -> (Conversion, Vec<String>) {
     let look = |path: &Path| -> io::Result<PathEntry> {
         let name = normalize_path(path);
         let is_inside = |(file, _): &&(&str, &str)| file.starts_with(&format!("{name}/"));
@@ -51,7 +55,7 @@ fn converted_for(files: Files<'_>, profiles: &[&str], target: Target) -> (Conver
     let variables: Variables = set.map(|(n, v)| (n.to_owned(), v.to_owned())).into();
     let profiles: Vec<String> = profiles.iter().map(|&profile| profile.to_owned()).collect();
     let sources = files.iter().filter(|(name, _)| name.starts_with("compose"));
-    let sources = Vec::from_iter(sources.map(|(name, _)| Source::at(name.into())));
+    let sources = Vec::from_iter(sources.map(|(name, _)| SourceFile::at(name.into())));
     let value = match Loader::new(&look, &remarks).load(&sources, &variables) {
         Ok(value) => value,
         Err(error) => return (Conversion::default(), vec![error.line()]),
@@ -61,7 +65,7 @@ fn converted_for(files: Files<'_>, profiles: &[&str], target: Target) -> (Conver
         project_dir: Path::new("/home/ann/shop"),
         variables: &variables,
         profiles: &profiles,
-        target: &Target { namespace: "default".into(), node: Some("n1".into()), ..target },
+        target: &Destination { namespace: "default".into(), node: Some("n1".into()), ..target },
         read_path: &look,
     };
     let conversion = convert::convert(value, &context, &remarks);

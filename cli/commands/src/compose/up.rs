@@ -73,10 +73,10 @@ pub(super) async fn run(connection: &Connection, args: &UpArgs) -> Result<(), Cl
         for (service, count) in &args.scale {
             project.scale(service, *count)?;
         }
-        project.check(&convert::Target {
+        project.check(&convert::Destination {
             is_up: true,
             selected: text::names(&args.services),
-            ..convert::Target::default()
+            ..convert::Destination::default()
         })?;
         Ok(project)
     };
@@ -263,7 +263,7 @@ impl Request<'_> {
         basis: &Basis,
         project: &Project,
         draft: &Conversion,
-        known: &mut convert::Target,
+        known: &mut convert::Destination,
     ) -> Result<(Vec<Value>, Vec<Key>), CliError> {
         let args = self.args;
         let steps = &draft.steps;

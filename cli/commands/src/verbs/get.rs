@@ -14,7 +14,7 @@ use skiff_objects::AnyObject as _;
 
 use crate::args::{GetArgs, OutputFormat};
 use crate::client::connect::Cluster;
-use crate::client::resource::{self, Filter, Target};
+use crate::client::resource::{self, Filter, Selection};
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
@@ -70,7 +70,7 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    async fn tables(&self, targets: &[Target]) -> Result<(), CliError> {
+    async fn tables(&self, targets: &[Selection]) -> Result<(), CliError> {
         let several = targets.len() > 1;
         let mut outcome = Ok(());
         let mut printed = false;
@@ -112,7 +112,7 @@ impl View<'_> {
     /// Fetches the server-side table for a target. Prints an error for each name that does not exist.
     async fn table(
         &self,
-        target: &Target,
+        target: &Selection,
         outcome: &mut Result<(), CliError>,
     ) -> Result<Option<Value>, CliError> {
         if target.names.is_empty() {
@@ -179,7 +179,7 @@ impl View<'_> {
         Table::from_server(table, columns, &extra)
     }
 
-    async fn objects(&self, targets: &[Target], format: &OutputFormat) -> Result<(), CliError> {
+    async fn objects(&self, targets: &[Selection], format: &OutputFormat) -> Result<(), CliError> {
         let mut outcome = Ok(());
         let mut found = Vec::new();
         for target in targets {
@@ -188,7 +188,7 @@ impl View<'_> {
                 found.extend(resource::fetch(self.cluster, one, &self.filter).await?);
             }
             for name in &target.names {
-                let one = Target { kind: target.kind, names: vec![name.clone()] };
+                let one = Selection { kind: target.kind, names: vec![name.clone()] };
                 match resource::fetch(self.cluster, &[one], &self.filter).await {
                     Ok(objects) => found.extend(objects),
                     Err(CliError::Client(error)) => self.report_not_found(error, &mut outcome)?,

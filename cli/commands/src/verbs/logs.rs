@@ -14,7 +14,7 @@ use skiff_client::{Client, Request};
 use skiff_objects::{AnyObject as _, Container, Pod};
 use skiff_operations::objects::pods::{DEFAULT_CONTAINER, best, default_container};
 
-use self::select::{Group, Target};
+use self::select::{Group, LogSubject};
 use crate::args::LogsArgs;
 use crate::client::connect::Cluster;
 use crate::client::resource;
@@ -28,7 +28,7 @@ const SELECTED_TAIL: i64 = 10;
 
 /// One container's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Source {
+struct ContainerLog {
     pod: Key,
     container: String,
 }
@@ -41,7 +41,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliErr
         prefix: args.prefix || args.all_pods || args.deleted,
         ..args.clone()
     };
-    let target = Target::of(args)?;
+    let target = LogSubject::of(args)?;
     let (pods, group) = match target.resolve(cluster).await {
         Ok(found) => found,
         Err(CliError::Client(error)) if error.is_not_found() => {
@@ -89,7 +89,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliErr
 async fn without_pods(
     cluster: &Cluster,
     args: &LogsArgs,
-    target: &Target,
+    target: &LogSubject,
     group: Option<&Group>,
     error: CliError,
 ) -> Result<(), CliError> {
@@ -120,7 +120,7 @@ async fn existing(cluster: &Cluster, args: &LogsArgs, pods: &[Value]) -> Result<
     for pod in pods {
         for container in containers(Pod::of(pod), args.container.as_deref(), args.all_containers)? {
             let pod = json::key(Kind::Pod, pod);
-            let source = Source { pod, container };
+            let source = ContainerLog { pod, container };
             let request = request(args, &source);
             logs.push((source, request));
         }
@@ -135,7 +135,7 @@ async fn existing(cluster: &Cluster, args: &LogsArgs, pods: &[Value]) -> Result<
 async fn print_each(
     cluster: &Cluster,
     args: &LogsArgs,
-    logs: Vec<(Source, Request)>,
+    logs: Vec<(ContainerLog, Request)>,
 ) -> Result<(), CliError> {
     if let ([(_, request)], false) = (logs.as_slice(), args.prefix) {
         let mut stream = cluster.client.stream(request.clone()).await?;
@@ -158,7 +158,7 @@ async fn print_each(
 /// stdout is closed.
 fn report_error(
     error: CliError,
-    source: &Source,
+    source: &ContainerLog,
     outcome: &mut Result<(), CliError>,
 ) -> Result<(), CliError> {
     if error.is_quiet() {
@@ -233,7 +233,7 @@ fn tail(args: &LogsArgs) -> Option<i64> {
 }
 
 /// The request for the part of a log that the arguments select.
-fn request(args: &LogsArgs, source: &Source) -> Request {
+fn request(args: &LogsArgs, source: &ContainerLog) -> Request {
     let since = args.since.map(|since| since.as_secs().max(1));
     log_request(source)
         .query_opt("follow", args.follow.then_some("true"))
@@ -243,7 +243,7 @@ fn request(args: &LogsArgs, source: &Source) -> Request {
         .query_opt("sinceSeconds", since.map(|seconds| seconds.to_string()))
 }
 
-fn log_request(source: &Source) -> Request {
+fn log_request(source: &ContainerLog) -> Request {
     Request::get(object_path(&source.pod, Some(Subresource::Log)))
         .accept("*/*")
         .query("container", source.container.clone())
@@ -259,7 +259,7 @@ async fn lines(client: &Client, request: Request, prefix: Option<String>) -> Res
     Ok(())
 }
 
-impl Source {
+impl ContainerLog {
     fn prefix(&self) -> String {
         format!("[pod/{}/{}] ", self.pod.name, self.container)
     }

@@ -24,7 +24,7 @@ impl Dialog<'_> {
             client: self.client(),
             namespace: key.namespace.to_string(),
             name: name.to_owned(),
-            former: name.to_owned(),
+            format_8_name: name.to_owned(),
             observer: self.observer(),
         };
         Box::pin(self.return_to(project, Goal::Number(number))).await

@@ -24,7 +24,7 @@ pub(super) async fn render(view: View<'_>, application: &Application) -> Fetched
         client: view.api.client.clone(),
         namespace: application.namespace.clone(),
         name: application.name.clone(),
-        former: application.name.clone(),
+        format_8_name: application.name.clone(),
         observer: Arc::new(drop),
     };
     let read = async {

@@ -7,9 +7,9 @@ use skiff_api::finding::Cause;
 use super::{World, key, merged, workload};
 use crate::why::{Question, Verdict};
 
-type Step = (Kind, &'static str, Value);
+type Manifest = (Kind, &'static str, Value);
 
-fn web(pod: Value) -> Step {
+fn web(pod: Value) -> Manifest {
     (Kind::Deployment, "web", workload("web", 1, pod))
 }
 
@@ -19,7 +19,7 @@ fn question(kind: Kind, name: &str) -> Question {
 
 /// Applies the steps, and asks about the last object a day later. The answer is the cause, `info` if it is no alarm, and
 /// `fix` if one is offered.
-fn answer(steps: Vec<Step>) -> String {
+fn answer(steps: Vec<Manifest>) -> String {
     let mut world = World::new();
     let (kind, name, _) = steps.last().cloned().unwrap();
     for (kind, name, content) in steps {
@@ -35,7 +35,7 @@ fn answer(steps: Vec<Step>) -> String {
     })
 }
 
-fn check(rows: Vec<(&str, Vec<Step>, &str)>) {
+fn check(rows: Vec<(&str, Vec<Manifest>, &str)>) {
     let answers = rows.into_iter().map(|(name, steps, expected)| (name, answer(steps), expected));
     let wrong = Vec::from_iter(answers.filter(|(_, found, expected)| found != expected));
     assert!(wrong.is_empty(), "{wrong:#?}");

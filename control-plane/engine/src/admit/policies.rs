@@ -25,7 +25,7 @@ pub(crate) use params::authorize_params;
 
 /// Why a policy has no result. Its `failurePolicy` decides what happens then.
 #[derive(Clone, Debug, thiserror::Error)]
-enum Failure {
+enum PolicyError {
     /// The first validation error of the stored policy.
     #[error("{0}")]
     Compile(String),
@@ -51,7 +51,7 @@ enum Failure {
     UnknownField(String),
 }
 
-impl Failure {
+impl PolicyError {
     fn of_expression(expression: &str, why: Error) -> Self {
         let expression = excerpt(expression).to_owned();
         Self::Expression { expression, why }
@@ -121,17 +121,19 @@ impl<'a> Context<'a> {
         &self,
         bound: &Bound<'_>,
         budget: &Budget,
-        mut evaluate: impl FnMut(&Value) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        mut evaluate: impl FnMut(&Value) -> Result<(), PolicyError>,
+    ) -> Result<(), PolicyError> {
         let attempt = &self.attempt;
         let is_converted = attempt.of.version() != bound.of.version() && attempt.is_of_own_kind();
         if is_converted && attempt.of.conversion().is_some() {
-            return Err(Failure::Conversion {
+            return Err(PolicyError::Conversion {
                 sent: attempt.of.version().to_owned(),
                 wanted: bound.of.version().to_owned(),
             });
         }
-        for params in params::find(self.state, bound, attempt.namespace).map_err(Failure::Params)? {
+        for params in
+            params::find(self.state, bound, attempt.namespace).map_err(PolicyError::Params)?
+        {
             let bytes = params.as_ref().map_or(0, |(_, object)| object.body().len());
             charge(budget, 100 + bytes / 2)?;
             evaluate(&params.map(|(of, object)| of.read(object)).unwrap_or_default())?;
@@ -141,16 +143,16 @@ impl<'a> Context<'a> {
 }
 
 /// Counts work that is done between expressions.
-fn charge(budget: &Budget, units: usize) -> Result<(), Failure> {
+fn charge(budget: &Budget, units: usize) -> Result<(), PolicyError> {
     budget.spend(units);
     if budget.is_spent() {
-        return Err(Failure::OverBudget);
+        return Err(PolicyError::OverBudget);
     }
     Ok(())
 }
 
 /// A binding with the expressions of its policy.
-type Compiled<'a> = (&'a Bound<'a>, &'a Result<Programs, Failure>);
+type Compiled<'a> = (&'a Bound<'a>, &'a Result<Programs, PolicyError>);
 
 /// Compiles each policy on first use. Concurrent requests may each do so; none waits for another.
 fn compile<'a>(all: &'a [Bound<'a>]) -> Result<Vec<Compiled<'a>>, Busy> {
@@ -162,7 +164,7 @@ fn compile<'a>(all: &'a [Bound<'a>]) -> Result<Vec<Compiled<'a>>, Busy> {
         let compiled = cel::metered(|budget| {
             let mut errors = Errors::default();
             let programs = Programs::compile(&At::root(&policy.spec), budget, &mut errors);
-            errors.lines().next().map(Failure::Compile).map_or(Ok(programs), Err)
+            errors.lines().next().map(PolicyError::Compile).map_or(Ok(programs), Err)
         })?;
         Ok((bound, policy.programs.get_or_init(|| compiled)))
     };

@@ -6,7 +6,7 @@ use skiff_api::{Key, Kind, Millis, Object, Reason, Revision, Status};
 use skiff_objects::{Parse as _, PersistentVolumeClaim, WorkloadSpec};
 
 use super::later::Later;
-use super::undo::{Inverse, Step};
+use super::undo::{Inverse, UndoWrite};
 use super::{Edit, LOADED_BYTES_MAX, Past};
 use crate::object::diff;
 use crate::policy::backup::contents::is_derived;
@@ -53,7 +53,7 @@ impl Past<'_> {
             }
             (None, Some(_)) => {
                 inverse.note(format!("{object} did not exist at that time."));
-                inverse.steps.push((key.clone(), Step::Delete));
+                inverse.steps.push((key.clone(), UndoWrite::Delete));
             }
             (Some(_), None) if state.get(key).is_some() => inverse.still_deleting(key),
             (Some(then), None) => {
@@ -111,7 +111,7 @@ impl Past<'_> {
         }
         let (value, _) = diff::carry_over_except([&current, &wanted, &current], &kept);
         if !diff::fields(&current, &value).is_empty() {
-            inverse.steps.push((key.clone(), Step::Update(value)));
+            inverse.steps.push((key.clone(), UndoWrite::Update(value)));
         }
         Ok(())
     }

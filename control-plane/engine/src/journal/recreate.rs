@@ -12,7 +12,7 @@ use skiff_objects::{
 };
 
 use super::Edit;
-use super::undo::Step;
+use super::undo::UndoWrite;
 use crate::controllers::storage::trash;
 use crate::object::edit::{entry, map};
 use crate::policy::volume::{SELECTED_NODE, bind};
@@ -35,17 +35,17 @@ pub(super) fn is_provisioned(edit: &Edit) -> bool {
 }
 
 /// Orders steps so that each finds what it needs, and is not judged by rules that the undo itself brings back.
-pub(super) fn sort(steps: &mut [(Key, Step)]) {
+pub(super) fn sort(steps: &mut [(Key, UndoWrite)]) {
     let owners = BTreeMap::from_iter(steps.iter().filter_map(|(_, step)| match step {
-        Step::Create(value) => Some((
+        UndoWrite::Create(value) => Some((
             value.metadata().uid().to_owned(),
             value.metadata().owner_references().first().map_or("", |owner| owner.uid()).to_owned(),
         )),
-        Step::Update(_) | Step::Delete => None,
+        UndoWrite::Update(_) | UndoWrite::Delete => None,
     }));
     steps.sort_by_cached_key(|(key, step)| {
-        let Step::Create(value) = step else {
-            return (if matches!(step, Step::Delete) { 0 } else { 3 }, 0, false);
+        let UndoWrite::Create(value) = step else {
+            return (if matches!(step, UndoWrite::Delete) { 0 } else { 3 }, 0, false);
         };
         let rank = match key.kind {
             Kind::Namespace
@@ -180,8 +180,8 @@ fn kept_data<'a>(state: &'a State, key: &Key, claim: &PersistentVolumeClaim) -> 
 }
 
 /// Whether a step would create a volume whose data has gone to the trash. It returns with its claim instead.
-pub(super) fn is_in_trash(state: &State, step: &Step) -> bool {
-    let Step::Create(value) = step else {
+pub(super) fn is_in_trash(state: &State, step: &UndoWrite) -> bool {
+    let UndoWrite::Create(value) = step else {
         return false;
     };
     let data = inventory::data_name(value).filter(|_| value.kind() == "PersistentVolume");

@@ -1,6 +1,6 @@
 use serde_json::{Value, json};
 
-use super::undo::{Inverse, Step};
+use super::undo::{Inverse, UndoWrite};
 use super::*;
 use crate::{Command, Stamper, Write};
 
@@ -11,7 +11,7 @@ struct Recorder {
     step_millis: i64,
 }
 
-impl Source for Recorder {
+impl EntryStore for Recorder {
     fn scan(
         &self,
         _: Revision,
@@ -112,10 +112,10 @@ fn shown(result: Result<Inverse, Status>) -> String {
             value["spec"]["image"].as_str().unwrap_or_default()
         )
     };
-    let step = |(_, step): &(Key, Step)| match step {
-        Step::Create(value) => format!("create {}", spec(value)),
-        Step::Update(value) => format!("update {}", spec(value)),
-        Step::Delete => "delete".to_owned(),
+    let step = |(_, step): &(Key, UndoWrite)| match step {
+        UndoWrite::Create(value) => format!("create {}", spec(value)),
+        UndoWrite::Update(value) => format!("update {}", spec(value)),
+        UndoWrite::Delete => "delete".to_owned(),
     };
     match result {
         Ok(inverse) => {

@@ -32,7 +32,7 @@ const CUT: &str = "The journal begins at this command, so its first writes may b
 
 /// One write of an undo.
 #[derive(Clone, Debug)]
-pub enum Step {
+pub enum UndoWrite {
     /// Creates an object again from its last version; see [`recreated`].
     Create(Value),
     /// Replaces an object.
@@ -45,7 +45,7 @@ pub enum Step {
 #[derive(Clone, Debug, Default)]
 pub struct Inverse {
     /// The writes, in order.
-    pub steps: Vec<(Key, Step)>,
+    pub steps: Vec<(Key, UndoWrite)>,
     /// What is not restored.
     pub notes: Vec<String>,
     conflicts: Vec<Cause>,
@@ -238,7 +238,9 @@ impl Inverse {
     /// Whether a step does more than restore the record of how an object was written.
     pub(super) fn has_effect(&self, state: &State) -> bool {
         self.steps.iter().any(|(key, step)| match (step, state.get(key)) {
-            (Step::Update(value), Some(now)) => !diff::fields(&now.to_value(), value).is_empty(),
+            (UndoWrite::Update(value), Some(now)) => {
+                !diff::fields(&now.to_value(), value).is_empty()
+            }
             _ => true,
         })
     }
@@ -278,7 +280,7 @@ impl Inverse {
                 "{} had finished, and is not run again.",
                 Reference::from(last.key())
             )),
-            false => self.steps.push((last.key().clone(), Step::Create(value))),
+            false => self.steps.push((last.key().clone(), UndoWrite::Create(value))),
         }
     }
 
@@ -350,11 +352,11 @@ impl Inverse {
             }
         }
         match (current, wanted, deleted) {
-            (Some(_), None, _) => self.steps.push((key.clone(), Step::Delete)),
+            (Some(_), None, _) => self.steps.push((key.clone(), UndoWrite::Delete)),
             (Some(current), Some(wanted), _) if current != wanted => {
                 // After a delete and a create, `wanted` has the old object's identity.
                 let value = diff::carry_over(&current, &wanted, &current).unwrap_or(wanted);
-                self.steps.push((key.clone(), Step::Update(value)));
+                self.steps.push((key.clone(), UndoWrite::Update(value)));
                 return stored
                     .filter(|one| super::object::deletes_claims_when_scaled(one))
                     .cloned();
@@ -372,7 +374,7 @@ impl Inverse {
     /// Refuses to delete a namespace or a definition to which others have added objects.
     fn protect_later_contents(&mut self, past: &Past<'_>, own: &[Key]) {
         let state = &past.viewer.state;
-        let deleted = self.steps.iter().filter(|(_, step)| matches!(step, Step::Delete));
+        let deleted = self.steps.iter().filter(|(_, step)| matches!(step, UndoWrite::Delete));
         let is_added = |one: &&Object| {
             let is_default = one.kind() == Kind::ServiceAccount && &*one.key().name == "default";
             let is_generated = || {

@@ -27,11 +27,11 @@ pub(crate) struct Column {
     pub(super) of: &'static str,
     /// Whether the column is only shown with `-o wide`.
     pub(super) is_wide: bool,
-    pub(super) source: Source,
+    pub(super) source: CellSource,
 }
 
 /// Where a column's cells come from.
-pub(super) enum Source {
+pub(super) enum CellSource {
     /// The string at this JSON pointer.
     Text(&'static str),
     /// The integer at this JSON pointer.
@@ -41,35 +41,35 @@ pub(super) enum Source {
 }
 
 impl Column {
-    const fn new(name: &'static str, of: &'static str, source: Source) -> Self {
+    const fn new(name: &'static str, of: &'static str, source: CellSource) -> Self {
         Self { name, of, is_wide: false, source }
     }
 
     /// A string column.
     pub(super) const fn text(name: &'static str, cell: fn(&Value, Millis) -> Value) -> Self {
-        Self::new(name, "string", Source::Computed(cell))
+        Self::new(name, "string", CellSource::Computed(cell))
     }
 
     /// An integer column.
     pub(super) const fn number(name: &'static str, cell: fn(&Value, Millis) -> Value) -> Self {
-        Self::new(name, "integer", Source::Computed(cell))
+        Self::new(name, "integer", CellSource::Computed(cell))
     }
 
     /// A column that shows the string at a JSON pointer.
     pub(super) const fn text_at(name: &'static str, pointer: &'static str) -> Self {
-        Self::new(name, "string", Source::Text(pointer))
+        Self::new(name, "string", CellSource::Text(pointer))
     }
 
     /// A column that shows the integer at a JSON pointer.
     pub(super) const fn number_at(name: &'static str, pointer: &'static str) -> Self {
-        Self::new(name, "integer", Source::Int(pointer))
+        Self::new(name, "integer", CellSource::Int(pointer))
     }
 
     pub(super) fn cell(&self, object: &Value, now: Millis) -> Value {
         match self.source {
-            Source::Text(pointer) => json::text(object, pointer).into(),
-            Source::Int(pointer) => json::int(object, pointer).into(),
-            Source::Computed(cell) => cell(object, now),
+            CellSource::Text(pointer) => json::text(object, pointer).into(),
+            CellSource::Int(pointer) => json::int(object, pointer).into(),
+            CellSource::Computed(cell) => cell(object, now),
         }
     }
 
@@ -96,7 +96,7 @@ pub(super) const AGE: Column = Column::text("Age", |object, now| {
 });
 
 pub(super) const CREATED_AT: Column =
-    Column::new("Created At", "date", Source::Text("/metadata/creationTimestamp"));
+    Column::new("Created At", "date", CellSource::Text("/metadata/creationTimestamp"));
 
 /// Maximum number of items listed in one cell. The rest are only counted.
 const NAMED_MAX: usize = 3;

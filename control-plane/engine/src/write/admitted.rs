@@ -2,7 +2,7 @@
 
 use skiff_api::{Kind, Object, Status, Subresource};
 
-use super::{Request, Step};
+use super::{Request, WriteProgress};
 use crate::policy::quota::Quotas;
 use crate::policy::{host_names, network};
 use crate::{State, Write, admit};
@@ -40,15 +40,19 @@ enum Pending<'a> {
 }
 
 impl<'a> Admitted<'a> {
-    pub(super) fn create(request: &Request<'_>, new: Object, guard: Option<Write>) -> Step<'a> {
+    pub(super) fn create(
+        request: &Request<'_>,
+        new: Object,
+        guard: Option<Write>,
+    ) -> WriteProgress<'a> {
         Self::step(request, allocates(request, &new), Pending::Create(new, guard))
     }
 
-    pub(super) fn update(request: &Request<'_>, old: &'a Object, new: Object) -> Step<'a> {
+    pub(super) fn update(request: &Request<'_>, old: &'a Object, new: Object) -> WriteProgress<'a> {
         Self::step(request, allocates(request, &new), Pending::Update(old, new))
     }
 
-    pub(super) fn decided(request: &Request<'_>, decision: Decision) -> Step<'a> {
+    pub(super) fn decided(request: &Request<'_>, decision: Decision) -> WriteProgress<'a> {
         Self::step(request, false, Pending::Decided(decision))
     }
 
@@ -57,8 +61,8 @@ impl<'a> Admitted<'a> {
         self.dry_run = false;
     }
 
-    fn step(request: &Request<'_>, allocates: bool, pending: Pending<'a>) -> Step<'a> {
-        Step::Admitted(Self { pending, allocates, dry_run: request.dry_run })
+    fn step(request: &Request<'_>, allocates: bool, pending: Pending<'a>) -> WriteProgress<'a> {
+        WriteProgress::Admitted(Self { pending, allocates, dry_run: request.dry_run })
     }
 
     /// The object after the request, or its last state if it is removed.

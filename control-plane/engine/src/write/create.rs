@@ -5,7 +5,7 @@ use skiff_api::{Key, Kind, Reason, Status, json};
 use skiff_objects::Pod;
 
 use super::webhooks::Reviewed;
-use super::{Admitted, Change, Phase, Request, Step};
+use super::{Admitted, Change, Phase, Request, WriteProgress};
 use crate::admit::ownership::Writer;
 use crate::admit::webhook::Operation;
 use crate::policy::{defects, service_account};
@@ -15,7 +15,7 @@ pub(super) fn create<'a>(
     request: &'a Request<'a>,
     namespace: &'a str,
     mut value: Value,
-) -> Result<Step<'a>, Status> {
+) -> Result<WriteProgress<'a>, Status> {
     // Skip the check for malformed values if a Skiff controller is the writer: controllers copy pod templates, which
     // an older version may have stored with such values.
     if request.writer != Writer::Skiff {
@@ -47,7 +47,7 @@ fn after_mutation<'a>(
     reviewed: Option<Reviewed<'a>>,
     built: Option<&Value>,
     mut value: Value,
-) -> Result<Step<'a>, Status> {
+) -> Result<WriteProgress<'a>, Status> {
     let (kind, state) = (request.of.kind(), request.state);
     set_requestor(request, &mut value);
     request.confine(namespace, &mut value)?;

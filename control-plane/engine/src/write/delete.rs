@@ -4,7 +4,7 @@ use serde_json::Value;
 use skiff_api::{Cause, Kind, Object, Reason, Status, Subresource};
 
 use super::webhooks::Reviewed;
-use super::{Admitted, Change, Decision, Phase, Request, Step};
+use super::{Admitted, Change, Decision, Phase, Request, WriteProgress};
 use crate::Write;
 use crate::admit::budget::{self, Exhausted, Refusal};
 use crate::admit::webhook::Operation;
@@ -14,7 +14,7 @@ pub(super) fn delete<'a>(
     request: &'a Request<'a>,
     old: &'a Object,
     options: &DeleteOptions,
-) -> Result<Step<'a>, Status> {
+) -> Result<WriteProgress<'a>, Status> {
     let key = old.key();
     request.authorize(Change::Delete(old)).map_err(|denied| {
         // A node that retries a pod's deletion may target a new pod with the same name, which it is not allowed to

@@ -78,7 +78,7 @@ fn webhooks_are_steps_for_the_caller_and_are_never_skipped() {
     assert!(start().without_webhooks().is_err());
 
     let (mut step, mut seen) = (start(), Vec::new());
-    while let Step::Webhooks(mut call) = step {
+    while let WriteProgress::Webhooks(mut call) = step {
         seen.push((call.phase, call.new["data"]["by"].clone()));
         call.new["data"] = json!({"by": format!("{:?}", call.phase)});
         step = call.resume(Vec::new()).unwrap();

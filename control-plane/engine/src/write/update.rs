@@ -5,7 +5,7 @@ use skiff_api::{Object, Resource, Status, Subresource};
 use skiff_objects::Scale;
 
 use super::webhooks::Reviewed;
-use super::{Admitted, Change, Phase, Request, Step};
+use super::{Admitted, Change, Phase, Request, WriteProgress};
 use crate::admit::ownership::Writer;
 use crate::admit::webhook::Operation;
 use crate::policy::defects;
@@ -31,7 +31,7 @@ pub(super) fn update<'a>(
     request: &'a Request<'a>,
     old: &'a Object,
     mut value: Value,
-) -> Result<Step<'a>, Status> {
+) -> Result<WriteProgress<'a>, Status> {
     let (of, part, key) = (request.of, request.part, old.key());
     let old_defects = defects::check(of, Some(old), &value)?;
     let reviewed = Reviewed::of(request, Operation::Update, &key.namespace, &key.name);
@@ -65,7 +65,7 @@ pub(super) fn finalize<'a>(
     request: &Request<'_>,
     old: &'a Object,
     value: &Value,
-) -> Result<Step<'a>, Status> {
+) -> Result<WriteProgress<'a>, Status> {
     let new = admit::finalize(old, value)?;
     request.authorize(Change::Update(old, &new))?;
     let left = request.state.in_namespace(&old.key().name).count();
@@ -82,7 +82,7 @@ fn after_mutation<'a>(
     old: &'a Object,
     reviewed: Option<Reviewed<'a>>,
     value: Value,
-) -> Result<Step<'a>, Status> {
+) -> Result<WriteProgress<'a>, Status> {
     let (of, part) = (request.of, request.part);
     kinds::validate_events_v1(of, Some(old), &value)?;
     let admit = match part {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use skiff_api::Status;
 
-use super::{Request, Requester, Step};
+use super::{Request, Requester, WriteProgress};
 use crate::State;
 use crate::admit::policies::Reinvocation;
 use crate::admit::webhook::{Attempt, Operation};
@@ -20,7 +20,7 @@ pub enum Phase {
 }
 
 /// The rest of the write path. Its argument is the new object, including any changes made by mutating webhooks.
-type Continuation<'a> = Box<dyn FnOnce(Value) -> Result<Step<'a>, Status> + Send + 'a>;
+type Continuation<'a> = Box<dyn FnOnce(Value) -> Result<WriteProgress<'a>, Status> + Send + 'a>;
 
 /// A request that waits for webhooks.
 pub struct WebhookCall<'a> {
@@ -48,7 +48,7 @@ impl<'a> WebhookCall<'a> {
     ///
     /// # Errors
     /// The refusal of a later step.
-    pub fn resume(mut self, warnings: Vec<String>) -> Result<Step<'a>, Status> {
+    pub fn resume(mut self, warnings: Vec<String>) -> Result<WriteProgress<'a>, Status> {
         let Request { state, requester, .. } = self.request;
         requester.warn(warnings);
         let user = || requester.user_info();
@@ -139,8 +139,8 @@ impl<'a> Reviewed<'a> {
         phase: Phase,
         old: Value,
         mut new: Value,
-        next: impl FnOnce(Value) -> Result<Step<'a>, Status> + Send + 'a,
-    ) -> Result<Step<'a>, Status> {
+        next: impl FnOnce(Value) -> Result<WriteProgress<'a>, Status> + Send + 'a,
+    ) -> Result<WriteProgress<'a>, Status> {
         let Request { state, requester, .. } = *self.request;
         let reinvocation = match phase {
             Phase::Mutate => {
@@ -161,7 +161,11 @@ impl<'a> Reviewed<'a> {
             reinvocation,
             next: Box::new(next),
         };
-        if self.has_webhooks { Ok(Step::Webhooks(Box::new(call))) } else { call.resume(Vec::new()) }
+        if self.has_webhooks {
+            Ok(WriteProgress::Webhooks(Box::new(call)))
+        } else {
+            call.resume(Vec::new())
+        }
     }
 
     /// Whether the rules of a mutating webhook or policy match.

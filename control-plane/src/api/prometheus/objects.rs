@@ -18,11 +18,11 @@ use super::report::named;
 const ENTRIES_MAX: usize = 32;
 
 /// A metric's name, its help text and the source of its series.
-type Metric = (&'static str, &'static str, Source);
+type Metric = (&'static str, &'static str, Derivation);
 
 /// How series are derived from an object. Paths are JSON pointers.
 #[derive(Clone, Copy)]
-enum Source {
+enum Derivation {
     /// 1, with a label for each pair of label name and path.
     Info(&'static [(&'static str, &'static str)]),
     /// The number or boolean at a path; 0 if it is missing.
@@ -109,7 +109,7 @@ fn add(page: &mut Page, metrics: &[Metric], labels: &Labels, object: &Value) {
     }
 }
 
-impl Source {
+impl Derivation {
     fn evaluate(self, object: &Value, labels: &Labels, emit: Emit<'_>) {
         let mut plain = |value: Option<Sample>| {
             if let Some(value) = value {

@@ -7,7 +7,7 @@ use skiff_engine::State;
 use skiff_operations::data::drill::{Runner, run};
 use tokio::time::timeout;
 
-use super::policy::drill::{self, Failure, Outcome, Settings};
+use super::policy::drill::{self, DrillFailure, Outcome, Settings};
 use super::{Backups, UNRECORDED_DELAY};
 use crate::nodes::volumes::update;
 use crate::util::now;
@@ -31,7 +31,7 @@ impl Backups {
         let aborted = Outcome {
             ended: now().rfc3339(),
             backup: None,
-            failure: Some(Failure::Aborted(end)),
+            failure: Some(DrillFailure::Aborted(end)),
             untested: Vec::new(),
         };
         let record = |state: &State| drill.record(state, namespace, &aborted);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skiff_api::Object;
-use skiff_streams::{End, Stdio, Target};
+use skiff_streams::{End, SessionTarget, Stdio};
 use tokio::time::timeout;
 
 use super::policy::contents::Hook;
@@ -33,7 +33,7 @@ pub(super) async fn run(
         node: pod.pod().and_then(|pod| pod.node.clone()).unwrap_or_default(),
         uid: pod.meta().uid.clone(),
     };
-    let target = Target::Process {
+    let target = SessionTarget::Process {
         container: hook.container,
         command: Some(hook.command),
         overrides: skiff_streams::Overrides::default(),

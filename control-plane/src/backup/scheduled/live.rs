@@ -10,13 +10,13 @@ use skiff_engine::policy::volume::bound_volume;
 use super::policy::catalog::{Backup, Claim, Data};
 use super::policy::{contents, points};
 use super::{Backups, run};
-use crate::http::{failure::Failure, query::Query, response};
+use crate::http::{failure::ErrorResponse, query::Query, response};
 use crate::util::now;
 
 pub(super) async fn describe(
     Shared(backups): Shared<Backups>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref()).map_err(|refused| *refused)?;
     let namespace = query.get("namespace").unwrap_or_default();
     let state = backups.transfer.store.read().await.map_err(response::unavailable)?;

@@ -14,7 +14,9 @@ use skiff_engine::{State, Write};
 use skiff_operations::data::space;
 
 use super::policy::catalog::Coverage;
-use super::policy::release_points::{self, Held, Points, ReleaseId, ReleasePoint, Source};
+use super::policy::release_points::{
+    self, CopyContents, PointLocation, Points, ReleaseId, ReleasePoint,
+};
 use super::policy::{clones, contents};
 use super::volume::OnLeader;
 use super::{Access, Backups, UNRECORDED_DELAY, run, when_unlocked};
@@ -45,11 +47,11 @@ struct Subject {
 }
 
 /// The write that stores a record, and deletes the copies that it no longer needs. It keeps one that holds other data by now.
-fn save_without(points: &Points, unneeded: &[Held], state: &State) -> Option<Write> {
+fn save_without(points: &Points, unneeded: &[CopyContents], state: &State) -> Option<Write> {
     let stored = unneeded.iter().filter_map(|held| {
         let copy = state.get(&Key::cluster(Kind::PersistentVolume, &held.volume))?;
         let value = copy.to_value();
-        (Held::of(&value) == *held && volume::claim_ref(&value).is_none()).then_some(copy)
+        (CopyContents::of(&value) == *held && volume::claim_ref(&value).is_none()).then_some(copy)
     });
     let deletions = stored.filter_map(|copy| copies::delete(state, copy, &mut stamper()));
     let all = points.save(state, &mut stamper()).into_iter().chain(deletions);
@@ -61,7 +63,7 @@ impl Backups {
     async fn change_points(
         &self,
         empty: &Points,
-        change: impl Fn(&mut Points, &State) -> Vec<Held>,
+        change: impl Fn(&mut Points, &State) -> Vec<CopyContents>,
     ) -> io::Result<Points> {
         let read = |state: &State| {
             let stored = state.get(&empty.key()).and_then(|one| Points::read(one).ok());
@@ -115,8 +117,8 @@ impl Backups {
     /// Frees the space of the snapshots that belong to no point.
     async fn tidy(&self, points: &Points) -> io::Result<()> {
         let needed = BTreeSet::from_iter(points.sources().filter_map(|source| match source {
-            Source::Snapshot { id, .. } => Some(id.clone()),
-            Source::Replaced(_) => None,
+            PointLocation::Snapshot { id, .. } => Some(id.clone()),
+            PointLocation::Replaced(_) => None,
         }));
         for location in &points.untidy {
             let node = release_points::node_of(location).unwrap_or_default();
@@ -165,7 +167,10 @@ impl Project {
         points.ok_or_else(|| io::Error::other("the namespace does not exist"))
     }
 
-    async fn change(&self, change: impl Fn(&mut Points) -> Vec<Held>) -> io::Result<Points> {
+    async fn change(
+        &self,
+        change: impl Fn(&mut Points) -> Vec<CopyContents>,
+    ) -> io::Result<Points> {
         let points = self.read(&self.state())?;
         self.backups.change_points(&points, |points, _| change(points)).await
     }
@@ -256,7 +261,7 @@ impl Project {
         repository: &Repository,
         location: &str,
         subject: &Subject,
-    ) -> io::Result<Source> {
+    ) -> io::Result<PointLocation> {
         let pause_max = Some(contents::pause_max(&subject.claim, PAUSE_MAX));
         let new = || NewSnapshot {
             time: now(),
@@ -267,7 +272,7 @@ impl Project {
         let snapshot = when_unlocked(&self.progress, store).await?;
         match snapshot.warnings.first() {
             Some(warning) => Err(io::Error::other(super::shorten(warning))),
-            None => Ok(Source::Snapshot {
+            None => Ok(PointLocation::Snapshot {
                 repository: location.to_owned(),
                 id: snapshot.id,
                 bytes: snapshot.bytes,
@@ -295,7 +300,7 @@ impl Project {
             let missing = || io::Error::other(format!("claim {name} no longer has a volume"));
             let subject = self.subject(&state, name).ok_or_else(missing)?;
             let is_ready = skiff_engine::policy::volume::is_ready(&state, &subject.node);
-            if let (Source::Snapshot { bytes, .. }, true) = (source, is_ready) {
+            if let (PointLocation::Snapshot { bytes, .. }, true) = (source, is_ready) {
                 let sum: &mut u64 = needed.entry(subject.node).or_default();
                 *sum = sum.saturating_add(*bytes);
             }
@@ -303,7 +308,7 @@ impl Project {
         self.check_space(needed, "the rollback").await?;
         let mut opened = BTreeMap::new();
         for (name, source) in &point.claims {
-            let Source::Snapshot { repository, id, .. } = source else {
+            let PointLocation::Snapshot { repository, id, .. } = source else {
                 continue;
             };
             if !opened.contains_key(repository) {
@@ -356,9 +361,9 @@ impl Project {
         };
         for (name, source) in self.point(&points, release)?.claims {
             let held = match (source, points.staged.get(&name)) {
-                (Source::Replaced(held), _) => held,
-                (Source::Snapshot { .. }, Some((held, true))) => held.clone(),
-                (Source::Snapshot { .. }, _) => {
+                (PointLocation::Replaced(held), _) => held,
+                (PointLocation::Snapshot { .. }, Some((held, true))) => held.clone(),
+                (PointLocation::Snapshot { .. }, _) => {
                     return Err(io::Error::other(
                         "the copied data has expired; run the command again",
                     ));
@@ -390,14 +395,14 @@ impl Project {
         &self,
         state: &State,
         exchange: &exchange::Exchange,
-    ) -> BTreeMap<String, Source> {
+    ) -> BTreeMap<String, PointLocation> {
         let replaced = exchange.copies.iter().filter_map(|(name, copy)| {
             let claim = state.get(&self.claim_key(name))?.to_value();
-            let held = Held {
+            let held = CopyContents {
                 volume: copy.volume.clone(),
-                ..Held::of(&bound_volume(state, &claim)?.to_value())
+                ..CopyContents::of(&bound_volume(state, &claim)?.to_value())
             };
-            Some((name.clone(), Source::Replaced(held)))
+            Some((name.clone(), PointLocation::Replaced(held)))
         });
         replaced.collect()
     }
@@ -419,10 +424,10 @@ fn growth(points: &Points, subjects: &[Subject]) -> BTreeMap<String, u64> {
         let earlier =
             points.items.iter().filter_map(|one| one.claims.get(&*subject.claim.key().name));
         let sizes = earlier.filter_map(|source| match source {
-            Source::Snapshot { repository, bytes, .. } => {
+            PointLocation::Snapshot { repository, bytes, .. } => {
                 (release_points::node_of(repository)? == subject.node).then_some(*bytes)
             }
-            Source::Replaced(_) => None,
+            PointLocation::Replaced(_) => None,
         });
         let stored = sizes.max().unwrap_or(0).min(subject.used);
         let sum = needed.entry(subject.node.clone()).or_default();

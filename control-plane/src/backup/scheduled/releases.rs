@@ -21,7 +21,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::points::Project;
 use super::{Backups, policy};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::{bad_request, refuse};
 use crate::http::{progress::Progress, query::Query};
 use crate::identity::auth::{Identity, demand};
@@ -53,7 +53,7 @@ pub(super) async fn serve(
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref())?;
     let [namespace, name] = ["namespace", "project"].map(|key| query.get(key).unwrap_or_default());
     let store = &backups.transfer.store;

@@ -17,7 +17,7 @@ use skiff_objects::{ConfigMap, Parse as _};
 
 use super::policy::{self, Stored, catalog::Backup};
 use super::{Backups, OBJECTS_FILE, cluster_name, list, when_unlocked};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::progress::Progress;
 use crate::http::response::{bad_request, ok, unavailable};
 use crate::nodes::volumes::{update, with_progress};
@@ -79,7 +79,7 @@ impl Backups {
     }
 }
 
-async fn schedules(Shared(backups): Shared<Backups>) -> Result<Response, Failure> {
+async fn schedules(Shared(backups): Shared<Backups>) -> Result<Response, ErrorResponse> {
     let state = backups.transfer.store.read().await.map_err(unavailable)?;
     let running = lock(&backups.running);
     let views = policy::schedules(&state).into_iter().map(|stored| {
@@ -98,7 +98,10 @@ async fn schedules(Shared(backups): Shared<Backups>) -> Result<Response, Failure
 }
 
 /// Stores a request for a run, so that it survives a leader change. Responds with the schedule's status.
-async fn request_run(Shared(backups): Shared<Backups>, body: Bytes) -> Result<Response, Failure> {
+async fn request_run(
+    Shared(backups): Shared<Backups>,
+    body: Bytes,
+) -> Result<Response, ErrorResponse> {
     let (store, body) = (&backups.transfer.store, read::<Value>(&body)?);
     let name = json::text(&body, "/name");
     let request = |state: &State| {
@@ -113,7 +116,7 @@ async fn request_run(Shared(backups): Shared<Backups>, body: Bytes) -> Result<Re
     Ok(ok(&stored.ok_or_else(missing)?.status))
 }
 
-async fn call(Shared(backups): Shared<Backups>, body: Bytes) -> Result<Response, Failure> {
+async fn call(Shared(backups): Shared<Backups>, body: Bytes) -> Result<Response, ErrorResponse> {
     let (call, progress): (Call, _) = (read(&body)?, Progress::new());
     let slot = Arc::clone(&backups.slots).try_acquire_owned();
     let slot = slot.map_err(|_| {

@@ -22,7 +22,7 @@ const STALE: Duration = Duration::from_secs(10);
 
 /// A membership change to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MembershipChange {
     /// Promote a learner that has caught up.
     Promote(u64),
     /// Drop a list entry whose server is not in the Raft group.
@@ -65,15 +65,15 @@ pub fn next_step(
     status: &RaftStatus,
     timers: &mut ConditionTimers,
     now: Duration,
-) -> Option<Step> {
+) -> Option<MembershipChange> {
     let seen = observe(members, status);
     timers.0.retain(|condition, _| seen.contains(condition));
     let mut due = seen.into_iter().filter_map(|condition| {
         let since = *timers.0.entry(condition).or_insert(now);
         let (wait, step) = match condition.0 {
-            MemberCondition::CaughtUp => (STEADY, Step::Promote(condition.1)),
-            MemberCondition::EntryOnly => (STALE, Step::DropEntry(condition.1)),
-            MemberCondition::LearnerOnly => (STALE, Step::RemoveLearner(condition.1)),
+            MemberCondition::CaughtUp => (STEADY, MembershipChange::Promote(condition.1)),
+            MemberCondition::EntryOnly => (STALE, MembershipChange::DropEntry(condition.1)),
+            MemberCondition::LearnerOnly => (STALE, MembershipChange::RemoveLearner(condition.1)),
         };
         (now.saturating_sub(since) >= wait).then_some(step)
     });
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     /// The membership step that is chosen after the member list and the Raft status stay unchanged for `wait`.
-    fn after(wait: Duration, members: &Members, status: &RaftStatus) -> Option<Step> {
+    fn after(wait: Duration, members: &Members, status: &RaftStatus) -> Option<MembershipChange> {
         let mut timers = ConditionTimers::default();
         let at = Duration::from_secs(100);
         assert_eq!(next_step(members, status, &mut timers, at), None);
@@ -126,7 +126,7 @@ mod tests {
     fn a_learner_that_keeps_up_gets_its_vote() {
         let status = || group(&[1], &[2], &[]);
         let cases = [
-            ("it follows", status(), Some(Step::Promote(2))),
+            ("it follows", status(), Some(MembershipChange::Promote(2))),
             ("it is silent", group(&[1], &[2], &[2]), None),
             ("it receives a snapshot", with(status(), 2, |one| one.in_snapshot = true), None),
             ("it has nothing yet", with(status(), 2, |one| one.matched = 0), None),
@@ -134,7 +134,7 @@ mod tests {
             (
                 "it is nearly there",
                 RaftStatus { last_index: 100 + LAG_MAX, ..status() },
-                Some(Step::Promote(2)),
+                Some(MembershipChange::Promote(2)),
             ),
         ];
         for (name, status, expected) in cases {
@@ -156,7 +156,7 @@ mod tests {
         }
         let at = Duration::from_millis(1900);
         let step = next_step(&all, &good, &mut timers, at);
-        assert_eq!(step, Some(Step::Promote(2)));
+        assert_eq!(step, Some(MembershipChange::Promote(2)));
     }
 
     #[test]
@@ -166,13 +166,13 @@ mod tests {
                 "an entry of nobody",
                 members([1, 2]),
                 group(&[1], &[], &[]),
-                Some(Step::DropEntry(2)),
+                Some(MembershipChange::DropEntry(2)),
             ),
             (
                 "a silent learner of nobody",
                 members([1]),
                 group(&[1], &[2], &[2]),
-                Some(Step::RemoveLearner(2)),
+                Some(MembershipChange::RemoveLearner(2)),
             ),
             ("a learner that will announce itself", members([1]), group(&[1], &[2], &[]), None),
             ("a voter without an entry", members([1]), group(&[1, 2], &[], &[2]), None),

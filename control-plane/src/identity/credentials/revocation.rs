@@ -43,7 +43,7 @@ type LoggedRejections = BTreeMap<(String, Option<KeyHash>), Refusal>;
 /// Reads the [`Identity`] and [`KeyHash`] from the request's extensions. A request forwarded by another server may have
 /// no key hash.
 impl Gate for RevocationCheck {
-    type Held = ();
+    type Kept = ();
 
     async fn pass(&self, request: Request) -> Result<(Request, ()), Response> {
         let extensions = request.extensions();

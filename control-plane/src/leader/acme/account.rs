@@ -9,7 +9,7 @@ use skiff_api::{Key, Kind};
 use skiff_engine::{Draft, Stamper, State, Write};
 use skiff_store::Store;
 
-use super::failure::Failure;
+use super::failure::OrderError;
 use super::settings::{NAMESPACE, Settings};
 use super::transport::builder;
 use crate::util::{secret_bytes, secret_text};
@@ -30,7 +30,7 @@ pub(super) fn directory(state: &State) -> Option<String> {
 }
 
 /// Opens the saved account if it belongs to the configured ACME server; otherwise registers a new one.
-pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Account, Failure> {
+pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Account, OrderError> {
     let saved = saved(&store.state()).filter(|saved| saved.directory == settings.directory);
     let Some(SavedAccount { contact, url, key, .. }) = saved else {
         return create(store, settings).await;
@@ -43,15 +43,15 @@ pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Account, 
     }
     // Prefer updating the account to creating one: an external account binding may be single-use.
     let updated = account.update_contacts(settings.contact.as_deref().as_slice()).await;
-    match updated.map_err(Failure::from) {
+    match updated.map_err(OrderError::from) {
         Ok(()) => save(store, settings, account, &key).await,
-        Err(Failure::Rejected(_)) => create(store, settings).await,
+        Err(OrderError::Rejected(_)) => create(store, settings).await,
         Err(why) => Err(why),
     }
 }
 
 /// Registers a new account and saves it.
-pub(super) async fn create(store: &Store, settings: &Settings) -> Result<Account, Failure> {
+pub(super) async fn create(store: &Store, settings: &Settings) -> Result<Account, OrderError> {
     let contact = settings.contact.as_deref();
     let wanted = NewAccount {
         contact: contact.as_slice(),
@@ -87,13 +87,13 @@ async fn save(
     settings: &Settings,
     account: Account,
     key: &[u8],
-) -> Result<Account, Failure> {
+) -> Result<Account, OrderError> {
     let contact = settings.contact.as_deref().unwrap_or_default();
     let terms = format!("{} {contact}", settings.directory);
     let data = json!({"terms": STANDARD.encode(terms), "key": STANDARD.encode(key),
         "account": STANDARD.encode(account.id())});
     let is_saved = super::write(store, |state, stamper| Some(put(state, &data, stamper))).await;
-    is_saved.then_some(account).ok_or(Failure::NotStored)
+    is_saved.then_some(account).ok_or(OrderError::NotStored)
 }
 
 fn put(state: &State, data: &Value, stamper: &mut Stamper) -> Write {

@@ -6,7 +6,7 @@ use instant_acme::{Error, Problem};
 
 /// A failed step of an order.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum OrderError {
     /// Skiff refused the request without contacting the ACME server.
     #[error("{0}")]
     Refused(String),
@@ -45,7 +45,7 @@ pub(super) struct Transient {
     pub(super) retry_after: Option<Duration>,
 }
 
-impl Failure {
+impl OrderError {
     /// Whether the ACME server returned a problem of type `kind` (RFC 8555, 6.7).
     pub(super) fn is(&self, kind: &str) -> bool {
         matches!(self, Self::Rejected(problem) if is(problem, kind))
@@ -71,7 +71,7 @@ pub(super) fn describe(problem: &Problem) -> String {
     text
 }
 
-impl From<Error> for Failure {
+impl From<Error> for OrderError {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the enum belongs to another crate")]
     fn from(error: Error) -> Self {
         match error {

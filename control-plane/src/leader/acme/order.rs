@@ -14,7 +14,7 @@ use skiff_store::Store;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::account;
-use super::failure::{Failure, describe};
+use super::failure::{OrderError, describe};
 use super::schedule::Retries;
 use super::settings::Settings;
 use crate::nodes::network::gateways::{Gateways, PublishedChallenges};
@@ -60,7 +60,7 @@ struct Attempt<'a> {
 pub(super) async fn order(
     request: Request<'_>,
     finalized: &mut Option<Finalized>,
-) -> Result<String, Failure> {
+) -> Result<String, OrderError> {
     let deadline = Instant::now() + ATTEMPT_MAX;
     let mut retries = Retries::default();
     let mut attempt = Attempt {
@@ -73,8 +73,8 @@ pub(super) async fn order(
     };
     loop {
         let passed = timeout_at(deadline, Box::pin(attempt.pass())).await;
-        match passed.map_err(|_| Failure::TimedOut)? {
-            Err(Failure::Transient(failed)) => {
+        match passed.map_err(|_| OrderError::TimedOut)? {
+            Err(OrderError::Transient(failed)) => {
                 let delay = retries.delay(&failed);
                 if let Some(delay) = delay.filter(|delay| Instant::now() + *delay < deadline) {
                     tracing::info!(why = failed.why, ?delay, "retrying an ACME request");
@@ -84,14 +84,14 @@ pub(super) async fn order(
                 // Some ACME servers return 500 for an unknown `replaces` value.
                 let may_be_replaces = failed.retry_after.is_none() && !failed.is_rate_limit;
                 if !(may_be_replaces && attempt.drop_replaces()) {
-                    return Err(Failure::Transient(failed));
+                    return Err(OrderError::Transient(failed));
                 }
             }
             Err(why) if why.is("accountDoesNotExist") && !attempt.is_account_lost => {
                 (attempt.account, attempt.is_account_lost) = (None, true);
             }
-            Err(Failure::Rejected(_) | Failure::Other(_)) if attempt.drop_replaces() => {}
-            Err(why @ (Failure::Rejected(_) | Failure::Other(_))) if attempt.is_resumed() => {
+            Err(OrderError::Rejected(_) | OrderError::Other(_)) if attempt.drop_replaces() => {}
+            Err(why @ (OrderError::Rejected(_) | OrderError::Other(_))) if attempt.is_resumed() => {
                 // The order resumed from an earlier attempt has failed again. Discard it, so that the next attempt
                 // creates a new one.
                 *attempt.finalized = None;
@@ -116,7 +116,7 @@ impl Attempt<'_> {
         self.account.is_some() && self.url.is_none() && self.finalized.is_some()
     }
 
-    async fn pass(&mut self) -> Result<String, Failure> {
+    async fn pass(&mut self) -> Result<String, OrderError> {
         let account = self.account().await?;
         let mut order = self.fetch_or_create(&account).await?;
         if order.state().status == OrderStatus::Pending {
@@ -137,7 +137,7 @@ impl Attempt<'_> {
         Ok(order.poll_certificate(&POLL).await?)
     }
 
-    async fn account(&mut self) -> Result<Account, Failure> {
+    async fn account(&mut self) -> Result<Account, OrderError> {
         let (store, settings) = (self.request.store, self.request.settings);
         let account = match self.account.take() {
             Some(account) => account,
@@ -147,19 +147,19 @@ impl Attempt<'_> {
         Ok(self.account.insert(account).clone())
     }
 
-    async fn fetch_or_create(&mut self, account: &Account) -> Result<Order, Failure> {
+    async fn fetch_or_create(&mut self, account: &Account) -> Result<Order, OrderError> {
         if let Some(url) = self.url.clone() {
             return Ok(account.order(url).await?);
         }
         if let Some(url) = self.finalized.as_ref().map(|earlier| earlier.url.clone()) {
-            match account.order(url).await.map_err(Failure::from) {
+            match account.order(url).await.map_err(OrderError::from) {
                 Ok(mut order) => {
                     if order.state().status != OrderStatus::Invalid {
                         return Ok(order);
                     }
                 }
                 // The order has expired or belongs to another account.
-                Err(Failure::Rejected(_) | Failure::Other(_)) => {}
+                Err(OrderError::Rejected(_) | OrderError::Other(_)) => {}
                 Err(why) => return Err(why),
             }
             *self.finalized = None;
@@ -176,7 +176,7 @@ impl Attempt<'_> {
     }
 
     /// Sends the challenge responses to the gateways, then asks the ACME server to validate them.
-    async fn start_challenges(&mut self, order: &mut Order) -> Result<(), Failure> {
+    async fn start_challenges(&mut self, order: &mut Order) -> Result<(), OrderError> {
         let kind = &self.request.settings.challenge;
         let mut answers = Vec::new();
         let mut authorizations = order.authorizations();
@@ -187,7 +187,7 @@ impl Attempt<'_> {
             }
             let host = authorization.identifier().to_string();
             let Some(challenge) = authorization.challenge(kind.clone()) else {
-                return Err(Failure::NoChallenge(host));
+                return Err(OrderError::NoChallenge(host));
             };
             answers.push(Challenge {
                 host,
@@ -212,8 +212,8 @@ impl Attempt<'_> {
     }
 
     /// Sends the certificate signing request. The key is saved in `finalized` first, because the response may be lost.
-    async fn finalize(&mut self, order: &mut Order) -> Result<(), Failure> {
-        let failed = |why| Failure::Other(format!("cannot create a signing request: {why}"));
+    async fn finalize(&mut self, order: &mut Order) -> Result<(), OrderError> {
+        let failed = |why| OrderError::Other(format!("cannot create a signing request: {why}"));
         let key = match self.finalized.take() {
             Some(earlier) => earlier.key,
             None => KeyPair::generate().map_err(failed)?,
@@ -232,7 +232,7 @@ impl Attempt<'_> {
 }
 
 /// Finds out why an order is invalid. The errors of its challenges are more specific than the order's own.
-async fn why_invalid(account: &Account, url: &str) -> Result<Failure, Failure> {
+async fn why_invalid(account: &Account, url: &str) -> Result<OrderError, OrderError> {
     // Fetch the order again, because an `Order` value caches the outdated status of its authorizations.
     let mut order = account.order(url.to_owned()).await?;
     let mut authorizations = order.authorizations();
@@ -240,17 +240,17 @@ async fn why_invalid(account: &Account, url: &str) -> Result<Failure, Failure> {
         let authorization = authorization?;
         let mut challenges = authorization.challenges.iter();
         if let Some(problem) = challenges.find_map(|challenge| challenge.error.as_ref()) {
-            return Ok(Failure::Validation {
+            return Ok(OrderError::Validation {
                 host: authorization.identifier().to_string(),
                 why: describe(problem),
             });
         }
     }
     let unexplained = || {
-        Failure::Other(
+        OrderError::Other(
             "the ACME server marked the order as invalid without giving a reason".to_owned(),
         )
     };
     let problem = order.state().error.clone();
-    Ok(problem.map_or_else(unexplained, Failure::Rejected))
+    Ok(problem.map_or_else(unexplained, OrderError::Rejected))
 }

@@ -11,7 +11,7 @@ use skiff_store::Store;
 use tokio::time::Instant;
 
 use super::certificate::Certificate;
-use super::failure::Failure;
+use super::failure::OrderError;
 use super::schedule::{self, CHECK_AFTER_FAILURE, DAY};
 use super::settings::{self, Revision, Settings};
 use super::transport::builder;
@@ -60,7 +60,7 @@ impl RenewalChecks {
 }
 
 /// Fetches and records the suggested renewal time. Returns the delay until the next check.
-async fn check(store: &Store, stored: &StoredCertificate) -> Result<Duration, Failure> {
+async fn check(store: &Store, stored: &StoredCertificate) -> Result<Duration, OrderError> {
     let settings = Settings::read(&store.state())?;
     let certificate = Certificate::of(stored);
     let Some((Some(id), certificate)) = certificate.map(|one| (one.id.clone(), one)) else {
@@ -77,12 +77,12 @@ async fn check(store: &Store, stored: &StoredCertificate) -> Result<Duration, Fa
     let [start, end] = window.map(|at| Millis(at.unix_timestamp().saturating_mul(1000)));
     let renew_at = schedule::suggested_renewal(&certificate, (start, end));
     let renew_at = renew_at
-        .ok_or_else(|| Failure::Other("the suggested renewal window is empty".to_owned()))?;
+        .ok_or_else(|| OrderError::Other("the suggested renewal window is empty".to_owned()))?;
     if let Some(write) = stored.with_renewal(renew_at) {
         let (secret, explanation) = (stored.secret.key(), info.explanation_url);
         tracing::info!(%secret, %renew_at, explanation, "the ACME server suggests a renewal time");
         if !super::write(store, |_, _| Some(write.clone())).await {
-            return Err(Failure::NotStored);
+            return Err(OrderError::NotStored);
         }
     }
     Ok(schedule::next_check(retry_after))

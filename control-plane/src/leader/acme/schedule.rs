@@ -5,7 +5,7 @@ use std::time::Duration;
 use skiff_api::Millis;
 
 use super::certificate::Certificate;
-use super::failure::{Failure, Transient};
+use super::failure::{OrderError, Transient};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -51,8 +51,8 @@ impl Retries {
 /// The backoff after a failed order. `earlier` is the number of previous consecutive failures, and `remaining` is how
 /// long the current certificate stays valid. The backoff is limited to a quarter of that time, unless the ACME server
 /// demands a longer wait.
-pub(super) fn pause(earlier: u32, why: &Failure, remaining: Duration) -> Duration {
-    if matches!(why, Failure::NotHere(_)) {
+pub(super) fn pause(earlier: u32, why: &OrderError, remaining: Duration) -> Duration {
+    if matches!(why, OrderError::NotHere(_)) {
         return HOUR;
     }
     let longest = match remaining.is_zero() {
@@ -60,7 +60,7 @@ pub(super) fn pause(earlier: u32, why: &Failure, remaining: Duration) -> Duratio
         false => (remaining / 4).clamp(PAUSE_FIRST, DAY),
     };
     let backoff = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(earlier));
-    let Failure::Transient(failed) = why else {
+    let OrderError::Transient(failed) = why else {
         return backoff.min(longest);
     };
     let least = if failed.is_rate_limit { HOUR } else { PAUSE_FIRST };
@@ -132,14 +132,14 @@ mod tests {
 
     #[test]
     fn pauses_grow_to_a_day_and_shrink_as_the_certificate_runs_out() {
-        let http = |is_limit, after| Failure::Transient(transient("", is_limit, after));
+        let http = |is_limit, after| OrderError::Transient(transient("", is_limit, after));
         let cases = [
-            (0, Failure::TimedOut, Duration::ZERO, 5),
-            (2, Failure::TimedOut, Duration::ZERO, 20),
-            (u32::MAX, Failure::TimedOut, Duration::ZERO, 720),
-            (9, Failure::TimedOut, 30 * DAY, 1440),
-            (9, Failure::TimedOut, 8 * HOUR, 120),
-            (9, Failure::TimedOut, MINUTE, 5),
+            (0, OrderError::TimedOut, Duration::ZERO, 5),
+            (2, OrderError::TimedOut, Duration::ZERO, 20),
+            (u32::MAX, OrderError::TimedOut, Duration::ZERO, 720),
+            (9, OrderError::TimedOut, 30 * DAY, 1440),
+            (9, OrderError::TimedOut, 8 * HOUR, 120),
+            (9, OrderError::TimedOut, MINUTE, 5),
             (0, http(false, Some(5)), 30 * DAY, 5),
             (0, http(true, None), 30 * DAY, 60),
             (0, http(true, None), HOUR, 15),

@@ -9,7 +9,7 @@ use serde_json::Value;
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::State;
 
-use super::failure::Failure;
+use super::failure::OrderError;
 use crate::util::secret_text;
 
 pub(super) const NAMESPACE: &str = "kube-system";
@@ -46,7 +46,7 @@ pub(super) fn directory(state: &State) -> Option<String> {
 }
 
 impl Settings {
-    pub(super) fn read(state: &State) -> Result<Self, Failure> {
+    pub(super) fn read(state: &State) -> Result<Self, OrderError> {
         let config = config(state).ok_or_else(|| invalid("not found"))?;
         let config = config.to_value();
         if text(&config, "termsOfServiceAgreed") != Some("true") {
@@ -76,7 +76,7 @@ impl Settings {
     pub(super) fn external_account(
         &self,
         state: &State,
-    ) -> Result<Option<ExternalAccountKey>, Failure> {
+    ) -> Result<Option<ExternalAccountKey>, OrderError> {
         let Some(key) = &self.external_account else {
             return Ok(None);
         };
@@ -106,15 +106,15 @@ fn text<'a>(config: &'a Value, name: &str) -> Option<&'a str> {
     (!text.is_empty()).then_some(text)
 }
 
-fn invalid(why: &str) -> Failure {
-    Failure::Settings(why.to_owned())
+fn invalid(why: &str) -> OrderError {
+    OrderError::Settings(why.to_owned())
 }
 
 fn external_account(config: &Value) -> Option<Key> {
     text(config, EXTERNAL_ACCOUNT).map(|name| Key::new(Kind::Secret, NAMESPACE, name))
 }
 
-fn read_directory(config: &Value) -> Result<String, Failure> {
+fn read_directory(config: &Value) -> Result<String, OrderError> {
     let directory = text(config, "directory").unwrap_or(LetsEncrypt::Production.url());
     if !directory.starts_with("https://") || directory.parse::<Uri>().is_err() {
         return Err(invalid("directory must be a URL that begins with https://"));
@@ -123,7 +123,7 @@ fn read_directory(config: &Value) -> Result<String, Failure> {
 }
 
 /// The CAs from `ca.crt` if it is set, otherwise the machine's trust store.
-fn roots(own: Option<&str>) -> Result<RootCertStore, Failure> {
+fn roots(own: Option<&str>) -> Result<RootCertStore, OrderError> {
     let roots =
         crate::http::client::roots(own).ok_or_else(|| invalid("ca.crt is not valid PEM"))?;
     if roots.is_empty() {

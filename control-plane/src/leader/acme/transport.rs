@@ -15,7 +15,7 @@ use jiff::fmt::rfc2822::DateTimeParser;
 use serde_json::Value;
 use skiff_api::Millis;
 
-use super::failure::{Failure, Transient, describe};
+use super::failure::{OrderError, Transient, describe};
 use super::schedule::CHECK_DEFAULT;
 use super::settings::Settings;
 use crate::http::client::Https;
@@ -27,9 +27,9 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 struct Transport(Https);
 
 /// Returns an `instant-acme` account builder that uses this transport.
-pub(super) fn builder(settings: &Settings) -> Result<AccountBuilder, Failure> {
+pub(super) fn builder(settings: &Settings) -> Result<AccountBuilder, OrderError> {
     let https = Https::new(settings.roots.clone());
-    let https = https.map_err(|why| Failure::Other(format!("cannot set up TLS: {why}")))?;
+    let https = https.map_err(|why| OrderError::Other(format!("cannot set up TLS: {why}")))?;
     Ok(Account::builder_with_http(Box::new(Transport(https))))
 }
 
@@ -115,8 +115,8 @@ mod tests {
         match check(&method, "URL".to_owned(), response.unwrap(), Millis(0)) {
             Ok(response) => format!("passed {:?}", response.headers().get(RETRY_AFTER)),
             Err(error) => {
-                let failure = Failure::from(error);
-                let Failure::Transient(failed) = &failure else {
+                let failure = OrderError::from(error);
+                let OrderError::Transient(failed) = &failure else {
                     return failure.to_string();
                 };
                 format!("retry {:?}: {failed}", failed.retry_after)

@@ -18,7 +18,7 @@ use skiff_engine::policy::images;
 use skiff_image::Chunks;
 use tokio::time::timeout;
 
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::query::Query;
 use crate::http::response::{bad_request, ok, unavailable};
 use crate::identity::auth::Identity;
@@ -74,7 +74,7 @@ async fn sources(
     Shared(cluster): Shared<Transfer>,
     Extension(who): Extension<Identity>,
     body: axum::body::Body,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     if who.node().is_none() {
         super::authorize(&cluster.store, &who, None).await?;
     }
@@ -108,7 +108,7 @@ async fn blob(
     Shared(cluster): Shared<Transfer>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref())?;
     let path = format!("/images/blobs/{}", digest(&query)?);
     let node = query.get("node").unwrap_or_default();

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{authorize, copies};
 use crate::http::response::{Refused, bad_request, ok, refuse, retry_after, warn};
-use crate::http::{failure::Failure, handler::Handler, query::Query};
+use crate::http::{failure::ErrorResponse, handler::Handler, query::Query};
 use crate::identity::auth::Identity;
 use crate::nodes::{refusal, volumes::transfer::Transfer};
 
@@ -62,7 +62,7 @@ async fn reply(
     Shared(loader): Shared<Arc<ImageLoader>>,
     Extension(who): Extension<Identity>,
     request: Request,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let (parts, body) = request.into_parts();
     let query = Query::parse(parts.uri.query())?;
     let store = &loader.cluster.store;

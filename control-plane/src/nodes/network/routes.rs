@@ -16,7 +16,7 @@ use skiff_engine::{State, rbac::Action};
 use skiff_objects::{ConfigMap, Ingress, Parse as _};
 use skiff_store::Store;
 
-use crate::http::{failure::Failure, query::Query, response};
+use crate::http::{failure::ErrorResponse, query::Query, response};
 use crate::identity::auth::{Identity, demand};
 
 /// The route that supplies the cluster-wide inputs of a namespace's routes.
@@ -28,7 +28,7 @@ async fn inputs(
     Shared(store): Shared<Store>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref()).map_err(|refused| *refused)?;
     let namespace = query.get("namespace").unwrap_or("");
     let action = Action {

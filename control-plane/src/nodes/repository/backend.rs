@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use skiff_engine::policy::backup::Location;
 use skiff_repository::storage::{Access, BATCH_MAX, FILE_MAX, Fetch, Id, Name};
-use skiff_repository::wire::{self, Failure};
+use skiff_repository::wire::{self, WireError};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::http::progress::Progress;
@@ -102,7 +102,7 @@ impl Backend {
             write_frame(&mut pipe, &access, &body).await?;
             // A stream that is dropped before both of its ends is reset, and an agent tolerates only so many resets.
             drop(pipe.shutdown().await);
-            let response = read_frame::<Option<Failure>>(&mut pipe, FILE_MAX).await;
+            let response = read_frame::<Option<WireError>>(&mut pipe, FILE_MAX).await;
             drop(pipe.read_u8().await);
             response
         };
@@ -230,7 +230,7 @@ mod tests {
     async fn a_refused_deletion_keeps_its_kind_in_a_frame() {
         let (mut backend, _) = mock_bucket().await;
         let removed = Box::pin(backend.access(Access::Remove(Name::Config), Bytes::new())).await;
-        let error = io::Error::from(Failure::from(removed.unwrap_err()));
+        let error = io::Error::from(WireError::from(removed.unwrap_err()));
         assert_eq!(error.kind(), io::ErrorKind::ReadOnlyFilesystem);
     }
 }

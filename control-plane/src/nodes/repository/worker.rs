@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use skiff_engine::policy::backup::Location;
 use skiff_repository::storage::{Access, Kind, Name};
-use skiff_repository::wire::Failure;
+use skiff_repository::wire::WireError;
 use skiff_repository::worker::{FRAME_MAX, Job, Request};
 use tokio::io::{BufReader, copy_buf};
 use tokio::net::UnixStream;
@@ -198,7 +198,7 @@ async fn show_retries<F: Future + Unpin>(
 async fn respond(control: &mut UnixStream, result: io::Result<Vec<u8>>) -> io::Result<()> {
     let (failure, body) = match result {
         Ok(body) => (None, body),
-        Err(error) => (Some(Failure::from(error)), Vec::new()),
+        Err(error) => (Some(WireError::from(error)), Vec::new()),
     };
     timeout(IDLE_TIMEOUT, write_frame(control, &failure, &body)).await?
 }

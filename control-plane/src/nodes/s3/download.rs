@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use http::{HeaderMap, Method, StatusCode};
 
-use super::failure::Failure;
+use super::failure::AttemptError;
 use super::retry::Retries;
 use super::{S3Object, call, header, next_chunk};
 
@@ -58,7 +58,7 @@ impl S3Object {
 }
 
 impl Download {
-    async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+    async fn next(&mut self) -> Result<Option<Bytes>, AttemptError> {
         let mut retries = Retries::default();
         while self.size != Some(self.received) {
             let failure = match next_chunk(&mut self.body).await {
@@ -67,7 +67,7 @@ impl Download {
                     return Ok(Some(chunk));
                 }
                 Ok(None) if self.size.is_none() => break,
-                Ok(None) => Failure::transient("the download ended early"),
+                Ok(None) => AttemptError::transient("the download ended early"),
                 Err(failure) => failure,
             };
             // Without an ETag, a resumed download could return a different version.
@@ -80,7 +80,7 @@ impl Download {
         Ok(None)
     }
 
-    async fn open(&mut self, retries: &mut Retries) -> Result<(), Failure> {
+    async fn open(&mut self, retries: &mut Retries) -> Result<(), AttemptError> {
         let mut get = call(Method::GET, "");
         if let Some(etag) = self.etag.clone().filter(|_| self.received > 0) {
             let range = format!("bytes={}-", self.received);
@@ -90,7 +90,7 @@ impl Download {
             match self.object.send(&get).await {
                 Ok(response) => break response.into_parts(),
                 Err(failure) if failure.status == StatusCode::PRECONDITION_FAILED.as_u16() => {
-                    return Err(Failure::permanent(REPLACED));
+                    return Err(AttemptError::permanent(REPLACED));
                 }
                 Err(failure) => self.object.back_off(retries, failure).await?,
             }
@@ -100,7 +100,7 @@ impl Download {
             self.size = header(&head.headers, "content-length").and_then(|size| size.parse().ok());
         } else {
             check_resumed(&head.headers, self.etag.as_deref(), self.received)
-                .map_err(Failure::permanent)?;
+                .map_err(AttemptError::permanent)?;
         }
         self.body = body.into_data_stream();
         Ok(())

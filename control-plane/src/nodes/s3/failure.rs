@@ -25,7 +25,7 @@ const TEXT_MAX: usize = 400;
 
 /// A failed attempt at an S3 request.
 #[derive(Debug, Default)]
-pub(super) struct Failure {
+pub(super) struct AttemptError {
     message: String,
     /// The HTTP status, or 0 without a response.
     pub(super) status: u16,
@@ -35,7 +35,7 @@ pub(super) struct Failure {
     pub(super) retry_after: Option<Duration>,
 }
 
-impl Failure {
+impl AttemptError {
     pub(super) fn permanent(message: impl Display) -> Self {
         Self { message: message.to_string(), ..Self::default() }
     }
@@ -94,7 +94,7 @@ impl Failure {
     }
 }
 
-impl Display for Failure {
+impl Display for AttemptError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
@@ -141,10 +141,10 @@ fn remedy(head: &Parts, body: &str, code: &str, settings: &Settings) -> Option<S
 mod tests {
     use super::*;
 
-    fn failure(status: u16, header: (&str, &str), body: &str) -> Failure {
+    fn failure(status: u16, header: (&str, &str), body: &str) -> AttemptError {
         let response = http::Response::builder().status(status);
         let response = response.header(header.0, header.1).body(()).unwrap();
-        Failure::of_response(&response.into_parts().0, body, &Settings::default())
+        AttemptError::of_response(&response.into_parts().0, body, &Settings::default())
     }
 
     #[test]

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::Method;
 use md5::{Digest as _, Md5};
 
-use super::failure::Failure;
+use super::failure::AttemptError;
 use super::sigv4::{Call, Payload, encode};
 use super::{S3Object, Settings, call, xml};
 use crate::http::progress::Progress;
@@ -57,7 +57,7 @@ impl Folder {
         self.object.url = format!("{}{key}", self.bucket_url);
     }
 
-    fn error(&self, failure: Failure) -> io::Error {
+    fn error(&self, failure: AttemptError) -> io::Error {
         let kind = match (failure.status, &*failure.code) {
             (404, "NoSuchKey") => io::ErrorKind::NotFound,
             (416, _) => io::ErrorKind::InvalidData,

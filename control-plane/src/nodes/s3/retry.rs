@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::failure::Failure;
+use super::failure::AttemptError;
 
 /// The backoff after the first failure. It doubles with each further one.
 const BACKOFF_FIRST: Duration = Duration::from_millis(250);
@@ -26,7 +26,7 @@ impl Retries {
     /// The delay before the next attempt, or `None` to give up. `jitter` is a random number between 0 and 1.
     pub(super) fn next(
         &mut self,
-        failure: &Failure,
+        failure: &AttemptError,
         has_responded: bool,
         now: Instant,
         jitter: f64,
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     /// Returns all retry delays in milliseconds, assuming that every attempt fails immediately with `failure`.
-    fn waits(failure: &Failure, has_responded: bool, jitter: f64) -> Vec<u128> {
+    fn waits(failure: &AttemptError, has_responded: bool, jitter: f64) -> Vec<u128> {
         let (mut retries, mut now) = (Retries::default(), Instant::now());
         let next = || {
             let wait = retries.next(failure, has_responded, now, jitter)?;
@@ -60,17 +60,17 @@ mod tests {
 
     #[test]
     fn waits_double_with_jitter_and_end_after_five_minutes() {
-        let failure = Failure::transient("reset");
+        let failure = AttemptError::transient("reset");
         let longest = waits(&failure, true, 1.0);
         assert_eq!(longest[..9], [250, 500, 1000, 2000, 4000, 8000, 16000, 20000, 20000]);
         assert!((280_000..=300_000).contains(&longest.iter().sum::<u128>()));
         assert_eq!(waits(&failure, false, 0.0), [125, 250, 500, 1000]);
-        assert!(waits(&Failure::permanent("denied"), true, 1.0).is_empty());
+        assert!(waits(&AttemptError::permanent("denied"), true, 1.0).is_empty());
     }
 
     #[test]
     fn no_attempt_comes_before_retry_after() {
-        let mut failure = Failure::transient("busy");
+        let mut failure = AttemptError::transient("busy");
         failure.retry_after = Some(Duration::from_secs(100));
         assert_eq!(waits(&failure, true, 0.0), [100_125, 100_250]);
         failure.retry_after = Some(Duration::MAX);

@@ -19,7 +19,7 @@ use tokio_util::io::StreamReader;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::failure::Failure;
+use super::failure::AttemptError;
 use super::sigv4::{Payload, encode};
 use super::{S3Object, call, header, xml};
 
@@ -147,12 +147,17 @@ impl Upload {
     }
 
     /// Uploads one part and returns its ETag.
-    async fn put_part(&self, number: u64, position: u64, part: Vec<u8>) -> Result<String, Failure> {
+    async fn put_part(
+        &self,
+        number: u64,
+        position: u64,
+        part: Vec<u8>,
+    ) -> Result<String, AttemptError> {
         let hash = move || {
             let md5 = STANDARD.encode(Md5::digest(&part));
             (md5, Payload::from(Bytes::from(part)))
         };
-        let (md5, body) = spawn_blocking(hash).await.map_err(Failure::permanent)?;
+        let (md5, body) = spawn_blocking(hash).await.map_err(AttemptError::permanent)?;
         let mut put = call(Method::PUT, format!("partNumber={number}&{}", self.query));
         // Buckets with Object Lock require this header.
         put.headers.push(("content-md5", md5));
@@ -161,10 +166,10 @@ impl Upload {
         header(response.headers(), "etag")
             .filter(|etag| etag.len() <= ETAG_MAX)
             .map(str::to_owned)
-            .ok_or_else(|| Failure::permanent("the response has no ETag"))
+            .ok_or_else(|| AttemptError::permanent("the response has no ETag"))
     }
 
-    async fn complete(&self, parts: &str) -> Result<(), Failure> {
+    async fn complete(&self, parts: &str) -> Result<(), AttemptError> {
         let list = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
         let mut complete = call(Method::POST, &self.query);
         complete.body = Bytes::from(list).into();

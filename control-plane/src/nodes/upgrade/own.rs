@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::parse;
 use crate::cluster::members::{self, write_format};
-use crate::http::failure::Failure;
+use crate::http::failure::ErrorResponse;
 use crate::http::response::ok;
 use crate::util::ticker;
 
@@ -45,7 +45,7 @@ pub(super) async fn put(
     Shared(store): Shared<Store>,
     RawQuery(query): RawQuery,
     body: Body,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = parse(query.as_deref())?;
     let sha256 = query.get("sha256").unwrap_or_default();
     Ok(ok(&receive(&store, sha256, body).await?))
@@ -55,7 +55,7 @@ pub(super) async fn put(
 pub(super) async fn post(
     Shared(store): Shared<Store>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = parse(query.as_deref())?;
     let id = query.get("build").unwrap_or_default();
     let description = versions::describe(id).await.map_err(refused)?;

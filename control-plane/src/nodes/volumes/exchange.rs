@@ -8,12 +8,12 @@ use bytes::Bytes;
 use skiff_api::{Key, Kind};
 use skiff_backup::wire::ExchangeStep;
 use skiff_engine::controllers::storage::copies::exchange::{self, Exchange, Replaced};
-use skiff_engine::policy::backup::release_points::Held;
+use skiff_engine::policy::backup::release_points::CopyContents;
 use skiff_engine::{State, Write};
 use skiff_store::Store;
 
 use super::{bad, perform, propose};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::ok;
 use crate::util::stamper;
 
@@ -23,7 +23,7 @@ const ATTEMPTS: usize = 50;
 pub(super) async fn operate(
     Shared(store): Shared<Store>,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     match read(&body)? {
         ExchangeStep::Stage { namespace, claim, node } => {
             let claim = Key::new(Kind::PersistentVolumeClaim, &namespace, &claim);
@@ -36,9 +36,13 @@ pub(super) async fn operate(
 }
 
 /// Reserves a copy for a claim.
-pub(crate) async fn stage(store: &Store, claim: &Key, node: Option<&str>) -> io::Result<Held> {
+pub(crate) async fn stage(
+    store: &Store,
+    claim: &Key,
+    node: Option<&str>,
+) -> io::Result<CopyContents> {
     let key = perform(store, |state| exchange::stage(state, claim, node, &mut stamper())).await?;
-    let copy = store.state().get(&key).map(|copy| Held::of(&copy.to_value()));
+    let copy = store.state().get(&key).map(|copy| CopyContents::of(&copy.to_value()));
     copy.ok_or_else(|| io::Error::other("the reserved volume has been deleted"))
 }
 

@@ -20,7 +20,7 @@ use skiff_engine::rbac::Action;
 use skiff_objects::{Parse as _, PersistentVolume};
 use skiff_store::Store;
 
-use crate::http::{failure::Failure, query::Query, response};
+use crate::http::{failure::ErrorResponse, query::Query, response};
 use crate::identity::auth::{Identity, demand};
 
 /// The annotations that `skiff volume ls` shows.
@@ -47,7 +47,7 @@ async fn list(
     Shared(store): Shared<Store>,
     Extension(who): Extension<Identity>,
     RawQuery(query): RawQuery,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref()).map_err(|refused| *refused)?;
     let namespace = query.get("namespace").unwrap_or("");
     let action = Action {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::transfer::Transfer;
 use super::{bad, claim_in, perform};
-use crate::http::failure::{Failure, read};
+use crate::http::failure::{ErrorResponse, read};
 use crate::http::response;
 use crate::util::stamper;
 
@@ -30,7 +30,7 @@ pub(super) async fn operate(
     Shared(store): Shared<Store>,
     RawQuery(query): RawQuery,
     body: Bytes,
-) -> Result<Response, Failure> {
+) -> Result<Response, ErrorResponse> {
     let claim = claim_in(query.as_deref())?;
     let operation = read(&body)?;
     let written =

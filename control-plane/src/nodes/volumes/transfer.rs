@@ -67,7 +67,7 @@ impl From<VolumeRequestError> for io::Error {
 pub(crate) type Archive = BoxStream<'static, io::Result<Bytes>>;
 
 /// An archive to be copied.
-pub(crate) struct Source {
+pub(crate) struct SizedArchive {
     pub(crate) archive: Archive,
     /// Approximate size in bytes.
     pub(crate) size: Option<u64>,
@@ -127,24 +127,28 @@ impl Transfer {
     }
 
     /// Opens the archive at a location and estimates its size.
-    pub(crate) async fn open(&self, location: &str, progress: &Progress) -> io::Result<Source> {
+    pub(crate) async fn open(
+        &self,
+        location: &str,
+        progress: &Progress,
+    ) -> io::Result<SizedArchive> {
         let Some(name) = location.strip_prefix("pv/") else {
             let (archive, size) = self.object(location, progress)?.get().await?;
-            return Ok(Source { archive, size });
+            return Ok(SizedArchive { archive, size });
         };
         // Ask the node to estimate the archive's size. The volume's measured disk usage would be too low for sparse
         // files, which take their full size in an archive.
         let estimate = self.walk(&self.volume(name).await?.1, "estimate").await;
         let size = estimate.ok().and_then(|reply| reply.get("bytes")?.as_u64());
         let archive = self.read(location, progress).await?;
-        Ok(Source { archive, size })
+        Ok(SizedArchive { archive, size })
     }
 
     /// Stores an archive at a location.
     pub(crate) async fn write(
         &self,
         location: &str,
-        source: Source,
+        source: SizedArchive,
         progress: &Progress,
     ) -> io::Result<Written> {
         progress.set_total(source.size);

@@ -291,21 +291,21 @@ fn a_batch_larger_than_all_spares_goes_on_where_it_found_no_space() {
 
 /// One random operation on the log.
 #[derive(Clone, Debug)]
-enum Step {
+enum LogOperation {
     Append { back: u64, count: u64, len: usize },
     Compact { keep: u64 },
     Prepare,
     Restart,
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<LogOperation>> {
     let append = (0..3_u64, 1..4_u64, prop_oneof![4 => 0..3000_usize, 1 => 100_000..800_000_usize]);
-    let append = append.prop_map(|(back, count, len)| Step::Append { back, count, len });
+    let append = append.prop_map(|(back, count, len)| LogOperation::Append { back, count, len });
     let step = prop_oneof![
         6 => append,
-        1 => (0..6_u64).prop_map(|keep| Step::Compact { keep }),
-        2 => Just(Step::Prepare),
-        1 => Just(Step::Restart),
+        1 => (0..6_u64).prop_map(|keep| LogOperation::Compact { keep }),
+        2 => Just(LogOperation::Prepare),
+        1 => Just(LogOperation::Restart),
     ];
     prop::collection::vec(step, 1..25)
 }
@@ -343,10 +343,15 @@ impl Model {
         self.entries.retain(|entry| entry.index > self.base);
     }
 
-    fn run(&mut self, log: &mut Log, disk: &MemoryDisk, step: &Step) -> Result<(), LogError> {
+    fn run(
+        &mut self,
+        log: &mut Log,
+        disk: &MemoryDisk,
+        step: &LogOperation,
+    ) -> Result<(), LogError> {
         let last = self.base + self.entries.len() as u64;
         match step {
-            Step::Append { back, count, len } => {
+            LogOperation::Append { back, count, len } => {
                 self.term += 1;
                 let first = last.saturating_sub(*back).max(self.base) + 1;
                 self.open = entries(first..=first + count - 1, self.term, *len);
@@ -359,7 +364,7 @@ impl Model {
                     prepare(log)?;
                 }
             }
-            Step::Compact { keep } => {
+            LogOperation::Compact { keep } => {
                 let index = last.saturating_sub(*keep).max(self.base);
                 let term = log.view().term(index).unwrap();
                 self.base_open = Some(index);
@@ -370,8 +375,8 @@ impl Model {
                     prepare(log)?;
                 }
             }
-            Step::Prepare => prepare(log)?,
-            Step::Restart => *log = open(disk)?,
+            LogOperation::Prepare => prepare(log)?,
+            LogOperation::Restart => *log = open(disk)?,
         }
         self.settle();
         Ok(())

@@ -63,7 +63,7 @@ struct Group {
 
 /// The result of one writer step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum WriterOutcome {
     /// Something was written.
     Worked,
     /// There is nothing to write.
@@ -95,17 +95,17 @@ impl Writer {
         let mut waits_at_stop = 0;
         loop {
             match self.step()? {
-                Step::Worked => {}
-                Step::Idle => match self.jobs.recv() {
+                WriterOutcome::Worked => {}
+                WriterOutcome::Idle => match self.jobs.recv() {
                     Ok(job) => self.unfinished.waiting.push_back(job),
                     Err(_) => return Ok(()),
                 },
                 // This is rare, because the driver refuses proposals before the space runs out.
-                Step::NoSpace if waits_at_stop < SPACE_WAITS_AT_STOP => {
+                WriterOutcome::NoSpace if waits_at_stop < SPACE_WAITS_AT_STOP => {
                     self.log.wait_for_space(SPACE_WAIT);
                     waits_at_stop += usize::from(self.inbox.is_stopping());
                 }
-                Step::NoSpace => return Err(LogError::NoSpace),
+                WriterOutcome::NoSpace => return Err(LogError::NoSpace),
             }
         }
     }
@@ -114,9 +114,9 @@ impl Writer {
     ///
     /// # Errors
     /// The disk failed, so the on-disk state of the log is unknown.
-    pub(crate) fn step(&mut self) -> Result<Step, LogError> {
+    pub(crate) fn step(&mut self) -> Result<WriterOutcome, LogError> {
         let Some(mut group) = self.unfinished.group.take().or_else(|| self.gather()) else {
-            return Ok(Step::Idle);
+            return Ok(WriterOutcome::Idle);
         };
         match self.write(&mut group) {
             Ok(()) => {}
@@ -124,7 +124,7 @@ impl Writer {
                 let cut = group.truncate.take();
                 self.unfinished.group = Some(group);
                 self.free_space(cut)?;
-                return Ok(Step::NoSpace);
+                return Ok(WriterOutcome::NoSpace);
             }
             Err(err) => return Err(err),
         }
@@ -139,7 +139,7 @@ impl Writer {
         if let Some(base) = group.truncate {
             self.truncate(base)?;
         }
-        Ok(Step::Worked)
+        Ok(WriterOutcome::Worked)
     }
 
     fn gather(&mut self) -> Option<Group> {

@@ -15,7 +15,7 @@ use crate::log::{self, LogView};
 use crate::raft::driver::Running;
 use crate::raft::{
     Applier, ChangeRequest, CheckpointTask, Checkpointer, Inbox, Install, MemberChange, OnApplied,
-    RaftStatus, Report, Shared, Step, TransferRequest, Writer,
+    RaftStatus, Report, Shared, TransferRequest, Writer, WriterOutcome,
 };
 use crate::snapshot::StateAt;
 use crate::store::open::{connect, read};
@@ -123,9 +123,9 @@ impl Member {
     /// The message of a disk failure. The member must then be reopened.
     pub fn step_writer(&mut self) -> Result<Wrote, String> {
         match self.writer.step() {
-            Ok(Step::Worked) => Ok(Wrote::Something),
-            Ok(Step::Idle) => Ok(Wrote::Nothing),
-            Ok(Step::NoSpace) => Ok(Wrote::NoSpace),
+            Ok(WriterOutcome::Worked) => Ok(Wrote::Something),
+            Ok(WriterOutcome::Idle) => Ok(Wrote::Nothing),
+            Ok(WriterOutcome::NoSpace) => Ok(Wrote::NoSpace),
             Err(err) => Err(err.to_string()),
         }
     }

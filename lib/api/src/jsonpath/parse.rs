@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Part, Path, PathError, Step};
+use super::{Part, Path, PathError, PathSegment};
 
 /// The maximum nesting depth of `{range}`. Rendering and dropping a template recurse once per level.
 const DEPTH_MAX: usize = 32;
@@ -107,10 +107,10 @@ fn path(text: &str) -> Result<Path, String> {
     }
     while !rest.is_empty() {
         if let Some(after) = rest.strip_prefix("..") {
-            if steps.last() == Some(&Step::Descend) {
+            if steps.last() == Some(&PathSegment::Descend) {
                 return Err("recursive descent (..) is repeated".to_owned());
             }
-            steps.push(Step::Descend);
+            steps.push(PathSegment::Descend);
             // In `..name`, the second dot also starts the field.
             let is_field = !after.is_empty() && !after.starts_with(['.', '[']);
             rest = rest.get(1..).filter(|_| is_field).unwrap_or(after);
@@ -129,8 +129,8 @@ fn path(text: &str) -> Result<Path, String> {
             "" if next.is_empty() && steps.is_empty() => {}
             "" if next.starts_with('[') => {}
             "" => return Err("empty field name".to_owned()),
-            "*" => steps.push(Step::All),
-            _ => steps.push(Step::Field(name)),
+            "*" => steps.push(PathSegment::All),
+            _ => steps.push(PathSegment::Field(name)),
         }
         rest = next;
     }
@@ -173,12 +173,12 @@ fn bracket(text: &str) -> Option<usize> {
     None
 }
 
-fn bracketed(inner: &str) -> Result<Step, String> {
+fn bracketed(inner: &str) -> Result<PathSegment, String> {
     if inner == "*" {
-        return Ok(Step::All);
+        return Ok(PathSegment::All);
     }
     if let Ok(index) = inner.parse() {
-        return Ok(Step::Index(index));
+        return Ok(PathSegment::Index(index));
     }
     let bound = |text: &str, absent| match text {
         "" => Ok(absent),
@@ -187,25 +187,25 @@ fn bracketed(inner: &str) -> Result<Step, String> {
     if let Some((from, to)) = inner.split_once(':').or(inner.is_empty().then_some(("0", "1")))
         && let (Ok(from), Ok(to)) = (bound(from, 0), bound(to, isize::MAX))
     {
-        return Ok(Step::Slice(from, to));
+        return Ok(PathSegment::Slice(from, to));
     }
     if let Some(condition) = inner.strip_prefix("?(").and_then(|rest| rest.strip_suffix(')')) {
         return filter(condition.trim());
     }
     let quoted = inner.len() > 1 && inner.starts_with(['"', '\'']) && !inner.contains(',');
     if quoted {
-        return literal(inner).map(Step::Field);
+        return literal(inner).map(PathSegment::Field);
     }
     Err(format!("[{inner}] is not supported"))
 }
 
 /// Parses a filter: a comparison such as `@.type=="Ready"`, or an existence test such as `@.type`.
-fn filter(condition: &str) -> Result<Step, String> {
+fn filter(condition: &str) -> Result<PathSegment, String> {
     let (at, equal) = match (condition.find("=="), condition.find("!=")) {
         (Some(at), None) => (at, true),
         (None, Some(at)) => (at, false),
         (None, None) if !condition.contains(['<', '>', '&', '|', '=', '(']) => {
-            return path(condition).map(Step::Has);
+            return path(condition).map(PathSegment::Has);
         }
         _ => return Err("filters support only == and !=".to_owned()),
     };
@@ -217,5 +217,5 @@ fn filter(condition: &str) -> Result<Step, String> {
         serde_json::from_str(right).map_err(|_| format!("invalid value {right:?} in filter"))?
     };
     let path = path(left)?;
-    Ok(Step::Where { path, equal, wanted })
+    Ok(PathSegment::Where { path, equal, wanted })
 }

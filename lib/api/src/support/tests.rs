@@ -6,12 +6,12 @@ use super::*;
 const SCHEMA: &str = include_str!("../../schema.txt");
 
 /// A field's name and type.
-type Step = (&'static str, &'static str);
+type TypedField = (&'static str, &'static str);
 
 /// The fields of each type.
-static TYPES: LazyLock<BTreeMap<&str, Vec<Step>>> = LazyLock::new(|| {
+static TYPES: LazyLock<BTreeMap<&str, Vec<TypedField>>> = LazyLock::new(|| {
     let mut types = BTreeMap::new();
-    let mut fields: &mut Vec<Step> = &mut Vec::new();
+    let mut fields: &mut Vec<TypedField> = &mut Vec::new();
     for line in SCHEMA.lines().filter(|line| !line.starts_with('#')) {
         match line.strip_prefix("  ") {
             Some(field) => {
@@ -26,7 +26,7 @@ static TYPES: LazyLock<BTreeMap<&str, Vec<Step>>> = LazyLock::new(|| {
 
 /// Calls `look` with the path of every field nested in the type `kind`. Descends into a field only if `look` returns
 /// true.
-fn walk(kind: &str, steps: &mut Vec<Step>, look: &mut dyn FnMut(&[Step]) -> bool) {
+fn walk(kind: &str, steps: &mut Vec<TypedField>, look: &mut dyn FnMut(&[TypedField]) -> bool) {
     let kind = kind.trim_matches(['[', ']', '{', '}']);
     for field in TYPES.get(kind).into_iter().flatten() {
         steps.push(*field);
@@ -37,7 +37,7 @@ fn walk(kind: &str, steps: &mut Vec<Step>, look: &mut dyn FnMut(&[Step]) -> bool
     }
 }
 
-fn names(steps: &[Step]) -> Vec<&'static str> {
+fn names(steps: &[TypedField]) -> Vec<&'static str> {
     steps.iter().map(|(name, _)| *name).collect()
 }
 
@@ -45,7 +45,7 @@ fn names(steps: &[Step]) -> Vec<&'static str> {
 fn every_field_has_a_verdict_and_every_verdict_a_field() {
     let mut rows = rows();
     let mut silent = Vec::new();
-    let mut look = |steps: &[Step]| {
+    let mut look = |steps: &[TypedField]| {
         let steps = names(steps);
         let has_parts =
             rows.keys().any(|other| other.len() > steps.len() && other.starts_with(&steps));

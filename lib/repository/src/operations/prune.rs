@@ -155,7 +155,7 @@ fn write_index(
     index: &Index,
     removed: &BTreeSet<Id>,
 ) -> io::Result<BTreeSet<Id>> {
-    let is_small = |source: &&index::Source| source.blobs < BLOBS_MAX / 8;
+    let is_small = |source: &&index::LoadedIndex| source.blobs < BLOBS_MAX / 8;
     let merges = index.sources.iter().filter(is_small).count() > SMALL_MAX;
     let outdated =
         index.sources.iter().filter(|source| !source.is_exact || (merges && is_small(source)));

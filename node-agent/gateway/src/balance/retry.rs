@@ -17,7 +17,7 @@ const BUDGET_MAX: u32 = 100 * 1000;
 
 /// Why an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum AttemptFailure {
     /// Connecting failed, so nothing was sent.
     Connect,
     /// A pooled connection was closed before any byte of the response arrived.
@@ -34,8 +34,8 @@ pub struct Drops(Vec<SocketAddr>);
 
 impl Drops {
     /// Records a failed attempt.
-    pub fn note(&mut self, failure: Failure, endpoint: SocketAddr) {
-        if matches!(failure, Failure::Stale | Failure::Broken) {
+    pub fn note(&mut self, failure: AttemptFailure, endpoint: SocketAddr) {
+        if matches!(failure, AttemptFailure::Stale | AttemptFailure::Broken) {
             self.0.push(endpoint);
         }
     }
@@ -62,15 +62,15 @@ pub struct RetryContext<'a> {
 
 /// Whether the request may be retried. Does not check the budget.
 #[must_use]
-pub fn is_allowed(failure: Failure, context: &RetryContext<'_>) -> bool {
+pub fn is_allowed(failure: AttemptFailure, context: &RetryContext<'_>) -> bool {
     if context.tries > context.retries_max || context.body_used {
         return false;
     }
     match failure {
-        Failure::Connect => true,
-        Failure::Stale | Failure::Broken => is_idempotent(context.method),
+        AttemptFailure::Connect => true,
+        AttemptFailure::Stale | AttemptFailure::Broken => is_idempotent(context.method),
         // The endpoint is probably still processing the request, so a retry would only double the load.
-        Failure::TimedOut => false,
+        AttemptFailure::TimedOut => false,
     }
 }
 

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::eject::{self, FAILURES_MAX, History, Outcome};
 use super::pick::{self, Load};
-use super::retry::{self, Budget, Failure, RetryContext};
+use super::retry::{self, AttemptFailure, Budget, RetryContext};
 use super::{Tick, limit};
 use crate::balance::Rate;
 
@@ -107,12 +107,12 @@ proptest! {
 #[test]
 fn only_idempotent_requests_are_retried() {
     let cases = [
-        ("nothing was sent", Failure::Connect, Method::POST, false, true),
-        ("a kept connection was closed", Failure::Stale, Method::GET, false, true),
-        ("the same, but it may have been done", Failure::Stale, Method::POST, false, false),
-        ("it broke", Failure::Broken, Method::PUT, false, true),
-        ("it broke with a body", Failure::Broken, Method::PUT, true, false),
-        ("it is slow", Failure::TimedOut, Method::GET, false, false),
+        ("nothing was sent", AttemptFailure::Connect, Method::POST, false, true),
+        ("a kept connection was closed", AttemptFailure::Stale, Method::GET, false, true),
+        ("the same, but it may have been done", AttemptFailure::Stale, Method::POST, false, false),
+        ("it broke", AttemptFailure::Broken, Method::PUT, false, true),
+        ("it broke with a body", AttemptFailure::Broken, Method::PUT, true, false),
+        ("it is slow", AttemptFailure::TimedOut, Method::GET, false, false),
     ];
     for (name, failure, method, body_used, expected) in cases {
         let mut asked = RetryContext { method: &method, body_used, tries: 1, retries_max: 1 };

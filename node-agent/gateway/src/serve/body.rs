@@ -185,7 +185,7 @@ pub(crate) enum Reply {
 
 /// A proxied response body, with the record that is logged when the body ends.
 pub(crate) struct Proxied {
-    source: Source,
+    source: BodySource,
     idle_timer: IdleTimer,
     record: RequestRecord,
     // Counts the request at its endpoint until the body has ended.
@@ -193,14 +193,14 @@ pub(crate) struct Proxied {
 }
 
 /// The upstream connection from which a response body is read.
-pub(crate) enum Source {
+pub(crate) enum BodySource {
     /// HTTP/1.1: polling the body also drives the connection.
     Driven(Http1Body),
     /// HTTP/2: a separate task drives the connection.
     Shared(Http2Body),
 }
 
-impl Source {
+impl BodySource {
     fn body(&self) -> &Incoming {
         match self {
             Self::Driven(driven) => &driven.body,
@@ -211,7 +211,7 @@ impl Source {
 
 impl Reply {
     pub(crate) fn proxied(
-        source: Source,
+        source: BodySource,
         lease: Lease,
         idle_timeout: Duration,
         mut record: RequestRecord,
@@ -232,8 +232,8 @@ impl Proxied {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> NextFrame {
         self.record.stop_waiting();
         let polled = match &mut self.source {
-            Source::Driven(driven) => driven.poll_frame(context),
-            Source::Shared(shared) => Pin::new(&mut shared.body).poll_frame(context),
+            BodySource::Driven(driven) => driven.poll_frame(context),
+            BodySource::Shared(shared) => Pin::new(&mut shared.body).poll_frame(context),
         };
         match &polled {
             Poll::Ready(Some(Ok(frame))) => {

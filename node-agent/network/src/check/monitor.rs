@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use super::{Context, DnsFault, PeerFault, Target, Verdict};
+use super::{CheckedNode, Context, DnsFault, PeerFault, Verdict};
 use crate::catalog::{Catalog, Node};
 
 /// Peers checked per round, in rotation. Together with `FAILING_MAX`, this caps the cost per node.
@@ -87,14 +87,14 @@ impl Monitor {
     }
 
     /// The peers of the next round: the failing ones, and the next few by name.
-    pub fn targets(&mut self, catalog: &Catalog) -> Vec<Target> {
+    pub fn targets(&mut self, catalog: &Catalog) -> Vec<CheckedNode> {
         let own = catalog.node(&self.node).and_then(|node| node.address);
         let failing = self.failing.keys().filter_map(|name| catalog.node(name));
         let rotating = catalog
             .nodes_after(&self.cursor)
             .filter(|node| node.name != self.node && !self.failing.contains_key(&node.name))
             .filter_map(|node| target(catalog, node, own));
-        let mut targets: Vec<Target> = rotating.take(ROTATING_MAX).collect();
+        let mut targets: Vec<CheckedNode> = rotating.take(ROTATING_MAX).collect();
         if let Some(last) = targets.last() {
             self.cursor = Arc::clone(&last.node);
         }
@@ -159,7 +159,7 @@ impl Monitor {
 }
 
 /// The target for checking a node, or `None` if its probe is not expected to respond.
-fn target(catalog: &Catalog, node: &Node, own: Option<IpAddr>) -> Option<Target> {
+fn target(catalog: &Catalog, node: &Node, own: Option<IpAddr>) -> Option<CheckedNode> {
     let (probe, range) = (node.probe?, node.pod_cidr?);
     let IpAddr::V4(gateway) = range.gateway() else {
         return None;
@@ -172,7 +172,7 @@ fn target(catalog: &Catalog, node: &Node, own: Option<IpAddr>) -> Option<Target>
         IpAddr::V4(pod) if pod > first && pod < probe => Some(pod),
         IpAddr::V4(_) | IpAddr::V6(_) => None,
     });
-    Some(Target {
+    Some(CheckedNode {
         node: Arc::clone(&node.name),
         probe,
         pods: [first, served.unwrap_or(second)],

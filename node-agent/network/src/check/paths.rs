@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::monitor::names;
-use super::{PeerReplies, Target, Trial, TrialReplies};
+use super::{CheckedNode, PeerReplies, Trial, TrialReplies};
 use crate::catalog::{Cidr, DirectRanges};
 use crate::routes::{PeerRoute, PeerRoutes, Route};
 
@@ -108,7 +108,7 @@ impl Paths {
     /// The trials of a round with these targets. A working direct route needs none. A silent peer gets one at both ends,
     /// because the result is part of the diagnosis.
     #[must_use]
-    pub fn trials(&self, peers: &PeerRoutes, targets: &[Target]) -> Vec<Trial> {
+    pub fn trials(&self, peers: &PeerRoutes, targets: &[CheckedNode]) -> Vec<Trial> {
         let mut undecided = 0..UNDECIDED_MAX;
         let trial = |(node, peer): (&Arc<str>, &PeerRoute)| {
             let probe = peer.trial?;

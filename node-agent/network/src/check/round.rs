@@ -10,7 +10,7 @@ use std::time::Duration;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
 
-use super::{DnsReplies, PeerReplies, Probe, Replies, Target, Trial, TrialReplies};
+use super::{CheckedNode, DnsReplies, PeerReplies, Probe, Replies, Trial, TrialReplies};
 use crate::catalog::trial_addresses;
 use crate::icmp;
 
@@ -42,7 +42,7 @@ struct Ping<'a> {
 
 /// The pings to one peer. The last one tests whether the peer's host sends ICMP errors at all. It goes last because
 /// hosts rate-limit those errors.
-fn pings<'a>(socket: &'a UdpSocket, target: &Target, mtu: usize) -> [Ping<'a>; 5] {
+fn pings<'a>(socket: &'a UdpSocket, target: &CheckedNode, mtu: usize) -> [Ping<'a>; 5] {
     let hops = if target.same_host { 1 } else { 2 };
     let [first, second] = target.pods;
     let all = [
@@ -77,7 +77,7 @@ impl Probe {
     /// A socket cannot be set up. A packet that cannot be sent counts as lost.
     pub async fn round(
         &self,
-        targets: &[Target],
+        targets: &[CheckedNode],
         trials: &[Trial],
         domain: &str,
     ) -> io::Result<Replies> {

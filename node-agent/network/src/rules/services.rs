@@ -82,10 +82,10 @@ pub(super) fn is_node_dns(catalog: &Catalog, service: &Service, port: &Port) -> 
 }
 
 /// The address and port of a DNAT target.
-type Target = (Ipv4Addr, u16);
+type DnatTarget = (Ipv4Addr, u16);
 
 /// The IPv4 backends. Others are skipped, because the table is IPv4 only.
-pub(super) fn targets(backends: &[Backend]) -> Vec<Target> {
+pub(super) fn targets(backends: &[Backend]) -> Vec<DnatTarget> {
     let of = |backend: &Backend| Some((v4(backend.address)?, backend.port));
     backends.iter().filter_map(of).collect()
 }
@@ -105,9 +105,9 @@ struct PortBuilder<'a> {
     port: &'a Port,
     name: String,
     /// The port's endpoints on all nodes.
-    all: &'a [Target],
+    all: &'a [DnatTarget],
     /// The port's endpoints on this node.
-    local: &'a [Target],
+    local: &'a [DnatTarget],
 }
 
 impl PortBuilder<'_> {
@@ -233,7 +233,7 @@ impl PortBuilder<'_> {
     ///
     /// A packet keeps the rules with which it has started, but a transaction that replaces them empties their map at
     /// once. The last rule needs no map, and takes such a packet.
-    fn choose(&self, targets: &[Target]) -> Vec<String> {
+    fn choose(&self, targets: &[DnatTarget]) -> Vec<String> {
         let protocol = self.port.protocol.as_str();
         let mut rules = Vec::new();
         if targets.len() > 1 {
@@ -256,12 +256,12 @@ impl PortBuilder<'_> {
     fn affinity_rules(
         &self,
         time: Duration,
-        targets: &[Target],
+        targets: &[DnatTarget],
         pieces: &mut Fragment,
     ) -> Vec<String> {
         let seconds = time.as_secs();
         let mut rules = Vec::new();
-        let end = |(address, port): &Target| format!("end/{}/{address}/{port}", self.name);
+        let end = |(address, port): &DnatTarget| format!("end/{}/{address}/{port}", self.name);
         for target in targets {
             let (address, port) = target;
             // The name includes the timeout, so that changing the timeout creates a new set.

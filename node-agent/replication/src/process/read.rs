@@ -52,7 +52,7 @@ impl Reader {
             // The kernel limits the reads in flight, and with them the threads that wait for the disk.
             let preload = move || files.preload(read.offset, read.length);
             tokio::task::spawn_blocking(preload).await.ok();
-            match read.persist(&volume).await {
+            match read.read_with_retries(&volume).await {
                 Some(data) => reply.data(&data),
                 None => reply.error(Errno::EIO),
             }
@@ -103,7 +103,7 @@ impl Read {
     }
 
     /// Repeats the read while its data may be repaired.
-    async fn persist(self, volume: &Volume) -> Option<Vec<u8>> {
+    async fn read_with_retries(self, volume: &Volume) -> Option<Vec<u8>> {
         let deadline = Instant::now() + REPAIR_TIMEOUT;
         let mut pause = FIRST_PAUSE;
         loop {

@@ -9,7 +9,7 @@ use crate::host::resources::{
 };
 use crate::host::{process, record};
 use crate::runtime::docker::DockerLeftovers;
-use crate::runtime::{RuntimeError, Step};
+use crate::runtime::{RuntimeError, RuntimeOperation};
 
 /// Why the scan cannot determine which resources exist or which agent owns them.
 #[derive(Debug, thiserror::Error)]
@@ -78,7 +78,9 @@ async fn objects_of(host: &str, is_required: bool) -> Result<Vec<DockerObject>, 
     let listed = async { DockerLeftovers::connect(host)?.list_all().await };
     match listed.await {
         Ok(objects) => Ok(objects),
-        Err(RuntimeError::Unreachable { step, .. }) if step == Step::Connect || !is_required => {
+        Err(RuntimeError::Unreachable { step, .. })
+            if step == RuntimeOperation::Connect || !is_required =>
+        {
             tracing::warn!(host, "Docker is not running; skipping its containers");
             Ok(Vec::new())
         }

@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 
 use super::error::{Subject, classify, within};
 use super::image::{self, INSPECT_TIMEOUT};
-use crate::runtime::{Archive, ImageInfo, LOADED, RuntimeError, Step};
+use crate::runtime::{Archive, ImageInfo, LOADED, RuntimeError, RuntimeOperation};
 
 /// The line prefixes in the output of `docker load`. The first precedes an image's name, the second the ID of an
 /// unnamed image.
@@ -20,7 +20,7 @@ const SHORT_ID_LEN: usize = 12;
 
 /// Loads an archive. Each image gets an extra tag that marks it as loaded rather than pulled from a registry.
 pub(super) async fn load(docker: &Docker, archive: Archive) -> Result<Vec<String>, RuntimeError> {
-    let step = Step::LoadImages;
+    let step = RuntimeOperation::LoadImages;
     let messages = docker.import_image_stream(ImportImageOptions::default(), archive, None);
     let output = messages.try_fold(String::new(), |output, messages: BuildInfo| {
         std::future::ready(Ok(output + messages.stream.as_deref().unwrap_or_default()))
@@ -60,7 +60,7 @@ pub(super) async fn mark(
         .tag(letters.get(..SHORT_ID_LEN).unwrap_or(letters))
         .build();
     let call = docker.tag_image(id, Some(tag));
-    within(Step::LoadImages, Subject::Daemon, INSPECT_TIMEOUT, call).await
+    within(RuntimeOperation::LoadImages, Subject::Daemon, INSPECT_TIMEOUT, call).await
 }
 
 /// Extracts the image names from Docker's load output.
@@ -73,7 +73,8 @@ fn names(output: &str) -> Vec<String> {
 }
 
 pub(super) fn export(docker: &Docker, name: &str) -> Archive {
-    let failed = |error| io::Error::other(classify(Step::InspectImage, Subject::Daemon, error));
+    let failed =
+        |error| io::Error::other(classify(RuntimeOperation::InspectImage, Subject::Daemon, error));
     docker.export_image(name).map_err(failed).boxed()
 }
 

@@ -3,7 +3,7 @@
 use skiff_streams::Stdio;
 
 use super::{DockerRuntime, create, create_named, list, process};
-use crate::runtime::{ContainerId, ContainerSpec, Runtime as _, RuntimeError, Step};
+use crate::runtime::{ContainerId, ContainerSpec, Runtime as _, RuntimeError, RuntimeOperation};
 
 impl DockerRuntime {
     pub(super) async fn create(&self, spec: &ContainerSpec) -> Result<ContainerId, RuntimeError> {
@@ -19,7 +19,7 @@ impl DockerRuntime {
         {
             user.insert_str(0, image.user.split(':').next().unwrap_or_default());
         }
-        let id = create_named(&self.docker, Step::CreateContainer, &name, body).await?;
+        let id = create_named(&self.docker, RuntimeOperation::CreateContainer, &name, body).await?;
         let id = ContainerId(id.into());
         if spec.is_attached {
             let stdio = Stdio { stdin: true, stdout: true, stderr: true, tty: spec.tty };
@@ -31,7 +31,7 @@ impl DockerRuntime {
 
     pub(super) async fn start_created(&self, id: &ContainerId) -> Result<(), RuntimeError> {
         let _starting = self.details.starting.begin(&id.0);
-        let started = self.start(Step::StartContainer, &id.0).await;
+        let started = self.start(RuntimeOperation::StartContainer, &id.0).await;
         if let Err(RuntimeError::Refused { .. } | RuntimeError::Gone { .. }) = started {
             Box::pin(self.end_deferral(id)).await?;
         }

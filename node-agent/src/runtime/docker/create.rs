@@ -14,8 +14,8 @@ use super::names::{Deferral, Owner, devices_label};
 use super::pause::PAUSE_IMAGE;
 use crate::host::devices::{Device, HostDevice};
 use crate::runtime::{
-    CPU_PERIOD_MICROS, ContainerSpec, Profile, Propagation, Resources, RuntimeError, SandboxSpec,
-    Security, Shared, Stdin, Step,
+    CPU_PERIOD_MICROS, ContainerSpec, Profile, Propagation, Resources, RuntimeError,
+    RuntimeOperation, SandboxSpec, Security, Shared, Stdin,
 };
 
 /// The label of a container with [`ContainerSpec::oom_group`], for which Docker has no setting.
@@ -244,7 +244,7 @@ pub(super) fn can_lower_oom_scores() -> bool {
 
 fn mount(mount: &crate::runtime::Mount) -> Result<EngineMount, RuntimeError> {
     let source = mount.source.to_str().ok_or_else(|| RuntimeError::Refused {
-        step: Step::CreateContainer,
+        step: RuntimeOperation::CreateContainer,
         message: format!("the mount source {} is not UTF-8", mount.source.display()),
     })?;
     // Keep submounts writable, as Kubernetes does: since Docker 25, a read-only mount is recursive by default. For

@@ -9,7 +9,7 @@ use bollard::query_parameters::InspectContainerOptions;
 
 use super::error::{Subject, within};
 use crate::host::disk_usage::DiskUsage;
-use crate::runtime::{ContainerId, RuntimeError, Step};
+use crate::runtime::{ContainerId, RuntimeError, RuntimeOperation};
 
 /// Timeout for the size query. Docker visits every file that the container has written.
 const TIME_MAX: Duration = Duration::from_secs(120);
@@ -19,7 +19,7 @@ const TIME_MAX: Duration = Duration::from_secs(120);
 pub(super) async fn used(docker: &Docker, id: &ContainerId) -> Result<DiskUsage, RuntimeError> {
     let inspect = |size: bool| {
         let call = docker.inspect_container(&id.0, Some(InspectContainerOptions { size }));
-        within(Step::List, Subject::Existing(&id.0), TIME_MAX, call)
+        within(RuntimeOperation::List, Subject::Existing(&id.0), TIME_MAX, call)
     };
     let found = inspect(false).await?;
     let upper = upper_directory(&found);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bollard::errors::Error;
 
-use crate::runtime::{RuntimeError, Step};
+use crate::runtime::{RuntimeError, RuntimeOperation};
 
 /// The object of a Docker call, used to classify and describe its errors.
 #[derive(Clone, Copy)]
@@ -19,7 +19,7 @@ pub(super) enum Subject<'a> {
 
 /// Awaits a Docker call with the timeout `limit`, and classifies its error.
 pub(super) async fn within<T>(
-    step: Step,
+    step: RuntimeOperation,
     subject: Subject<'_>,
     limit: Duration,
     response: impl Future<Output = Result<T, Error>>,
@@ -39,7 +39,7 @@ pub(super) fn optional<T>(response: Result<T, Error>) -> Result<Option<T>, Error
 }
 
 /// Converts a client error to a [`RuntimeError`] for `step`.
-pub(super) fn classify(step: Step, subject: Subject<'_>, err: Error) -> RuntimeError {
+pub(super) fn classify(step: RuntimeOperation, subject: Subject<'_>, err: Error) -> RuntimeError {
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "all of the client's encoding and decoding errors are handled alike"
@@ -58,7 +58,12 @@ pub(super) fn classify(step: Step, subject: Subject<'_>, err: Error) -> RuntimeE
     }
 }
 
-fn refused(step: Step, subject: Subject<'_>, status: u16, message: String) -> RuntimeError {
+fn refused(
+    step: RuntimeOperation,
+    subject: Subject<'_>,
+    status: u16,
+    message: String,
+) -> RuntimeError {
     match (status, subject) {
         (404, Subject::New { image, .. }) if message.contains("No such image") => {
             RuntimeError::ImageMissing { image: image.to_owned() }
@@ -122,7 +127,7 @@ mod tests {
         ];
         for (name, status_code, message, subject, expected) in cases {
             let err = Error::DockerResponseServerError { status_code, message: message.into() };
-            let found = classify(Step::CreateContainer, subject, err);
+            let found = classify(RuntimeOperation::CreateContainer, subject, err);
             assert_eq!(found.to_string(), expected, "{name}");
         }
     }

@@ -9,7 +9,7 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
 use super::error::{Subject, classify};
 use super::names::{Owner, UID};
-use crate::runtime::{ContainerId, RuntimeError, RuntimeStream, Step, Wake};
+use crate::runtime::{ContainerId, RuntimeError, RuntimeOperation, RuntimeStream, Wake};
 
 /// The Docker events that can change the list of containers or their states.
 const EVENTS: [&str; 5] = ["create", "start", "oom", EXIT_EVENT, "destroy"];
@@ -29,7 +29,7 @@ pub(super) fn events(
     let query = EventsOptionsBuilder::default().filters(&filters).build();
     let wakes = docker
         .events(Some(query))
-        .map_err(|err| classify(Step::Events, Subject::Daemon, err))
+        .map_err(|err| classify(RuntimeOperation::Events, Subject::Daemon, err))
         .try_filter_map(|event| std::future::ready(Ok(wake(event))));
     until_error(wakes, on_end)
 }

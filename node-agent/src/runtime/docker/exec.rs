@@ -15,7 +15,9 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::error::{Subject, classify, within};
-use crate::runtime::{ContainerId, EXEC_OUTPUT_MAX, ExecOutcome, ExecSpec, RuntimeError, Step};
+use crate::runtime::{
+    ContainerId, EXEC_OUTPUT_MAX, ExecOutcome, ExecSpec, RuntimeError, RuntimeOperation,
+};
 
 /// Timeout for the Docker calls that create, start or inspect an exec. The caller sets the command's own timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,11 +47,11 @@ pub(super) async fn exec(
     // Docker timeout, not a command timeout.
     let limit = spec.timeout.min(CALL_TIMEOUT);
     let create = docker.create_exec(&id.0, request);
-    let exec = within(Step::Exec, subject, limit, create).await?.id;
+    let exec = within(RuntimeOperation::Exec, subject, limit, create).await?.id;
     let command = Command { docker: docker.clone(), exec, container: id.clone() };
     let command = KillOnDrop(Some(command));
     let start = docker.start_exec(command.id(), None);
-    let started = within(Step::Exec, subject, limit, start).await?;
+    let started = within(RuntimeOperation::Exec, subject, limit, start).await?;
     let run = async {
         match started {
             StartExecResults::Attached { output, input: _input } => collect(output).await,
@@ -59,10 +61,10 @@ pub(super) async fn exec(
     let Ok(output) = timeout_at(deadline, run).await else {
         return Ok(ExecOutcome::TimedOut);
     };
-    let output = output.map_err(|err| classify(Step::Exec, subject, err))?;
+    let output = output.map_err(|err| classify(RuntimeOperation::Exec, subject, err))?;
     loop {
         let inspect = docker.inspect_exec(command.id());
-        let found = within(Step::Exec, subject, CALL_TIMEOUT, inspect).await?;
+        let found = within(RuntimeOperation::Exec, subject, CALL_TIMEOUT, inspect).await?;
         if let (Some(code), Some(false)) = (found.exit_code, found.running) {
             command.disarm();
             return Ok(ExecOutcome::Exited { code, output });
@@ -121,7 +123,7 @@ impl Command {
         for _ in 0..KILL_CHECKS_MAX {
             let inspect = self.docker.inspect_exec(&self.exec);
             let subject = Subject::Existing(&self.container.0);
-            let found = match within(Step::Exec, subject, CALL_TIMEOUT, inspect).await {
+            let found = match within(RuntimeOperation::Exec, subject, CALL_TIMEOUT, inspect).await {
                 Ok(found) => found,
                 // The container has exited, and the command with it.
                 Err(RuntimeError::Gone { .. }) => return,

@@ -4,7 +4,7 @@
 use skiff_api::fault::{Fault, PullFault, StartFault};
 use skiff_api::image::ImageName;
 
-use crate::runtime::{RuntimeError, Step};
+use crate::runtime::{RuntimeError, RuntimeOperation};
 
 /// Codes with their phrases, in lower case. The first code with a matching phrase applies.
 type Phrases<T> = &'static [(T, &'static [&'static str])];
@@ -90,16 +90,16 @@ impl RuntimeError {
     pub fn fault(&self) -> Option<Fault> {
         match self {
             Self::Pull { image, message } => Some(Fault::Pull(pull(image, message))),
-            Self::TimedOut { step: Step::PullImage, .. } => {
+            Self::TimedOut { step: RuntimeOperation::PullImage, .. } => {
                 Some(Fault::Pull(PullFault::Unreachable))
             }
             Self::Refused {
                 step:
-                    Step::CreateSandbox
-                    | Step::StartSandbox
-                    | Step::CreateContainer
-                    | Step::StartContainer
-                    | Step::Exec,
+                    RuntimeOperation::CreateSandbox
+                    | RuntimeOperation::StartSandbox
+                    | RuntimeOperation::CreateContainer
+                    | RuntimeOperation::StartContainer
+                    | RuntimeOperation::Exec,
                 message,
             } => Some(Fault::Start(start(message))),
             Self::HostPort { source, .. } => (source.kind() == std::io::ErrorKind::AddrInUse)

@@ -13,7 +13,7 @@ use super::error::{Subject, classify};
 use super::names::Owner;
 use super::{create_named, force_remove, volume};
 use crate::runtime::{
-    Archive, Container, ContainerId, Driver, Mount, RuntimeError, SandboxId, Step,
+    Archive, Container, ContainerId, Driver, Mount, RuntimeError, RuntimeOperation, SandboxId,
 };
 
 /// Creates a container from `image`, without starting it, and returns its ID and a tar stream of its files.
@@ -24,7 +24,8 @@ pub(super) async fn of_image(
     image: &str,
 ) -> Result<(ContainerId, Archive), RuntimeError> {
     let id = create(docker, owner, container, never_started(image)).await?;
-    let failed = |error| io::Error::other(classify(Step::InspectImage, Subject::Daemon, error));
+    let failed =
+        |error| io::Error::other(classify(RuntimeOperation::InspectImage, Subject::Daemon, error));
     let archive = docker.export_container(&id).map_err(failed);
     Ok((ContainerId(id.into()), archive.boxed()))
 }
@@ -55,7 +56,7 @@ pub(super) async fn copy(
         ..DockerMount::default()
     }]);
     let id = create(docker, owner, container, body).await?;
-    force_remove(docker, Step::RemoveContainer, &id).await
+    force_remove(docker, RuntimeOperation::RemoveContainer, &id).await
 }
 
 /// Creates a temporary container of a pod, replacing one that an interrupted attempt has left.
@@ -66,9 +67,9 @@ async fn create(
     mut body: ContainerCreateBody,
 ) -> Result<String, RuntimeError> {
     let name = owner.container_name(container);
-    force_remove(docker, Step::RemoveContainer, &name).await?;
+    force_remove(docker, RuntimeOperation::RemoveContainer, &name).await?;
     body.labels = Some(owner.container_labels(container, &SandboxId("".into()), ""));
-    create_named(docker, Step::CreateContainer, &name, body).await
+    create_named(docker, RuntimeOperation::CreateContainer, &name, body).await
 }
 
 /// The request body for a container that exists only to read from its image.

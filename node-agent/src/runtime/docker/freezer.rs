@@ -17,7 +17,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard, OwnedRwLockWriteGuard, RwLock, oneshot
 use tokio::time::{sleep, timeout, timeout_at};
 
 use super::error::{Subject, within};
-use crate::runtime::{ContainerId, RuntimeError, Step};
+use crate::runtime::{ContainerId, RuntimeError, RuntimeOperation};
 
 /// The file in the data directory that lists the paused containers.
 const RECORD: &str = "paused-containers";
@@ -214,8 +214,13 @@ impl Freezer {
     /// `None` if the container is not running.
     async fn is_paused(&self, id: &ContainerId) -> Result<Option<bool>, RuntimeError> {
         let call = self.docker.inspect_container(&id.0, None::<InspectContainerOptions>);
-        let state = match within(Step::PauseContainer, Subject::Existing(&id.0), CALL_TIMEOUT, call)
-            .await
+        let state = match within(
+            RuntimeOperation::PauseContainer,
+            Subject::Existing(&id.0),
+            CALL_TIMEOUT,
+            call,
+        )
+        .await
         {
             Err(RuntimeError::Gone { .. }) => None,
             found => found?.state,
@@ -227,7 +232,7 @@ impl Freezer {
 
     async fn pause_one(&self, id: &ContainerId) -> Result<(), RuntimeError> {
         let call = self.docker.pause_container(&id.0);
-        within(Step::PauseContainer, Subject::Existing(&id.0), CALL_TIMEOUT, call).await
+        within(RuntimeOperation::PauseContainer, Subject::Existing(&id.0), CALL_TIMEOUT, call).await
     }
 
     /// Returns whether the container was paused until now.
@@ -319,7 +324,7 @@ mod tests {
                     return Ok(());
                 }
                 Err(RuntimeError::Refused {
-                    step: Step::PauseContainer,
+                    step: RuntimeOperation::PauseContainer,
                     message: "unable to freeze".into(),
                 })
             };

@@ -17,7 +17,7 @@ use skiff_api::image::ImageName;
 use super::error::{Subject, classify, optional, within};
 use super::incomplete;
 use crate::runtime::{
-    Credentials, HealthCheck, ImageInfo, ImageSummary, Progress, RuntimeError, Step,
+    Credentials, HealthCheck, ImageInfo, ImageSummary, Progress, RuntimeError, RuntimeOperation,
 };
 
 /// Timeout for inspecting an image, which only reads Docker's memory.
@@ -42,7 +42,8 @@ pub(super) async fn inspect(
             other => optional(other),
         }
     };
-    let found = within(Step::InspectImage, Subject::Daemon, INSPECT_TIMEOUT, call).await;
+    let found =
+        within(RuntimeOperation::InspectImage, Subject::Daemon, INSPECT_TIMEOUT, call).await;
     match found {
         Ok(found) => Ok(found.map(info)),
         Err(RuntimeError::Refused { message, .. })
@@ -80,7 +81,7 @@ pub(super) async fn pull(
                 progress.set(done, total);
             }
             Ok(Some(Err(err))) => {
-                let err = classify(Step::PullImage, Subject::Daemon, err);
+                let err = classify(RuntimeOperation::PullImage, Subject::Daemon, err);
                 let RuntimeError::Refused { message, .. } = err else {
                     return Err(err);
                 };
@@ -88,7 +89,7 @@ pub(super) async fn pull(
             }
             Ok(None) => break,
             Err(_) => {
-                let (step, after) = (Step::PullImage, PULL_IDLE_TIMEOUT);
+                let (step, after) = (RuntimeOperation::PullImage, PULL_IDLE_TIMEOUT);
                 return Err(RuntimeError::TimedOut { step, after });
             }
         }

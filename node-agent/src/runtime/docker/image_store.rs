@@ -15,7 +15,8 @@ use super::DockerRuntime;
 use super::error::{Subject, within};
 use super::image::{INSPECT_TIMEOUT, size};
 use crate::runtime::{
-    Disk, ImageInventory, ImageSummary, MountNamespace, Runtime as _, RuntimeError, Step,
+    Disk, ImageInventory, ImageSummary, MountNamespace, Runtime as _, RuntimeError,
+    RuntimeOperation,
 };
 
 /// Timeout for removing an image. It may delete many files on a busy disk.
@@ -69,7 +70,7 @@ impl ImageStore {
         let found = tokio::task::spawn_blocking(measure).await;
         let found = found.unwrap_or_else(|error| Err(io::Error::other(error)));
         found.map_err(|source| RuntimeError::Unreadable {
-            step: Step::Disk,
+            step: RuntimeOperation::Disk,
             source: Box::new(source),
         })
     }
@@ -105,11 +106,12 @@ pub(super) async fn list(
 ) -> Result<ImageInventory, RuntimeError> {
     let options = ListImagesOptionsBuilder::default().digests(true).build();
     let call = docker.list_images(Some(options));
-    let images = within(Step::InspectImage, Subject::Daemon, INSPECT_TIMEOUT, call).await?;
+    let images =
+        within(RuntimeOperation::InspectImage, Subject::Daemon, INSPECT_TIMEOUT, call).await?;
     let options = ListContainersOptionsBuilder::default().all(true).build();
     // List containers after images, so that the image of a container created in between counts as in use.
     let call = docker.list_containers(Some(options));
-    let containers = within(Step::List, Subject::Daemon, INSPECT_TIMEOUT, call).await?;
+    let containers = within(RuntimeOperation::List, Subject::Daemon, INSPECT_TIMEOUT, call).await?;
     let used = containers.into_iter().filter_map(|one| one.image_id);
     let images = images.into_iter().filter_map(|one| store.summary(one));
     Ok(ImageInventory { images: images.collect(), used: used.map(Into::into).collect() })
@@ -124,7 +126,7 @@ pub(super) async fn remove(docker: &Docker, image: &ImageSummary) -> Result<(), 
 pub(super) async fn remove_names(docker: &Docker, names: &[String]) -> Result<(), RuntimeError> {
     for name in names {
         let call = docker.remove_image(name, None::<RemoveImageOptions>, None);
-        match within(Step::RemoveImage, Subject::Daemon, REMOVE_TIMEOUT, call).await {
+        match within(RuntimeOperation::RemoveImage, Subject::Daemon, REMOVE_TIMEOUT, call).await {
             Ok(_) => {}
             // Removing a repository's last tag has already removed its digest.
             Err(RuntimeError::Refused { message, .. }) if message.contains("No such image") => {}

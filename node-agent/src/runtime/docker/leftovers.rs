@@ -17,7 +17,7 @@ use super::names::{Labels, Owner, UID, agent_of, home, is_sandbox};
 use super::{END_TIMEOUT, force_remove, ignore_gone, network, open};
 use crate::host::AgentId;
 use crate::host::resources::{DockerObject, DockerObjectKind};
-use crate::runtime::{RuntimeError, Step};
+use crate::runtime::{RuntimeError, RuntimeOperation};
 
 /// Grace period between the stop signal and SIGKILL, in seconds. It is short because the user is waiting. Pods that
 /// need longer should be drained first.
@@ -116,7 +116,12 @@ impl DockerLeftovers {
         let found = self.containers().await?;
         let stops = found.iter().filter(|one| one.owner == *of && !one.is_sandbox).map(|one| {
             let stop = self.docker.stop_container(&one.id, None);
-            within(Step::StopContainer, Subject::Existing(&one.id), grace_max + END_TIMEOUT, stop)
+            within(
+                RuntimeOperation::StopContainer,
+                Subject::Existing(&one.id),
+                grace_max + END_TIMEOUT,
+                stop,
+            )
         });
         futures_util::future::join_all(stops).await.into_iter().try_for_each(ignore_gone)
     }
@@ -135,18 +140,20 @@ impl DockerLeftovers {
             let grace = StopContainerOptionsBuilder::default().t(GRACE_SECONDS);
             let stop = self.docker.stop_container(&found.id, Some(grace.build()));
             // If stopping fails, the forced removal below kills the container.
-            if let Err(error) = within(Step::StopContainer, subject, END_TIMEOUT, stop).await {
+            if let Err(error) =
+                within(RuntimeOperation::StopContainer, subject, END_TIMEOUT, stop).await
+            {
                 tracing::debug!(%error, id = found.id, "cannot stop container; removing it by force");
             }
         }
-        force_remove(&self.docker, Step::RemoveContainer, &found.id).await
+        force_remove(&self.docker, RuntimeOperation::RemoveContainer, &found.id).await
     }
 
     async fn containers(&self) -> Result<Vec<Found>, RuntimeError> {
         let options = ListContainersOptionsBuilder::default().all(true);
         let options = options.filters(&Owner::any_agent_filter()).build();
         let call = self.docker.list_containers(Some(options));
-        let all = within(Step::List, Subject::Daemon, END_TIMEOUT, call).await?;
+        let all = within(RuntimeOperation::List, Subject::Daemon, END_TIMEOUT, call).await?;
         let read = |container: ContainerSummary| {
             let labels = container.labels.unwrap_or_default();
             let pod = labels.get(UID).cloned().unwrap_or_default();
@@ -171,7 +178,7 @@ impl DockerLeftovers {
     ) -> Result<Vec<Network>, RuntimeError> {
         let options = ListNetworksOptionsBuilder::default().filters(filters);
         let call = self.docker.list_networks(Some(options.build()));
-        within(Step::List, Subject::Daemon, END_TIMEOUT, call).await
+        within(RuntimeOperation::List, Subject::Daemon, END_TIMEOUT, call).await
     }
 }
 

@@ -17,10 +17,10 @@ use crate::runtime::{ObservedSandbox, SandboxId};
 
 /// The network namespaces of the running sandboxes.
 #[derive(Debug, Default)]
-pub(super) struct Namespaces(Mutex<BTreeMap<SandboxId, Held>>);
+pub(super) struct Namespaces(Mutex<BTreeMap<SandboxId, OpenNamespace>>);
 
 #[derive(Debug)]
-struct Held {
+struct OpenNamespace {
     file: File,
     address: Ipv4Addr,
     since: Instant,
@@ -39,12 +39,12 @@ impl Namespaces {
         self.lock().retain(|id, held| held.since >= began || runs(id));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SandboxId, Held>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SandboxId, OpenNamespace>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn open(container: &ContainerInspectResponse) -> Option<(SandboxId, Held)> {
+fn open(container: &ContainerInspectResponse) -> Option<(SandboxId, OpenNamespace)> {
     let IpAddr::V4(address) =
         super::list::ip(container.network_settings.as_ref()?.networks.as_ref())?
     else {
@@ -57,7 +57,7 @@ fn open(container: &ContainerInspectResponse) -> Option<(SandboxId, Held)> {
     };
     let pid = i32::try_from(container.state.as_ref()?.pid?).ok()?;
     let file = File::open(format!("/proc/{pid}/ns/net")).ok()?;
-    let held = Held { file, address, since: Instant::now() };
+    let held = OpenNamespace { file, address, since: Instant::now() };
     is_in_container(id, pid).then_some((sandbox, held))
 }
 
@@ -72,7 +72,7 @@ impl DockerRuntime {
         }
     }
 
-    async fn send(&self, held: Held, limit: Duration) -> io::Result<()> {
+    async fn send(&self, held: OpenNamespace, limit: Duration) -> io::Result<()> {
         let Some(linger) = Linger::open(held.file).await? else {
             return Ok(());
         };

@@ -33,8 +33,8 @@ use super::names::{self, Identity, Owner};
 use super::oom;
 use crate::host::stats::OomGroup;
 use crate::runtime::{
-    ContainerId, ContainerState, Observed, ObservedContainer, Resources, RuntimeError, SandboxId,
-    Step,
+    ContainerId, ContainerState, Observed, ObservedContainer, Resources, RuntimeError,
+    RuntimeOperation, SandboxId,
 };
 use failures::InspectFailures;
 pub(super) use read::ip;
@@ -103,7 +103,7 @@ pub(super) async fn list(
     let options =
         ListContainersOptionsBuilder::default().all(true).filters(&owner.filter()).build();
     let call = docker.list_containers(Some(options));
-    let mut summaries = within(Step::List, Subject::Daemon, LIST_TIMEOUT, call).await?;
+    let mut summaries = within(RuntimeOperation::List, Subject::Daemon, LIST_TIMEOUT, call).await?;
     let listed = summaries.iter().filter_map(Listed::of).collect();
     let states = details.complete(docker, listed).await?;
     let mut containers = Vec::new();
@@ -329,7 +329,7 @@ pub(super) async fn holder(
     filters.entry("label").or_default().push(label);
     let options = ListContainersOptionsBuilder::default().filters(&filters);
     let call = docker.list_containers(Some(options.build()));
-    let running = within(Step::List, Subject::Daemon, LIST_TIMEOUT, call).await?;
+    let running = within(RuntimeOperation::List, Subject::Daemon, LIST_TIMEOUT, call).await?;
     let found = running.into_iter().find(sandboxes::holds_namespaces);
     let Some(id) = found.and_then(|found| found.id) else {
         return Ok(None);
@@ -345,5 +345,5 @@ pub(super) async fn inspect(
 ) -> Result<Option<ContainerInspectResponse>, RuntimeError> {
     let options = None::<InspectContainerOptions>;
     let call = async { optional(docker.inspect_container(id, options).await) };
-    within(Step::List, Subject::Existing(id), INSPECT_TIMEOUT, call).await
+    within(RuntimeOperation::List, Subject::Existing(id), INSPECT_TIMEOUT, call).await
 }

@@ -14,7 +14,9 @@ use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;
 
 use super::error::{Subject, classify, optional, within};
-use crate::runtime::{ContainerId, LogChunk, LogOptions, RuntimeError, RuntimeStream, Step};
+use crate::runtime::{
+    ContainerId, LogChunk, LogOptions, RuntimeError, RuntimeOperation, RuntimeStream,
+};
 use files::Files;
 use lines::Lines;
 
@@ -41,8 +43,9 @@ pub(super) fn logs(
     let (docker, id) = (docker.clone(), id.clone());
     spawn_reader(move |out| async move {
         let found = docker.inspect_container(&id.0, None::<InspectContainerOptions>);
-        let found =
-            found.await.map_err(|error| classify(Step::Logs, Subject::Existing(&id.0), error))?;
+        let found = found
+            .await
+            .map_err(|error| classify(RuntimeOperation::Logs, Subject::Existing(&id.0), error))?;
         let path = PathBuf::from(found.log_path.unwrap_or_default());
         read(&path, end(&docker, &id), &options, &out).await
     })
@@ -60,7 +63,8 @@ pub(super) async fn file(
 ) -> Result<Option<PathBuf>, RuntimeError> {
     let options = None::<InspectContainerOptions>;
     let call = async { optional(docker.inspect_container(&id.0, options).await) };
-    let found = within(Step::Logs, Subject::Existing(&id.0), INSPECT_TIMEOUT, call).await?;
+    let found =
+        within(RuntimeOperation::Logs, Subject::Existing(&id.0), INSPECT_TIMEOUT, call).await?;
     let path = found.and_then(|found| found.log_path);
     Ok(path.filter(|path| !path.is_empty()).map(PathBuf::from))
 }
@@ -94,7 +98,7 @@ async fn read(
     out: &Out,
 ) -> Result<(), RuntimeError> {
     let unreadable = |source: std::io::Error| RuntimeError::Unreadable {
-        step: Step::Logs,
+        step: RuntimeOperation::Logs,
         source: format!("{}: {source}", path.display()).into(),
     };
     let files = Files::open(path.to_owned(), options.follow).await;
@@ -152,7 +156,7 @@ async fn end(docker: &Docker, id: &ContainerId) {
         match waits.next().await {
             Some(Ok(_) | Err(bollard::errors::Error::DockerContainerWaitError { .. })) => return,
             Some(Err(error)) => {
-                let error = classify(Step::Logs, Subject::Existing(&id.0), error);
+                let error = classify(RuntimeOperation::Logs, Subject::Existing(&id.0), error);
                 if matches!(error, RuntimeError::Gone { .. }) {
                     return;
                 }

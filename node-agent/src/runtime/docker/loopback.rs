@@ -12,9 +12,9 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::oneshot;
 
 use super::{DockerRuntime, PING_TIMEOUT, list};
-use crate::runtime::{RuntimeError, SandboxId, Step};
+use crate::runtime::{RuntimeError, RuntimeOperation, SandboxId};
 
-const STEP: Step = Step::Dial;
+const STEP: RuntimeOperation = RuntimeOperation::Dial;
 
 impl DockerRuntime {
     /// Connects to `port` on `127.0.0.1`, falling back to `::1`. The socket is created in the sandbox's network namespace

@@ -6,11 +6,11 @@ use std::path::Path;
 use tokio::net::UnixStream;
 
 use super::PING_TIMEOUT;
-use crate::runtime::{MountNamespace, RuntimeError, Step};
+use crate::runtime::{MountNamespace, RuntimeError, RuntimeOperation};
 
 /// Finds the mount namespace from the socket's peer credentials.
 pub(super) async fn of_docker(socket: &Path) -> Result<MountNamespace, RuntimeError> {
-    let step = Step::Connect;
+    let step = RuntimeOperation::Connect;
     let connected = tokio::time::timeout(PING_TIMEOUT, UnixStream::connect(socket)).await;
     let stream = connected.map_err(|_| RuntimeError::TimedOut { step, after: PING_TIMEOUT })?;
     let peer = stream.and_then(|stream| stream.peer_cred());

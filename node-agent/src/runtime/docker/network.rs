@@ -14,13 +14,13 @@ use skiff_util::Chain;
 
 use super::error::{Subject, within};
 use super::names::Owner;
-use crate::runtime::{NetworkSpec, NodeNetwork, RuntimeError, Step};
+use crate::runtime::{NetworkSpec, NodeNetwork, RuntimeError, RuntimeOperation};
 
 /// Timeout for network calls and for loading the pause image. Creating a bridge takes about half a second on a loaded
 /// machine.
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
 
-const STEP: Step = Step::CreateNetwork;
+const STEP: RuntimeOperation = RuntimeOperation::CreateNetwork;
 
 const MTU: &str = "com.docker.network.driver.mtu";
 const BRIDGE: &str = "com.docker.network.bridge.name";

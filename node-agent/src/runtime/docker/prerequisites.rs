@@ -13,7 +13,7 @@ use super::error::{Subject, within};
 use super::names::Owner;
 use super::network::{self, PREPARE_TIMEOUT, Ready};
 use super::pause;
-use crate::runtime::{NetworkSpec, RuntimeError, Step};
+use crate::runtime::{NetworkSpec, RuntimeError, RuntimeOperation};
 
 /// The desired network, and the cached state of the network and the pause image.
 #[derive(Debug, Default)]
@@ -95,7 +95,7 @@ impl Prerequisites {
 }
 
 async fn load_pause_image(docker: &Docker) -> Result<(), RuntimeError> {
-    let step = Step::ImportPause;
+    let step = RuntimeOperation::ImportPause;
     let call = async {
         if docker.inspect_image(pause::PAUSE_IMAGE).await.is_ok() {
             return Ok(None);

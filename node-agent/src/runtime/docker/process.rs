@@ -22,7 +22,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, ReadHalf};
 
 use super::error::{Subject, within};
 use super::exec::{EXIT_CODE_POLL, process_tree};
-use crate::runtime::{ContainerId, Process, Resize, RuntimeError, Step};
+use crate::runtime::{ContainerId, Process, Resize, RuntimeError, RuntimeOperation};
 
 /// Timeout for Docker calls. Docker starts a container's execs one at a time, and hundreds may be queued.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -118,7 +118,7 @@ impl Handle {
         let state = found.state.unwrap_or_default();
         if state.running != Some(true) && state.status != Some(ContainerStateStatusEnum::CREATED) {
             return Err(RuntimeError::Refused {
-                step: Step::Exec,
+                step: RuntimeOperation::Exec,
                 message: "the container has exited".to_owned(),
             });
         }
@@ -202,7 +202,7 @@ impl Handle {
         response: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, RuntimeError> {
         let subject = Subject::Existing(&self.container.0);
-        within(Step::Exec, subject, CALL_TIMEOUT, Box::pin(response)).await
+        within(RuntimeOperation::Exec, subject, CALL_TIMEOUT, Box::pin(response)).await
     }
 }
 

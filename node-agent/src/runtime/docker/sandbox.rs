@@ -12,7 +12,9 @@ use skiff_util::Chain;
 
 use super::names::{self, Deferral, Identity};
 use super::{DockerRuntime, create, create_named, force_remove, list};
-use crate::runtime::{ContainerId, PortMapping, RuntimeError, SandboxId, SandboxSpec, Step};
+use crate::runtime::{
+    ContainerId, PortMapping, RuntimeError, RuntimeOperation, SandboxId, SandboxSpec,
+};
 
 /// The time for the relay to close the host ports of a pod's predecessor, and the interval between checks.
 const RELEASE_MAX: Duration = Duration::from_secs(3);
@@ -50,9 +52,9 @@ impl DockerRuntime {
             reservation = Some(reserved);
         }
         let name = self.owner.sandbox_name(&spec.pod, spec.attempt);
-        let id = create_named(&self.docker, Step::CreateSandbox, &name, body).await?;
+        let id = create_named(&self.docker, RuntimeOperation::CreateSandbox, &name, body).await?;
         if reservation.is_none() {
-            self.start(Step::StartSandbox, &id).await?;
+            self.start(RuntimeOperation::StartSandbox, &id).await?;
         }
         Ok(SandboxId(id.into()))
     }
@@ -114,12 +116,12 @@ impl DockerRuntime {
         self.send_remaining(id, RESTART_LINGER_MAX).await;
         // After a restart of Docker, this recreates an outdated network before a pod uses it again.
         self.prerequisites.network(&self.docker, &self.owner).await?;
-        match self.start(Step::StartSandbox, &id.0).await {
+        match self.start(RuntimeOperation::StartSandbox, &id.0).await {
             Err(error @ (RuntimeError::Refused { .. } | RuntimeError::Gone { .. })) => {
                 self.prerequisites.invalidate();
-                force_remove(&self.docker, Step::RemoveSandbox, &id.0).await?;
+                force_remove(&self.docker, RuntimeOperation::RemoveSandbox, &id.0).await?;
                 Err(RuntimeError::Gone {
-                    step: Step::StartSandbox,
+                    step: RuntimeOperation::StartSandbox,
                     id: id.to_string(),
                     message: Chain(&error).to_string(),
                 })

@@ -9,7 +9,7 @@ use futures_util::TryStreamExt;
 
 use super::create;
 use super::error::{Subject, within};
-use crate::runtime::{ContainerId, Resources, RuntimeError, Step};
+use crate::runtime::{ContainerId, Resources, RuntimeError, RuntimeOperation};
 
 /// Timeout for changing a container's limits. Docker only writes cgroup files, but the kernel may be slow to reclaim
 /// memory.
@@ -25,19 +25,21 @@ pub(super) async fn update(
     if let Some(limit) = resources.memory_bytes {
         let options = StatsOptionsBuilder::default().stream(false).one_shot(true);
         let mut stats = std::pin::pin!(docker.stats(&id.0, Some(options.build())));
-        let stats = within(Step::ResizeContainer, subject(), TIME_MAX, stats.try_next()).await?;
+        let stats =
+            within(RuntimeOperation::ResizeContainer, subject(), TIME_MAX, stats.try_next())
+                .await?;
         let usage = stats.and_then(|stats| stats.memory_stats).map_or(0, usage);
         // A limit below the current usage would trigger the OOM killer.
         if usage > limit {
             let message = format!(
                 "attempting to set container memory limit ({limit}) below current usage ({usage})"
             );
-            let step = Step::ResizeContainer;
+            let step = RuntimeOperation::ResizeContainer;
             return Err(RuntimeError::Refused { step, message });
         }
     }
     let call = docker.update_container(&id.0, body(resources));
-    within(Step::ResizeContainer, subject(), TIME_MAX, call).await
+    within(RuntimeOperation::ResizeContainer, subject(), TIME_MAX, call).await
 }
 
 fn body(resources: &Resources) -> ContainerUpdateBody {

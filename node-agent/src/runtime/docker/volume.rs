@@ -6,7 +6,7 @@ use bollard::query_parameters::RemoveVolumeOptions;
 
 use super::END_TIMEOUT;
 use super::error::{Subject, optional, within};
-use crate::runtime::{ContainerId, Driver, RuntimeError, Step};
+use crate::runtime::{ContainerId, Driver, RuntimeError, RuntimeOperation};
 
 /// Directories of the host, by their paths in a container.
 pub(super) type Paths = std::collections::BTreeMap<String, std::path::PathBuf>;
@@ -40,5 +40,5 @@ pub(super) fn options(driver: &Driver) -> MountVolumeOptions {
 pub(super) async fn remove(docker: &Docker, name: &str) -> Result<(), RuntimeError> {
     let options = None::<RemoveVolumeOptions>;
     let remove = async { optional(docker.remove_volume(name, options).await).map(drop) };
-    within(Step::RemoveVolume, Subject::Daemon, END_TIMEOUT, remove).await
+    within(RuntimeOperation::RemoveVolume, Subject::Daemon, END_TIMEOUT, remove).await
 }

@@ -89,7 +89,7 @@ async fn the_simulated_runtime_follows_dockers_rules() {
     let second = sim.create_container(&second).await.unwrap();
     sim.kill_sandbox(&sandbox);
     let refused = sim.start_container(&second).await.unwrap_err();
-    assert_eq!(refused.step(), Step::StartContainer);
+    assert_eq!(refused.step(), RuntimeOperation::StartContainer);
 
     for _twice in 0..2 {
         sim.remove_container(&id).await.unwrap();
@@ -116,18 +116,18 @@ async fn images_come_from_the_registry_or_not_at_all() {
 #[tokio::test]
 async fn calls_fail_and_hang_as_told() {
     let (sim, _) = node(Images::All);
-    sim.fail_next(Step::StartSandbox, Fault::Refused("no addresses left".into()));
+    sim.fail_next(RuntimeOperation::StartSandbox, Fault::Refused("no addresses left".into()));
     let refused = sim.run_sandbox(&SandboxSpec::new(pod())).await.unwrap_err();
     assert_eq!(refused.to_string(), "no addresses left");
     let observed = sim.list().await.unwrap();
     assert!(!observed.sandboxes[0].running, "the created sandbox is left behind: {observed:?}");
 
-    sim.hold(Step::List);
+    sim.hold(RuntimeOperation::List);
     let mut list = sim.list();
     assert!((&mut list).now_or_never().is_none(), "a held call hangs");
-    sim.release(Step::List);
+    sim.release(RuntimeOperation::List);
     assert_eq!(list.await.unwrap(), observed);
-    assert_eq!(sim.calls(Step::List), 2);
+    assert_eq!(sim.calls(RuntimeOperation::List), 2);
 }
 
 #[tokio::test]
@@ -139,7 +139,10 @@ async fn a_stopped_runtime_keeps_its_containers() {
     sim.stop_daemon();
     assert!(events.next().await.is_none(), "the events end");
     let err = sim.list().await.unwrap_err();
-    assert!(matches!(err, RuntimeError::Unreachable { step: Step::List, .. }), "{err:?}");
+    assert!(
+        matches!(err, RuntimeError::Unreachable { step: RuntimeOperation::List, .. }),
+        "{err:?}"
+    );
     sim.start_daemon();
     assert_eq!(sim.list().await.unwrap(), before);
 }

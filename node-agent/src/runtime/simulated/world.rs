@@ -19,7 +19,7 @@ use super::program::{Fault, Program};
 use crate::runtime::{
     ContainerId, ContainerSpec, ContainerState, Disk, ExecOutcome, ImageInventory, ImageSummary,
     LogStream, NetworkSpec, NodeNetwork, Observed, ObservedContainer, ObservedSandbox, Resources,
-    RuntimeError, RuntimeStream, SandboxId, SandboxSpec, Step, Wake,
+    RuntimeError, RuntimeOperation, RuntimeStream, SandboxId, SandboxSpec, Wake,
 };
 
 /// How many wake-ups a subscriber may lag behind before its stream ends, as with Docker.
@@ -50,9 +50,9 @@ pub(super) struct World {
     /// Scripted exec results, by container name.
     pub(super) execs: BTreeMap<String, ExecOutcome>,
     /// Injected faults for the next calls of each step.
-    pub(super) faults: BTreeMap<Step, VecDeque<Fault>>,
+    pub(super) faults: BTreeMap<RuntimeOperation, VecDeque<Fault>>,
     /// The number of calls of each step.
-    pub(super) calls: BTreeMap<Step, u64>,
+    pub(super) calls: BTreeMap<RuntimeOperation, u64>,
     /// The local and registry images.
     pub(super) images: Images,
     /// How many images fit on the disk.
@@ -101,7 +101,7 @@ impl World {
     pub(super) fn remove_image(&mut self, image: &ImageSummary) -> Result<(), RuntimeError> {
         if self.image_inventory().used.contains(&image.id) {
             let message = "conflict: unable to remove repository reference".to_owned();
-            let step = Step::RemoveImage;
+            let step = RuntimeOperation::RemoveImage;
             return Err(RuntimeError::Refused { step, message });
         }
         self.images.remove(image);
@@ -116,12 +116,12 @@ impl World {
         Disk { total_bytes, free_bytes: total_bytes.saturating_sub(taken) }
     }
 
-    pub(super) fn count(&mut self, step: Step) {
+    pub(super) fn count(&mut self, step: RuntimeOperation) {
         *self.calls.entry(step).or_default() += 1;
     }
 
     /// Fails if the daemon is stopped or a fault is queued for `step`.
-    pub(super) fn admit(&mut self, step: Step) -> Result<(), RuntimeError> {
+    pub(super) fn admit(&mut self, step: RuntimeOperation) -> Result<(), RuntimeError> {
         let unreachable = || RuntimeError::Unreachable {
             step,
             source: "the simulated Docker daemon is stopped".into(),
@@ -175,12 +175,12 @@ impl World {
         let same = |other: &ObservedSandbox| other.pod == spec.pod && other.attempt == spec.attempt;
         if self.sandboxes.values().any(same) {
             let name = format!("{}_POD_{}", spec.pod, spec.attempt);
-            return Err(RuntimeError::NameTaken { step: Step::CreateSandbox, name });
+            return Err(RuntimeError::NameTaken { step: RuntimeOperation::CreateSandbox, name });
         }
         let ip = match spec.host_network {
             true => None,
             false => Some(self.free_address().ok_or_else(|| RuntimeError::Refused {
-                step: Step::StartSandbox,
+                step: RuntimeOperation::StartSandbox,
                 message: format!("no available IPv4 addresses on {}", self.subnet),
             })?),
         };
@@ -196,7 +196,7 @@ impl World {
         };
         self.sandboxes.insert(id.clone(), sandbox);
         self.wake(&spec.pod.uid);
-        if let Err(err) = self.admit(Step::StartSandbox) {
+        if let Err(err) = self.admit(RuntimeOperation::StartSandbox) {
             self.kill_sandbox(&id);
             return Err(err);
         }
@@ -211,7 +211,7 @@ impl World {
         if self.images.find(&spec.image).is_none() {
             return Err(RuntimeError::ImageMissing { image: spec.image.clone() });
         }
-        let step = Step::CreateContainer;
+        let step = RuntimeOperation::CreateContainer;
         let same = |other: &Entry| other.seen.container == spec.container;
         if self.containers.values().any(same) {
             let container = &spec.container;
@@ -242,7 +242,7 @@ impl World {
     }
 
     pub(super) fn start(&mut self, id: &ContainerId, now: Millis) -> Result<(), RuntimeError> {
-        let step = Step::StartContainer;
+        let step = RuntimeOperation::StartContainer;
         let entry = self.containers.get_mut(id).ok_or_else(|| gone(step, id))?;
         match entry.seen.state {
             ContainerState::Created => {}
@@ -290,7 +290,7 @@ impl World {
         resources: &Resources,
     ) -> Result<(), RuntimeError> {
         let entry = self.containers.get_mut(id);
-        let entry = entry.ok_or_else(|| gone(Step::ResizeContainer, id))?;
+        let entry = entry.ok_or_else(|| gone(RuntimeOperation::ResizeContainer, id))?;
         entry.seen.resources = Some(*resources);
         let uid = Arc::clone(&entry.seen.container.pod.uid);
         self.wake(&uid);
@@ -392,15 +392,19 @@ impl World {
 
     pub(super) fn log(&mut self, id: &ContainerId) -> Result<watch::Receiver<Log>, RuntimeError> {
         let entry = self.containers.get_mut(id);
-        Ok(entry.ok_or_else(|| gone(Step::Logs, id))?.log().subscribe())
+        Ok(entry.ok_or_else(|| gone(RuntimeOperation::Logs, id))?.log().subscribe())
     }
 
     pub(super) fn exec(&self, id: &ContainerId) -> Result<ExecOutcome, RuntimeError> {
         let entry = self.containers.get(id);
-        let entry = entry.ok_or_else(|| gone(Step::Exec, id))?;
+        let entry = entry.ok_or_else(|| gone(RuntimeOperation::Exec, id))?;
         if !matches!(entry.seen.state, ContainerState::Running { .. }) {
             let message = "the container is not running".to_owned();
-            return Err(RuntimeError::Gone { step: Step::Exec, id: id.to_string(), message });
+            return Err(RuntimeError::Gone {
+                step: RuntimeOperation::Exec,
+                id: id.to_string(),
+                message,
+            });
         }
         let scripted = self.execs.get(&*entry.seen.container.name).cloned();
         Ok(scripted.unwrap_or(ExecOutcome::Exited { code: 0, output: Bytes::new() }))
@@ -436,6 +440,6 @@ impl Entry {
     }
 }
 
-fn gone(step: Step, id: &ContainerId) -> RuntimeError {
+fn gone(step: RuntimeOperation, id: &ContainerId) -> RuntimeError {
     RuntimeError::Gone { step, id: id.to_string(), message: format!("No such container: {id}") }
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use skiff_api::Millis;
 
 use super::*;
-use crate::pod::transient::{Failure, FailureKind, ProbeResults};
+use crate::pod::transient::{FailureKind, ProbeResults, StartFailure};
 use crate::runtime::{Container, ObservedSandbox, PodRef, SandboxId};
 
 /// The current time in all test cases.
@@ -366,7 +366,7 @@ fn probes_and_new_images_end_containers() {
 fn failed_starts_back_off() {
     let failures = |container: &str, seconds_ago| {
         let mut failures = Failures::default();
-        let failure = Failure {
+        let failure = StartFailure {
             kind: FailureKind::Image,
             message: "no".into(),
             at: at(seconds_ago),

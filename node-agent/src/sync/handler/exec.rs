@@ -5,7 +5,7 @@ use std::time::Duration;
 use skiff_api::fault::{Fault, ProbeFault, StartFault};
 use skiff_util::Chain;
 
-use super::{HandlerError, HandlerSuccess, RESPONSE_BYTES_MAX, Target};
+use super::{HandlerError, HandlerSuccess, HandlerTarget, RESPONSE_BYTES_MAX};
 use crate::runtime::{ExecOutcome, ExecSpec, RuntimeError};
 
 /// Extra time that the runtime gets beyond the command's timeout, which it enforces itself. If it has not responded by
@@ -14,7 +14,7 @@ const SLACK: Duration = Duration::from_secs(5);
 
 /// Runs a command; it succeeds with exit code 0.
 pub(super) async fn run(
-    target: &Target,
+    target: &HandlerTarget,
     command: &[String],
     limit: Duration,
 ) -> Result<HandlerSuccess, HandlerError> {
@@ -76,7 +76,7 @@ mod tests {
     fn a_full_disk_fails_no_probe() {
         let message =
             "OCI runtime exec failed: write /tmp/runc-process1: no space left on device".into();
-        let error = RuntimeError::Refused { step: crate::runtime::Step::Exec, message };
+        let error = RuntimeError::Refused { step: crate::runtime::RuntimeOperation::Exec, message };
         assert!(matches!(classify_error(&error), HandlerError::Unknown(_)));
     }
 }

@@ -14,7 +14,7 @@ use skiff_util::Chain;
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
-use super::{HandlerError, HandlerSuccess, RESPONSE_BYTES_MAX, Target, USER_AGENT, dial};
+use super::{HandlerError, HandlerSuccess, HandlerTarget, RESPONSE_BYTES_MAX, USER_AGENT, dial};
 use crate::servers::https;
 
 /// Maximum number of requests per GET, as in Kubernetes. Stops redirect loops.
@@ -48,7 +48,7 @@ pub enum SuccessCriterion {
 
 impl Get {
     /// Sends the request and follows redirects.
-    pub(super) async fn run(&self, target: &Target) -> Result<HandlerSuccess, HandlerError> {
+    pub(super) async fn run(&self, target: &HandlerTarget) -> Result<HandlerSuccess, HandlerError> {
         let first = self.url(target)?;
         let mut headers = self.headers.clone();
         let mut url = first.clone();
@@ -73,7 +73,7 @@ impl Get {
         )))
     }
 
-    fn url(&self, target: &Target) -> Result<Url, HandlerError> {
+    fn url(&self, target: &HandlerTarget) -> Result<Url, HandlerError> {
         let scheme = if self.tls { "https" } else { "http" };
         let authority = target.authority(self.host.as_deref(), self.port)?;
         let url = format!("{scheme}://{authority}{}", self.path);

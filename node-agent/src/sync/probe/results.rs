@@ -19,7 +19,7 @@ use crate::pod::transient::{Health, ProbeResults};
 use crate::pod::{ContainerSummary, DesiredPod, Pods};
 use crate::runtime::{ContainerId, ContainerState, ObservedContainer, Runtime};
 use crate::servers::events::Events;
-use crate::sync::handler::Target;
+use crate::sync::handler::HandlerTarget;
 
 /// How long Docker may still list a container as running after its exit. If it is listed as running for longer,
 /// something other than the agent has restarted it.
@@ -253,7 +253,7 @@ impl Probes {
         let prober = Prober {
             pod: Arc::clone(pod),
             container: container.clone(),
-            target: Target {
+            target: HandlerTarget {
                 runtime: Arc::clone(&self.runtime),
                 id: observed.id.clone(),
                 ip: if pod.host_network() { node_ip } else { sandbox_ip },

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use crate::network::NetworkState;
 use crate::runtime::simulated::{Fault, Images, Program};
-use crate::runtime::{ExecOutcome, Runtime as _, Step};
+use crate::runtime::{ExecOutcome, Runtime as _, RuntimeOperation};
 use rig::{Rig, pod};
 
 fn exit(code: i64, log: &str) -> Program {
@@ -71,7 +71,7 @@ async fn a_crash_loop_backs_off_and_is_reported() {
     rig.until_event("BackOff", "no database").await;
     // The third start comes 10 seconds after the second exit, and the fourth 20 seconds later.
     rig.after(Duration::from_secs(25)).await;
-    assert_eq!(rig.sim.calls(Step::StartContainer), 3);
+    assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 3);
     // The first attempt's termination message file was removed along with its container.
     assert_eq!(rig.message_files("web"), ["a-1", "a-2"]);
 }
@@ -116,7 +116,7 @@ async fn unsupported_features_are_refused_by_name() {
     rig.apply(pod);
     rig.until_event("Unsupported", "spec.resourceClaims").await;
     rig.until_status("web", "Failed", |status| status["reason"] == "Unsupported").await;
-    assert_eq!(rig.sim.calls(Step::CreateSandbox), 0);
+    assert_eq!(rig.sim.calls(RuntimeOperation::CreateSandbox), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -133,9 +133,9 @@ async fn a_deleted_pod_ends_and_is_confirmed() {
 #[tokio::test(start_paused = true)]
 async fn a_deletion_does_not_wait_for_a_pull() {
     let rig = Rig::new(Images::remote(["shop:1"]));
-    rig.sim.hold(Step::PullImage);
+    rig.sim.hold(RuntimeOperation::PullImage);
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
-    rig.until("the pull is under way", || rig.sim.calls(Step::PullImage) > 0).await;
+    rig.until("the pull is under way", || rig.sim.calls(RuntimeOperation::PullImage) > 0).await;
     rig.delete("web");
     rig.until("the pod is gone", || !rig.servers.has("web")).await;
     rig.until_nothing_exists().await;
@@ -144,7 +144,7 @@ async fn a_deletion_does_not_wait_for_a_pull() {
 #[tokio::test(start_paused = true)]
 async fn a_deadline_does_not_wait_for_a_pull() {
     let rig = Rig::new(Images::remote(["shop:1"]));
-    rig.sim.hold(Step::PullImage);
+    rig.sim.hold(RuntimeOperation::PullImage);
     let mut pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
     pod["spec"]["activeDeadlineSeconds"] = json!(5);
     rig.apply(pod);
@@ -171,7 +171,7 @@ async fn a_missing_executable_is_an_ordinary_container_exit() {
         })
         .await;
         rig.after(Duration::from_secs(60)).await;
-        let tries = rig.sim.calls(Step::StartContainer);
+        let tries = rig.sim.calls(RuntimeOperation::StartContainer);
         assert_eq!(tries == 1, policy == "Never", "{policy}: {tries} tries");
     }
 }
@@ -182,11 +182,11 @@ async fn one_pods_pull_does_not_hold_up_another() {
         here: [("here:1".to_owned(), String::new())].into(),
         registry: [("far:1".to_owned(), None)].into(),
     });
-    rig.sim.hold(Step::PullImage);
+    rig.sim.hold(RuntimeOperation::PullImage);
     rig.apply(pod("slow", json!([{"name": "a", "image": "far:1"}])));
     rig.apply(pod("fast", json!([{"name": "a", "image": "here:1"}])));
     rig.until_status("fast", "Running", |_| true).await;
-    rig.sim.release(Step::PullImage);
+    rig.sim.release(RuntimeOperation::PullImage);
     rig.until_status("slow", "Running", |_| true).await;
 }
 
@@ -198,7 +198,7 @@ async fn a_restarted_agent_adopts_what_runs() {
     let before = rig.status("web");
     rig.restart_agent();
     rig.after(Duration::from_secs(30)).await;
-    assert_eq!(rig.sim.calls(Step::StartContainer), 1);
+    assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 1);
     assert_eq!(rig.status("web"), before);
 }
 
@@ -211,7 +211,7 @@ async fn nothing_is_removed_before_the_first_sync_with_the_servers() {
     rig.servers.forget("web");
     rig.start_agent_unsynced();
     rig.after(Duration::from_secs(30)).await;
-    assert_eq!(rig.sim.calls(Step::StopContainer), 0);
+    assert_eq!(rig.sim.calls(RuntimeOperation::StopContainer), 0);
     rig.sync();
     rig.until_nothing_exists().await;
 }
@@ -238,7 +238,7 @@ async fn work_continues_without_servers_and_is_reported_later() {
     rig.until_status("web", "Running", |_| true).await;
     rig.servers.go_away();
     rig.kill("a", 1).await;
-    rig.until("it is started again", || rig.sim.calls(Step::StartContainer) == 2).await;
+    rig.until("it is started again", || rig.sim.calls(RuntimeOperation::StartContainer) == 2).await;
     rig.after(Duration::from_secs(10)).await;
     assert_eq!(rig.status("web")["containerStatuses"][0]["restartCount"], 0);
     rig.servers.come_back();
@@ -254,7 +254,7 @@ async fn a_lost_sandbox_is_replaced() {
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
     rig.until_status("web", "Running", |_| true).await;
     rig.kill_sandbox().await;
-    rig.until("a second sandbox", || rig.sim.calls(Step::CreateSandbox) == 2).await;
+    rig.until("a second sandbox", || rig.sim.calls(RuntimeOperation::CreateSandbox) == 2).await;
     rig.until_status("web", "Running", |status| {
         let container = &status["containerStatuses"][0];
         container["restartCount"] == 1 && container["state"]["running"].is_object()
@@ -279,18 +279,18 @@ async fn sandboxes_that_fail_do_not_pile_up() {
     let rig = Rig::new(Images::All);
     let fault = || Fault::Refused("no space left on device".into());
     for _ in 0..3 {
-        rig.sim.fail_next(Step::StartSandbox, fault());
+        rig.sim.fail_next(RuntimeOperation::StartSandbox, fault());
     }
-    rig.sim.fail_next(Step::RemoveSandbox, fault());
+    rig.sim.fail_next(RuntimeOperation::RemoveSandbox, fault());
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
-    rig.until("the third try", || rig.sim.calls(Step::CreateSandbox) == 3).await;
+    rig.until("the third try", || rig.sim.calls(RuntimeOperation::CreateSandbox) == 3).await;
     rig.until("the first two are removed, one at the second try", || {
-        rig.sim.calls(Step::RemoveSandbox) == 3
+        rig.sim.calls(RuntimeOperation::RemoveSandbox) == 3
     })
     .await;
-    assert_eq!(rig.sim.calls(Step::CreateSandbox), 3);
+    assert_eq!(rig.sim.calls(RuntimeOperation::CreateSandbox), 3);
     rig.until_status("web", "Running", |_| true).await;
-    rig.until("the third is removed", || rig.sim.calls(Step::RemoveSandbox) == 4).await;
+    rig.until("the third is removed", || rig.sim.calls(RuntimeOperation::RemoveSandbox) == 4).await;
     let left = rig.sim.list().await.unwrap().sandboxes;
     assert!(left.len() == 1 && left[0].attempt == 3, "{left:#?}");
 }
@@ -315,7 +315,7 @@ async fn an_unreachable_docker_fails_no_probe() {
     for fault in [Fault::Unreachable, Fault::TimedOut] {
         let rig = Rig::new(Images::All);
         for _ in 0..5 {
-            rig.sim.fail_next(Step::Exec, fault.clone());
+            rig.sim.fail_next(RuntimeOperation::Exec, fault.clone());
         }
         let probe = json!({
             "exec": {"command": ["check"]}, "periodSeconds": 1, "failureThreshold": 1,
@@ -324,7 +324,7 @@ async fn an_unreachable_docker_fails_no_probe() {
             "name": "a", "image": "shop:1", "livenessProbe": probe, "readinessProbe": probe,
         });
         rig.apply(pod("web", json!([container])));
-        rig.until("probes go on", || rig.sim.calls(Step::Exec) > 10).await;
+        rig.until("probes go on", || rig.sim.calls(RuntimeOperation::Exec) > 10).await;
         rig.until_status("web", "Running", |status| {
             let container = &status["containerStatuses"][0];
             container["restartCount"] == 0 && container["ready"] == true
@@ -350,7 +350,7 @@ async fn readiness_follows_its_probe() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_start_is_tried_again() {
     let rig = Rig::new(Images::All);
-    rig.sim.fail_next(Step::StartContainer, Fault::Refused("exec format error".into()));
+    rig.sim.fail_next(RuntimeOperation::StartContainer, Fault::Refused("exec format error".into()));
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
     rig.until_event("Failed", "Error: exec format error").await;
     rig.until_status("web", "Running", |status| {
@@ -380,7 +380,7 @@ async fn a_container_is_neither_ready_nor_probed_before_its_post_start_hook_has_
     assert_eq!((&one(&rig)["ready"], &one(&rig)["started"]), (&json!(false), &json!(false)));
     rig.after(Duration::from_secs(30)).await;
     assert_eq!(one(&rig)["ready"], false);
-    assert_eq!(rig.sim.calls(Step::Exec), 0);
+    assert_eq!(rig.sim.calls(RuntimeOperation::Exec), 0);
     let well = ExecOutcome::Exited { code: 0, output: "".into() };
     rig.sim.set_exec_outcome("a", well);
     rig.until_status("web", "Running", |status| status["containerStatuses"][0]["ready"] == true)

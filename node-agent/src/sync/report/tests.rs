@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::*;
-use crate::pod::transient::{Failure, FailureKind, TerminationMessage, TerminationMessages};
+use crate::pod::transient::{FailureKind, StartFailure, TerminationMessage, TerminationMessages};
 use crate::runtime::{
     Container, ContainerId, ContainerState, ObservedContainer, ObservedSandbox, PodRef, SandboxId,
 };
@@ -275,7 +275,7 @@ fn failures_are_shown_in_kubernetes_words() {
         let at = Millis(NOW.0 - seconds_ago * 1000);
         let whose = if matches!(kind, FailureKind::Unsupported(_)) { "" } else { "a" };
         let mut failures = Failures::default();
-        let failure = Failure { kind, message: "because".into(), at, count: 1 };
+        let failure = StartFailure { kind, message: "because".into(), at, count: 1 };
         failures.record(&"u".into(), &whose.into(), failure);
         let pod = pod(json!({"containers": [{"name": "a"}]}), json!({}));
         let status = reported(&pod, &observed("sb0"), &failures);
@@ -474,7 +474,7 @@ fn a_resize_is_shown_until_the_container_has_what_it_asks_for() {
         r#""500m" of "1" "PodResizeInProgress" null null"#
     );
     let failure =
-        Failure { kind: FailureKind::Run, message: "too little".into(), at: NOW, count: 1 };
+        StartFailure { kind: FailureKind::Run, message: "too little".into(), at: NOW, count: 1 };
     failures.record(&"u".into(), &crate::pod::resize::RESIZE.into(), failure);
     assert_eq!(
         shown(&pod, &observed, &failures),

@@ -16,7 +16,7 @@ use crate::pod::transient::{FailureKind, WHOLE_POD};
 use crate::pod::{DesiredPod, env};
 use crate::runtime::{ContainerId, ObservedSandbox, RuntimeError};
 use crate::servers::events::EventType;
-use crate::sync::handler::{Handler, Target};
+use crate::sync::handler::{Handler, HandlerTarget};
 use crate::sync::probe::HookGuard;
 use crate::volumes::{ContainerStart, Mounts, Volumes};
 
@@ -88,7 +88,7 @@ impl PodWorker {
 
     /// Classifies a failed start. A pod network that cannot be created concerns the whole node.
     fn start_error(&self, error: RuntimeError, kind: FailureKind) -> ActionError {
-        if error.step() == crate::runtime::Step::CreateNetwork {
+        if error.step() == crate::runtime::RuntimeOperation::CreateNetwork {
             self.tools.network_recheck.notify_one();
         }
         classify_error(error, kind)
@@ -274,7 +274,7 @@ impl PodWorker {
             return Ok(());
         };
         let ip = self.pod_ip(pod).await?;
-        let target = Target { runtime: Arc::clone(&self.tools.runtime), id: id.clone(), ip };
+        let target = HandlerTarget { runtime: Arc::clone(&self.tools.runtime), id: id.clone(), ip };
         let handler = Handler::of_hook(hook, wire);
         let Err(why) = handler.run(&target, HOOK_TIMEOUT).await else {
             return Ok(());

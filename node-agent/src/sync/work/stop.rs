@@ -15,7 +15,7 @@ use crate::pod::RestartPolicy;
 use crate::runtime::{ContainerId, ContainerState, SandboxId};
 use crate::servers::events::EventType;
 use crate::sync::actions::{Stop, StopReason, is_terminated};
-use crate::sync::handler::{Handler, Target};
+use crate::sync::handler::{Handler, HandlerTarget};
 
 /// Minimum time between the stop signal and SIGKILL, as in Kubernetes, even if the `preStop` hook has used up the grace
 /// period. Does not apply to a grace period of zero.
@@ -197,7 +197,8 @@ impl PodWorker {
             true => self.tools.node.host_ip,
             false => self.observed.sandbox().and_then(|sandbox| sandbox.ip),
         };
-        let target = Target { runtime: Arc::clone(&self.tools.runtime), id: stop.id.clone(), ip };
+        let target =
+            HandlerTarget { runtime: Arc::clone(&self.tools.runtime), id: stop.id.clone(), ip };
         if let Err(why) = Handler::of_hook(hook, wire).run(&target, within).await {
             let message = format!("PreStopHook failed: {why}");
             let subject = (&**pod, &*stop.name);

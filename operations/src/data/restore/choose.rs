@@ -7,7 +7,7 @@ use skiff_backup::wire::Catalog;
 use skiff_engine::policy::backup::catalog::Backup;
 pub(super) use skiff_engine::policy::backup::points::name_of as claim_name;
 
-use crate::data::{Failure, Invalid};
+use crate::data::{DataFailure, Invalid};
 
 /// What is restored, and under which name.
 #[derive(Debug)]
@@ -107,7 +107,7 @@ pub(super) fn newest<'a>(
     scope: &Scope,
     schedule: Option<&str>,
     at: Option<Millis>,
-) -> Result<&'a Backup, Failure> {
+) -> Result<&'a Backup, DataFailure> {
     let is_all = matches!(scope, Scope::All);
     let fits = |one: &&Backup| {
         scope.is_in(one)
@@ -122,7 +122,7 @@ pub(super) fn newest<'a>(
         [] => {
             let when = at.map(|at| format!(" up to {}", at.rfc3339())).unwrap_or_default();
             let whose = schedule.map(|name| format!(" of the schedule {name}")).unwrap_or_default();
-            Err(Failure::NoBackup(whose + &when, scope.describe()))
+            Err(DataFailure::NoBackup(whose + &when, scope.describe()))
         }
         several => {
             let describe = |one: &&Backup| {
@@ -131,7 +131,7 @@ pub(super) fn newest<'a>(
                 format!("{} (schedule {} of {cluster})", one.id, one.schedule)
             };
             let choices = Vec::from_iter(several.iter().map(describe)).join(", ");
-            Err(Failure::SeveralSources(choices))
+            Err(DataFailure::SeveralSources(choices))
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::confine::Confinement;
 use super::{Options, Report, Scope, policy};
 use crate::Error;
-use crate::data::{Failure, Invalid, Repository, Session};
+use crate::data::{DataFailure, Invalid, Repository, Session};
 use crate::objects::delete;
 
 /// How long the clone of the previous drill or rehearsal may take to disappear.
@@ -76,7 +76,7 @@ impl Request {
         }
         let key = Key::cluster(Kind::Namespace, new);
         match session.client.get_opt::<Value>(&key).await? {
-            Some(_) => Err(Failure::NamespaceExists(new.clone()).into()),
+            Some(_) => Err(DataFailure::NamespaceExists(new.clone()).into()),
             None => Ok(()),
         }
     }
@@ -126,10 +126,10 @@ impl Request {
 }
 
 /// Refuses a drill of a backup that lacks a claim. A restore would take that claim from an earlier backup.
-pub(super) fn check_complete(backup: &Backup, namespace: &str) -> Result<(), Failure> {
+pub(super) fn check_complete(backup: &Backup, namespace: &str) -> Result<(), DataFailure> {
     let is_own = |claim: &&str| claim.split('/').next() == Some(namespace);
     match backup.claims_that_are(Coverage::Missing).find(is_own) {
-        Some(claim) => Err(Failure::Partial(backup.id.clone(), claim.to_owned())),
+        Some(claim) => Err(DataFailure::Partial(backup.id.clone(), claim.to_owned())),
         None => Ok(()),
     }
 }

@@ -7,18 +7,18 @@ use skiff_api::volume::health::awaits_restore;
 use skiff_api::{Key, Kind, json, volume};
 use skiff_client::ListOptions;
 use skiff_engine::controllers::storage::copies::exchange::Exchange;
-use skiff_engine::policy::backup::release_points::Held;
+use skiff_engine::policy::backup::release_points::CopyContents;
 use skiff_objects::Pod;
 
 use super::plan::{Plan, label};
 use super::{Filled, Nodes, Restore, Scope};
 use crate::Error;
-use crate::data::{Claim, Failure, Session, space};
+use crate::data::{Claim, DataFailure, Session, space};
 
 /// A filled copy that waits for the exchange.
 pub(super) struct Staged {
     pub claim: Key,
-    pub held: Held,
+    pub held: CopyContents,
     pub filled: Filled,
 }
 
@@ -49,9 +49,9 @@ pub(in crate::data) async fn check_users(
         let has_controller =
             pod.metadata().owner_references().iter().any(|owner| owner.controller());
         if !restarts_pods {
-            return Err(Failure::InUse(label(claim), key.name.to_string()).into());
+            return Err(DataFailure::InUse(label(claim), key.name.to_string()).into());
         } else if !has_controller && !planned.contains(&&key) {
-            return Err(Failure::UsedByBarePod(label(claim), key.name.to_string()).into());
+            return Err(DataFailure::UsedByBarePod(label(claim), key.name.to_string()).into());
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ use skiff_objects::{AnyObject as _, Endpoints, PersistentVolumeClaim, RoleBindin
 use super::plan::{self, Item, Stage, label};
 use super::{Restore, fill, host_names, rewrite, rights};
 use crate::Error;
-use crate::data::{Failure, is_temporary};
+use crate::data::{DataFailure, is_temporary};
 
 /// Interval between attempts at the objects that failed.
 const RETRY: Duration = Duration::from_secs(1);
@@ -122,8 +122,10 @@ impl Restore<'_> {
                 let is_new_kind = |error: &skiff_client::ClientError| {
                     item.key.kind.is_custom() && error.is_not_found()
                 };
-                if matches!(&error, Error::Data(Failure::NoBackend(_) | Failure::StillDeleted))
-                    || matches!(&error, Error::Request(error) if is_temporary(error) || is_new_kind(error))
+                if matches!(
+                    &error,
+                    Error::Data(DataFailure::NoBackend(_) | DataFailure::StillDeleted)
+                ) || matches!(&error, Error::Request(error) if is_temporary(error) || is_new_kind(error))
                 {
                     awaited = Some(message.clone());
                 }
@@ -152,7 +154,7 @@ impl Restore<'_> {
             && let Some(blocker) =
                 written.blockers.iter().find(|one| one.namespace == key.namespace)
         {
-            return Err(Failure::Blocked(label(blocker)).into());
+            return Err(DataFailure::Blocked(label(blocker)).into());
         }
         if matches!(key.kind, Kind::PersistentVolumeClaim | Kind::NetworkPolicy) {
             written.blockers.insert(key.clone());
@@ -231,7 +233,7 @@ impl Restore<'_> {
             let found: Service = self.client.get_opt(&service).await?.unwrap_or_default();
             let is_ready = endpoints.subsets().iter().any(|one| !one.addresses().is_empty());
             if !is_ready && found.spec().type_() != "ExternalName" {
-                return Err(Failure::NoBackend(label(&service)).into());
+                return Err(DataFailure::NoBackend(label(&service)).into());
             }
         }
         Ok(())
@@ -239,7 +241,7 @@ impl Restore<'_> {
 
     async fn update(&mut self, item: &Item<'_>, live: Value) -> Result<Value, Error> {
         if live.metadata().has_deletion_timestamp() {
-            return Err(Failure::StillDeleted.into());
+            return Err(DataFailure::StillDeleted.into());
         }
         let overwrite = self.overwrites()
             && !item.is_dependency

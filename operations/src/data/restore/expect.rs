@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::backup::catalog::{Backup, Coverage};
 use skiff_engine::policy::backup::clones::shared;
-use skiff_engine::policy::backup::drill::Failure;
+use skiff_engine::policy::backup::drill::DrillFailure;
 use skiff_engine::policy::backup::unsaved::Unsaved;
 use skiff_objects::AnyObject as _;
 
@@ -67,9 +67,9 @@ pub(super) fn of(
     namespace: &str,
     items: &[Item<'_>],
     unsaved: &[Unsaved],
-) -> Result<Expectation, Failure> {
+) -> Result<Expectation, DrillFailure> {
     if let Some(first) = unsaved.first() {
-        return Err(Failure::Unsaved(format!("{first}; {}", first.remedy())));
+        return Err(DrillFailure::Unsaved(format!("{first}; {}", first.remedy())));
     }
     let workloads = Vec::from_iter(items.iter().filter_map(Workload::of));
     let mut expected = Expectation::default();
@@ -81,7 +81,7 @@ pub(super) fn of(
         match claim.state {
             Coverage::Unsupported => {
                 let what = format!("the data of claim {name}, whose volume Skiff does not manage");
-                return Err(Failure::Unsaved(what));
+                return Err(DrillFailure::Unsaved(what));
             }
             Coverage::Excluded => {
                 excluded.insert(name.to_owned());
@@ -110,7 +110,7 @@ pub(super) fn of(
 }
 
 impl Expectation {
-    fn add_claim(&mut self, name: &str, workloads: &[Workload<'_>]) -> Result<(), Failure> {
+    fn add_claim(&mut self, name: &str, workloads: &[Workload<'_>]) -> Result<(), DrillFailure> {
         let users = Vec::from_iter(workloads.iter().filter(|one| one.claims.contains(name)));
         let running = users.iter().filter(|one| one.role == Role::Runs);
         let openers = Vec::from_iter(running.map(|one| one.key.clone()));
@@ -119,7 +119,7 @@ impl Expectation {
         } else if !users.is_empty() && users.iter().all(|one| one.role == Role::Job) {
             self.untested.push(format!("claim {name}, which only a job uses"));
         } else {
-            return Err(Failure::Unopened(name.to_owned()));
+            return Err(DrillFailure::Unopened(name.to_owned()));
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use super::exchange::{Staged, check_users};
 use super::plan::{Fill, Item, Plan, label, node_of};
 use super::{Filled, Restore};
 use crate::Error;
-use crate::data::{Claim, Failure, volume_key};
+use crate::data::{Claim, DataFailure, volume_key};
 
 /// Whether no pod can start with this claim.
 pub(super) fn awaits_data(claim: &PersistentVolumeClaim) -> bool {
@@ -47,7 +47,7 @@ impl Restore<'_> {
             return Ok(());
         }
         if item.fill.is_some() && self.nodes.ready.is_empty() {
-            return Err(Failure::NoNode(label(key)).into());
+            return Err(DataFailure::NoNode(label(key)).into());
         }
         let Some(live) = self.client.get_opt::<Value>(key).await? else {
             if key.kind == Kind::Namespace && self.scope.is_renamed() {
@@ -57,14 +57,18 @@ impl Restore<'_> {
             return Ok(());
         };
         if live.metadata().has_deletion_timestamp() {
-            return Err(Failure::Terminating(label(key)).into());
+            return Err(DataFailure::Terminating(label(key)).into());
         }
         if !is_bound(PersistentVolumeClaim::of(&live)) || self.is_filled(&live) {
             return Ok(());
         }
         if !self.replaces_data() {
             let is_only_claim = matches!(self.scope, Scope::Claim { .. });
-            return if is_only_claim { Err(Failure::Exists(label(key)).into()) } else { Ok(()) };
+            return if is_only_claim {
+                Err(DataFailure::Exists(label(key)).into())
+            } else {
+                Ok(())
+            };
         }
         let planned = Vec::from_iter(plan.items.iter().map(|one| &one.key));
         check_users(self.session, key, self.args.restarts_pods, &planned).await
@@ -92,7 +96,7 @@ impl Restore<'_> {
             ));
             return Ok(());
         }
-        let (backup, data) = fill.source.ok_or(Failure::NoData)?;
+        let (backup, data) = fill.source.ok_or(DataFailure::NoData)?;
         let mut filled =
             Filled { claim, backup: backup.to_owned(), bytes: data.bytes, previous_data: None };
         if !self.args.dry_run {

@@ -16,9 +16,9 @@ use skiff_objects::AnyObject as _;
 
 use super::clone::{self, Purpose};
 use super::plan::Item;
-use super::{Backup, Operation, Plan, Restore, Scope, Source, expect};
+use super::{Backup, Operation, Plan, Restore, RestoreSource, Scope, expect};
 use crate::Error;
-use crate::data::Failure;
+use crate::data::DataFailure;
 
 /// The images of a workload that no node pulls.
 fn never_pulled(item: &Item<'_>) -> Vec<String> {
@@ -31,7 +31,7 @@ fn never_pulled(item: &Item<'_>) -> Vec<String> {
 }
 
 /// What the planned workloads need, and the backup lacks. `loaded` are the images that this cluster has.
-fn unsaved_of(source: &Source, plan: &Plan<'_>, loaded: &BTreeSet<String>) -> Vec<Unsaved> {
+fn unsaved_of(source: &RestoreSource, plan: &Plan<'_>, loaded: &BTreeSet<String>) -> Vec<Unsaved> {
     let mut images = loaded.clone();
     images.extend(plan.items.iter().flat_map(never_pulled));
     let named = source.backup.unsaved.iter().filter(|one| one.what == What::Image);
@@ -57,7 +57,7 @@ impl Restore<'_> {
     /// Says what could not start or has no data. For a drill, that is a failure.
     pub(super) async fn name_unsaved(
         &mut self,
-        source: &Source,
+        source: &RestoreSource,
         plan: &Plan<'_>,
     ) -> Result<(), Error> {
         let catalog = self.image_catalog().await?.items;
@@ -68,7 +68,7 @@ impl Restore<'_> {
             let namespace = &drill.args.original;
             clone::check_complete(&source.backup, namespace)?;
             let expected = expect::of(&source.backup, namespace, &plan.items, &unsaved);
-            self.report.expectation = expected.map_err(Failure::Drill)?;
+            self.report.expectation = expected.map_err(DataFailure::Drill)?;
             return Ok(());
         }
         for one in unsaved {
@@ -106,7 +106,7 @@ impl Restore<'_> {
         if records.is_empty() {
             return Ok(());
         }
-        let snapshot = backup.images.clone().ok_or(Failure::NoImages)?.snapshot;
+        let snapshot = backup.images.clone().ok_or(DataFailure::NoImages)?.snapshot;
         if !self.args.dry_run {
             let operation = Operation::Images { snapshot, records: records.clone() };
             repository.call::<()>(operation).await?;

@@ -6,7 +6,7 @@ use serde_json::json;
 use skiff_api::Millis;
 use skiff_backup::wire::{Catalog, Operation};
 use skiff_operations::Error;
-use skiff_operations::data::Failure;
+use skiff_operations::data::DataFailure;
 use skiff_operations::data::restore::clone::{Purpose, Request};
 use skiff_operations::data::restore::{Options, Report, Scope};
 use skiff_operations::release::restore;
@@ -42,12 +42,12 @@ pub(super) async fn run(
         repository::first_call::<Catalog>(repository, &args.source.keys, Operation::List).await?;
     }
     let report = match Box::pin(restore(repository, scope, &options)).await {
-        Err(Error::Data(Failure::InUse(claim, pod))) if std::io::stdin().is_terminal() => {
+        Err(Error::Data(DataFailure::InUse(claim, pod))) if std::io::stdin().is_terminal() => {
             let question = format!(
                 "{claim} is used by pod {pod}. Replace the data, and restart the pods that use it?"
             );
             if !print::confirm(&question, "nothing was restored")? {
-                return Err(Error::Data(Failure::InUse(claim, pod)).into());
+                return Err(Error::Data(DataFailure::InUse(claim, pod)).into());
             }
             options.restarts_pods = true;
             Box::pin(restore(repository, scope, &options)).await?

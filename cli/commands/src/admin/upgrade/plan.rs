@@ -25,7 +25,7 @@ pub(super) struct Goal<'a> {
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum UpgradeAction {
     Done,
     /// Make the server with this name the leader.
     Transfer(String),
@@ -49,7 +49,7 @@ pub(super) enum Obstacle {
 
 impl Goal<'_> {
     /// The next step, if it is safe to take one.
-    pub(super) fn next(&self, view: &View) -> Result<Step, Obstacle> {
+    pub(super) fn next(&self, view: &View) -> Result<UpgradeAction, Obstacle> {
         let mut switching = view.processes.iter().filter(|one| is_switching(one));
         if let Some(busy) = switching.find(|one| is_server(one) || !self.skips(one)) {
             return Err(Obstacle::Switching(busy.id.clone()));
@@ -68,15 +68,15 @@ impl Goal<'_> {
             self.check_state(process)?;
         }
         let Some(first) = waiting.first() else {
-            return Ok(Step::Done);
+            return Ok(UpgradeAction::Done);
         };
         let mut successors = voters.iter().filter(|one| one.ready && !one.leader);
         if first.leader
             && let Some(successor) = successors.find(|one| !self.skips(one))
         {
-            return Ok(Step::Transfer(name(successor).to_owned()));
+            return Ok(UpgradeAction::Transfer(name(successor).to_owned()));
         }
-        Ok(Step::Switch {
+        Ok(UpgradeAction::Switch {
             process: first.id.clone(),
             build: self.builds.get(&first.id).cloned().unwrap_or_default(),
         })

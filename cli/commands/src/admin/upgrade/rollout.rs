@@ -10,7 +10,7 @@ use skiff_upgrade::switch::SWITCH_MAX;
 use skiff_upgrade::wire::View;
 use tokio::time::sleep;
 
-use super::plan::{Goal, Obstacle, Step};
+use super::plan::{Goal, Obstacle, UpgradeAction};
 use crate::admin::cluster::post;
 use crate::client::connect::Cluster;
 use crate::output::error::CliError;
@@ -57,7 +57,10 @@ pub(super) async fn view(cluster: &Cluster, process: Option<&str>) -> Result<Vie
 }
 
 /// Waits until a step is safe, and returns it with the state that it is based on.
-pub(super) async fn next(cluster: &Cluster, goal: &Goal<'_>) -> Result<(View, Step), CliError> {
+pub(super) async fn next(
+    cluster: &Cluster,
+    goal: &Goal<'_>,
+) -> Result<(View, UpgradeAction), CliError> {
     let began = Instant::now();
     let mut deadline = began + OBSTACLE_MAX;
     loop {
@@ -85,23 +88,23 @@ pub(super) async fn run(cluster: &Cluster, goal: &Goal<'_>) -> Result<(), Stoppe
     let (mut transfers, mut switched) = (0, Vec::new());
     loop {
         match next(cluster, goal).await?.1 {
-            Step::Done => return Ok(()),
-            Step::Switch { process, .. } if switched.contains(&process) => {
+            UpgradeAction::Done => return Ok(()),
+            UpgradeAction::Switch { process, .. } if switched.contains(&process) => {
                 let why = format!(
                     "something else has changed the binary of {process}, such as another `skiff upgrade`"
                 );
                 return Err(CliError::Failed(why).into());
             }
-            Step::Switch { process, build } => {
+            UpgradeAction::Switch { process, build } => {
                 print::line(&format!("Restarting {process} with build {build}"))?;
                 switch(cluster, &process, &build).await?;
                 switched.push(process);
             }
-            Step::Transfer(_) if transfers == TRANSFERS_MAX => {
+            UpgradeAction::Transfer(_) if transfers == TRANSFERS_MAX => {
                 let why = "cannot transfer leadership; see `skiff cluster status`";
                 return Err(CliError::Failed(why.to_owned()).into());
             }
-            Step::Transfer(to) => {
+            UpgradeAction::Transfer(to) => {
                 transfers += 1;
                 match post(cluster, protocol::CLUSTER_TRANSFER, &json!({"to": to})).await {
                     Ok(_) => print::line(&format!("Transferred leadership to server/{to}"))?,

@@ -3,7 +3,7 @@
 use skiff_engine::policy::anonymous::PREFIX;
 
 use super::item::{Fields, Item};
-use super::mount::{Mount, Source};
+use super::mount::{Mount, MountSource};
 use super::workload::Workload;
 use super::{Context, Draft, ProjectName, text};
 
@@ -62,7 +62,7 @@ pub(super) fn take<'r>(
     let image = target.images.get(&draft.name);
     let item = Item::at(&draft.fields);
     for path in image.into_iter().flat_map(|image| &image.volumes).flatten() {
-        let mount = Mount::new(item.clone(), Source::Anonymous, path);
+        let mount = Mount::new(item.clone(), MountSource::Anonymous, path);
         if draft.mounts.iter().all(|one| one.target != mount.target) {
             draft.mounts.push(mount);
         }
@@ -73,7 +73,7 @@ pub(super) fn take<'r>(
     if workload.replicas.is_none_or(|count| count <= 1) {
         return Life::Project;
     }
-    for mount in draft.mounts.iter().filter(|one| one.source == Source::Anonymous) {
+    for mount in draft.mounts.iter().filter(|one| one.source == MountSource::Anonymous) {
         mount.item.warn(format!(
             "with several replicas, the anonymous volume {} is deleted with its pod; name it to keep its data, or set `disposable: true` in x-skiff",
             mount.target

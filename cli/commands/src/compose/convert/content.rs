@@ -12,7 +12,7 @@ use skiff_api::Kind;
 use super::build::ObjectBuilder;
 use super::files::{LocalFile, PathEntry, PathReader};
 use super::item::{Fields, Item};
-use super::mount::{Mount, Source};
+use super::mount::{Mount, MountSource};
 use super::{Context, text};
 
 /// Maximum size of a ConfigMap or Secret as JSON. `apply` stores the whole object in an annotation, and an object's
@@ -79,7 +79,8 @@ impl<'r> Contents<'r> {
         let target =
             Path::new(folder).join(used.take_text("target").unwrap_or_else(|| key.clone()));
         let path = definition.peek("file").and_then(Value::as_str).unwrap_or_default();
-        let mut mount = Mount::new(item, Source::Path(path.to_owned()), &target.to_string_lossy());
+        let mut mount =
+            Mount::new(item, MountSource::Path(path.to_owned()), &target.to_string_lossy());
         mount.is_read_only = true;
         let (name, is_external) = own_name(&mut definition);
         let name = text::name(name.as_ref().unwrap_or(&key));

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::files::PathEntry;
 use super::item::{Fields, Item};
-use super::load::{self, Lookup, Source, Variables};
+use super::load::{self, Lookup, SourceFile, Variables};
 use super::secrecy::Secrecy;
 use super::{Context, text};
 
@@ -87,7 +87,7 @@ fn read_file(item: &Item<'_>, context: &Context<'_>, outer: Lookup<'_>, read: &m
     let Some(path) = path.and_then(|path| path.text()) else {
         return item.error("path is missing");
     };
-    let file = Source::at(path.into());
+    let file = SourceFile::at(path.into());
     if !is_required && matches!((context.read_path)(&file.path), Ok(PathEntry::Missing)) {
         return;
     }

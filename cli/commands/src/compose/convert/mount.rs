@@ -16,7 +16,7 @@ const TMPFS: VolumeOptions =
 #[derive(Clone)]
 pub(super) struct Mount<'r> {
     pub item: Item<'r>,
-    pub source: Source,
+    pub source: MountSource,
     pub target: String,
     pub is_read_only: bool,
     /// The part of the volume that is mounted.
@@ -28,7 +28,7 @@ pub(super) struct Mount<'r> {
 
 /// What is mounted.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum MountSource {
     /// A named volume that the Compose file defines.
     Named(String),
     /// A path on this machine or on the node.
@@ -41,13 +41,13 @@ pub(super) enum Source {
 
 impl<'r> Mount<'r> {
     /// A writable mount with Docker's default options.
-    pub(super) fn new(item: Item<'r>, source: Source, target: &str) -> Self {
+    pub(super) fn new(item: Item<'r>, source: MountSource, target: &str) -> Self {
         let options = match source {
-            Source::Named(_) | Source::Anonymous => {
+            MountSource::Named(_) | MountSource::Anonymous => {
                 VolumeOptions { populate: true, ..VolumeOptions::default() }
             }
-            Source::Path(_) => VolumeOptions::default(),
-            Source::Memory(_) => TMPFS,
+            MountSource::Path(_) => VolumeOptions::default(),
+            MountSource::Memory(_) => TMPFS,
         };
         let target = normalize_path(&Path::new("/").join(target));
         Self {
@@ -63,7 +63,7 @@ impl<'r> Mount<'r> {
 
     /// The path of a writable bind mount.
     pub(super) fn written_path(&self) -> Option<&str> {
-        let Source::Path(path) = &self.source else {
+        let MountSource::Path(path) = &self.source else {
             return None;
         };
         (!self.is_read_only).then_some(path)
@@ -86,18 +86,24 @@ impl<'r> Mount<'r> {
         match (name, &mut self.source) {
             ("ro" | "rw", _) => self.is_read_only = name == "ro",
             ("nocopy", _) => options.populate = false,
-            ("slave" | "rslave", Source::Path(_)) => self.propagation = Some("HostToContainer"),
-            ("shared" | "rshared", Source::Path(_)) => self.propagation = Some("Bidirectional"),
-            ("size", Source::Memory(size)) => *size = Some(text::bytes(value)?),
-            ("exec" | "noexec", Source::Memory(_)) => options.noexec = name == "noexec",
-            ("mode", Source::Memory(_)) => options.mode = Some(u32::from_str_radix(value, 8).ok()?),
-            ("uid", Source::Memory(_)) => {
+            ("slave" | "rslave", MountSource::Path(_)) => {
+                self.propagation = Some("HostToContainer")
+            }
+            ("shared" | "rshared", MountSource::Path(_)) => {
+                self.propagation = Some("Bidirectional")
+            }
+            ("size", MountSource::Memory(size)) => *size = Some(text::bytes(value)?),
+            ("exec" | "noexec", MountSource::Memory(_)) => options.noexec = name == "noexec",
+            ("mode", MountSource::Memory(_)) => {
+                options.mode = Some(u32::from_str_radix(value, 8).ok()?)
+            }
+            ("uid", MountSource::Memory(_)) => {
                 options.owner.get_or_insert_default().0 = value.parse().ok()?
             }
-            ("gid", Source::Memory(_)) => {
+            ("gid", MountSource::Memory(_)) => {
                 options.owner.get_or_insert_default().1 = value.parse().ok()?
             }
-            ("nosuid" | "nodev", Source::Memory(_)) if options.noexec => {}
+            ("nosuid" | "nodev", MountSource::Memory(_)) if options.noexec => {}
             // These are defaults, or concern SELinux labels or Docker on macOS.
             ("private" | "rprivate" | "z" | "Z" | "cached" | "delegated" | "consistent", _) => {}
             _ => return None,
@@ -115,7 +121,7 @@ pub(super) fn take<'r>(service: &mut Fields<'r>) -> Vec<Mount<'r>> {
     for item in service.take_items("tmpfs") {
         let text = item.text().unwrap_or_default();
         let (target, options) = text.split_once(':').unwrap_or((&text, ""));
-        let mut mount = Mount::new(item, Source::Memory(None), target);
+        let mut mount = Mount::new(item, MountSource::Memory(None), target);
         mount.apply(options);
         mounts.push(mount);
     }
@@ -123,7 +129,7 @@ pub(super) fn take<'r>(service: &mut Fields<'r>) -> Vec<Mount<'r>> {
         && let Some(size) = item.bytes()
         && mounts.iter().all(|mount| mount.target != "/dev/shm")
     {
-        mounts.push(Mount::new(item, Source::Memory(Some(size)), "/dev/shm"));
+        mounts.push(Mount::new(item, MountSource::Memory(Some(size)), "/dev/shm"));
     }
     let is_privileged =
         service.peek("privileged").is_some_and(|value| value == true || value == "true");
@@ -156,7 +162,7 @@ pub(super) fn inherit(drafts: &mut [Draft<'_>]) {
             item.warn(format!("the anonymous volumes of {name} and of its image are not shared"));
             for mut mount in other.mounts.iter().cloned() {
                 let is_free = draft.mounts.iter().all(|own| own.target != mount.target);
-                if is_free && matches!(mount.source, Source::Named(_) | Source::Path(_)) {
+                if is_free && matches!(mount.source, MountSource::Named(_) | MountSource::Path(_)) {
                     mount.is_read_only |= options == "ro";
                     mount.propagation = mount.propagation.and(Some("HostToContainer"));
                     draft.mounts.push(mount);
@@ -173,11 +179,11 @@ fn read_short(item: Item<'_>) -> Option<Mount<'_>> {
     let (first, second) = (parts.next().unwrap_or_default(), parts.next());
     let options = parts.next().unwrap_or_default();
     let (source, target) = match second {
-        None => (Source::Anonymous, first),
+        None => (MountSource::Anonymous, first),
         Some(target) if first.starts_with(['.', '/', '~']) => {
-            (Source::Path(first.to_owned()), target)
+            (MountSource::Path(first.to_owned()), target)
         }
-        Some(target) => (Source::Named(first.to_owned()), target),
+        Some(target) => (MountSource::Named(first.to_owned()), target),
     };
     if first.is_empty() || !target.starts_with('/') || parts.next().is_some() {
         item.error(format!("{text:?} is not a volume such as data:/var/lib/data"));
@@ -198,10 +204,12 @@ fn read_long(item: Item<'_>) -> Option<Mount<'_>> {
     let [mut memory, mut bind, mut volume] =
         ["tmpfs", "bind", "volume"].map(|name| fields.take_fields(name));
     let source = match (kind.as_deref(), source.filter(|source| !source.is_empty())) {
-        (Some("tmpfs"), _) => Source::Memory(memory.take("size").and_then(|size| size.bytes())),
-        (Some("bind"), Some(path)) => Source::Path(path),
-        (Some("volume") | None, Some(name)) => Source::Named(name),
-        (Some("volume") | None, None) => Source::Anonymous,
+        (Some("tmpfs"), _) => {
+            MountSource::Memory(memory.take("size").and_then(|size| size.bytes()))
+        }
+        (Some("bind"), Some(path)) => MountSource::Path(path),
+        (Some("volume") | None, Some(name)) => MountSource::Named(name),
+        (Some("volume") | None, None) => MountSource::Anonymous,
         (Some("bind"), None) => {
             fields.error("source is missing");
             return None;

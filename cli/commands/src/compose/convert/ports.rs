@@ -38,7 +38,7 @@ pub(super) struct HostPort {
 }
 
 /// Consumes a service's `ports` and `expose`.
-pub(super) fn take_for(service: &mut Fields<'_>, target: &super::Target) -> Vec<Port> {
+pub(super) fn take_for(service: &mut Fields<'_>, target: &super::Destination) -> Vec<Port> {
     let mut ports = take(service);
     if target.clone.is_some() && unpublish(&mut ports) {
         service.warn("a clone publishes no ports, because it would compete for them; use `skiff port-forward`");

@@ -12,7 +12,7 @@ use super::item::{Fields, Item};
 use super::pod::NetworkMode;
 use super::secrecy::Secrecy;
 use super::service::ConvertedService;
-use super::{Context, Dependency, Draft, Route, Step, container, networks, text};
+use super::{Context, Dependency, Draft, OrderedService, Route, container, networks, text};
 use crate::json;
 
 /// The label of a step's pod. Its value is the service's name.
@@ -184,7 +184,10 @@ fn variables(inherited: Option<Value>, step: &mut Fields<'_>, secrecy: &mut Secr
 }
 
 /// A service after its steps. The first step waits for what the service depends on.
-pub(super) fn in_order(hooks: Vec<ConvertedService>, mut service: Step) -> Vec<Step> {
+pub(super) fn in_order(
+    hooks: Vec<ConvertedService>,
+    mut service: OrderedService,
+) -> Vec<OrderedService> {
     let mut steps = Vec::new();
     for unit in hooks {
         let after = service.after.clone();
@@ -194,7 +197,7 @@ pub(super) fn in_order(hooks: Vec<ConvertedService>, mut service: Step) -> Vec<S
             is_required: true,
             restarts: false,
         });
-        steps.push(Step { unit, after });
+        steps.push(OrderedService { unit, after });
     }
     steps.push(service);
     steps

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use skiff_operations::release::view::Template;
 
-use super::{Conversion, Target};
+use super::{Conversion, Destination};
 use crate::compose::diagnostic::{Diagnostics, KeyPath};
 use crate::json;
 
-pub(super) fn narrow(conversion: &mut Conversion, target: &Target, remarks: &Diagnostics) {
+pub(super) fn narrow(conversion: &mut Conversion, target: &Destination, remarks: &Diagnostics) {
     let selected = &target.selected;
     if selected.is_empty() {
         return;

@@ -13,7 +13,7 @@ use skiff_objects::{Volume, VolumeMount};
 use super::anonymous::{self, Life};
 use super::build::ObjectBuilder;
 use super::files::PathEntry;
-use super::mount::{Mount, Source};
+use super::mount::{Mount, MountSource};
 use super::volumes::Place;
 use super::{Context, Draft, Shared, content, text};
 
@@ -67,7 +67,7 @@ impl Storage {
         shared: &mut Shared<'_>,
     ) {
         match &mount.source.clone() {
-            Source::Named(key) => match shared.volumes.place(key, &mount.item, context) {
+            MountSource::Named(key) => match shared.volumes.place(key, &mount.item, context) {
                 Some(Place::Claim(name)) => self.add(
                     &anonymous::named(key, life),
                     json!({"persistentVolumeClaim": {"claimName": name}}),
@@ -83,28 +83,28 @@ impl Storage {
                 }
                 None => {}
             },
-            Source::Memory(size) => {
+            MountSource::Memory(size) => {
                 let mut memory = ObjectBuilder::default();
                 memory.set("medium", "Memory").set("sizeLimit", size.map(quantity::format_bytes));
                 self.add("", json!({"emptyDir": Value::from(memory)}), mount);
             }
-            Source::Anonymous if life == Life::Project => {
+            MountSource::Anonymous if life == Life::Project => {
                 let name = anonymous::volume_name(context.project, service, &mount.target);
                 let claim = shared.volumes.add_anonymous(&name);
                 let source = json!({"persistentVolumeClaim": {"claimName": claim}});
                 self.add(&anonymous::pod_name(&mount.target), source, mount);
             }
-            Source::Anonymous if life != Life::Unmanaged => {
+            MountSource::Anonymous if life != Life::Unmanaged => {
                 self.add(&anonymous::pod_name(&mount.target), json!({"emptyDir": {}}), mount);
             }
-            Source::Anonymous => {
+            MountSource::Anonymous => {
                 mount.item.warn(format!(
                     "the anonymous volume {} is deleted with its pod; name it to keep its data",
                     mount.target
                 ));
                 self.add("", json!({"emptyDir": {}}), mount);
             }
-            Source::Path(path) => self.bind(service, path, mount, context, shared),
+            MountSource::Path(path) => self.bind(service, path, mount, context, shared),
         }
     }
 

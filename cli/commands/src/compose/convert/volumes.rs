@@ -159,7 +159,7 @@ fn names(
     let prefixed = |project: &str| format!("{project}_{key}");
     let Some(name) = own_name else {
         let name = if is_external { key.to_owned() } else { prefixed(&project.name) };
-        return (name, [prefixed(&project.former), prefixed(&project.name)]);
+        return (name, [prefixed(&project.format_8_name), prefixed(&project.name)]);
     };
     let rest = name.strip_prefix(&project.name).filter(|rest| rest.starts_with(['_', '-']));
     let directories = [name.clone(), rest.unwrap_or(&name).to_owned()];

@@ -3,8 +3,8 @@
 use super::convert::extension::{OF_PROJECT, OF_SERVICE, OF_VOLUME};
 use super::*;
 
-fn up(file: &str, target: Target) -> (Conversion, Vec<String>) {
-    let target = Target { is_up: true, ..target };
+fn up(file: &str, target: Destination) -> (Conversion, Vec<String>) {
+    let target = Destination { is_up: true, ..target };
     converted_for(&[("compose.yaml", file), ("f", "text")], &[], target)
 }
 
@@ -52,7 +52,7 @@ fn a_wrong_key_or_value_is_an_error() {
         (volume("x-skiff: {size: 0}"), "not a size"),
         (volume("x-skiff: {copies: 2}, driver_opts: {o: bind, device: /d}"), "needs a claim"),
     ] {
-        let (_, remarks) = up(&file, Target::default());
+        let (_, remarks) = up(&file, Destination::default());
         let is_it = |one: &String| one.starts_with('!') && one.contains(expected);
         assert!(remarks.iter().any(is_it), "{file}: {remarks:?}");
     }
@@ -67,9 +67,9 @@ fn only_a_new_site_redirects_to_https_by_itself() {
         ("host: a.org, https-only: false", false, false),
         ("host: a.test", false, false),
     ] {
-        let target = Target {
+        let target = Destination {
             serving_http: has_served_http.then(|| "web".to_owned()).into_iter().collect(),
-            ..Target::default()
+            ..Destination::default()
         };
         let (converted, _) = up(&service(keys), target);
         let ingress = converted.steps[0].unit.objects.last().unwrap();
@@ -81,7 +81,7 @@ fn only_a_new_site_redirects_to_https_by_itself() {
 #[test]
 fn a_volume_with_copies_is_a_replicated_claim() {
     let file = "{services: {a: {image: a, volumes: ['v:/v']}}, volumes: {v: {x-skiff: {copies: 3, size: 20Gi}}}}";
-    let claim = &up(file, Target::default()).0.shared[0];
+    let claim = &up(file, Destination::default()).0.shared[0];
     assert_eq!(claim["spec"]["storageClassName"], "replicated");
     assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "20Gi");
     assert_eq!(claim["metadata"]["annotations"]["skiff.io/copies"], "3");
@@ -93,7 +93,7 @@ fn a_named_service_brings_its_dependencies_and_only_its_own_files() {
         tool: {image: a, profiles: [tools], depends_on: [db], pre_start: [{command: a}]}}";
     let select = |name: &str| {
         let selected = [name.to_owned()].into();
-        up(file, Target { selected, ..Target::default() })
+        up(file, Destination { selected, ..Destination::default() })
     };
     let (converted, _) = select("tool");
     let names = Vec::from_iter(converted.steps.iter().map(|step| &step.unit.name));

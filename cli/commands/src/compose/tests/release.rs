@@ -6,10 +6,10 @@ fn up(fields: &str, variables: &str) -> (Conversion, Vec<String>) {
     let file = format!(
         "{{volumes: {{v: }}, secrets: {{s: {{environment: TOKEN}}}}, services: {{web: {{image: a, {fields}}}}}}}"
     );
-    let target = Target {
+    let target = Destination {
         is_up: true,
         images: [("web".into(), Default::default())].into(),
-        ..Target::default()
+        ..Destination::default()
     };
     converted_for(&[("compose.yaml", &file), ("vars", variables)], &[], target)
 }
@@ -123,7 +123,7 @@ fn the_steps_of_pre_start_run_in_order_before_their_service() {
 #[test]
 fn jobs_are_refused() {
     let file = "{services: {a: {image: a}}, jobs: {b: {image: b}}}";
-    let (_, remarks) = converted_for(&[("compose.yaml", file)], &[], Target::default());
+    let (_, remarks) = converted_for(&[("compose.yaml", file)], &[], Destination::default());
     assert!(remarks[0].starts_with('!'), "{remarks:?}");
 }
 
@@ -160,7 +160,7 @@ fn the_origin_of_a_value_follows_an_override() {
     let base = "services: {web: {image: a, environment: {A: $TAG, B: b}}}";
     let other = "services: {web: {environment: [A=a, B=$TAG]}}";
     let files = [("compose.yaml", base), ("compose.override.yaml", other)];
-    let target = Target { is_up: true, ..Target::default() };
+    let target = Destination { is_up: true, ..Destination::default() };
     let secrets = converted_for(&files, &[], target).0.shared;
     let hidden: Value = secrets.iter().map(|secret| secret["data"].clone()).collect();
     assert_eq!(hidden, json!([{"B": "MS4y"}]));

@@ -24,11 +24,11 @@ fn only_a_new_volume_becomes_a_claim() {
             "services: {{a: {{image: a, volumes: ['data:/d']}}}}\nvolumes: {{data: {{{definition}}}}}"
         );
         let set = |names: &str| names.split(' ').map(str::to_owned).collect();
-        let target = Target {
+        let target = Destination {
             directories: set(directories),
             claims: set("shop-data data"),
             own_claims: set(claims),
-            ..Target::default()
+            ..Destination::default()
         };
         let (conversion, _) = converted_for(&[("compose.yaml", &text)], &[], target);
         let volume = &volumes(&conversion)[0];

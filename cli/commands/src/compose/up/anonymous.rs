@@ -16,7 +16,7 @@ use skiff_operations::release::view::{self, Template, claim};
 
 use crate::client::connect::Cluster;
 use crate::compose::convert::anonymous::pod_name;
-use crate::compose::convert::{Conversion, Step, VOLUME};
+use crate::compose::convert::{Conversion, OrderedService, VOLUME};
 use crate::compose::marks;
 use crate::json;
 use crate::output::error::CliError;
@@ -28,7 +28,7 @@ pub(super) struct Keeping(Vec<(Key, BTreeMap<String, String>)>);
 
 /// A service that is about to be released.
 struct Service<'a> {
-    step: &'a mut Step,
+    step: &'a mut OrderedService,
     /// The claims that the conversion has made.
     claims: &'a mut Vec<Value>,
     live: &'a [Stored],

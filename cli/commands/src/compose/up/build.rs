@@ -5,7 +5,7 @@ use super::docker::{docker, run as run_docker};
 use super::images::{Images, build_order};
 use crate::args::BuildArgs;
 use crate::client::connect::Cluster;
-use crate::compose::convert::Target;
+use crate::compose::convert::Destination;
 use crate::compose::project::Project;
 use crate::compose::{marks, text};
 use crate::output::error::CliError;
@@ -13,8 +13,11 @@ use crate::output::print;
 
 pub(crate) async fn run(cluster: &Cluster, args: &BuildArgs) -> Result<(), CliError> {
     let project = Project::read(&args.of.project)?;
-    let known =
-        Target { is_up: true, selected: text::names(&args.of.services), ..Target::default() };
+    let known = Destination {
+        is_up: true,
+        selected: text::names(&args.of.services),
+        ..Destination::default()
+    };
     let draft = project.check(&known)?;
     let order = build_order(&draft.steps)?;
     let mut wanted = known.selected;

@@ -15,7 +15,7 @@ use super::platform::{self, Wishes, architecture};
 use crate::args::UpArgs;
 use crate::client::connect::Cluster;
 use crate::client::images::{self, Sender};
-use crate::compose::convert::{Build, Conversion, Image, Step};
+use crate::compose::convert::{Build, Conversion, Image, OrderedService};
 use crate::compose::marks;
 use crate::compose::project::Project;
 use crate::json;
@@ -41,7 +41,7 @@ pub(super) struct Built<'a> {
 }
 
 /// The image that a service names in its Compose file.
-pub(super) fn named(step: &Step) -> &str {
+pub(super) fn named(step: &OrderedService) -> &str {
     step.unit
         .objects
         .first()
@@ -49,10 +49,12 @@ pub(super) fn named(step: &Step) -> &str {
 }
 
 /// The services with `build`, each after those whose images it uses.
-pub(super) fn build_order(steps: &[Step]) -> Result<Vec<(&Step, &Build)>, CliError> {
+pub(super) fn build_order(
+    steps: &[OrderedService],
+) -> Result<Vec<(&OrderedService, &Build)>, CliError> {
     let mut waiting =
         Vec::from_iter(steps.iter().filter_map(|step| Some((step, step.unit.build.as_ref()?))));
-    let mut order: Vec<(&Step, &Build)> = Vec::new();
+    let mut order: Vec<(&OrderedService, &Build)> = Vec::new();
     while let Some((first, _)) = waiting.first() {
         let is_built =
             |(_, base): &(String, String)| order.iter().any(|(step, _)| step.unit.name == *base);
@@ -124,7 +126,7 @@ impl<'a, 'b> Images<'a, 'b> {
     }
 
     /// An image that is used by its name.
-    async fn loaded(&self, step: &Step, name: &str) -> Result<Image, CliError> {
+    async fn loaded(&self, step: &OrderedService, name: &str) -> Result<Image, CliError> {
         let records = images::resolve(&self.cluster.client, name).await?;
         let digests = Vec::from_iter(records.iter().map(|record| record.config.digest.short()));
         let required = step.unit.objects.first().and_then(architecture);
@@ -148,11 +150,11 @@ impl<'a, 'b> Images<'a, 'b> {
     /// both run the same source.
     fn released_build(
         &self,
-        step: &Step,
+        step: &OrderedService,
         build: &Build,
-        steps: &[Step],
+        steps: &[OrderedService],
     ) -> Option<&'b release::Image> {
-        let of = |step: &Step| {
+        let of = |step: &OrderedService| {
             let other = step.unit.build.as_ref().filter(|other| other.is_like(build))?;
             let released = self.released(&step.unit.name)?;
             is_build_of(&released.name, &other.tag).then_some(released)
@@ -169,9 +171,9 @@ impl<'a, 'b> Images<'a, 'b> {
     /// The result of `skiff compose build` on this machine, if the service's image was sent before that.
     pub(super) async fn prebuilt(
         &mut self,
-        step: &Step,
+        step: &OrderedService,
         build: &Build,
-        steps: &[Step],
+        steps: &[OrderedService],
     ) -> Result<Option<LocalImage>, CliError> {
         let Some((built, tag)) = docker::kept_builds(build).await.pop_last() else {
             return Ok(None);
@@ -189,9 +191,9 @@ impl<'a, 'b> Images<'a, 'b> {
     /// The image of a service without `--build`; `None` if the project has none for it.
     async fn unbuilt(
         &mut self,
-        step: &Step,
+        step: &OrderedService,
         build: &Build,
-        steps: &[Step],
+        steps: &[OrderedService],
     ) -> Result<Option<Image>, CliError> {
         let service = &step.unit.name;
         let mut image = self.loaded(step, &build.tag).await?;
@@ -244,7 +246,7 @@ impl<'a, 'b> Images<'a, 'b> {
     /// Chooses the platform of a build, and says so if only some nodes have it.
     async fn platform(
         &mut self,
-        step: &Step,
+        step: &OrderedService,
         build: &Build,
         draft: &Conversion,
     ) -> Result<String, CliError> {
@@ -272,7 +274,7 @@ impl<'a, 'b> Images<'a, 'b> {
     /// Returns the platform too.
     pub(super) async fn build(
         &mut self,
-        step: &Step,
+        step: &OrderedService,
         build: &Build,
         draft: &Conversion,
     ) -> Result<(String, LocalImage), CliError> {

@@ -10,7 +10,7 @@ use skiff_api::{Key, Kind};
 use tokio::process::Command;
 
 use super::{docker, images};
-use crate::compose::convert::{Step, Target};
+use crate::compose::convert::{Destination, OrderedService};
 use crate::compose::project::Project;
 use crate::compose::{marks, text};
 use crate::json;
@@ -21,12 +21,12 @@ use crate::verbs::create::generate::{login, pull_secret};
 /// Adds the project's pull secrets to `target`, and returns those to write.
 pub(super) async fn prepare(
     project: &Project,
-    steps: &[Step],
+    steps: &[OrderedService],
     existing: &[(Key, Value)],
-    target: &mut Target,
+    target: &mut Destination,
     is_agreed: bool,
 ) -> Result<Vec<Value>, CliError> {
-    let is_pulled = |step: &&Step| {
+    let is_pulled = |step: &&OrderedService| {
         target
             .images
             .get(&step.unit.name)

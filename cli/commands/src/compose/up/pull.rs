@@ -21,7 +21,7 @@ use super::{images, logins};
 use crate::args::{PullArgs, PullPolicy, ReleaseArgs};
 use crate::client::connect::Cluster;
 use crate::client::images::resolve;
-use crate::compose::convert::{Image, Step, Target};
+use crate::compose::convert::{Destination, Image, OrderedService};
 use crate::compose::project::Project;
 use crate::compose::{marks, text};
 use crate::output::error::CliError;
@@ -41,12 +41,12 @@ fn record_name(service: &str) -> String {
     format!("pulled.{service}")
 }
 
-fn template(step: &Step) -> Template {
+fn template(step: &OrderedService) -> Template {
     step.unit.objects.first().map(Template::of).unwrap_or_default()
 }
 
 /// When the file has a service's image pulled.
-fn policy(step: &Step) -> Pull {
+fn policy(step: &OrderedService) -> Pull {
     let template = template(step);
     match template.container().image_pull_policy() {
         "Always" => Pull::Always,
@@ -56,7 +56,7 @@ fn policy(step: &Step) -> Pull {
 }
 
 /// Whether a service's image comes from a registry, under a name that may mean another one later.
-fn follows_a_tag(step: &Step, image: &Image) -> bool {
+fn follows_a_tag(step: &OrderedService, image: &Image) -> bool {
     image.built.is_none()
         && image.digest.is_none()
         && policy(step) != Pull::Never
@@ -65,7 +65,7 @@ fn follows_a_tag(step: &Step, image: &Image) -> bool {
 
 impl Inspector<'_> {
     /// The digest that `skiff compose pull` has recorded for a service's image.
-    fn pulled(&self, step: &Step) -> Option<String> {
+    fn pulled(&self, step: &OrderedService) -> Option<String> {
         let name = record_name(&step.unit.name);
         let record = marks::find(&self.basis.live, &[Kind::ConfigMap], &name);
         let data = ConfigMap::of(record).data();
@@ -76,14 +76,14 @@ impl Inspector<'_> {
     }
 
     /// The digest under which the current release has a service's image.
-    fn released(&self, step: &Step) -> Option<String> {
+    fn released(&self, step: &OrderedService) -> Option<String> {
         let image = self.basis.inherited()?.images.get(&step.unit.name)?;
         let (name, digest) = image.name.split_once('@')?;
         (name == images::named(step)).then(|| digest.to_owned())
     }
 
     /// The records that a release of these services consumes.
-    pub(super) fn records(&self, steps: &[Step]) -> Vec<Key> {
+    pub(super) fn records(&self, steps: &[OrderedService]) -> Vec<Key> {
         let keys = steps
             .iter()
             .map(|step| self.cluster.key(Kind::ConfigMap, &record_name(&step.unit.name)));
@@ -94,8 +94,8 @@ impl Inspector<'_> {
     /// Adds digests and volumes to the services' images.
     pub(super) async fn complete(
         &self,
-        steps: &[Step],
-        known: &mut Target,
+        steps: &[OrderedService],
+        known: &mut Destination,
         asked: Option<PullPolicy>,
         args: &ReleaseArgs,
     ) -> Result<(), CliError> {
@@ -129,7 +129,7 @@ impl Inspector<'_> {
     }
 
     /// Whether the service runs now, with an image of another name.
-    fn replaces_another(&self, step: &Step) -> bool {
+    fn replaces_another(&self, step: &OrderedService) -> bool {
         let running = marks::find(&self.basis.live, &[Kind::Deployment], &step.unit.name);
         let name = Template::of(running).image().name;
         !running.is_null()
@@ -139,9 +139,9 @@ impl Inspector<'_> {
     /// Completes one image. Without an answer it keeps what the current release knows. Returns why a pull has failed.
     async fn inspect(
         &self,
-        step: &Step,
+        step: &OrderedService,
         image: &mut Image,
-        known: &Target,
+        known: &Destination,
         pull: Pull,
     ) -> Result<Option<String>, CliError> {
         let service = &step.unit.name;
@@ -174,9 +174,9 @@ impl Inspector<'_> {
 
     async fn ask(
         &self,
-        step: &Step,
+        step: &OrderedService,
         image: String,
-        known: &Target,
+        known: &Destination,
         pull: Pull,
     ) -> Result<Answer, ClientError> {
         let workload = step.unit.objects.first();
@@ -198,7 +198,7 @@ impl Inspector<'_> {
     }
 
     /// The pull secrets that the service's pods get: the project's, or else those of the default ServiceAccount.
-    async fn logins_for(&self, image: &str, known: &Target) -> Vec<Secret> {
+    async fn logins_for(&self, image: &str, known: &Destination) -> Vec<Secret> {
         let client = &self.cluster.client;
         let own = known.pull_secrets.get(ImageName::parse(image).registry());
         let mut names = Vec::from_iter(own.cloned());
@@ -228,11 +228,11 @@ fn choose(facts: &Facts, former: Option<String>) -> Option<String> {
 /// Runs `skiff compose pull`.
 pub(crate) async fn run(cluster: &Cluster, args: &PullArgs) -> Result<(), CliError> {
     let project = Project::read(&args.of.project)?;
-    let mut known = Target {
+    let mut known = Destination {
         is_up: true,
         selected: text::names(&args.of.services),
         without_dependencies: !args.include_deps,
-        ..Target::default()
+        ..Destination::default()
     };
     let steps = project.check(&known)?.steps;
     let basis = Box::pin(marks::project(cluster, &project.id).preview()).await?;
@@ -277,7 +277,11 @@ pub(crate) async fn run(cluster: &Cluster, args: &PullArgs) -> Result<(), CliErr
 }
 
 impl Inspector<'_> {
-    async fn pull(&self, step: &Step, known: &Target) -> Result<Option<String>, CliError> {
+    async fn pull(
+        &self,
+        step: &OrderedService,
+        known: &Destination,
+    ) -> Result<Option<String>, CliError> {
         let name = images::named(step);
         match self.ask(step, name.to_owned(), known, Pull::Always).await? {
             Answer::Found(facts) => Ok(choose(&facts, self.released(step))),

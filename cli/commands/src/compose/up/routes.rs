@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::args::UpArgs;
 use crate::client::connect::Cluster;
-use crate::compose::convert::{HTTPS_ONLY, Site, Step, Target};
+use crate::compose::convert::{Destination, HTTPS_ONLY, OrderedService, Site};
 use crate::compose::project::Project;
 use crate::compose::{marks, text};
 use crate::json;
@@ -40,7 +40,7 @@ async fn inputs(cluster: &Cluster) -> Result<Value, CliError> {
         .await?)
 }
 
-fn sites(steps: &[Step]) -> impl Iterator<Item = &Site> {
+fn sites(steps: &[OrderedService]) -> impl Iterator<Item = &Site> {
     steps.iter().flat_map(|step| step.unit.route.sites())
 }
 
@@ -59,7 +59,7 @@ pub(super) fn serving_http(project: &Project, basis: &Basis) -> BTreeSet<String>
 pub(super) async fn prepare(
     cluster: &Cluster,
     project: &Project,
-    target: &mut Target,
+    target: &mut Destination,
     args: &UpArgs,
 ) -> Result<Option<String>, CliError> {
     let steps = project.check(target)?.steps;
@@ -134,7 +134,11 @@ async fn other_contact(cluster: &Cluster, given: Option<&str>) -> Result<Option<
 }
 
 /// Refuses a host name that the namespace has lost. The server checks only the names that an Ingress adds.
-fn check_refused(inputs: &Value, steps: &[Step], namespace: &str) -> Result<(), CliError> {
+fn check_refused(
+    inputs: &Value,
+    steps: &[OrderedService],
+    namespace: &str,
+) -> Result<(), CliError> {
     let refused = Vec::<String>::deserialize(&inputs["refusedHosts"]).unwrap_or_default();
     let mut hosts = sites(steps).flat_map(|site| &site.hosts);
     match hosts.find(|host| refused.contains(host)) {
@@ -146,7 +150,7 @@ fn check_refused(inputs: &Value, steps: &[Step], namespace: &str) -> Result<(), 
 /// Refuses a host name that leads to another service of the namespace, unless that is about to be removed as an orphan.
 async fn check_hosts(
     cluster: &Cluster,
-    steps: &[Step],
+    steps: &[OrderedService],
     orphans_of: Option<String>,
 ) -> Result<(), CliError> {
     let others =
@@ -198,7 +202,7 @@ pub(super) async fn accept_terms(cluster: &Cluster, contact: &str) -> Result<(),
 pub(super) async fn announce(
     cluster: &Cluster,
     project: &Project,
-    step: &Step,
+    step: &OrderedService,
     existing: &[(Key, Value)],
     deadline: Instant,
 ) -> Result<(), CliError> {

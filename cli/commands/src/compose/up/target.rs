@@ -6,20 +6,24 @@ use skiff_operations::Error;
 use skiff_operations::release::{Dependency, Role, Service, Target, Until};
 
 use crate::client::input::Manifest;
-use crate::compose::convert::{self, Conversion, Step};
+use crate::compose::convert::{self, Conversion, OrderedService};
 use crate::compose::diagnostic::KeyPath;
 use crate::compose::marks;
 use crate::compose::project::{Project, ProjectName};
 use crate::output::error::CliError;
 
-pub(super) fn of(id: &ProjectName, conversion: &Conversion, known: &convert::Target) -> Target {
+pub(super) fn of(
+    id: &ProjectName,
+    conversion: &Conversion,
+    known: &convert::Destination,
+) -> Target {
     let desired = |objects: &[Value]| marks::desired(id, &known.namespace, objects);
     let mut shared = desired(&conversion.shared);
     // An existing claim may have been resized or moved, or be shared with another project.
     shared.retain(|one| {
         one.key.kind != Kind::PersistentVolumeClaim || !known.claims.contains(&*one.key.name)
     });
-    let service = |step: &Step| {
+    let service = |step: &OrderedService| {
         let name = &step.unit.name;
         let objects = desired(&step.unit.objects);
         let mut waits = conversion.steps.iter().flat_map(|step| &step.after);

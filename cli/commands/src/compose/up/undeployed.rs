@@ -13,7 +13,7 @@ use super::images::Images;
 use super::{Request, missing_namespace};
 use crate::args::UpArgs;
 use crate::client::connect::Cluster;
-use crate::compose::convert::Step;
+use crate::compose::convert::OrderedService;
 use crate::compose::marks;
 use crate::compose::project::Project;
 use crate::output::error::CliError;
@@ -22,7 +22,7 @@ use crate::output::error::CliError;
 pub(crate) async fn has_new_build(
     cluster: &Cluster,
     project: &Project,
-    steps: &[Step],
+    steps: &[OrderedService],
     name: &str,
 ) -> Result<bool, CliError> {
     let step = steps.iter().find(|step| step.unit.name == name);

@@ -7,12 +7,12 @@ use skiff_objects::AnyObject as _;
 
 use super::{TABLE, View, formatted};
 use crate::args::OutputFormat;
-use crate::client::resource::{self, Target};
+use crate::client::resource::{self, Selection};
 use crate::output::error::CliError;
 use crate::output::print;
 use crate::verbs::events::next_event;
 
-pub(super) async fn run(view: &View<'_>, targets: &[Target]) -> Result<(), CliError> {
+pub(super) async fn run(view: &View<'_>, targets: &[Selection]) -> Result<(), CliError> {
     let [target] = targets else {
         return Err(CliError::usage("only one resource type can be watched at a time"));
     };
@@ -40,7 +40,7 @@ fn watcher(view: &View<'_>, kind: Kind, options: ListOptions) -> Watcher {
 }
 
 /// Prints changes as table rows, with the headings only once.
-async fn rows(view: &View<'_>, target: &Target, options: ListOptions) -> Result<(), CliError> {
+async fn rows(view: &View<'_>, target: &Selection, options: ListOptions) -> Result<(), CliError> {
     let mut widths = Vec::new();
     let mut headings = !view.args.no_headers;
     let mut show = |table: &Value| {

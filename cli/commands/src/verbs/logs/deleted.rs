@@ -5,8 +5,8 @@ use skiff_api::{Key, Kind, Millis, protocol};
 use skiff_client::Request;
 use skiff_objects::AnyObject as _;
 
-use super::select::{Group, Target};
-use super::{Source, print_each, request};
+use super::select::{Group, LogSubject};
+use super::{ContainerLog, print_each, request};
 use crate::args::LogsArgs;
 use crate::client::connect::Cluster;
 use crate::output::error::CliError;
@@ -15,16 +15,16 @@ use crate::output::print;
 /// The target's deleted pods, oldest first. `group` is `None` if the target is a pod, or no longer exists.
 pub(super) async fn list(
     cluster: &Cluster,
-    target: &Target,
+    target: &LogSubject,
     group: Option<&Group>,
 ) -> Result<Vec<DeletedPod>, CliError> {
     let (filter, value) = match (target, group) {
-        (Target::Object(Kind::Pod, name), _) => ("name", name.clone()),
-        (Target::Selector(selector), _) => ("labelSelector", selector.clone()),
-        (Target::Object(Kind::Service, _), Some(group)) => {
+        (LogSubject::Object(Kind::Pod, name), _) => ("name", name.clone()),
+        (LogSubject::Selector(selector), _) => ("labelSelector", selector.clone()),
+        (LogSubject::Object(Kind::Service, _), Some(group)) => {
             ("labelSelector", group.selector.clone())
         }
-        (Target::Object(kind, name), _) => ("owner", format!("{}/{name}", kind.info().name)),
+        (LogSubject::Object(kind, name), _) => ("owner", format!("{}/{name}", kind.info().name)),
     };
     let request = Request::get(protocol::LOGS_DELETED)
         .query("namespace", cluster.namespace.clone())
@@ -65,7 +65,7 @@ pub(super) async fn show(
     for deleted in pods {
         let pod = &deleted.pod;
         for run in runs(deleted, args) {
-            let source = Source {
+            let source = ContainerLog {
                 pod: Key::new(Kind::Pod, &pod.namespace, &pod.name),
                 container: run.container.clone(),
             };

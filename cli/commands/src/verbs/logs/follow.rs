@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::pods::Pods;
 use super::reader::Reader;
 use super::select::Group;
-use super::{Source, lines, report_error};
+use super::{ContainerLog, lines, report_error};
 use crate::args::LogsArgs;
 use crate::client::connect::Cluster;
 use crate::json;
@@ -31,7 +31,7 @@ fn check_count(count: usize, args: &LogsArgs) -> Result<(), CliError> {
 pub(super) async fn all(
     cluster: &Cluster,
     args: &LogsArgs,
-    logs: Vec<(Source, Request)>,
+    logs: Vec<(ContainerLog, Request)>,
 ) -> Result<(), CliError> {
     check_count(logs.len(), args)?;
     let (mut tasks, mut outcome) = (JoinSet::new(), Ok(()));
@@ -114,7 +114,7 @@ fn start_readers(
         && let Some((run, position)) = pods.take_due()
     {
         if run.initial.is_none() && !run.is_unconfirmed {
-            let Source { pod, container } = &run.source;
+            let ContainerLog { pod, container } = &run.source;
             print::note(&format!("Following pod/{}, container {container}", pod.name));
         }
         let mut reader = Reader::new(cluster.client.clone(), args.clone(), run, position);

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::position::Position;
 use super::reader::Run;
 use super::select::Group;
-use super::{Source, containers};
+use super::{ContainerLog, containers};
 use crate::args::LogsArgs;
 use crate::json;
 use crate::output::error::CliError;
@@ -111,7 +111,10 @@ impl<'a> Pods<'a> {
             log.run_ended = one.ended.child_token();
             log.note_end(pod);
             let run = Run {
-                source: Source { pod: json::key(Kind::Pod, pod), container: log.container.clone() },
+                source: ContainerLog {
+                    pod: json::key(Kind::Pod, pod),
+                    container: log.container.clone(),
+                },
                 uid: uid(pod),
                 node: pod.spec().node_name().to_owned(),
                 restart_count,

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::position::{self, Position};
-use super::{Source, log_request, tail};
+use super::{ContainerLog, log_request, tail};
 use crate::args::LogsArgs;
 use crate::output::error::CliError;
 use crate::output::print;
@@ -20,7 +20,7 @@ const ENDED_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// One run of a container.
 pub(super) struct Run {
-    pub(super) source: Source,
+    pub(super) source: ContainerLog,
     pub(super) uid: String,
     pub(super) node: String,
     pub(super) restart_count: i64,

@@ -15,7 +15,7 @@ use crate::output::error::CliError;
 const JOB_LABEL: &str = "batch.kubernetes.io/job-name";
 
 /// What the arguments name.
-pub(super) enum Target {
+pub(super) enum LogSubject {
     /// A pod, a workload or a Service.
     Object(Kind, String),
     Selector(String),
@@ -28,7 +28,7 @@ pub(super) struct Group {
     pub(super) selector: String,
 }
 
-impl Target {
+impl LogSubject {
     pub(super) fn of(args: &LogsArgs) -> Result<Self, CliError> {
         match (&args.selector, args.target.first()) {
             (Some(selector), _) => Ok(Self::Selector(selector.clone())),

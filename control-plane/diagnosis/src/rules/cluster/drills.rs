@@ -44,7 +44,7 @@ fn check(namespace: &str, drill: Result<Drill, Damaged>, now: Millis) -> Option<
 
 #[cfg(test)]
 mod tests {
-    use super::drill::{Failure, Outcome, Settings};
+    use super::drill::{DrillFailure, Outcome, Settings};
     use super::*;
 
     #[test]
@@ -63,7 +63,7 @@ mod tests {
         let cases = [
             ("running", daily(None), 29, None),
             ("late", daily(None), 31, Some(Cause::DrillOverdue)),
-            ("failed", daily(Some(Failure::NotReady)), 1, Some(Cause::DrillFailed)),
+            ("failed", daily(Some(DrillFailure::NotReady)), 1, Some(Cause::DrillFailed)),
             ("damaged", Err(Damaged), 1, Some(Cause::DrillFailed)),
         ];
         for (name, drill, hours, expected) in cases {

@@ -9,7 +9,7 @@ const SELF: &str = ".";
 
 /// One path element in `fieldsV1` syntax: `f:spec`, `k:{"name":"web"}`, `v:"a"`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Step(String);
+pub(super) struct PathElement(String);
 
 /// A set of field paths, stored as a tree with one node per path element.
 ///
@@ -20,14 +20,14 @@ pub(super) struct Fields {
     pub(super) is_member: bool,
     /// The child nodes, sorted by path element and unique. A `Vec` rather than a map, because most nodes have few
     /// children and a field set is built for every write.
-    steps: Vec<(Step, Fields)>,
+    steps: Vec<(PathElement, Fields)>,
 }
 
 /// The input is not valid `managedFields` syntax.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Malformed;
 
-impl Step {
+impl PathElement {
     /// The step to an object's field or a map's key.
     pub(super) fn field(name: &str) -> Self {
         Self(["f:", name].concat())
@@ -71,7 +71,7 @@ impl Step {
 }
 
 /// Formats the step for messages: `.spec`, `[name="web"]`, `[="a"]`, `[0]`.
-impl fmt::Display for Step {
+impl fmt::Display for PathElement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.split_once(':') {
             Some(("f", name)) => write!(f, ".{name}"),
@@ -99,7 +99,7 @@ impl Fields {
     }
 
     /// The subtree under `step`.
-    pub(super) fn get(&self, step: &Step) -> Option<&Self> {
+    pub(super) fn get(&self, step: &PathElement) -> Option<&Self> {
         let position = self.steps.binary_search_by(|(own, _)| own.cmp(step));
         let (_, fields) = self.steps.get(position.ok()?)?;
         Some(fields)
@@ -114,7 +114,7 @@ impl Fields {
 
     /// Removes the named fields with their subtrees.
     pub(super) fn leave_out(&mut self, names: &[&str]) {
-        let is_one = |step: &Step| step.name().is_some_and(|name| names.contains(&name));
+        let is_one = |step: &PathElement| step.name().is_some_and(|name| names.contains(&name));
         self.steps.retain(|(step, _)| !is_one(step));
     }
 
@@ -172,7 +172,7 @@ impl Fields {
         let is_member = steps.contains_key(SELF);
         let parts = steps.iter().filter(|(text, _)| *text != SELF);
         let parts = parts.filter_map(|(text, value)| {
-            let step = Step::parse(text).transpose()?;
+            let step = PathElement::parse(text).transpose()?;
             Some(step.and_then(|step| {
                 let mut inner = Self::read(value)?;
                 inner.is_member |= inner.steps.is_empty();
@@ -189,7 +189,7 @@ impl Fields {
 
     fn write_after(&self, begin: &str, out: &mut String) {
         out.push_str(begin);
-        for (position, (Step(text), fields)) in self.steps.iter().enumerate() {
+        for (position, (PathElement(text), fields)) in self.steps.iter().enumerate() {
             if position > 0 || begin.ends_with('}') {
                 out.push(',');
             }
@@ -213,10 +213,10 @@ pub(super) fn quote(text: &str, out: &mut String) {
 }
 
 /// Builds a set from child subtrees, merging duplicates and dropping empty ones.
-impl FromIterator<(Step, Fields)> for Fields {
-    fn from_iter<T: IntoIterator<Item = (Step, Fields)>>(parts: T) -> Self {
+impl FromIterator<(PathElement, Fields)> for Fields {
+    fn from_iter<T: IntoIterator<Item = (PathElement, Fields)>>(parts: T) -> Self {
         let parts = parts.into_iter().filter(|(_, fields)| !fields.is_empty());
-        let mut steps: Vec<(Step, Self)> = parts.collect();
+        let mut steps: Vec<(PathElement, Self)> = parts.collect();
         // The steps are almost always sorted already, which makes this sort linear.
         steps.sort_by(|(one, _), (other, _)| one.cmp(other));
         steps.dedup_by(|(later, more), (step, fields)| {

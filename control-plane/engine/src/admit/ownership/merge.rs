@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use skiff_api::schema::{Node, Type};
 
-use super::fields::{Fields, Step};
+use super::fields::{Fields, PathElement};
 use super::walk::{Part, ambiguity, item_step, parts};
 
 /// Top-level fields that are never pruned, even if everything applied inside them is dropped.
@@ -90,7 +90,7 @@ fn merged_items(old: Vec<Value>, claims: &[Part<'_, '_>], of: Type<'_>) -> Vec<V
         return old;
     };
     let indexes = claims.iter().enumerate();
-    let indexes: BTreeMap<&Step, usize> =
+    let indexes: BTreeMap<&PathElement, usize> =
         indexes.map(|(index, part)| (&part.step, index)).collect();
     let mut claimed = BTreeMap::new();
     let sort = |value: Value| {
@@ -124,7 +124,7 @@ fn merged_items(old: Vec<Value>, claims: &[Part<'_, '_>], of: Type<'_>) -> Vec<V
 /// free-form map or list retains the entries that other managers added.
 pub(super) fn prune(object: &mut Value, of: Type<'_>, before: &Fields, kept: &Fields) {
     let mut kept = kept.clone();
-    let lasting = NEVER_PRUNED.map(|name| (Step::field(name), Fields::whole()));
+    let lasting = NEVER_PRUNED.map(|name| (PathElement::field(name), Fields::whole()));
     kept.unite(lasting.into_iter().collect());
     prune_parts(object, of, before, &kept);
 }
@@ -132,7 +132,7 @@ pub(super) fn prune(object: &mut Value, of: Type<'_>, before: &Fields, kept: &Fi
 fn prune_parts(value: &mut Value, of: Type<'_>, before: &Fields, kept: &Fields) {
     match value {
         Value::Object(fields) => fields.retain(|name, value| {
-            let step = Step::field(name);
+            let step = PathElement::field(name);
             !is_given_up(value, of.below(name).1, before.get(&step), kept.get(&step))
         }),
         Value::Array(items) => {

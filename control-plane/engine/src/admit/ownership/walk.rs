@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 use skiff_api::schema::{ListKind, Name, Node, Type};
 
-use super::fields::{Fields, Step};
+use super::fields::{Fields, PathElement};
 
 /// A child of a value (field, map entry or list item) that can have its own owner.
 pub(super) struct Part<'v, 's> {
-    pub(super) step: Step,
+    pub(super) step: PathElement,
     pub(super) value: &'v Value,
     pub(super) of: Type<'s>,
     /// Whether this is a list item.
@@ -37,7 +37,7 @@ pub(super) fn parts<'v, 's>(value: &'v Value, of: Type<'s>) -> Option<Vec<Part<'
     match value {
         Value::Object(fields) if !is_atomic(of) => {
             let part = |(name, value): (&String, &'v Value)| Part {
-                step: Step::field(name),
+                step: PathElement::field(name),
                 value,
                 of: of.below(name).1,
                 is_item: false,
@@ -70,11 +70,11 @@ fn is_atomic(of: Type<'_>) -> bool {
 }
 
 /// The step that identifies a list item; `None` if the list is atomic or the item has no key.
-pub(super) fn item_step(item: &Value, of: Type<'_>, kind: &ListKind) -> Option<Step> {
+pub(super) fn item_step(item: &Value, of: Type<'_>, kind: &ListKind) -> Option<PathElement> {
     match (kind, item) {
         (ListKind::Atomic, _) => None,
         (ListKind::Set, Value::Object(_) | Value::Array(_) | Value::Null) => None,
-        (ListKind::Set, scalar) => Some(Step::value(scalar)),
+        (ListKind::Set, scalar) => Some(PathElement::value(scalar)),
         (ListKind::Map(keys), Value::Object(fields)) => {
             let given = |key: &Name| {
                 let default = || Some(of.field(key)?.0.default.as_deref()?.into());
@@ -82,7 +82,7 @@ pub(super) fn item_step(item: &Value, of: Type<'_>, kind: &ListKind) -> Option<S
                 Some((key.clone().into_owned(), value))
             };
             let keys: Map<String, Value> = keys.iter().filter_map(given).collect();
-            (!keys.is_empty()).then(|| Step::item(keys))
+            (!keys.is_empty()).then(|| PathElement::item(keys))
         }
         (ListKind::Map(_), _) => None,
     }
@@ -90,7 +90,7 @@ pub(super) fn item_step(item: &Value, of: Type<'_>, kind: &ListKind) -> Option<S
 
 /// Whether no two of a value's children have the same path element.
 fn are_distinct(parts: &[Part<'_, '_>]) -> bool {
-    let steps: BTreeSet<&Step> = parts.iter().map(|part| &part.step).collect();
+    let steps: BTreeSet<&PathElement> = parts.iter().map(|part| &part.step).collect();
     steps.len() == parts.len()
 }
 
@@ -164,7 +164,7 @@ fn in_order<'v, 's>(mut parts: Vec<Part<'v, 's>>) -> std::vec::IntoIter<Part<'v,
 }
 
 /// The path element and the field set of a child that only the new value has.
-fn added(part: Part<'_, '_>) -> (Step, Fields) {
+fn added(part: Part<'_, '_>) -> (PathElement, Fields) {
     let mut inner = changes(None, Some(part.value), part.of);
     // In a field set, a struct appears only through its fields. A list item, map or scalar also appears under its own
     // path.

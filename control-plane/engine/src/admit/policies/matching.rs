@@ -11,7 +11,7 @@ use skiff_objects::{
     ValidatingAdmissionPolicyBindingSpec as BindingSpec,
 };
 
-use super::Failure;
+use super::PolicyError;
 use crate::State;
 use crate::admit::webhook::{Attempt, Operation};
 use crate::kinds::Programs;
@@ -24,7 +24,7 @@ pub(super) struct Parsed {
     matching: MatchResources,
     /// For namespaces and for objects.
     selectors: [LabelSelector; 2],
-    pub(super) programs: OnceLock<Result<Programs, Failure>>,
+    pub(super) programs: OnceLock<Result<Programs, PolicyError>>,
 }
 
 impl Parsed {

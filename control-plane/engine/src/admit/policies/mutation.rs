@@ -11,7 +11,7 @@ use skiff_api::schema::Type;
 use skiff_objects::AdmissionPolicySpec;
 
 use super::matching::{self, Bound};
-use super::{Compiled, Context, Failure, charge, compile, report};
+use super::{Compiled, Context, PolicyError, charge, compile, report};
 use crate::State;
 use crate::admit::webhook::Attempt;
 use crate::admit::{self, ownership};
@@ -145,7 +145,7 @@ impl Context<'_> {
         Ok((run.object, later))
     }
 
-    fn denial(&self, bound: &Bound<'_>, why: &Failure) -> Status {
+    fn denial(&self, bound: &Bound<'_>, why: &PolicyError) -> Status {
         let message = format!(
             "MutatingAdmissionPolicy '{}' with binding '{}' denied request: {why}",
             bound.policy_name(),
@@ -156,7 +156,7 @@ impl Context<'_> {
 }
 
 /// Applies a policy's `failurePolicy`.
-fn tolerate(bound: &Bound<'_>, result: Result<(), Failure>) -> Result<(), Failure> {
+fn tolerate(bound: &Bound<'_>, result: Result<(), PolicyError>) -> Result<(), PolicyError> {
     if bound.ignores_failures() { Ok(()) } else { result }
 }
 
@@ -178,7 +178,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn request(&self, bound: &Bound<'_>) -> Result<Value, Failure> {
+    fn request(&self, bound: &Bound<'_>) -> Result<Value, PolicyError> {
         charge(self.budget, self.copy_cost + self.old_copy_cost)?;
         Ok(self.context.request(&bound.of, &self.object))
     }
@@ -189,7 +189,7 @@ impl Run<'_> {
         bound: &Bound<'_>,
         programs: &Programs,
         params: &Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), PolicyError> {
         let context = self.context;
         if !programs.conditions.is_empty() {
             let request = self.request(bound)?;
@@ -199,7 +199,7 @@ impl Run<'_> {
             match programs.conditions.hold(&mut evaluator) {
                 Ok(true) => {}
                 Ok(false) => return Ok(()),
-                Err(why) => return tolerate(bound, Err(Failure::Condition(why))),
+                Err(why) => return tolerate(bound, Err(PolicyError::Condition(why))),
             }
         }
         self.is_invoked = true;
@@ -212,7 +212,7 @@ impl Run<'_> {
             };
             let patch = self
                 .evaluate(program, programs, &request, params)
-                .map_err(|why| Failure::of_expression(source, why));
+                .map_err(|why| PolicyError::of_expression(source, why));
             let shown = request.get_mut("object").map(Value::take).unwrap_or_default();
             tolerate(bound, patch.and_then(|patch| self.apply(bound, shown, *patch_type, patch)))?;
         }
@@ -239,26 +239,26 @@ impl Run<'_> {
         shown: Value,
         patch_type: PatchType,
         patch: Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), PolicyError> {
         let attempt = &self.context.attempt;
         let mut patched = match patch_type {
             PatchType::ApplyConfiguration => {
                 ownership::extended(shown, &patch, attempt.body_schema(&bound.of))
-                    .map_err(Failure::Merge)?
+                    .map_err(PolicyError::Merge)?
             }
             PatchType::JsonPatch => match patch::apply(Dialect::Json, Type::any(), shown, patch) {
                 // A `test` operation is the condition of its patch.
                 Err(PatchError::TestFailed(_)) => return Ok(()),
-                result => result.map_err(Failure::Patch)?,
+                result => result.map_err(PolicyError::Patch)?,
             },
         };
         let cost = copy_cost(&patched);
         charge(self.budget, cost)?;
         let unknown = attempt
             .conform_mutated(&bound.of, &self.object, &mut patched)
-            .map_err(Failure::Malformed)?;
+            .map_err(PolicyError::Malformed)?;
         if let Some(field) = unknown.first() {
-            return Err(Failure::UnknownField(excerpt(field).to_owned()));
+            return Err(PolicyError::UnknownField(excerpt(field).to_owned()));
         }
         self.context.prepare(&mut patched);
         self.is_changed |= patched != self.object;

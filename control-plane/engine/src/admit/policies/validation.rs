@@ -8,7 +8,7 @@ use skiff_objects::AdmissionPolicySpec;
 
 use super::matching::{self, Bound};
 use super::report::{self, Report};
-use super::{Context, Failure, compile};
+use super::{Context, PolicyError, compile};
 use crate::State;
 use crate::admit::webhook::Attempt;
 use crate::cel::{self, Budget, Error, Evaluator, Val, excerpt};
@@ -60,7 +60,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn evaluate(&mut self, programs: &Programs, request: &Value) -> Result<(), Failure> {
+    fn evaluate(&mut self, programs: &Programs, request: &Value) -> Result<(), PolicyError> {
         let context = self.context;
         context.for_each_param(self.bound, self.budget, |params| {
             let inputs = context.attempt.inputs(context.state, request, &context.namespace, params);
@@ -68,7 +68,7 @@ impl Run<'_> {
             match programs.conditions.hold(&mut evaluator) {
                 Ok(true) => self.validate(programs, &mut evaluator)?,
                 Ok(false) => {}
-                Err(why) => self.error(&Failure::Condition(why), 0),
+                Err(why) => self.error(&PolicyError::Condition(why), 0),
             }
             Ok(())
         })
@@ -79,7 +79,7 @@ impl Run<'_> {
         &mut self,
         programs: &'p Programs,
         evaluator: &mut Evaluator<'_, 'p>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), PolicyError> {
         let spec = AdmissionPolicySpec::of(&self.bound.policy.spec);
         for (index, (one, (program, message))) in
             spec.validations().iter().zip(&programs.validations).enumerate()
@@ -118,15 +118,20 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn expression_error(&mut self, source: &str, why: Error, index: usize) -> Result<(), Failure> {
+    fn expression_error(
+        &mut self,
+        source: &str,
+        why: Error,
+        index: usize,
+    ) -> Result<(), PolicyError> {
         if why == Error::OverBudget {
-            return Err(Failure::of_expression(source, why));
+            return Err(PolicyError::of_expression(source, why));
         }
-        self.error(&Failure::of_expression(source, why), index);
+        self.error(&PolicyError::of_expression(source, why), index);
         Ok(())
     }
 
-    fn error(&mut self, why: &Failure, index: usize) {
+    fn error(&mut self, why: &PolicyError, index: usize) {
         self.budget.spend(report::COST);
         if !self.bound.ignores_failures() {
             self.violation(&why.to_string(), "", index);

@@ -27,7 +27,7 @@ use skiff_objects::{HorizontalPodAutoscaler, Parse as _, settings};
 
 use self::behavior::History;
 use self::decision::Decision;
-use self::target::Target;
+use self::target::ScaleTarget;
 use crate::controllers::workloads::usage::Measured;
 use crate::kinds::autoscaler::is_from_gateways;
 use crate::{Stamper, State, Write};
@@ -70,7 +70,7 @@ pub fn needs(state: &State) -> (BTreeSet<Arc<str>>, Duties) {
         if metrics
             .any(|metric| metric.type_() == "Resource" || metric.type_() == "ContainerResource")
         {
-            let pods = Target::find(state, &value).and_then(|target| target.pods(state));
+            let pods = ScaleTarget::find(state, &value).and_then(|target| target.pods(state));
             let pods = pods.iter().flatten();
             nodes.extend(pods.filter_map(|pod| pod.pod()?.node.clone()));
         }

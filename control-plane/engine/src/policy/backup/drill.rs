@@ -53,7 +53,7 @@ pub struct Outcome {
     /// The ID of the backup, if one was chosen.
     pub backup: Option<String>,
     /// `None` if the drill passed.
-    pub failure: Option<Failure>,
+    pub failure: Option<DrillFailure>,
     /// What it has not tested, although that does not fail it, as in `claim cache, which is excluded`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub untested: Vec<String>,
@@ -75,7 +75,7 @@ impl Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "camelCase", tag = "reason", content = "detail")]
 #[expect(missing_docs, reason = "the messages describe the variants")]
-pub enum Failure {
+pub enum DrillFailure {
     #[error("the backup cannot be restored: {0}")]
     Restore(String),
     #[error("the backup lacks {0}")]
@@ -182,7 +182,7 @@ mod tests {
         let cases = [
             ("new", None, None, 1),
             ("passed", Some(2), None, 9),
-            ("failed", Some(2), Some(Failure::CheckExited(1)), 3),
+            ("failed", Some(2), Some(DrillFailure::CheckExited(1)), 3),
             ("dated in the future", Some(50), None, 5),
         ];
         for (name, ended, failure, expected) in cases {

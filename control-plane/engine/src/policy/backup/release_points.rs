@@ -42,7 +42,7 @@ pub struct Points {
     /// The points, oldest first.
     pub items: Vec<ReleasePoint>,
     /// The copies that a rollback has reserved and not yet used, by claim, and whether each is filled.
-    pub staged: BTreeMap<String, (Held, bool)>,
+    pub staged: BTreeMap<String, (CopyContents, bool)>,
     /// The repositories that may have snapshots which belong to no point.
     pub untidy: BTreeSet<String>,
 }
@@ -65,13 +65,13 @@ pub struct ReleasePoint {
     /// When it was taken, in RFC 3339.
     pub time: String,
     /// The data of each claim.
-    pub claims: BTreeMap<String, Source>,
+    pub claims: BTreeMap<String, PointLocation>,
 }
 
 /// Where the data of one claim is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub enum Source {
+pub enum PointLocation {
     /// In a repository.
     Snapshot {
         /// The repository's location.
@@ -82,12 +82,12 @@ pub enum Source {
         bytes: u64,
     },
     /// In the volume that a rollback has replaced.
-    Replaced(Held),
+    Replaced(CopyContents),
 }
 
 /// Data that a copy holds. Naming the data makes an exchange safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Held {
+pub struct CopyContents {
     /// The copy's PersistentVolume.
     pub volume: String,
     /// The name of its directory or image.
@@ -110,7 +110,7 @@ impl From<&release::Release> for ReleaseId {
     }
 }
 
-impl Held {
+impl CopyContents {
     /// What a PersistentVolume holds now.
     #[must_use]
     pub fn of(volume: &serde_json::Value) -> Self {
@@ -121,7 +121,7 @@ impl Held {
     }
 }
 
-impl Source {
+impl PointLocation {
     /// The repository, if the data is in one.
     #[must_use]
     pub fn repository(&self) -> Option<&str> {
@@ -203,12 +203,15 @@ impl Points {
     }
 
     /// The data of all points.
-    pub fn sources(&self) -> impl Iterator<Item = &Source> {
+    pub fn sources(&self) -> impl Iterator<Item = &PointLocation> {
         self.items.iter().flat_map(|one| one.claims.values())
     }
 
     /// Removes the points that `is_dropped`, and the staged copies. Returns the copies that are no longer needed.
-    pub fn drop_points(&mut self, is_dropped: impl Fn(usize, &ReleasePoint) -> bool) -> Vec<Held> {
+    pub fn drop_points(
+        &mut self,
+        is_dropped: impl Fn(usize, &ReleasePoint) -> bool,
+    ) -> Vec<CopyContents> {
         let staged = std::mem::take(&mut self.staged).into_values();
         let mut unneeded = Vec::from_iter(staged.map(|(held, _)| held));
         for (index, point) in std::mem::take(&mut self.items).into_iter().enumerate() {
@@ -218,8 +221,10 @@ impl Points {
             }
             for source in point.claims.into_values() {
                 match source {
-                    Source::Snapshot { repository, .. } => drop(self.untidy.insert(repository)),
-                    Source::Replaced(held) => unneeded.push(held),
+                    PointLocation::Snapshot { repository, .. } => {
+                        drop(self.untidy.insert(repository))
+                    }
+                    PointLocation::Replaced(held) => unneeded.push(held),
                 }
             }
         }
@@ -227,7 +232,7 @@ impl Points {
     }
 
     /// Removes the points that have expired, as [`Self::drop_points`] does.
-    pub fn expire(&mut self, state: &State, now: Millis) -> Vec<Held> {
+    pub fn expire(&mut self, state: &State, now: Millis) -> Vec<CopyContents> {
         let surplus = self.items.len().saturating_sub(KEPT);
         let is_orphaned = self.is_orphaned(state);
         self.drop_points(|index, point| {
@@ -282,12 +287,12 @@ mod tests {
         let day = |number: i64| Millis(number * 86_400_000);
         let mut world = World::new(1);
         world.put(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}));
-        let held = Held { volume: "copy".into(), data: "data".into() };
+        let held = CopyContents { volume: "copy".into(), data: "data".into() };
         let mut points = Points::of(&world.state, "shop", "app").unwrap().unwrap();
         for number in 1..=4 {
             let source = match number {
-                2 => Source::Replaced(held.clone()),
-                _ => Source::Snapshot {
+                2 => PointLocation::Replaced(held.clone()),
+                _ => PointLocation::Snapshot {
                     repository: format!("node/n{number}/points"),
                     id: number.to_string(),
                     bytes: 1,

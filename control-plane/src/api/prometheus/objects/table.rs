@@ -2,10 +2,10 @@
 
 use skiff_api::Kind;
 
+use super::Derivation::{self, *};
 use super::Metric;
-use super::Source::{self, *};
 
-const CREATED: Source = Time("/metadata/creationTimestamp");
+const CREATED: Derivation = Time("/metadata/creationTimestamp");
 const POD_PHASES: &[&str] = &["Pending", "Running", "Succeeded", "Failed", "Unknown"];
 const POD_REASONS: &[&str] =
     &["Evicted", "NodeAffinity", "NodeLost", "Shutdown", "UnexpectedAdmissionError"];

@@ -20,11 +20,11 @@ use super::retry_copy::RetryCopy;
 use super::{LocalResponse, RequestRecord, Tunnel, headers, is_failure, times};
 use crate::balance::affinity::Affinity;
 use crate::balance::eject::Outcome;
-use crate::balance::retry::{self, Failure, RetryContext};
+use crate::balance::retry::{self, AttemptFailure, RetryContext};
 use crate::balance::{Tick, hang};
 use crate::live::LiveRoute;
 use crate::serve::Worker;
-use crate::serve::body::{Payload, Progress, Reply, Source};
+use crate::serve::body::{BodySource, Payload, Progress, Reply};
 use crate::serve::upstream::{
     Endpoint, Http1Body, Http1Connection, Http2Connection, Lease, Protocol, Socket, Stream,
     Upstream,
@@ -51,7 +51,7 @@ pub(super) struct ProxiedResponse {
 /// What follows the response headers.
 pub(super) enum ResponseContent {
     /// An ordinary response body.
-    Body(Source),
+    Body(BodySource),
     /// An upgraded connection, and the bytes already read from it.
     Tunnel((Socket, Bytes)),
 }
@@ -96,7 +96,7 @@ impl Attempts<'_> {
                 .pick(times, avoid, self.affinity)
                 .map_err(|error| self.unavailable(error))?;
             if drops.rule_out(lease.endpoint.address) {
-                return Err(self.error_response(Failure::Broken));
+                return Err(self.error_response(AttemptFailure::Broken));
             }
             record.tried(lease.endpoint.address);
             tries += 1;
@@ -130,14 +130,14 @@ impl Attempts<'_> {
             let again = failed.request.or_else(|| spare?.request());
             let may = retry::is_allowed(failed.failure, &retry_context);
             // Retrying after a stale pooled connection adds no load to the service, so it does not use the budget.
-            let is_free = failed.failure == Failure::Stale && !fresh;
+            let is_free = failed.failure == AttemptFailure::Stale && !fresh;
             match again {
                 Some(again) if may && (is_free || self.upstream.spend_retry()) => next = again,
                 _ => return Err(self.error_response(failed.failure)),
             }
             record.retried();
             drops.note(failed.failure, lease.endpoint.address);
-            fresh |= failed.failure == Failure::Stale;
+            fresh |= failed.failure == AttemptFailure::Stale;
             avoid = failed.is_endpoint_fault.then_some(lease.endpoint.address);
         }
     }
@@ -148,7 +148,7 @@ impl Attempts<'_> {
         request: Request<Payload>,
         progress: Option<&Progress>,
         fresh: bool,
-    ) -> Result<Response<Source>, Failed> {
+    ) -> Result<Response<BodySource>, Failed> {
         match lease.protocol {
             Protocol::Http1 => self.once_http1(lease, request, progress, fresh).await,
             Protocol::Http2 => self.once_http2(lease, request, progress, fresh).await,
@@ -174,7 +174,7 @@ impl Attempts<'_> {
         }
     }
 
-    pub(super) fn proxied(&self, response: Response<Source>, lease: Lease) -> ProxiedResponse {
+    pub(super) fn proxied(&self, response: Response<BodySource>, lease: Lease) -> ProxiedResponse {
         let (mut head, source) = response.into_parts();
         headers::remove_hop_by_hop(&mut head.headers);
         head.version = Version::HTTP_11;
@@ -189,14 +189,14 @@ impl Attempts<'_> {
         LocalResponse::Unavailable(Some(self.upstream.backend.clone()), error)
     }
 
-    pub(super) fn error_response(&self, failure: Failure) -> LocalResponse {
+    pub(super) fn error_response(&self, failure: AttemptFailure) -> LocalResponse {
         let backend = self.upstream.backend.clone();
         match failure {
-            Failure::Connect => LocalResponse::Unreachable(backend, RouteFault::Connect),
-            Failure::Stale | Failure::Broken => {
+            AttemptFailure::Connect => LocalResponse::Unreachable(backend, RouteFault::Connect),
+            AttemptFailure::Stale | AttemptFailure::Broken => {
                 LocalResponse::Unreachable(backend, RouteFault::Protocol)
             }
-            Failure::TimedOut => LocalResponse::TimedOut(backend),
+            AttemptFailure::TimedOut => LocalResponse::TimedOut(backend),
         }
     }
 
@@ -207,7 +207,7 @@ impl Attempts<'_> {
         mut request: Request<Payload>,
         progress: Option<&Progress>,
         fresh: bool,
-    ) -> Result<Response<Source>, Failed> {
+    ) -> Result<Response<BodySource>, Failed> {
         let (endpoint, id) = (&lease.endpoint, self.worker.id);
         if request.body().size_hint().exact().is_none() {
             // Without this header, hyper assumes that a GET request has no body.
@@ -230,7 +230,7 @@ impl Attempts<'_> {
             self.with_response_timeout(Box::pin(link.exchange(request)), progress).await?;
         let (response, link) = answered.map_err(|unsent| failed(unsent, is_pooled, progress))?;
         let pool = (Arc::clone(endpoint), id, self.worker.shared.clock);
-        Ok(response.map(|body| Source::Driven(Http1Body::new(body, link, pool))))
+        Ok(response.map(|body| BodySource::Driven(Http1Body::new(body, link, pool))))
     }
 
     async fn once_http2(
@@ -239,7 +239,7 @@ impl Attempts<'_> {
         mut request: Request<Payload>,
         progress: Option<&Progress>,
         fresh: bool,
-    ) -> Result<Response<Source>, Failed> {
+    ) -> Result<Response<BodySource>, Failed> {
         let (endpoint, id) = (&lease.endpoint, self.worker.id);
         let entered = if fresh { None } else { endpoint.enter_shared(id) };
         let is_pooled = entered.is_some();
@@ -257,7 +257,7 @@ impl Attempts<'_> {
         let answered =
             self.with_response_timeout(Box::pin(stream.exchange(request)), progress).await?;
         let response = answered.map_err(|unsent| failed(unsent, is_pooled, progress))?;
-        Ok(response.map(Source::Shared))
+        Ok(response.map(BodySource::Shared))
     }
 
     pub(super) async fn open(&self, endpoint: &Endpoint) -> std::io::Result<Box<Http1Connection>> {
@@ -312,7 +312,7 @@ impl Attempts<'_> {
             if bytes <= before {
                 let by_client = progress.is_some_and(Progress::give_up);
                 return Err(Failed {
-                    failure: Failure::TimedOut,
+                    failure: AttemptFailure::TimedOut,
                     request: None,
                     is_endpoint_fault: !by_client,
                 });

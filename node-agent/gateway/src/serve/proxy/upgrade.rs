@@ -16,9 +16,9 @@ use tokio::time::timeout;
 use super::attempt::{Attempts, ProxiedResponse, ResponseContent};
 use super::{LocalResponse, RequestRecord, times};
 use crate::balance::eject::Outcome;
-use crate::balance::retry::Failure;
+use crate::balance::retry::AttemptFailure;
 use crate::serve::Tracked;
-use crate::serve::body::{Payload, Source};
+use crate::serve::body::{BodySource, Payload};
 use crate::serve::upstream::{Http1Body, Http1Connection, Lease, Protocol, Socket};
 
 /// Copy buffer size for each direction.
@@ -95,20 +95,22 @@ pub(super) async fn switch(
     let answered = timeout(settings.response_timeout, Box::pin(link.exchange(request))).await;
     let Ok(Ok((response, link))) = answered else {
         attempts.upstream.record_outcome(&lease, Outcome::Bad, now);
-        let failure = if answered.is_err() { Failure::TimedOut } else { Failure::Broken };
+        let failure =
+            if answered.is_err() { AttemptFailure::TimedOut } else { AttemptFailure::Broken };
         return Err(attempts.error_response(failure));
     };
     attempts.upstream.record_outcome(&lease, Outcome::Good, now);
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        let response = response.map(|body| Source::Driven(Http1Body::without_reuse(body, link)));
+        let response =
+            response.map(|body| BodySource::Driven(Http1Body::without_reuse(body, link)));
         return Ok(attempts.proxied(response, lease));
     }
     let is_offered = |chosen: String| tokens(&offer).any(|offered| offered == chosen);
     if !protocols(response.headers()).is_some_and(|chosen| tokens(chosen).all(is_offered)) {
-        return Err(attempts.error_response(Failure::Broken));
+        return Err(attempts.error_response(AttemptFailure::Broken));
     }
     let stream = timeout(SWITCH_MAX, Box::pin(link.into_stream())).await;
-    let stream = stream.map_err(|_| attempts.error_response(Failure::TimedOut))?;
+    let stream = stream.map_err(|_| attempts.error_response(AttemptFailure::TimedOut))?;
     Ok(ProxiedResponse {
         response: response.map(|_| ResponseContent::Tunnel(stream)),
         lease,
@@ -150,7 +152,7 @@ async fn connect(
         }
         avoid = Some(lease.endpoint.address);
     }
-    Err(attempts.error_response(Failure::Connect))
+    Err(attempts.error_response(AttemptFailure::Connect))
 }
 
 impl Tunnel {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::catalog::{Cidr, probe_address};
-use crate::check::{Paths, PeerReplies, Target, TrialReplies};
+use crate::check::{CheckedNode, Paths, PeerReplies, TrialReplies};
 use crate::routes::{PeerRoute, PeerRoutes, Route};
 
 /// A node and its peers, whose routes follow the list that it publishes.
@@ -41,7 +41,12 @@ impl Link {
         let mut checks = BTreeMap::new();
         for (node, peer) in &self.peers {
             let probe = probe_address(peer.range).unwrap();
-            targets.push(Target { node: node.clone(), probe, pods: [probe; 2], same_host: false });
+            targets.push(CheckedNode {
+                node: node.clone(),
+                probe,
+                pods: [probe; 2],
+                same_host: false,
+            });
             let is_direct = peer.route == Route::Direct;
             let passes = if is_direct { trial.direct } else { trial.vxlan };
             let replies = PeerReplies { small: passes, large: passes, ..PeerReplies::default() };

@@ -24,11 +24,11 @@ pub(super) const UNKNOWN: i64 = 255;
 /// The listed containers whose inspection failed, by ID.
 #[derive(Debug, Default)]
 // A std mutex: held only for a few map operations, never across an await.
-pub(super) struct InspectFailures(Mutex<HashMap<Arc<str>, Failure>>);
+pub(super) struct InspectFailures(Mutex<HashMap<Arc<str>, FailedInspections>>);
 
 /// The failed inspections of one container.
 #[derive(Debug)]
-struct Failure {
+struct FailedInspections {
     /// The phase in which the container was listed. The record does not apply once the phase changes.
     phase: Phase,
     tries: u32,
@@ -52,7 +52,7 @@ impl InspectFailures {
         if before.is_none() {
             tracing::warn!(id = %listed.id, error = %message, "cannot inspect container");
         }
-        let failure = Failure {
+        let failure = FailedInspections {
             phase: listed.phase,
             tries: before.map_or(1, |failure| failure.tries.saturating_add(1)),
             attempted_at: Instant::now(),
@@ -81,7 +81,7 @@ impl InspectFailures {
                 error: Arc::clone(&failure.message),
             },
             (Phase::Running | Phase::Exited, _) => {
-                before.cloned().unwrap_or({ ContainerState::Running { started_at: created_at } })
+                before.cloned().unwrap_or(ContainerState::Running { started_at: created_at })
             }
         }
     }
@@ -91,7 +91,7 @@ impl InspectFailures {
         self.lock().retain(|id, _| listed.contains(id));
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, Failure>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, FailedInspections>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

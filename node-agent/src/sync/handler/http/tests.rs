@@ -58,7 +58,7 @@ async fn server() -> (u16, AbortOnDropHandle<()>) {
 async fn redirects_are_followed_on_the_same_host() {
     let (port, _server) = server().await;
     let info = Arc::new(SimRuntime::machine(1, 1));
-    let target = Target {
+    let target = HandlerTarget {
         runtime: Arc::new(SimRuntime::new("n1", info, Images::All, Default::default)),
         id: ContainerId("c".into()),
         ip: Some(IpAddr::from([127, 0, 0, 1])),

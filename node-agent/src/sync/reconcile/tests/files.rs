@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::rig::{Rig, pod};
 use crate::runtime::simulated::Images;
-use crate::runtime::{LogStream, Runtime as _, Step};
+use crate::runtime::{LogStream, Runtime as _, RuntimeOperation};
 
 fn with(mut pod: Value, spec: Value) -> Value {
     let fields = spec.as_object().unwrap().clone();
@@ -173,16 +173,17 @@ async fn binary_data_makes_files_and_no_variables() {
 #[tokio::test(start_paused = true)]
 async fn a_refresh_that_finds_its_pod_busy_follows_when_the_pod_is_idle() {
     let rig = Rig::new(Images::All);
-    rig.sim.hold(Step::StartContainer);
+    rig.sim.hold(RuntimeOperation::StartContainer);
     let secret = json!({"secretName": "tls", "optional": true});
     let volumes = json!({"volumes": [{"name": "v", "secret": secret}]});
     let pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
     rig.apply(with(pod, volumes));
-    rig.until("the start is under way", || rig.sim.calls(Step::StartContainer) > 0).await;
+    rig.until("the start is under way", || rig.sim.calls(RuntimeOperation::StartContainer) > 0)
+        .await;
     rig.servers.put("secrets/shop/tls", json!({"data": {"key": "aGk="}}));
     // One refresh is due in this time, and the next is not before the check.
     rig.after(Duration::from_secs(45)).await;
-    rig.sim.release(Step::StartContainer);
+    rig.sim.release(RuntimeOperation::StartContainer);
     rig.after(Duration::from_secs(5)).await;
     assert_eq!(rig.file("web", "volumes/v/key"), "hi");
 }

@@ -61,7 +61,7 @@ async fn a_removed_container_that_has_run_is_not_run_again() {
         rig.restart_agent();
         rig.after(A_WHILE).await;
         let status = rig.status("web");
-        assert_eq!(rig.sim.calls(Step::StartContainer), 1, "{name}");
+        assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 1, "{name}");
         assert_eq!(status["phase"], phase, "{name}");
         assert_eq!(
             status["containerStatuses"][0]["state"]["terminated"]["reason"], reason,
@@ -75,7 +75,7 @@ async fn a_lost_sandbox_does_not_repeat_a_container_that_runs_once() {
     let rig = running("Never", |_| {}).await;
     rig.kill_sandbox().await;
     rig.after(A_WHILE).await;
-    assert_eq!(rig.sim.calls(Step::StartContainer), 1);
+    assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,7 +137,7 @@ async fn an_older_run_does_not_take_the_place_of_a_removed_success() {
     let before = rig.status("web")["containerStatuses"].take();
     remove_newest(&rig).await;
     rig.after(A_WHILE).await;
-    assert_eq!(rig.sim.calls(Step::StartContainer), 3);
+    assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 3);
     assert_eq!(rig.status("web")["containerStatuses"], before);
 }
 
@@ -168,8 +168,8 @@ async fn a_finished_pod_frees_its_empty_dirs() {
 #[tokio::test(start_paused = true)]
 async fn a_hung_docker_makes_the_node_not_ready() {
     let rig = running("Always", |_| {}).await;
-    rig.sim.hold(Step::List);
-    rig.sim.hold(Step::Ping);
+    rig.sim.hold(RuntimeOperation::List);
+    rig.sim.hold(RuntimeOperation::Ping);
     rig.after(A_WHILE).await;
     assert_eq!(rig.docker_is_up(), Some(false));
 }
@@ -177,7 +177,7 @@ async fn a_hung_docker_makes_the_node_not_ready() {
 #[tokio::test(start_paused = true)]
 async fn a_job_that_exits_cleanly_at_a_shutdown_has_not_succeeded() {
     let rig = running("OnFailure", |_| {}).await;
-    rig.sim.hold(Step::StopContainer);
+    rig.sim.hold(RuntimeOperation::StopContainer);
     rig.servers.desired.send_modify(|desired| desired.is_halting = true);
     rig.kill("a", 0).await;
     rig.after(A_WHILE).await;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::rig::{Rig, pod};
 use crate::runtime::simulated::Images;
-use crate::runtime::{Runtime as _, Step};
+use crate::runtime::{Runtime as _, RuntimeOperation};
 
 /// A pull secret for one registry.
 fn secret(password: &str) -> Value {
@@ -32,7 +32,7 @@ async fn every_login_that_fits_is_tried() {
     rig.servers.put("secrets/shop/new", secret("right"));
     rig.apply(private_pod(json!([{"name": "old"}, {"name": "gone"}, {"name": "new"}])));
     rig.until_status("web", "Running", |_| true).await;
-    assert_eq!(rig.sim.calls(Step::PullImage), 2, "one for each login");
+    assert_eq!(rig.sim.calls(RuntimeOperation::PullImage), 2, "one for each login");
     rig.until_event("FailedToRetrieveImagePullSecret", "(gone)").await;
     rig.until_event("Pulled", "Image size: 1048576 bytes.").await;
 }
@@ -50,13 +50,13 @@ async fn a_refusal_names_the_logins_and_no_password() {
 #[tokio::test(start_paused = true)]
 async fn a_pull_that_takes_long_says_how_far_it_is_and_holds_up_nobody_else() {
     let rig = Rig::new(Images::remote(["slow.local/web:1"]));
-    rig.sim.hold(Step::PullImage);
+    rig.sim.hold(RuntimeOperation::PullImage);
     rig.apply(pod("web", json!([{"name": "a", "image": "slow.local/web:1"}])));
     rig.until_event("Pulling", "has not sent anything yet").await;
     rig.after(Duration::from_secs(3600)).await;
     let told = rig.events("Pulling");
     assert!((2..10).contains(&told), "{told} in an hour");
-    rig.sim.release(Step::PullImage);
+    rig.sim.release(RuntimeOperation::PullImage);
     rig.until_status("web", "Running", |_| true).await;
 }
 
@@ -89,11 +89,11 @@ async fn a_pod_that_waits_for_an_image_starts_when_it_is_loaded() {
     rig.apply(pod("web", json!([{"name": "a", "image": "web:1"}])));
     // Wait until the pull backoff has grown to several minutes.
     rig.after(Duration::from_secs(1000)).await;
-    let tries = rig.sim.calls(Step::PullImage);
+    let tries = rig.sim.calls(RuntimeOperation::PullImage);
     let archive = stream::iter([Ok(Bytes::from_static(b"web:1"))]);
     let loaded = rig.loader.as_ref().unwrap().load(archive.boxed()).await;
     assert_eq!(loaded.unwrap(), ["web:1"]);
     rig.after(Duration::from_secs(2)).await;
     assert_eq!(rig.status("web")["phase"], "Running");
-    assert_eq!(rig.sim.calls(Step::PullImage), tries, "nobody was asked for it");
+    assert_eq!(rig.sim.calls(RuntimeOperation::PullImage), tries, "nobody was asked for it");
 }

@@ -10,7 +10,7 @@ use skiff_network::rules::Policies;
 
 use super::rig::{Rig, pod};
 use crate::runtime::simulated::Images;
-use crate::runtime::{Runtime as _, Step};
+use crate::runtime::{Runtime as _, RuntimeOperation};
 
 /// A NetworkPolicy that denies all ingress to pods labeled `app=web`.
 fn policies() -> Policies {
@@ -47,18 +47,19 @@ async fn a_pod_starts_once_its_policies_are_enforced() {
     let own = rig.enforcement.own.borrow().clone();
     assert_eq!(Some(own["uid-web"].address.into()), sandbox.ip);
     rig.after(Duration::from_secs(2)).await;
-    assert_eq!(rig.sim.calls(Step::StartContainer), 0, "not before that");
+    assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 0, "not before that");
     rig.enforce();
     rig.until_status("web", "Running", |_| true).await;
 
     // A pod whose sandbox is recreated also waits until its policies are enforced.
     rig.enforcement.enforced.send_replace(None);
     rig.kill_sandbox().await;
-    rig.until("a sandbox is made anew", || rig.sim.calls(Step::CreateSandbox) == 2).await;
+    rig.until("a sandbox is made anew", || rig.sim.calls(RuntimeOperation::CreateSandbox) == 2)
+        .await;
     rig.after(Duration::from_secs(2)).await;
-    assert_eq!(rig.sim.calls(Step::StartContainer), 1);
+    assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 1);
     rig.enforce();
-    rig.until("it runs again", || rig.sim.calls(Step::StartContainer) == 2).await;
+    rig.until("it runs again", || rig.sim.calls(RuntimeOperation::StartContainer) == 2).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,7 +69,7 @@ async fn only_pods_that_a_policy_selects_wait_and_not_for_ever() {
     rig.apply(labelled("other"));
     rig.apply(labelled("web"));
     rig.until_status("other", "Running", |_| true).await;
-    assert_eq!(rig.sim.calls(Step::StartContainer), 1);
+    assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 1);
     rig.until_event(
         "NetworkPolicyNotReady",
         "the nftables rules for the pod are not installed yet",

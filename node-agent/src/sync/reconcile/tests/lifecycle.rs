@@ -19,13 +19,13 @@ async fn a_deadline_is_reported_for_the_pods_that_it_ends() {
 #[tokio::test(start_paused = true)]
 async fn a_pod_past_its_deadline_has_ended_only_with_its_containers() {
     let rig = Rig::new(Images::All);
-    rig.sim.hold(Step::StopContainer);
+    rig.sim.hold(RuntimeOperation::StopContainer);
     let mut pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
     pod["spec"]["activeDeadlineSeconds"] = json!(5);
     rig.apply(pod);
     rig.after(Duration::from_secs(8)).await;
     assert_eq!(rig.status("web")["phase"], "Running");
-    rig.sim.release(Step::StopContainer);
+    rig.sim.release(RuntimeOperation::StopContainer);
     rig.until_status("web", "Failed", |status| status["reason"] == "DeadlineExceeded").await;
 }
 
@@ -34,7 +34,7 @@ async fn no_container_of_an_ended_pod_is_being_created() {
     let inits = json!([{"name": "i", "image": "shop:1"}, {"name": "j", "image": "shop:1"}]);
     for inits in [json!([]), inits] {
         let rig = Rig::new(Images::remote(["shop:1"]));
-        rig.sim.hold(Step::PullImage);
+        rig.sim.hold(RuntimeOperation::PullImage);
         let mut pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
         pod["spec"]["initContainers"] = inits;
         pod["spec"]["activeDeadlineSeconds"] = json!(5);
@@ -74,7 +74,7 @@ async fn only_readiness_is_probed_sooner_and_only_until_its_first_success() {
     ];
     for (field, first, expected) in cases {
         let rig = Rig::new(Images::All);
-        let probes = || rig.sim.calls(Step::Exec);
+        let probes = || rig.sim.calls(RuntimeOperation::Exec);
         rig.sim.set_exec_outcome("a", answer(first));
         let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 10});
         let container = json!({"name": "a", "image": "shop:1", field: probe});
@@ -112,5 +112,5 @@ async fn an_init_container_that_cannot_start_fails_a_pod_that_never_restarts() {
     pod["spec"]["restartPolicy"] = json!("Never");
     rig.apply(pod);
     rig.until_status("web", "Failed", |_| true).await;
-    assert_eq!(rig.sim.calls(Step::StartContainer), 1);
+    assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 1);
 }

@@ -27,7 +27,8 @@ fn why_unready(rig: &Rig) -> Value {
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_is_stranded_only_if_docker_is_down_and_would_have_restarted_it() {
-    let (list, all) = (&[Step::List][..], &[Step::List, Step::Ping][..]);
+    let (list, all) =
+        (&[RuntimeOperation::List][..], &[RuntimeOperation::List, RuntimeOperation::Ping][..]);
     let cases = [
         ("it starts", "Always", all, true, (false, STRANDED)),
         ("a job's pod", "Never", all, true, (false, UNREADY)),

@@ -27,7 +27,7 @@ async fn a_pod_waits_for_a_deleted_writer_of_its_data_and_for_nobody_else() {
         let rig = Rig::new(Images::All);
         rig.apply(writer("old", same));
         rig.until_status("old", "Running", |_| true).await;
-        rig.sim.hold(Step::StopContainer);
+        rig.sim.hold(RuntimeOperation::StopContainer);
         match end {
             "deleted" => rig.delete("old"),
             // The agent sees the removal in the same update as the new pod.
@@ -39,7 +39,7 @@ async fn a_pod_waits_for_a_deleted_writer_of_its_data_and_for_nobody_else() {
             rig.until_event("WaitingForPredecessor", "deleted pod old").await;
             rig.after(Duration::from_secs(3)).await;
             assert_eq!(rig.status("new")["phase"], "Pending", "{end}");
-            rig.sim.release(Step::StopContainer);
+            rig.sim.release(RuntimeOperation::StopContainer);
         }
         rig.until_status("new", "Running", |_| true).await;
         assert_eq!(rig.has_event("WaitingForPredecessor"), waits, "{end}");

@@ -65,7 +65,7 @@ async fn a_pod_returns_to_its_services_only_by_a_new_probe() {
 #[tokio::test(start_paused = true)]
 async fn an_agent_restart_takes_no_pod_out_of_its_services() {
     let mut rig = serving().await;
-    rig.sim.hold(Step::Exec);
+    rig.sim.hold(RuntimeOperation::Exec);
     rig.restart_agent();
     stays(&rig, true, "no probe has ended yet").await;
 }
@@ -73,16 +73,16 @@ async fn an_agent_restart_takes_no_pod_out_of_its_services() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_listing_does_not_delay_the_report_of_the_last_start() {
     let rig = Rig::new(Images::All);
-    rig.sim.hold(Step::StartContainer);
+    rig.sim.hold(RuntimeOperation::StartContainer);
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
     rig.after(Duration::from_secs(3)).await;
-    rig.sim.hold(Step::List);
+    rig.sim.hold(RuntimeOperation::List);
     rig.sync();
     rig.after(Duration::from_millis(200)).await;
-    rig.sim.release(Step::List);
+    rig.sim.release(RuntimeOperation::List);
     rig.after(Duration::from_millis(100)).await;
     assert!(!is_ready(&rig));
-    rig.sim.release(Step::StartContainer);
+    rig.sim.release(RuntimeOperation::StartContainer);
     rig.after(Duration::from_millis(200)).await;
     assert!(is_ready(&rig), "the gap after that listing is one second");
 }
@@ -90,7 +90,7 @@ async fn a_slow_listing_does_not_delay_the_report_of_the_last_start() {
 #[tokio::test(start_paused = true)]
 async fn a_stopping_pod_has_its_readiness_probe_but_no_liveness_probe() {
     let rig = Rig::new(Images::All);
-    rig.sim.hold(Step::StopContainer);
+    rig.sim.hold(RuntimeOperation::StopContainer);
     answer(&rig, 0);
     let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 1, "failureThreshold": 1});
     let container =

@@ -7,7 +7,7 @@ use crate::admit::ownership::Writer;
 use crate::controllers::world::World;
 use crate::controllers::{controllers, driver::Pass};
 use crate::rbac::Subject;
-use crate::write::{self, Operation, Phase, Step};
+use crate::write::{self, Operation, Phase, WriteProgress};
 use crate::{Stamp, Stamper};
 
 const API: &str = "admissionregistration.k8s.io/v1";
@@ -134,7 +134,7 @@ fn trace(world: &World) -> Value {
         dry_run: false,
     };
     let mut step = write::begin(&request, Operation::Create("d", pod())).unwrap();
-    while let Step::Webhooks(mut call) = step {
+    while let WriteProgress::Webhooks(mut call) = step {
         if call.phase == Phase::Mutate {
             let trace = &mut call.new["metadata"]["labels"]["trace"];
             *trace = format!("{}w", text(trace, "")).into();

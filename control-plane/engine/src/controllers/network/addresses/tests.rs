@@ -213,8 +213,8 @@ fn the_virtual_ip_moves_only_when_it_must() {
     site.server(2);
     site.server(3);
     assert_eq!(site.settle(), "100@n2");
-    type Step = (&'static str, fn(&mut Site), &'static str);
-    let steps: [Step; 9] = [
+    type Case = (&'static str, fn(&mut Site), &'static str);
+    let steps: [Case; 9] = [
         ("a late heartbeat", |site| site.silence("n2", 2), "n2"),
         ("the holder is unreachable", |site| site.silence("n2", 3), "n3"),
         ("no alternative", |site| site.silence("n3", 3), "n3"),

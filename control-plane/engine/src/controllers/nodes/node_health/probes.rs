@@ -46,19 +46,19 @@ pub struct ProbeRound {
     pub requests: Pings,
     node: Object,
     probes: Probes,
-    target: Target,
+    target: ProbedNode,
     /// Each witness's own address on its pod network, by node name.
     bridges: BTreeMap<String, Ipv4Addr>,
 }
 
 /// The pod range and host address of the probed node.
 #[derive(Clone, Copy, Debug)]
-struct Target {
+struct ProbedNode {
     pods: Range,
     host: Option<Ipv4Addr>,
 }
 
-impl Target {
+impl ProbedNode {
     fn of(node: &Object) -> Option<Self> {
         let view = node.node()?;
         Some(Self {
@@ -157,7 +157,7 @@ fn live_nodes<'a>(state: &'a State, heartbeats: &Heartbeats) -> Vec<(&'a str, Ip
     let live = |node: &'a Object| {
         let name = &*node.key().name;
         let is_live = *heartbeats.without_heartbeat.get(name)? < UNREACHABLE_AFTER;
-        let bridge = Target::of(node)?.bridge();
+        let bridge = ProbedNode::of(node)?.bridge();
         (is_live && node.node()?.back_within.is_none()).then_some((name, bridge))
     };
     state.list(Kind::Node, None).filter_map(live).collect()
@@ -170,7 +170,7 @@ impl ProbeRound {
         probes: Probes,
         live: &[(&str, Ipv4Addr)],
     ) -> Option<Self> {
-        let (name, target) = (&*node.key().name, Target::of(node)?);
+        let (name, target) = (&*node.key().name, ProbedNode::of(node)?);
         let is_known = |witness: &str| probes.baseline.contains_key(witness);
         let others = live.iter().filter(|(witness, _)| *witness != name);
         let (known, mut new): (Vec<_>, Vec<_>) = others.partition(|(witness, _)| is_known(witness));

@@ -14,7 +14,7 @@ use super::CopiedClaim;
 use crate::admit::deletion::{self, DeletionMode};
 use crate::controllers::workloads::deployment::stop_old_versions;
 use crate::object::owners;
-use crate::policy::backup::release_points::Held;
+use crate::policy::backup::release_points::CopyContents;
 use crate::policy::release::COMPOSE_PROJECT;
 use crate::policy::volume::{active_users, is_lost};
 use crate::{Draft, Stamper, State, Write};
@@ -26,7 +26,7 @@ pub struct Exchange {
     /// The namespace.
     pub namespace: String,
     /// The new data of each claim.
-    pub copies: BTreeMap<String, Held>,
+    pub copies: BTreeMap<String, CopyContents>,
     /// The project whose pods are all replaced, also those without a claim.
     pub project: Option<String>,
 }
@@ -89,7 +89,7 @@ impl Exchange {
                 continue;
             }
             let copy = Draft::of(subject.copy(&held.volume).map_err(Refused::Claim)?);
-            if Held::of(&copy.value) != *held {
+            if CopyContents::of(&copy.value) != *held {
                 return Err(Refused::OtherData(held.volume.clone()));
             }
             let was_replaced = !volume::is_incomplete(&copy.value);

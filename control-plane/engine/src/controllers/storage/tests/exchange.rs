@@ -3,7 +3,7 @@
 use super::*;
 use crate::controllers::storage::copies::exchange::{Exchange, Refused, stage};
 use crate::controllers::world::deployment;
-use crate::policy::backup::release_points::Held;
+use crate::policy::backup::release_points::CopyContents;
 
 const CLAIMS: [&str; 2] = ["c", "other"];
 
@@ -27,7 +27,7 @@ fn staged() -> (World, Exchange) {
         let write = stage(&world.state, &key, None, &mut stamper).unwrap();
         let copy = write.key().clone();
         world.apply(vec![write]);
-        exchange.copies.insert(name.into(), Held::of(&world.value(&copy)));
+        exchange.copies.insert(name.into(), CopyContents::of(&world.value(&copy)));
     }
     (world, exchange)
 }
@@ -47,7 +47,7 @@ fn one_write_gives_all_claims_their_data_and_only_the_present_template_starts() 
     for (name, held) in &exchange.copies {
         let claim = world.value(&Key::new(Kind::PersistentVolumeClaim, "d", name));
         let bound = bound_volume(&world.state, &claim).unwrap().to_value();
-        assert_eq!(Held::of(&bound).data, held.data);
+        assert_eq!(CopyContents::of(&bound).data, held.data);
     }
     assert!(decide(&mut world, &exchange).unwrap().is_none(), "a repetition");
     world.settle();

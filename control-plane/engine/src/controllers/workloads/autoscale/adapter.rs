@@ -12,7 +12,7 @@ use skiff_objects::{
 };
 
 use super::metric::milli;
-use super::target::Target;
+use super::target::ScaleTarget;
 use crate::State;
 use crate::kinds::autoscaler::{is_from_gateways, source_field};
 use crate::policy::extension::ExtensionApi;
@@ -42,7 +42,7 @@ impl Query {
     pub(super) fn of(
         state: &State,
         autoscaler: &Value,
-        target: &Target<'_>,
+        target: &ScaleTarget<'_>,
         metric: &MetricSpec,
     ) -> Result<Option<Self>, String> {
         let field = source_field(metric.type_()).unwrap_or_default();
@@ -108,7 +108,7 @@ fn described(
 pub(super) fn queries_of(
     state: &State,
     autoscaler: &HorizontalPodAutoscaler,
-    target: &Target<'_>,
+    target: &ScaleTarget<'_>,
 ) -> Vec<Query> {
     let metrics = autoscaler.spec().metrics().iter();
     metrics.filter_map(|metric| Query::of(state, autoscaler, target, metric).ok()?).collect()
@@ -119,7 +119,7 @@ pub(super) fn queries_of(
 pub fn queries(state: &State) -> BTreeMap<Uid, Vec<Query>> {
     let all = state.list(Kind::HorizontalPodAutoscaler, None).filter_map(|autoscaler| {
         let value = autoscaler.parse::<HorizontalPodAutoscaler>();
-        let target = Target::find(state, &value).ok().filter(|target| target.replicas > 0)?;
+        let target = ScaleTarget::find(state, &value).ok().filter(|target| target.replicas > 0)?;
         let queries = queries_of(state, &value, &target);
         (!queries.is_empty()).then(|| (autoscaler.meta().uid.clone(), queries))
     });

@@ -10,7 +10,7 @@ use skiff_objects::{HorizontalPodAutoscaler, HorizontalPodAutoscalerStatus, Pars
 
 use super::behavior::{Behavior, History, WARM_UP};
 use super::metric::Inputs;
-use super::target::Target;
+use super::target::ScaleTarget;
 use super::{AutoscaleMetrics, ReasonMessage, adapter, services, zero_after};
 use crate::object::condition::{self, Condition};
 use crate::object::event::{self, Note, Severity};
@@ -47,16 +47,16 @@ impl<'a, 's> Decision<'a, 's> {
         Self { state, autoscaler, stamper, value, status, scaling: None, events: Vec::new() }
     }
 
-    pub(super) fn target(&mut self) -> Option<Target<'a>> {
+    pub(super) fn target(&mut self) -> Option<ScaleTarget<'a>> {
         let target =
-            Target::find(self.state, &self.value).map_err(|why| self.fail(ABLE, &why)).ok()?;
+            ScaleTarget::find(self.state, &self.value).map_err(|why| self.fail(ABLE, &why)).ok()?;
         self.status.set_current_replicas(target.replicas);
         self.status.set_desired_replicas(target.replicas);
         self.set_condition(ABLE, true, "ReadyForNewScale", "the target can be scaled");
         Some(target)
     }
 
-    pub(super) fn new_history(&self, target: &Target<'_>, clock: Duration) -> History {
+    pub(super) fn new_history(&self, target: &ScaleTarget<'_>, clock: Duration) -> History {
         let scaled = self.status.last_scale_time();
         History {
             target: target.object.meta().uid.clone(),
@@ -73,7 +73,11 @@ impl<'a, 's> Decision<'a, 's> {
     }
 
     /// Whether this pass lacks a reading that the autoscaler needs from an adapter.
-    pub(super) fn awaits_adapter(&self, target: &Target<'_>, measured: &AutoscaleMetrics) -> bool {
+    pub(super) fn awaits_adapter(
+        &self,
+        target: &ScaleTarget<'_>,
+        measured: &AutoscaleMetrics,
+    ) -> bool {
         let readings = measured.adapters.get(&self.autoscaler.meta().uid);
         let queries = adapter::queries_of(self.state, &self.value, target);
         queries.iter().any(|query| readings.is_none_or(|all| !all.contains_key(query)))
@@ -85,7 +89,7 @@ impl<'a, 's> Decision<'a, 's> {
     }
 
     /// Evaluates a target that has zero replicas.
-    pub(super) fn at_zero(&mut self, target: &Target<'_>, traffic: &Traffics) {
+    pub(super) fn at_zero(&mut self, target: &ScaleTarget<'_>, traffic: &Traffics) {
         if !self.is_scaled_to_zero() {
             let message = "the target was scaled to zero manually";
             return self.set_condition(ACTIVE, false, "ScalingDisabled", message);
@@ -104,7 +108,7 @@ impl<'a, 's> Decision<'a, 's> {
     /// Evaluates a target that has at least one replica.
     pub(super) fn running(
         &mut self,
-        target: &Target<'a>,
+        target: &ScaleTarget<'a>,
         measured: &AutoscaleMetrics,
         history: &mut History,
     ) {
@@ -236,7 +240,7 @@ impl<'a, 's> Decision<'a, 's> {
     }
 
     /// Scales the target to `replicas`. Returns false if admission rejects the new count.
-    fn scale(&mut self, target: &Target<'_>, replicas: i64, why: &str) -> bool {
+    fn scale(&mut self, target: &ScaleTarget<'_>, replicas: i64, why: &str) -> bool {
         self.status.set_desired_replicas(replicas);
         match target.scale(self.state, replicas, self.stamper) {
             Ok(write) => {

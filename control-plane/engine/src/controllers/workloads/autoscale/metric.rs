@@ -14,7 +14,7 @@ use skiff_objects::{
 
 use super::adapter::{Query, Readings, Values};
 use super::ratio::{Baseline, Load, Reading, Sample, whole};
-use super::target::Target;
+use super::target::ScaleTarget;
 use super::{AutoscaleMetrics, ReasonMessage};
 use crate::State;
 use crate::kinds::autoscaler::source_field;
@@ -43,7 +43,7 @@ pub(super) struct Recommendation {
 pub(super) struct Inputs<'a> {
     pub(super) autoscaler: &'a HorizontalPodAutoscaler,
     pub(super) state: &'a State,
-    pub(super) target: &'a Target<'a>,
+    pub(super) target: &'a ScaleTarget<'a>,
     pub(super) readings: Option<&'a Readings>,
     pub(super) pods: &'a [&'a Object],
     pub(super) measured: &'a AutoscaleMetrics,

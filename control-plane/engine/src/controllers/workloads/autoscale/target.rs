@@ -12,7 +12,7 @@ use crate::state::stamp::Stamp;
 use crate::{Stamper, State, Write};
 
 /// An object that can be scaled.
-pub(super) struct Target<'a> {
+pub(super) struct ScaleTarget<'a> {
     pub(super) object: &'a Object,
     /// The desired replica count.
     pub(super) replicas: i64,
@@ -21,7 +21,7 @@ pub(super) struct Target<'a> {
     pub(super) selector: String,
 }
 
-impl<'a> Target<'a> {
+impl<'a> ScaleTarget<'a> {
     /// Resolves `scaleTargetRef`, only within the autoscaler's namespace.
     pub(super) fn find(
         state: &'a State,

@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 
 use http::Request;
 
-use crate::balance::retry::Failure;
+use crate::balance::retry::AttemptFailure;
 use crate::serve::body::{Payload, Progress};
 use crate::serve::proxy::LocalResponse;
 use crate::serve::upstream::Unsent;
 
 /// A failed attempt.
 pub(super) struct Failed {
-    pub(super) failure: Failure,
+    pub(super) failure: AttemptFailure,
     /// The request, if nothing of it was sent.
     pub(super) request: Option<Request<Payload>>,
     /// Whether the failure counts toward ejecting the endpoint.
@@ -26,7 +26,7 @@ pub(super) fn not_connected(
 ) -> Failed {
     tracing::debug!(%address, %error, "cannot connect to an endpoint");
     Failed {
-        failure: Failure::Connect,
+        failure: AttemptFailure::Connect,
         request: Some(request),
         is_endpoint_fault: error.kind() != io::ErrorKind::ResourceBusy,
     }
@@ -34,7 +34,7 @@ pub(super) fn not_connected(
 
 /// The endpoint was removed while the gateway was connecting to it.
 pub(super) fn endpoint_removed(request: Request<Payload>) -> Failed {
-    Failed { failure: Failure::Connect, request: Some(request), is_endpoint_fault: false }
+    Failed { failure: AttemptFailure::Connect, request: Some(request), is_endpoint_fault: false }
 }
 
 pub(super) fn failed(unsent: Unsent, is_pooled: bool, progress: Option<&Progress>) -> Failed {
@@ -42,9 +42,9 @@ pub(super) fn failed(unsent: Unsent, is_pooled: bool, progress: Option<&Progress
     let request = unsent.request.map(|request| *request);
     let failure = match (&request, is_pooled) {
         // The connection closed before anything was sent, so a retry is safe for any method.
-        (Some(_), _) => Failure::Connect,
-        (None, true) => Failure::Stale,
-        (None, false) => Failure::Broken,
+        (Some(_), _) => AttemptFailure::Connect,
+        (None, true) => AttemptFailure::Stale,
+        (None, false) => AttemptFailure::Broken,
     };
     let by_client = progress.and_then(client_error).is_some();
     // An endpoint may close a pooled connection at any time, so a failure on a pooled connection counts against the
