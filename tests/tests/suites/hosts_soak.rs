@@ -1,4 +1,4 @@
-//! The fault campaign: a short run for the gate, the rounds that once failed, and a planted bug for each invariant.
+//! The fault campaign: chosen rounds, those that once failed, and a planted bug for each invariant.
 
 mod releases;
 
@@ -8,16 +8,16 @@ fn campaign(line: &str) -> Result<usize, Violation> {
     soak::run(&Options::parse(line.split(' ').map(str::to_owned)).expect("valid arguments"))
 }
 
-#[test]
-fn the_stack_survives_a_full_disk_a_pruned_job_and_a_dead_docker() {
-    let rounds = "disk-full-with-exits@third+job-pruned-unseen@secondary:1,docker-stopped";
-    assert_eq!(campaign(&format!("--seed 100 --fault {rounds}")).unwrap(), 3);
-}
-
 mod full {
     use skiff_tests::soak::Invariant::{Closed, Heals, Honest, Safe};
 
     use super::campaign;
+
+    #[test]
+    fn the_stack_survives_a_full_disk_a_pruned_job_and_a_dead_docker() {
+        let rounds = "disk-full-with-exits@third+job-pruned-unseen@secondary:1,docker-stopped";
+        assert_eq!(campaign(&format!("--seed 100 --fault {rounds}")).unwrap(), 3);
+    }
 
     #[test]
     fn the_rounds_that_once_failed_pass() {

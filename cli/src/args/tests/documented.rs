@@ -137,7 +137,7 @@ fn relax(command: Command, shown: &str) -> Command {
 }
 
 /// What is wrong with one invocation.
-fn fault(root: &Command, mut form: Form, written: &[String]) -> Option<String> {
+fn fault(root: &mut Command, mut form: Form, written: &[String]) -> Option<String> {
     let mut words = Vec::new();
     for word in written {
         let is_omission = ["…", "..."].contains(&word.as_str());
@@ -160,15 +160,16 @@ fn fault(root: &Command, mut form: Form, written: &[String]) -> Option<String> {
         Ok(words) => words,
         Err(error) => return Some(summary(&error)),
     };
-    let mut command = root.clone();
+    // Copying and building the definition costs more than all parsing.
+    let mut changed: Option<Command> = None;
     let mut relaxed = BTreeSet::new();
     loop {
-        let error = command.clone().try_get_matches_from(&words).err()?;
+        let error = changed.as_mut().unwrap_or(root).try_get_matches_from_mut(&words).err()?;
         let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
         let value = context(ContextKind::InvalidValue);
         let argument = context(ContextKind::InvalidArg);
         if is_placeholder(&value) && relaxed.insert(argument.clone()) {
-            command = relax(command, &argument);
+            changed = Some(relax(changed.take().unwrap_or_else(definition), &argument));
             continue;
         }
         let is = |kind| error.kind() == kind;
@@ -186,7 +187,7 @@ fn fault(root: &Command, mut form: Form, written: &[String]) -> Option<String> {
 }
 
 /// The outcome of each invocation in these lines.
-fn check(root: &Command, lines: &Lines) -> Vec<Option<String>> {
+fn check(root: &mut Command, lines: &Lines) -> Vec<Option<String>> {
     let mut outcomes = Vec::new();
     for (form, line) in lines.iter().filter(|(_, line)| line.contains("skiff")) {
         let faults = shell::invocations(line).into_iter().map(|words| fault(root, *form, &words));
@@ -209,14 +210,14 @@ fn files(path: &Path) -> Vec<PathBuf> {
 /// Checks the files below `places`, which must have at least `least` invocations, so that an extractor that finds
 /// nothing fails.
 fn assert_valid(places: &str, least: usize, extract: impl Fn(&Path, &str) -> Lines) {
-    let root = definition();
+    let mut root = definition();
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut count = 0;
     let mut faults = BTreeSet::new();
     for path in places.split(' ').flat_map(|place| files(&repository.join(place))) {
         let name = path.strip_prefix(&repository).unwrap_or(&path);
         let bytes = fs::read(&path).unwrap_or_else(|error| panic!("{name:?}: {error}"));
-        let outcomes = check(&root, &extract(name, &String::from_utf8_lossy(&bytes)));
+        let outcomes = check(&mut root, &extract(name, &String::from_utf8_lossy(&bytes)));
         count += outcomes.len();
         let found = outcomes.into_iter().flatten();
         faults.extend(found.map(|fault| format!("{}: {fault}\n", name.display())));
@@ -273,9 +274,9 @@ fn wrong_command_lines_are_found() {
         ("`skiff status NAME`", Some("'NAME'")),
         ("`skiff get pods -o jsonpath={.a[0,1]}`", Some("not supported")),
     ];
-    let root = definition();
+    let mut root = definition();
     for (text, expected) in cases {
-        match (check(&root, &markdown(text)).as_slice(), expected) {
+        match (check(&mut root, &markdown(text)).as_slice(), expected) {
             ([None], None) => {}
             ([Some(fault)], Some(expected)) => assert!(fault.contains(expected), "{fault}"),
             (outcomes, _) => panic!("{text}: {outcomes:?}"),

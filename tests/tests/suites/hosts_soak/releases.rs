@@ -1,11 +1,6 @@
-//! The release campaign: a short seed for the gate, longer ones, and a planted bug for each invariant.
+//! The release campaign: two seeds, and a planted bug for each invariant.
 
 use super::campaign;
-
-#[test]
-fn a_few_steps_of_a_developer_break_no_invariant() {
-    assert_eq!(campaign("--releases --seed 200 --steps 3").unwrap(), 3);
-}
 
 mod full {
     use skiff_tests::soak::Invariant;
