@@ -31,7 +31,11 @@ type Names = BTreeSet<String>;
 
 pub(super) async fn run_stop(cluster: &Cluster, args: &StopArgs) -> Result<(), CliError> {
     let StartArgs { of, timeout } = &args.control;
-    let deployed = Deployed::find(cluster, &of.project, &of.services).await?;
+    let deployed = Deployed::read(cluster, &of.project, &of.services).await?;
+    if deployed.note_if_down(cluster) {
+        return Ok(());
+    }
+    deployed.check(cluster)?;
     let stopped = async {
         Box::pin(mark_stopped_pods(cluster, &deployed)).await?;
         stop(cluster, &deployed.all, &deployed.names, *timeout).await

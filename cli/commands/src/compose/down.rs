@@ -51,9 +51,11 @@ pub(super) async fn run(
         let removed = async { Ok(Box::pin(project.remove(args.timeout, is_kept)).await?) };
         existing = grace::within(&cluster, leaving, args.grace, removed).await?;
     }
-    for (key, _) in existing.iter().filter(|stored| is_kept(stored)) {
+    for stored @ (key, _) in existing.iter().filter(|stored| is_kept(stored)) {
         if key.kind == Kind::PersistentVolumeClaim {
-            print::note(&format!("The claim {} stays.", key.name));
+            let is_needed = args.volumes && staying.needs(stored);
+            let why = if is_needed { ", because a service that stays mounts it" } else { "" };
+            print::note(&format!("The claim {} stays{why}.", key.name));
         } else if is_workload(key) && args.services.is_empty() {
             print::note(&format!("The service {} stays; `--profile '*'` includes it.", key.name));
         }
@@ -75,7 +77,7 @@ pub(super) async fn run(
 struct Staying {
     services: BTreeSet<String>,
     /// What they mount or read.
-    references: Vec<(Kind, String)>,
+    references: BTreeSet<(Kind, String)>,
     is_any_deployed: bool,
 }
 
@@ -115,10 +117,16 @@ impl Staying {
                 !named.contains(&name)
             }
         };
-        let staying = workloads.into_iter().filter(stays);
+        let (staying, leaving): (Vec<_>, Vec<_>) = workloads.into_iter().partition(stays);
+        let used_by = |workloads: &[&Value]| -> BTreeSet<_> {
+            workloads.iter().flat_map(|workload| Template::of(workload).references()).collect()
+        };
+        // As under Docker, a service that is not deployed keeps only the volumes that no leaving one has.
+        let mut references = &used_by(&staying) - &used_by(&leaving);
+        references.extend(used_by(&deployed.clone().filter(stays).collect::<Vec<_>>()));
         Ok(Self {
-            services: staying.clone().map(|workload| json::name(workload).to_owned()).collect(),
-            references: staying.flat_map(|workload| Template::of(workload).references()).collect(),
+            services: staying.iter().map(|workload| json::name(workload).to_owned()).collect(),
+            references,
             is_any_deployed: deployed.clone().any(|workload| stays(&workload)),
         })
     }

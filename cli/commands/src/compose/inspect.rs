@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal as _};
 use clap::{Args, Command};
 use skiff_api::Kind;
 use skiff_client::ListOptions;
-use skiff_objects::Pod;
+use skiff_objects::{Pod, Workload};
 use skiff_operations::release::Stored;
 use skiff_streams::Overrides;
 
@@ -20,6 +20,7 @@ use crate::client::connect::Cluster;
 use crate::client::resource;
 use crate::output::age;
 use crate::output::error::CliError;
+use crate::output::print;
 use crate::verbs;
 
 /// The workloads of a project, and those that a command concerns.
@@ -72,6 +73,18 @@ impl Deployed {
         Err(CliError::Usage(format!(
             "project {project} has no {what} in namespace {namespace}{hint}"
         )))
+    }
+
+    /// Whether the command concerns a whole project that is down. Docker's `ps` and `stop` succeed then; this says why
+    /// nothing happens.
+    pub(super) fn note_if_down(&self, cluster: &Cluster) -> bool {
+        if self.names.is_empty() {
+            print::note(&format!(
+                "Project {} has no services in namespace {}.",
+                self.id.name, cluster.namespace
+            ));
+        }
+        self.names.is_empty()
     }
 
     pub(super) fn selected(&self) -> impl Iterator<Item = &Stored> {
@@ -143,7 +156,7 @@ pub(super) async fn logs(cluster: &Cluster, args: &ComposeLogsArgs) -> Result<()
 pub(super) async fn exec(cluster: &Cluster, args: &ComposeExecArgs) -> Result<(), CliError> {
     let (service, command) = service_and_command(&args.of);
     let deployed = Deployed::find(cluster, &args.of.project, service).await?;
-    let (Some((key, _)), [_, ..]) = (deployed.selected().next(), command) else {
+    let (Some((key, workload)), [_, ..]) = (deployed.selected().next(), command) else {
         return Err(CliError::usage("specify a command after the service"));
     };
     if key.kind == Kind::CronJob {
@@ -151,6 +164,13 @@ pub(super) async fn exec(cluster: &Cluster, args: &ComposeExecArgs) -> Result<()
         return Err(CliError::Usage(format!(
             "{name} runs only on its schedule; use `skiff compose run {name}`"
         )));
+    }
+    // A pod that is starting or being replaced is waited for.
+    let is_stopped = key.kind == Kind::Deployment && Workload::of(workload).spec().replicas() == 0;
+    let pods = pods(cluster, &key.name).await?;
+    if is_stopped || !pods.is_empty() && pods.iter().all(|pod| pod.status().phase() == "Succeeded")
+    {
+        return Err(CliError::Usage(format!("service {} is not running", key.name)));
     }
     let target = match args.replica.index {
         None => resource::display(key.kind, &key.name),

@@ -21,6 +21,9 @@ pub(super) async fn ps(cluster: &Cluster, args: &PsArgs) -> Result<(), CliError>
     let listing = &args.listing;
     let is_table = listing.format == ListingFormat::Table && !listing.quiet && !args.only_services;
     if is_table && args.status.is_empty() {
+        if deployed.note_if_down(cluster) {
+            return Ok(());
+        }
         deployed.check(cluster)?;
         let selector = format!("--selector={}", deployed.selector());
         return verbs::get::run(cluster, &parse(&["pods", "--output=wide", &selector])?).await;
@@ -36,13 +39,18 @@ pub(super) async fn ps(cluster: &Cluster, args: &PsArgs) -> Result<(), CliError>
         _ => args.status.iter().any(|wanted| wanted == state(pod)),
     });
     let names = pods.iter().map(|pod| pod.metadata().name());
+    let project = super::project::Project::read(&args.of.project).ok();
+    let service = |pod: &Pod| {
+        let name = pod.metadata().labels().text("app");
+        project.as_ref().and_then(|project| project.written_name(name)).unwrap_or(name).to_owned()
+    };
     let lines: Vec<String> = if args.only_services {
-        let services: BTreeSet<&str> = pods.iter().map(service).collect();
-        services.into_iter().map(str::to_owned).collect()
+        let services: BTreeSet<String> = pods.iter().map(service).collect();
+        services.into_iter().collect()
     } else if listing.quiet {
         names.map(str::to_owned).collect()
     } else if !is_table {
-        pods.iter().map(|pod| fields(&deployed.id.name, pod).to_string()).collect()
+        pods.iter().map(|pod| fields(&deployed.id.name, &service(pod), pod).to_string()).collect()
     } else if pods.is_empty() {
         Vec::new()
     } else {
@@ -50,10 +58,6 @@ pub(super) async fn ps(cluster: &Cluster, args: &PsArgs) -> Result<(), CliError>
         return verbs::get::run(cluster, &parse(&words)?).await;
     };
     lines.iter().try_for_each(|line| print::line(line))
-}
-
-fn service(pod: &Pod) -> &str {
-    pod.metadata().labels().text("app")
 }
 
 /// The state that Docker would give a pod's container.
@@ -68,7 +72,7 @@ fn state(pod: &Pod) -> &'static str {
     }
 }
 
-fn fields(project: &str, pod: &Pod) -> Value {
+fn fields(project: &str, service: &str, pod: &Pod) -> Value {
     let (container, status) =
         (pod.spec().containers().first(), pod.status().container_statuses().first());
     let is_ready = status.is_some_and(|status| status.ready());
@@ -81,7 +85,7 @@ fn fields(project: &str, pod: &Pod) -> Value {
     };
     let name = pod.metadata().name();
     json!({
-        "ID": name, "Name": name, "Project": project, "Service": service(pod), "State": state(pod), "Health": health,
+        "ID": name, "Name": name, "Project": project, "Service": service, "State": state(pod), "Health": health,
         "Image": container.map(|container| container.image()),
         "ExitCode": status.map_or(0, |status| status.state().terminated().exit_code()),
     })

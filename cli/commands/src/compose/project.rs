@@ -174,7 +174,17 @@ impl Project {
 
     /// The names that its services have in the cluster, in any profile.
     pub(super) fn services(&self) -> impl Iterator<Item = String> {
-        crate::json::entries(&self.value, "/services").map(|(name, _)| super::text::name(name))
+        self.service_entries().map(|(name, _)| super::text::name(name))
+    }
+
+    /// A service's name in the files, from its name in the cluster.
+    pub(super) fn written_name(&self, service: &str) -> Option<&str> {
+        let mut names = self.service_entries().map(|(name, _)| name.as_str());
+        names.find(|name| super::text::name(name) == service)
+    }
+
+    fn service_entries(&self) -> impl Iterator<Item = (&String, &Value)> {
+        self.value.get("services").and_then(Value::as_object).into_iter().flatten()
     }
 
     /// The names of the services that its profiles enable, in the cluster.

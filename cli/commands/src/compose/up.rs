@@ -18,6 +18,7 @@ mod routes;
 mod target;
 pub(super) mod undeployed;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -131,6 +132,16 @@ async fn note_refusal(connection: &Connection) -> Option<()> {
     release::note_refusal(&cluster.client, &namespace).await.ok()
 }
 
+/// What remains to do for a project's images.
+struct CompletedImages {
+    /// The pull secrets to write.
+    logins: Vec<Value>,
+    /// The records of `pull` to delete.
+    pulled: Vec<Key>,
+    /// The new services whose image cannot be pulled, and can be built.
+    to_build: BTreeSet<String>,
+}
+
 impl Request<'_> {
     pub(super) async fn run(&self, connection: &Connection) -> Result<(), CliError> {
         let cluster = connect::connect(connection)?;
@@ -223,9 +234,17 @@ impl Request<'_> {
         let contact = routes::prepare(cluster, project, &mut known, args).await?;
         let draft = project.check(&known)?;
         let mut images = images::Images::new(cluster, project, basis);
-        known.images = Box::pin(images.prepare(&draft, args)).await?;
-        let completed = self.complete_images(cluster, basis, project, &draft, &mut known);
-        let (logins, pulled) = Box::pin(completed).await?;
+        // As under Docker, a service with `image` and `build` is built if its first pull fails.
+        let mut unpulled = BTreeSet::new();
+        let (logins, pulled) = loop {
+            known.images = Box::pin(images.prepare(&draft, args, &unpulled)).await?;
+            let completed =
+                Box::pin(self.complete_images(cluster, basis, project, &draft, &mut known)).await?;
+            if completed.to_build.is_subset(&unpulled) {
+                break (completed.logins, completed.pulled);
+            }
+            unpulled.extend(completed.to_build);
+        };
         let mut conversion = project.convert(&known)?;
         if known.clone.is_some() {
             // A clone's claims stay local.
@@ -255,8 +274,7 @@ impl Request<'_> {
         })
     }
 
-    /// Adds what registries and nodes know of the images. Returns the pull secrets to write, and the records of `pull`
-    /// to delete.
+    /// Adds what registries and nodes know of the images.
     async fn complete_images(
         &self,
         cluster: &Cluster,
@@ -264,16 +282,16 @@ impl Request<'_> {
         project: &Project,
         draft: &Conversion,
         known: &mut convert::Destination,
-    ) -> Result<(Vec<Value>, Vec<Key>), CliError> {
+    ) -> Result<CompletedImages, CliError> {
         let args = self.args;
         let steps = &draft.steps;
         let logins = logins::prepare(project, steps, &basis.live, known, args.with_registry_auth);
         let logins = logins.await?;
         let inspector =
             pull::Inspector { cluster, basis, logins: &logins, timeout: args.release.timeout };
-        inspector.complete(steps, known, args.pull, &args.release).await?;
+        let to_build = inspector.complete(steps, known, args).await?;
         let pulled = inspector.records(steps);
-        Ok((logins, pulled))
+        Ok(CompletedImages { logins, pulled, to_build })
     }
 
     async fn forecast(&self, cluster: &Cluster, source: &Source) -> Result<(), CliError> {

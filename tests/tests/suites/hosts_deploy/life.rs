@@ -88,17 +88,18 @@ volumes: {data: }"#;
 #[test]
 fn a_command_deletes_only_what_it_concerns() {
     let services = r#"services:
-  web: {<<: *base, volumes: ["own:/own"], expose: [80]}
-  tool: {<<: *base, profiles: [tools], volumes: ["notes:/notes", ./Dockerfile:/file:ro]}
-volumes: {own: , notes: }"#;
+  web: {<<: *base, volumes: ["own:/own", "shared:/shared"], expose: [80]}
+  tool: {<<: *base, profiles: [tools], volumes: ["notes:/notes", "shared:/shared", ./Dockerfile:/file:ro]}
+volumes: {own: , notes: , shared: }"#;
     let developer = with_nodes(1, &[BASE, services].concat());
     let script = r#"skiff compose --profile tools up
         skiff expose deployment web --name extra --port 80
         skiff compose up --remove-orphans; skiff get service extra
         says 'tool stays' skiff compose down -v
-        same "$(skiff get deployments,pvc -o name | cut -d/ -f2 | xargs)" 'tool app-notes'
+        same "$(skiff get deployments,pvc -o name | cut -d/ -f2 | xargs)" 'tool app-notes app-shared'
         skiff compose restart tool; inside tool 'cat /file'
-        skiff compose --profile tools down; skiff compose down -v; skiff get pvc app-notes
+        skiff compose --profile tools down; skiff compose down -v
+        same "$(skiff get pvc -o name | cut -d/ -f2)" app-notes
         skiff compose --profile '*' down -v; same "$(skiff get deployments,pvc -o name)" ''
         skiff get service extra"#;
     run(&developer, script);

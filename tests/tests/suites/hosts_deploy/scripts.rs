@@ -49,6 +49,19 @@ fn a_deployment_script_runs() {
         $compose up -d --force-recreate -t 1 db; [ "$($compose ps -q db)" != $db ]
         says 'running(2)' skiff compose ls
         $compose stop -t 0; same "$(skiff compose ls -q) $(skiff compose ls -aq)" ' shop'
-        $compose start --wait; $compose down -v -t 1 --remove-orphans --rmi local; same "$(skiff compose ls -aq)" ''"#;
+        fails 'service db is not running' $compose exec db true
+        $compose start --wait; $compose down -v -t 1 --remove-orphans --rmi local; same "$($compose ls -aq)" ''
+        $compose ps -a; $compose stop"#;
+    run(&developer, script);
+}
+
+#[test]
+fn a_new_service_is_built_if_its_image_cannot_be_pulled() {
+    let services =
+        "services: {my_app: {build: ., image: '127.0.0.1:1/app', stop_grace_period: 1s}}";
+    let developer = with_nodes(1, &[BASE, services].concat());
+    let script = r#"says 'cannot be pulled' skiff compose up
+        same "$(skiff compose exec my_app /busybox cat /index.html)" v1
+        same "$(skiff compose ps --services)" my_app"#;
     run(&developer, script);
 }

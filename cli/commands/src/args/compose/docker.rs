@@ -10,11 +10,12 @@ use crate::args::Moment;
 
 /// The flags that are accepted and change nothing, by subcommand. A flag is `[SHORT,]LONG`, with `=` if it has a value.
 #[rustfmt::skip]
-const IGNORED: [(&str, &str); 12] = [
+const IGNORED: [(&str, &str); 13] = [
     ("*", "all-resources ansi= compatibility parallel= progress="),
     ("up", "d,detach wait menu no-attach= no-color no-log-prefix quiet-build quiet-pull timestamps y,yes"),
     ("down", "remove-orphans rmi="),
     ("ps", "no-trunc orphans"),
+    ("ls", "file= p,project-name= profile= env-file= project-directory="),
     ("logs", "no-color"),
     ("exec run", "i,interactive t,tty"),
     ("run", "rm l,label= name= quiet-build quiet-pull remove-orphans"),

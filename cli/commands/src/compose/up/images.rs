@@ -1,6 +1,6 @@
 //! Decides which image each service runs, builds those that need it, and sends them to the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skiff_api::Millis;
@@ -80,18 +80,22 @@ impl<'a, 'b> Images<'a, 'b> {
         self.result
     }
 
-    /// Returns the image of each service. It changes nothing in the cluster.
+    /// Returns the image of each service. Those in `unpulled` are built. It changes nothing in the cluster.
     pub(super) async fn prepare(
         &mut self,
         draft: &Conversion,
         args: &UpArgs,
+        unpulled: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, Image>, CliError> {
         let steps = &draft.steps;
         let mut all = BTreeMap::new();
         let mut by_tag = BTreeMap::new();
         for (step, build) in build_order(steps)? {
             let service = &step.unit.name;
-            let kept = if args.build || (build.is_forced && !args.no_build) {
+            let kept = if args.build
+                || unpulled.contains(service)
+                || (build.is_forced && !args.no_build)
+            {
                 None
             } else if let Some(local) = self.prebuilt(step, build, steps).await? {
                 print::note(&format!("{service} gets the image of `skiff compose build`."));
@@ -216,9 +220,11 @@ impl<'a, 'b> Images<'a, 'b> {
             image.digest = None;
             self.result.has_kept = true;
         }
-        print::note(&format!(
-            "The image of {service} is not rebuilt; --build deploys changes to its source."
-        ));
+        if released.is_some() || image.digest.is_some() {
+            print::note(&format!(
+                "The image of {service} is not rebuilt; --build deploys changes to its source."
+            ));
+        }
         Ok(Some(image))
     }
 
@@ -234,9 +240,7 @@ impl<'a, 'b> Images<'a, 'b> {
         if self.result.catalog.is_none() {
             let found = images::catalog(&self.cluster.client).await;
             if found.as_ref().is_err_and(|error| error.is(skiff_api::Reason::Forbidden)) {
-                print::note(
-                    "Deploying a build needs the cluster role skiff:image-loader, and servers of this version.",
-                );
+                print::note("Deploying a build needs the cluster role skiff:image-loader.");
             }
             self.result.catalog = Some(found?);
         }

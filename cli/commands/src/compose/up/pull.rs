@@ -18,7 +18,7 @@ use skiff_operations::release::Basis;
 use skiff_operations::release::view::Template;
 
 use super::{images, logins};
-use crate::args::{PullArgs, PullPolicy, ReleaseArgs};
+use crate::args::{PullArgs, PullPolicy, UpArgs};
 use crate::client::connect::Cluster;
 use crate::client::images::resolve;
 use crate::compose::convert::{Destination, Image, OrderedService};
@@ -91,14 +91,16 @@ impl Inspector<'_> {
         keys.filter(exists).collect()
     }
 
-    /// Adds digests and volumes to the services' images.
+    /// Adds digests and volumes to the services' images. Returns the new services whose image cannot be pulled, and
+    /// can be built.
     pub(super) async fn complete(
         &self,
         steps: &[OrderedService],
         known: &mut Destination,
-        asked: Option<PullPolicy>,
-        args: &ReleaseArgs,
-    ) -> Result<(), CliError> {
+        up: &UpArgs,
+    ) -> Result<BTreeSet<String>, CliError> {
+        let UpArgs { pull: asked, release: args, no_build, .. } = up;
+        let mut to_build = BTreeSet::new();
         for step in steps.iter().filter(|step| step.unit.precedes.is_none()) {
             let name = &step.unit.name;
             let mut image = known.images.get(name).cloned().unwrap_or_default();
@@ -115,7 +117,14 @@ impl Inspector<'_> {
             };
             let failure = self.inspect(step, &mut image, known, pull).await?;
             if let Some(why) = failure {
-                let is_required = asked == Some(PullPolicy::Always) || self.replaces_another(step);
+                let is_new =
+                    self.basis.inherited().is_none_or(|release| !release.images.contains_key(name));
+                if is_new && step.unit.build.is_some() && !no_build {
+                    print::note(&format!("The image of {name} cannot be pulled: {why}"));
+                    to_build.insert(name.clone());
+                    continue;
+                }
+                let is_required = *asked == Some(PullPolicy::Always) || self.replaces_another(step);
                 if is_required && !args.force {
                     return Err(CliError::Failed(format!(
                         "cannot pull the image of {name}: {why}; nothing was deployed"
@@ -125,7 +134,7 @@ impl Inspector<'_> {
             }
             known.images.insert(name.clone(), image);
         }
-        Ok(())
+        Ok(to_build)
     }
 
     /// Whether the service runs now, with an image of another name.

@@ -222,7 +222,7 @@ impl Points {
             for source in point.claims.into_values() {
                 match source {
                     PointLocation::Snapshot { repository, .. } => {
-                        drop(self.untidy.insert(repository))
+                        self.untidy.insert(repository);
                     }
                     PointLocation::Replaced(held) => unneeded.push(held),
                 }
